@@ -9,6 +9,9 @@ use crate::{Client, Error};
 
 /// Longest time to connect to one node before the next node is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Idle timeout of pooled connections. It must be shorter than the 5 s after which a stopping node
+/// closes idle connections, because a request that is sent at that moment has an unknown outcome.
+const IDLE_MAX: Duration = Duration::from_secs(3);
 /// Default deadline of a request. The server has the same default.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Default number of passes over all nodes before a request fails.
@@ -177,7 +180,7 @@ fn is_loopback_host(host: &str) -> bool {
 fn trusting(authorities: Option<&[u8]>, tls: bool) -> Result<reqwest::ClientBuilder, Error> {
     // Returns an error if the program has already installed a provider, which is then used.
     drop(rustls::crypto::ring::default_provider().install_default());
-    let http = reqwest::Client::builder();
+    let http = reqwest::Client::builder().pool_idle_timeout(IDLE_MAX);
     match authorities {
         None if tls => Ok(http),
         // Loading the system's certificates is slow, and fails on machines that have none.

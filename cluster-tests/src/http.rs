@@ -14,6 +14,9 @@ use crate::sse::Events;
 
 /// Time limit for any response.
 const ANSWER_MAX: Duration = Duration::from_secs(150);
+/// Longest time for which a connection is kept for the next request. It is shorter than the time
+/// after which a stopping node closes idle connections.
+const IDLE_MAX: Duration = Duration::from_secs(3);
 
 /// An HTTP client that uses the nodes of a cluster in turn.
 #[derive(Debug)]
@@ -250,6 +253,7 @@ pub fn client_trusting(authorities: Option<&[u8]>) -> reqwest::Client {
         .http1_only()
         .no_proxy()
         .timeout(ANSWER_MAX)
+        .pool_idle_timeout(IDLE_MAX)
         .tls_certs_only(certificates.unwrap_or_default());
     http.build().expect("a plain client")
 }

@@ -203,25 +203,29 @@ async fn the_prompt_survives_errors_and_interrupts() {
     };
     terminal.shows("as root", 1).await;
     terminal.shows("duet> ", 1).await;
-    // The screen also shows what was typed. The results are sums, so that they do not appear in it.
-    terminal.types("SELECT (100 +\r");
+    // The screen also shows what was typed, and the URL with a port. The results are sums with more
+    // digits than a port, so that they do not appear in either.
+    terminal.types("SELECT (1000000 +\r");
     terminal.shows("duet(> ", 1).await;
     terminal.types("23) AS a, 'b\r");
     terminal.shows("duet'> ", 1).await;
     terminal.types("';\r");
-    terminal.shows("123", 1).await;
-    terminal.types("SELECT nothing; SELECT 200 + 22;\r");
-    terminal.shows("222", 1).await;
-    terminal.types("BEGIN;\r");
+    terminal.shows("1000023", 1).await;
+    terminal.types("SELECT nothing; SELECT 2000000 + 22;\r");
+    terminal.shows("2000022", 1).await;
+    // Lines typed while a statement runs are read after it.
+    terminal.types("SELECT 5000000 + 1;\rSELECT 5000000 + 2;\rBEGIN;\r");
+    terminal.shows("5000001", 1).await;
+    terminal.shows("5000002", 1).await;
     terminal.shows("duet*> ", 1).await;
     terminal.interrupts().await;
-    terminal.types("SELECT 300 + 21 \\watch 0.1\r");
-    terminal.shows("321", 3).await;
+    terminal.types("SELECT 3000000 + 21 \\watch 0.1\r");
+    terminal.shows("3000021", 3).await;
     terminal.interrupts().await;
     assert_eq!(terminal.shown("Interrupted"), 1);
     // Test completion with Tab.
-    terminal.types("sel\t 400 + 20;\r");
-    terminal.shows("420", 1).await;
+    terminal.types("sel\t 4000000 + 20;\r");
+    terminal.shows("4000020", 1).await;
     terminal.types("\\q\r");
     let process = &mut terminal.process;
     let status = wait::until("the prompt ends", SHOW_MAX, async || {
@@ -230,5 +234,5 @@ async fn the_prompt_survives_errors_and_interrupts() {
     let status = status.await;
     assert!(status.success(), "{status}: {}", terminal.text());
     let history = std::fs::read_to_string(home.path().join(".duet_history")).unwrap();
-    assert!(history.contains("400 + 20;"), "{history}");
+    assert!(history.contains("4000000 + 20;"), "{history}");
 }

@@ -398,6 +398,10 @@ impl Read for Batch {
         })
     }
 
+    fn file_bytes(&self, range: &KeyRange) -> Result<u64> {
+        self.base.file_bytes(range)
+    }
+
     fn unrecorded(&self) -> Option<&dyn Snapshot> {
         self.base.unrecorded()
     }

@@ -4,6 +4,7 @@
 //! tests and simulation, and can simulate a crash, which loses all data that was not synced or
 //! flushed. All calls are synchronous and may block.
 
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -88,6 +89,9 @@ pub enum Direction {
 /// The pairs of a scan, in order. After an error there are no more items.
 pub type Scan<'a> = Box<dyn Iterator<Item = Result<Pair>> + 'a>;
 
+/// A function that is called with the key and the value of each pair of a scan.
+pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
+
 /// Reads keys and values as they were at one point in time.
 ///
 /// Snapshots implement it, and so does [`crate::batch::Batch`], which adds its own changes.
@@ -99,6 +103,18 @@ pub trait Read {
     /// [key kind](crate::keys::Kind).
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a>;
 
+    /// Calls `visitor` with the pairs that [`Read::scan`] would return, until it returns
+    /// [`ControlFlow::Break`]. This is faster for many pairs, because they need not be copied.
+    fn visit(&self, range: &KeyRange, direction: Direction, visitor: Visitor<'_>) -> Result<()> {
+        visit_scan(self.scan(range, direction), visitor)
+    }
+
+    /// Estimates how many bytes the pairs in a range take in files. Pairs that are only in memory
+    /// do not count. Engines without files return 0.
+    fn file_bytes(&self, _range: &KeyRange) -> Result<u64> {
+        Ok(0)
+    }
+
     /// Returns the underlying snapshot if this reader records what it reads, and otherwise `None`.
     /// A SERIALIZABLE transaction records its reads, because it can only commit if their results
     /// are still the same. The planner's estimates are not part of that, so they read the snapshot
@@ -106,6 +122,17 @@ pub trait Read {
     fn unrecorded(&self) -> Option<&dyn Snapshot> {
         None
     }
+}
+
+/// Calls `visitor` with the pairs of a scan, until it returns [`ControlFlow::Break`].
+pub(crate) fn visit_scan(scan: Scan<'_>, visitor: Visitor<'_>) -> Result<()> {
+    for pair in scan {
+        let (key, value) = pair?;
+        if visitor(&key, &value).is_break() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// The data at one point in time. A snapshot stays valid until it is dropped, even if its engine is

@@ -17,5 +17,7 @@ pub mod parts;
 pub mod rocks;
 
 pub use batch::{Batch, Savepoint};
-pub use engine::{Direction, Durability, Engine, KeyRange, Op, Pair, Read, Scan, Snapshot, Usage};
+pub use engine::{
+    Direction, Durability, Engine, KeyRange, Op, Pair, Read, Scan, Snapshot, Usage, Visitor,
+};
 pub use error::{Error, Result};

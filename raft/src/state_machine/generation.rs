@@ -181,6 +181,19 @@ impl Read for PinnedSnapshot {
     fn scan<'a>(&'a self, range: &KeyRange, direction: storage::Direction) -> Scan<'a> {
         self.snapshot.scan(range, direction)
     }
+
+    fn visit(
+        &self,
+        range: &KeyRange,
+        direction: storage::Direction,
+        visitor: storage::Visitor<'_>,
+    ) -> storage::Result<()> {
+        self.snapshot.visit(range, direction, visitor)
+    }
+
+    fn file_bytes(&self, range: &KeyRange) -> storage::Result<u64> {
+        self.snapshot.file_bytes(range)
+    }
 }
 
 fn directory(dir: &Path, number: u64) -> PathBuf {

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use rocksdb::{ColumnFamily, DB, DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode};
+use rocksdb::{
+    ColumnFamily, DB, DBRawIteratorWithThreadMode, Range, ReadOptions, SnapshotWithThreadMode,
+};
 
 use self::cell::Cell;
 use super::copies::CopiesView;
 use super::{Database, database_error};
-use crate::engine::{Direction, KeyRange, Pair, Read, Scan};
+use crate::engine::{Direction, KeyRange, Pair, Read, Scan, Visitor, visit_scan};
 use crate::error::Result;
 use crate::memory::map::Map;
 
@@ -82,6 +84,36 @@ impl Read for OwnedSnapshot {
             view.raw_iterator_cf_opt(family, options)
         })
     }
+
+    fn visit(&self, range: &KeyRange, direction: Direction, visitor: Visitor<'_>) -> Result<()> {
+        if range.is_empty() || range.only_key().is_some() || self.copy_of(&range.start).is_some() {
+            return visit_scan(self.scan(range, direction), visitor);
+        }
+        let database = self.cell.borrow_owner();
+        let mut pairs = pairs(database, range, direction, |family, options| {
+            let view = self.cell.borrow_dependent();
+            view.raw_iterator_cf_opt(family, options)
+        })?;
+        while let Some((key, value)) = pairs.iterator.item() {
+            if visitor(key, value).is_break() {
+                return Ok(());
+            }
+            pairs.advance();
+        }
+        pairs.status()
+    }
+
+    fn file_bytes(&self, range: &KeyRange) -> Result<u64> {
+        let Some(end) = range.end.as_deref().filter(|_| !range.is_empty()) else {
+            return Ok(0);
+        };
+        let database = self.cell.borrow_owner();
+        let family = database.family_of_range(range)?;
+        let sizes = database
+            .db
+            .get_approximate_sizes_cf(family, &[Range::new(&range.start, end)]);
+        Ok(sizes.into_iter().sum())
+    }
 }
 
 /// Scans a range of `database`. `open` creates the iterator.
@@ -94,10 +126,20 @@ pub(super) fn scan<'a>(
     if range.is_empty() {
         return Box::new(std::iter::empty());
     }
-    let family = match database.family_of_range(range) {
-        Ok(family) => family,
-        Err(e) => return Box::new(std::iter::once(Err(e))),
-    };
+    match pairs(database, range, direction, open) {
+        Ok(pairs) => Box::new(pairs),
+        Err(e) => Box::new(std::iter::once(Err(e))),
+    }
+}
+
+/// Opens a scan of a range that is not empty.
+fn pairs<'a>(
+    database: &Database,
+    range: &KeyRange,
+    direction: Direction,
+    open: impl FnOnce(&ColumnFamily, ReadOptions) -> DBRawIteratorWithThreadMode<'a, DB>,
+) -> Result<Pairs<'a>> {
+    let family = database.family_of_range(range)?;
     let mut options = ReadOptions::default();
     options.set_iterate_lower_bound(range.start.as_slice());
     if let Some(end) = &range.end {
@@ -108,7 +150,7 @@ pub(super) fn scan<'a>(
         Direction::Forward => iterator.seek_to_first(),
         Direction::Reverse => iterator.seek_to_last(),
     }
-    Box::new(Pairs {
+    Ok(Pairs {
         iterator,
         direction,
         ended: false,
@@ -122,6 +164,22 @@ struct Pairs<'a> {
     ended: bool,
 }
 
+impl Pairs<'_> {
+    fn advance(&mut self) {
+        match self.direction {
+            Direction::Forward => self.iterator.next(),
+            Direction::Reverse => self.iterator.prev(),
+        }
+    }
+
+    /// Returns the error that has ended the scan, if any. RocksDB stops both at the end of the
+    /// range and after an error.
+    fn status(&self) -> Result<()> {
+        let status = self.iterator.status();
+        status.map_err(|e| database_error("scan", &e))
+    }
+}
+
 impl Iterator for Pairs<'_> {
     type Item = Result<Pair>;
 
@@ -130,16 +188,11 @@ impl Iterator for Pairs<'_> {
             return None;
         }
         let Some((key, value)) = self.iterator.item() else {
-            // RocksDB stops both at the end of the range and after an error.
             self.ended = true;
-            let status = self.iterator.status();
-            return status.err().map(|e| Err(database_error("scan", &e)));
+            return self.status().err().map(Err);
         };
         let pair = (key.to_vec(), value.to_vec());
-        match self.direction {
-            Direction::Forward => self.iterator.next(),
-            Direction::Reverse => self.iterator.prev(),
-        }
+        self.advance();
         Some(Ok(pair))
     }
 }

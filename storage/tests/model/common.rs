@@ -1,6 +1,7 @@
 //! Helpers for the tests of engines and batches.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use proptest::prelude::*;
 use storage::{Direction, KeyRange, Read};
@@ -58,8 +59,23 @@ pub fn scan_model(
     pairs
 }
 
+/// Returns the pairs in a range. Checks that [`Read::visit`] finds the same ones, and stops after
+/// the second one if it is told to.
 pub fn scan(read: &dyn Read, range: &KeyRange, direction: Direction) -> Vec<(Vec<u8>, Vec<u8>)> {
-    read.scan(range, direction).map(Result::unwrap).collect()
+    let pairs: Vec<_> = read.scan(range, direction).map(Result::unwrap).collect();
+    for count in [usize::MAX, 2] {
+        let mut visited = Vec::new();
+        let mut visitor = |key: &[u8], value: &[u8]| {
+            visited.push((key.to_vec(), value.to_vec()));
+            match visited.len() < count {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
+        };
+        read.visit(range, direction, &mut visitor).unwrap();
+        assert_eq!(visited, pairs[..pairs.len().min(count)]);
+    }
+    pairs
 }
 
 pub fn delete_range(model: &mut Model, range: &KeyRange) {

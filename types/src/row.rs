@@ -377,6 +377,19 @@ fn put_varint(out: &mut Vec<u8>, mut value: u128) {
 }
 
 fn take_varint(rest: &mut &[u8]) -> Result<u128, MalformedRow> {
+    // Calculations with u64 are faster, and 9 bytes of seven bits fit into it.
+    let mut value = 0_u64;
+    for (at, byte) in rest.iter().enumerate().take(9) {
+        value |= u64::from(byte & 0x7f) << (7 * at);
+        if byte & 0x80 == 0 {
+            *rest = &rest[at + 1..];
+            return Ok(value.into());
+        }
+    }
+    take_long_varint(rest)
+}
+
+fn take_long_varint(rest: &mut &[u8]) -> Result<u128, MalformedRow> {
     let mut value = 0_u128;
     for shift in (0..128).step_by(7) {
         let [byte] = take_fixed(rest)?;
@@ -427,6 +440,22 @@ mod tests {
                 _ => Err(MalformedRow),
             };
             assert_eq!(decode(&encode(1, [(1, &array)])), expected);
+        }
+    }
+
+    #[test]
+    fn numbers_of_all_lengths_are_decoded() {
+        for bits in 0..=128_u32 {
+            let value = 1_u128.checked_shl(bits).unwrap_or(0).wrapping_sub(1);
+            let mut encoded = Vec::new();
+            put_varint(&mut encoded, value);
+            for cut in 0..encoded.len() {
+                assert_eq!(take_varint(&mut &encoded[..cut]), Err(MalformedRow));
+            }
+            encoded.push(7);
+            let mut rest = encoded.as_slice();
+            assert_eq!(take_varint(&mut rest), Ok(value));
+            assert_eq!(rest, [7]);
         }
     }
 

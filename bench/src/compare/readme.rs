@@ -19,8 +19,9 @@ pub fn update(readme: &str, results: &Results, rows: &[Row]) -> Option<String> {
     let (table, date, machine) = (rates(&rows), &results.date, &results.machine);
     Some(format!(
         "{before}{START}\n{table}\n\
-         Measured on {date} with {machine}. [docs/performance.md](docs/performance.md) has the\n\
-         latencies, all other measurements, and the settings.\n\n\
+         Measured on {date} with {machine}.\n\
+         [docs/performance.md](docs/performance.md) has all other measurements and the \
+         settings.\n\n\
          {END}{after}"
     ))
 }
@@ -39,7 +40,7 @@ mod tests {
         let expected = "# Duet\n\n<!-- performance: start -->\n\n\
                         | clients | Duet, at the leader | etcd |\n|---|---|---|\n\
                         | 1 | 200/s | 200/s |\n| 16 | 3,200/s | 3,200/s |\n\n\
-                        Measured on 2026-01-31 with 2 cores (Model), ext4. ";
+                        Measured on 2026-01-31 with 2 cores (Model), ext4.\n";
         assert!(updated.starts_with(expected), "{updated}");
         let end = "\n\n<!-- performance: end -->\n\n## Next\n";
         assert!(updated.ends_with(end), "{updated}");

@@ -205,6 +205,7 @@ impl Database {
             locking: None,
             uploads: None,
             backend_pid: 0,
+            settings: None,
             ip: None,
         };
         let planner = &self.planner;

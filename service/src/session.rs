@@ -1,5 +1,8 @@
 //! The parts of a client's session that outlive a request.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use sql::TimeZone;
 use types::Result;
 use types::sequence::TakenNumber;
@@ -26,6 +29,8 @@ pub struct ClientSession {
     /// some. New objects belong to the first one that exists. Otherwise, the request names the
     /// namespace.
     pub schemas: Vec<String>,
+    /// The settings that the client has changed, such as `app.user`, except for the time zone.
+    pub settings: Arc<BTreeMap<String, String>>,
     /// The numbers that the session has taken from sequences. Empty for HTTP, where `currval` knows
     /// only the numbers of the same request or open transaction.
     pub numbers: Vec<TakenNumber>,

@@ -22,6 +22,7 @@ pub mod query;
 pub mod recreate;
 pub mod sequences;
 pub mod session;
+pub mod settings;
 pub mod shares;
 pub mod statement;
 pub mod temporary;

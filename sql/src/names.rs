@@ -1,6 +1,6 @@
 //! Names of tables, topics and other objects: folding, validation and the default namespace.
 
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName, ObjectNamePart};
+use datafusion::sql::sqlparser::ast::{Function, Ident, ObjectName, ObjectNamePart};
 use types::limits::NAME_MAX_BYTES;
 use types::{Error, ErrorCode, Result};
 
@@ -28,7 +28,8 @@ pub fn no_type(name: &str) -> String {
 }
 
 /// Volatile functions: they return a different value each time.
-pub const CHANGING_FUNCTIONS: [&str; 8] = [
+pub const CHANGING_FUNCTIONS: [&str; 9] = [
+    "clock_timestamp",
     "gen_random_uuid",
     "nextval",
     "random",
@@ -38,6 +39,15 @@ pub const CHANGING_FUNCTIONS: [&str; 8] = [
     "uuid_generate_v4",
     "uuid_v7",
 ];
+
+/// Functions whose result is one of their arguments, which therefore have one type.
+pub const OF_ONE_TYPE: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
+
+/// Returns true for a call of one of the [`CHANGING_FUNCTIONS`].
+pub fn is_changing(call: &Function) -> bool {
+    let name = call.name.0.last().and_then(ObjectNamePart::as_ident);
+    name.is_some_and(|name| CHANGING_FUNCTIONS.contains(&fold(name).as_str()))
+}
 
 /// Returns true for collations that sort texts by their bytes, as all comparisons do.
 pub fn sorts_by_bytes(collation: &str) -> bool {

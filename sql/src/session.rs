@@ -1,5 +1,6 @@
 //! The caller of a statement, and the services that the server provides to the planner.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use types::ids::WallTimeUs;
@@ -36,6 +37,9 @@ pub struct Session<'a> {
     /// `$user` stands for the one with the name of the user. Empty if the client has not chosen a
     /// path.
     pub search_path: &'a [String],
+    /// The settings that the client has changed, such as `app.user`, for `current_setting`. `None`
+    /// if there are none.
+    pub settings: Option<&'a Arc<BTreeMap<String, String>>>,
     /// The time of the statement. NOW() returns it everywhere in the statement.
     pub now: WallTimeUs,
     /// IP address of the client, for the audit log.

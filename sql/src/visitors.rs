@@ -16,6 +16,7 @@ use std::ops::ControlFlow;
 
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
+use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr as Expression, LogicalPlan};
@@ -98,6 +99,28 @@ pub fn transform_expressions(
         })
     });
     Ok(transformed?.data)
+}
+
+/// Returns the plan of the subquery in `expr`, as in `EXISTS (SELECT …)`. Does not search its
+/// operands.
+pub fn subquery_of(expr: &Expression) -> Option<&LogicalPlan> {
+    match expr {
+        Expression::ScalarSubquery(subquery)
+        | Expression::Exists(Exists { subquery, .. })
+        | Expression::InSubquery(InSubquery { subquery, .. })
+        | Expression::SetComparison(SetComparison { subquery, .. }) => Some(&subquery.subquery),
+        _ => None,
+    }
+}
+
+/// Returns true for the right input of a join that is a LATERAL subquery. It can use the columns of
+/// the left input.
+pub fn is_lateral(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Subquery(_) => true,
+        LogicalPlan::SubqueryAlias(alias) => is_lateral(&alias.input),
+        _ => false,
+    }
 }
 
 /// Returns the length of a part of a statement as text, in bytes. It includes long literals, which

@@ -33,7 +33,9 @@ use crate::schema::{PayloadMode, RowOp};
 /// - 9 lets the steps of an index build replace entries that exist already. Builds that support it
 ///   can also read NULLS NOT DISTINCT, GIN indexes, `ON DELETE SET NULL (columns)`, arrays with
 ///   several dimensions, and the column types in [`crate::opaque`].
-pub const APPLY_VERSION: u32 = 9;
+/// - 10 adds no command. Builds that support it can complete a job that changes the type of a
+///   column which foreign keys use.
+pub const APPLY_VERSION: u32 = 10;
 
 /// One entry of the log.
 #[derive(Clone, PartialEq, Message)]

@@ -8,6 +8,9 @@ use crate::{Error, ErrorCode};
 
 /// The version of apply of the first build whose jobs have a time zone ([`Rewrite::time_zone`]).
 pub const TIME_ZONE_VERSION: u32 = 8;
+/// The version of apply of the first build whose jobs can change the type of a column that foreign
+/// keys use.
+pub const RETYPED_KEY_VERSION: u32 = 10;
 
 /// A background job: work on a table that is too large for one log entry. The leader does the work
 /// in steps, and each step is one entry. After a change of leader, the next leader continues from
@@ -114,10 +117,10 @@ impl Rewrite {
     }
 }
 
-/// A primary key that is added to a table.
+/// A primary key that is added to a table, or replaces its primary key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddedKey {
-    /// Columns of the key, in order.
+    /// Columns of the key, in order. Empty if the table will have no primary key.
     pub columns: Vec<ColumnId>,
     /// Name of the constraint, see [`crate::schema::Table::key_name`].
     pub name: Option<String>,

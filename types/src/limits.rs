@@ -41,12 +41,15 @@ pub const SQL_DEPTH_MAX: usize = 64;
 pub const SQL_CHAIN_MAX: usize = 1_000;
 /// Maximum number of joins and set operations (UNION, …) per statement. Beyond: 400 `INVALID_SQL`.
 pub const SQL_SET_OPERATIONS_MAX: usize = 256;
+/// Maximum number of queries in one statement, including subqueries. Each takes the planner about
+/// 50 KB of memory. Beyond: 400 `INVALID_SQL`.
+pub const SQL_QUERIES_MAX: usize = 2_000;
 /// Maximum number of tables that the `*` and `t.*` in one SELECT stand for. A table counts once for
 /// each of them. Beyond: 400 `INVALID_SQL`.
 pub const SQL_WILDCARD_TABLES_MAX: usize = 512;
-/// Deepest nesting of constructs that double the parser's work at each level: subqueries and joins
-/// in FROM, and COALESCE. Beyond: 400 `INVALID_SQL`.
-pub const SQL_TABLE_DEPTH_MAX: usize = 10;
+/// Deepest nesting of constructs that double the work at each level: of subqueries, of parentheses
+/// in FROM and COALESCE, and of joins before their conditions. Beyond: 400 `INVALID_SQL`.
+pub const SQL_DOUBLING_DEPTH_MAX: usize = 10;
 /// Deepest nesting of blocks and IF statements in DO. Beyond: 400 `INVALID_SQL`.
 pub const SQL_BLOCK_DEPTH_MAX: usize = 10;
 /// Maximum number of parameters bound to one statement. Beyond: 400 `INVALID_PARAMETER`.
@@ -71,16 +74,14 @@ pub const PG_CONNECTION_BYTES: usize = 32 * KIB;
 /// Maximum number of connections of PostgreSQL clients that have not logged in yet. One address can
 /// have at most half of them. Beyond: new ones get SQLSTATE 53300.
 pub const PG_STARTING_MAX: usize = 1_024;
-/// Maximum number of settings that one connection of a PostgreSQL client can change. Beyond:
-/// SQLSTATE 54000.
+/// Maximum number of settings that a PostgreSQL connection can change. Beyond: SQLSTATE 54000.
 pub const PG_SETTINGS_MAX: usize = 100;
 /// Largest name, and largest value, of a setting of a PostgreSQL client. Beyond: SQLSTATE 54000.
 pub const PG_SETTING_MAX_BYTES: usize = KIB;
 /// Maximum number of topics that one connection of a PostgreSQL client can LISTEN to. Beyond:
 /// SQLSTATE 54000. Each of them counts as an open stream.
 pub const PG_LISTEN_MAX: usize = 100;
-/// Maximum number of rows that COPY inserts with one statement. Further rows follow in the same
-/// transaction.
+/// Maximum number of rows that COPY inserts with one statement of its transaction.
 pub const PG_COPY_INSERT_ROWS: usize = 2_000;
 /// Size of the values after which COPY inserts them, even if there are fewer than
 /// [`PG_COPY_INSERT_ROWS`] rows.
@@ -162,8 +163,7 @@ pub const SESSION_SEQUENCES_MAX: usize = 100;
 /// Maximum number of sessions with advisory locks. Each user gets a share. Beyond: 429
 /// `RATE_LIMIT_EXCEEDED`.
 pub const LOCK_SESSIONS_MAX: usize = 1_024;
-/// Interval at which the node of a client tells the leader that a session with advisory locks still
-/// exists.
+/// Interval at which a client's node tells the leader that a session with advisory locks exists.
 pub const LOCK_SESSION_INTERVAL_MS: u64 = 5_000;
 /// Time after which a session loses its advisory locks if the leader hears nothing from its node.
 pub const LOCK_SESSION_SILENCE_MAX_MS: u64 = 30_000;
@@ -239,8 +239,7 @@ pub const JOB_LOOK_INTERVAL_MS: u64 = 1_000;
 pub const JOB_WAIT_INTERVAL_MS: u64 = 20;
 /// Longest TTL of rows: 100 years. Beyond: 400 `INVALID_SQL`.
 pub const TTL_MAX_SECONDS: u64 = 100 * 366 * 24 * 3_600;
-/// Maximum number of expired rows that one log entry removes. Beyond: further entries remove the
-/// others.
+/// Maximum number of expired rows that one log entry removes. Others need further entries.
 pub const EXPIRED_ROWS_AT_ONCE_MAX: usize = 1_000;
 /// Maximum size of the expired rows that one log entry removes. Each entry removes at least one
 /// row. Beyond: further entries remove the others.
@@ -273,7 +272,7 @@ pub const VIEW_DEPTH_MAX: usize = 16;
 /// read twice counts twice. Beyond: 400 `SQL_EXECUTION_ERROR`.
 pub const VIEW_TABLES_MAX: usize = 1_000;
 /// Maximum number of indexes of a table. Beyond: 400 `INVALID_INPUT`.
-pub const INDEXES_MAX: usize = 32;
+pub const INDEXES_MAX: usize = 64;
 /// Maximum number of columns and expressions that CREATE INDEX can list, as in PostgreSQL. The time
 /// for finding a name grows with the cube of this number. Beyond: 400 `INVALID_SQL`.
 pub const INDEX_COLUMNS_MAX: usize = 32;
@@ -282,9 +281,11 @@ pub const CHECKS_MAX: usize = 64;
 /// Maximum number of grants. All privileges of one user or role on one object count as one grant.
 /// Beyond: 400 `INVALID_INPUT`.
 pub const GRANTS_MAX: usize = 10_000;
-/// Maximum number of foreign keys of a table, and of tables that reference the same table. Beyond:
-/// 400 `INVALID_INPUT`.
+/// Maximum number of foreign keys of a table. Beyond: 400 `INVALID_INPUT`.
 pub const FOREIGN_KEYS_MAX: usize = 64;
+/// Maximum number of tables that reference the same table. Deleting one of its rows looks for
+/// references in all of them. Beyond: 400 `INVALID_INPUT`.
+pub const REFERENCING_TABLES_MAX: usize = 1_000;
 /// Maximum number of references to missing rows that one transaction can have. Only deferrable
 /// foreign keys allow such references, until the transaction commits. Beyond: 400
 /// `VALUE_TOO_LARGE`.
@@ -484,11 +485,9 @@ pub const STREAM_PAUSE_MS: u64 = 5;
 /// Pause between the arrival of a message and the notification of a PostgreSQL client that uses
 /// LISTEN, so that several messages need only one notification.
 pub const ARRIVALS_PAUSE_MS: u64 = 20;
-/// Time after which a stream without messages sends a comment, so that proxies keep the connection
-/// open.
+/// Time after which a stream without messages sends a comment, so that proxies keep it open.
 pub const STREAM_KEEP_ALIVE_MS: u64 = 10_000;
-/// Interval at which the leader looks for messages that exceed the retention limits of their
-/// topics.
+/// Interval at which the leader looks for messages beyond the retention limits of their topics.
 pub const RETENTION_INTERVAL_MS: u64 = 1_000;
 /// Maximum number of messages that retention scans in one round over all topics. The next round
 /// continues where this one has ended.
@@ -538,8 +537,7 @@ pub const AUDIT_INTERVAL_MS: u64 = 10_000;
 pub const NODE_ID_MAX: u64 = (1 << 53) - 1;
 /// Maximum number of Envelopes packed into one log entry.
 pub const ENTRY_ENVELOPES_MAX: usize = 512;
-/// Size after which the batcher adds no more Envelopes to a log entry. A single Envelope can be
-/// larger.
+/// Size after which the batcher adds no more Envelopes to a log entry. One Envelope can be larger.
 pub const ENTRY_MAX_BYTES: usize = MIB;
 /// Number of applied requests that a node remembers, to tell a client whether its request was
 /// applied. Older requests are unknown.

@@ -115,7 +115,8 @@ pub const TEXT_LENGTH_MAX: u32 = 10_485_760;
 /// Number of decimal places of a second that times have, unless their column declares fewer.
 pub const SECOND_DIGITS_MAX: u8 = 6;
 
-/// The length of a TEXT column that was declared as VARCHAR(n) or CHAR(n), in characters.
+/// The length of a TEXT column that was declared as VARCHAR(n) or CHAR(n), in characters. For an
+/// array, this is the length of its texts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TextLength {
     /// Values have at most this number of characters.
@@ -148,7 +149,8 @@ pub struct Column {
     /// declared as FLOAT before this field existed have the 32-bit type `Float`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_float: bool,
-    /// The length of a column that was declared as VARCHAR(n) or CHAR(n). Its type is `Text`.
+    /// The length of a column that was declared as VARCHAR(n), CHAR(n) or VARCHAR(n)[]. Its type is
+    /// `Text` or an array of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub length: Option<TextLength>,
     /// The precision of a column that was declared as TIMESTAMP(n), TIMESTAMPTZ(n), TIME(n) or

@@ -309,6 +309,11 @@ impl DataType {
         )
     }
 
+    /// Returns true for the types of whole numbers. Equal numbers of these types are equal keys.
+    pub const fn is_whole(self) -> bool {
+        matches!(self, DataType::SmallInt | DataType::Int | DataType::BigInt)
+    }
+
     /// Returns true if values can be in a primary key or an index.
     pub const fn is_indexable(self) -> bool {
         !matches!(self, DataType::Json | DataType::File | DataType::Array(_))

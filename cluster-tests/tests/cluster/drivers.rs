@@ -161,6 +161,11 @@ async fn psycopg() {
 }
 
 #[tokio::test]
+async fn asyncpg() {
+    run_python("asyncpg", &["library.py"]).await;
+}
+
+#[tokio::test]
 async fn sqlalchemy_with_alembic() {
     run_python("sqlalchemy", &["library.py"]).await;
 }

@@ -163,6 +163,7 @@ impl Database {
             types: None,
             temporary: None,
             backend_pid: 0,
+            settings: None,
             locking: None,
         };
         let state = Arc::clone(state);

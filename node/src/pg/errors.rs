@@ -5,7 +5,7 @@ use pgwire::messages::response::NoticeResponse;
 use service::sql::{LOCKS_LOST, TABLES_LOST};
 use types::{Error, ErrorCode};
 
-use super::states;
+use super::{states, violations};
 
 /// Returns the error in PostgreSQL's form.
 pub fn of(error: &Error) -> PgWireError {
@@ -17,7 +17,13 @@ pub fn of(error: &Error) -> PgWireError {
         _ if is_lost(error) => "FATAL",
         _ => "ERROR",
     };
-    with_state(severity, sqlstate(error), &error.message)
+    match with_state(severity, sqlstate(error), &error.message) {
+        PgWireError::UserError(mut info) => {
+            violations::describe(error.code, &mut info);
+            PgWireError::UserError(info)
+        }
+        other => other,
+    }
 }
 
 /// Returns true if the client has lost its advisory locks or its temporary tables.

@@ -23,11 +23,13 @@ mod results;
 mod server;
 mod session;
 mod session_state;
+mod set_config;
 mod settings;
 mod sizes;
 mod states;
 mod temporary;
 mod values;
+mod violations;
 mod words;
 
 pub use self::copy::{Reader as CopyReader, Table as CopyTable};

@@ -3,6 +3,7 @@
 
 mod fetch;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -39,6 +40,7 @@ use super::locks;
 use super::memory::Memory;
 use super::results::{Outcome, Response, ResultRows, outcome};
 use super::session_state::{Chosen, SessionState};
+use super::set_config::SetConfig;
 use super::settings::{ALL, Command, SHOWN_COLUMNS, Settings, column_name, schemas};
 use super::sizes::Sizes;
 use super::words::{first_word, is_about_cursors, is_copy, is_one_of, is_query};
@@ -83,6 +85,7 @@ impl Session {
                 path => schemas(path)?,
             },
             time_zone,
+            custom: BTreeMap::new(),
         };
         Ok(Session {
             client,
@@ -179,6 +182,13 @@ impl Session {
                 Some(Command::Execute) => {
                     let (text, params) = self.prepared(state, text).await.map_err(of)?;
                     self.execute(state, &text, params).await
+                }
+                Some(Command::SetConfig(SetConfig { columns, query })) => {
+                    let arguments = match self.execute(state, &query, params).await? {
+                        Outcome::Rows(rows, _) => rows.first_row().map_err(of)?,
+                        _ => Vec::new(),
+                    };
+                    state.set_config(columns, arguments).map_err(of)
                 }
                 Some(command) => {
                     state.check_discard(&command).map_err(of)?;
@@ -325,7 +335,15 @@ impl Session {
         let columns = match Command::parse(text) {
             Some(Command::Show(name)) if name == ALL => SHOWN_COLUMNS.map(str::to_owned).to_vec(),
             Some(Command::Show(name)) => vec![column_name(&name).to_owned()],
-            Some(Command::SetConfig { .. }) => vec!["set_config".to_owned()],
+            Some(Command::SetConfig(calls)) => {
+                let arguments = self.describe_in(&mut state, &calls.query, &params).await;
+                let columns = calls.columns.into_iter();
+                let columns = columns.map(|column| (column.name, DataType::Text));
+                return Ok(Described {
+                    columns: Some(columns.collect()),
+                    ..arguments.map_err(of)?
+                });
+            }
             Some(Command::Execute) => {
                 let execute = sql::parse::execute(text).map_err(of)?;
                 if !execute.before.is_empty() {

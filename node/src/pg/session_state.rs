@@ -2,6 +2,9 @@
 //! statements, its cursors, and the transaction, advisory locks and temporary tables that it has at
 //! the leader.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use pgwire::api::results::Tag;
 use pgwire::error::PgWireResult;
 use service::session::ClientSession;
@@ -18,9 +21,10 @@ use super::errors;
 use super::locks::ClientLocks;
 use super::named::NamedStatements;
 use super::results::{Outcome, ResultRows};
+use super::set_config::Column;
 use super::settings::{
     ALL, COPY_IN_PARTS, Command, DEFAULT_DEFERRABLE, DEFAULT_READ_ONLY, PUBLIC, SERIALIZABLE,
-    SHOWN_COLUMNS, Settings, column_name, names, schemas,
+    SHOWN_COLUMNS, Settings, check_size, column_name, is_custom, names, schemas,
 };
 use super::temporary::ClientTables;
 
@@ -58,6 +62,9 @@ pub struct Chosen {
     pub schemas: Vec<String>,
     /// The time zone.
     pub time_zone: TimeZone,
+    /// The values of settings whose names have a point, such as `app.user`. Only the client's own
+    /// queries use them.
+    pub custom: BTreeMap<String, String>,
 }
 
 impl Chosen {
@@ -140,6 +147,7 @@ impl SessionState {
             time_zone: Some(self.chosen.time_zone.name().to_owned()),
             backend_pid,
             schemas: self.chosen.schemas.clone(),
+            settings: Arc::new(self.changed_settings()),
             numbers: self.numbers.clone(),
         }
     }
@@ -251,6 +259,85 @@ impl SessionState {
         Ok(())
     }
 
+    /// Changes a setting such as `app.user`. No value means the default, which is an empty text.
+    ///
+    /// # Errors
+    /// VALUE_TOO_LARGE if the session would have too many of them, or for a long value.
+    fn set_custom(&mut self, name: &str, value: Option<String>, is_local: bool) -> Result<()> {
+        let value = value.unwrap_or_default();
+        let others = self.chosen.custom.keys().filter(|known| *known != name);
+        check_size(name, &value, others.count())?;
+        // As in PostgreSQL, the name stays known when the transaction ends.
+        if let Some(transaction) = &mut self.transaction {
+            for chosen in [
+                &mut transaction.after_commit,
+                &mut transaction.after_rollback,
+            ] {
+                chosen.custom.entry(name.to_owned()).or_default();
+            }
+        }
+        let change = |chosen: &mut Chosen| {
+            chosen.custom.insert(name.to_owned(), value.clone());
+        };
+        self.choose(change, is_local);
+        Ok(())
+    }
+
+    /// Returns all settings that the client has changed, except for the time zone.
+    fn changed_settings(&self) -> BTreeMap<String, String> {
+        let mut changed = self.settings.changed().clone();
+        if !self.chosen.schemas.is_empty() {
+            changed.insert("search_path".to_owned(), self.chosen.search_path());
+        }
+        let custom = self.chosen.custom.iter();
+        changed.extend(custom.map(|(name, value)| (name.clone(), value.clone())));
+        changed
+    }
+
+    /// Changes settings as `set_config` does, and returns the new values. `texts` is the row that
+    /// the query of [`SetConfig`](super::set_config::SetConfig) has returned: three values for each
+    /// `set_config`, and one for each `current_setting`. It is empty if there was no row.
+    ///
+    /// # Errors
+    /// As SET.
+    pub fn set_config(
+        &mut self,
+        columns: Vec<Column>,
+        texts: Vec<Option<String>>,
+    ) -> Result<Outcome> {
+        let has_row = !texts.is_empty();
+        let mut texts = texts.into_iter();
+        let (mut fields, mut shown) = (Vec::new(), Vec::new());
+        for column in columns {
+            fields.push(ResultColumn::new(column.name, DataType::Text));
+            let mut next = || texts.next().flatten();
+            let first = next();
+            shown.push(match column.is_change && has_row {
+                true => {
+                    let name = first.unwrap_or_default().to_ascii_lowercase();
+                    let value = next().unwrap_or_default();
+                    let is_local = next().as_deref() == Some("true");
+                    let shown = match name.as_str() {
+                        "timezone" => TimeZone::parse(&value)?.name().to_owned(),
+                        _ => value.clone(),
+                    };
+                    self.command(Command::Set {
+                        name,
+                        value: Some(value),
+                        is_local,
+                    })?;
+                    Value::Text(shown)
+                }
+                false => first.map_or(Value::Null, Value::Text),
+            });
+        }
+        let rows = ResultRows::from(Rows {
+            columns: fields,
+            rows: if has_row { vec![shown] } else { Vec::new() },
+        });
+        Ok(Outcome::Rows(rows, "SELECT"))
+    }
+
     /// Returns the modes of the open transaction, or else those of the next one.
     fn modes(&self) -> TransactionModes {
         match &self.transaction {
@@ -360,7 +447,10 @@ impl SessionState {
             "transaction_isolation" if self.modes().serializable => SERIALIZABLE.to_owned(),
             "transaction_read_only" if self.is_read_only() => "on".to_owned(),
             "transaction_deferrable" if self.modes().deferrable == Some(true) => "on".to_owned(),
-            _ => self.settings.get(name)?,
+            _ => match self.chosen.custom.get(name) {
+                Some(value) => value.clone(),
+                None => self.settings.get(name)?,
+            },
         })
     }
 
@@ -411,24 +501,12 @@ impl SessionState {
                 };
                 self.set_modes(modes)?;
             }
-            Command::Set { name, value, .. } => self.settings.set(&name, value)?,
-            Command::SetConfig {
+            Command::Set {
                 name,
                 value,
                 is_local,
-            } => {
-                let shown = match name.as_str() {
-                    "timezone" => TimeZone::parse(&value)?.name().to_owned(),
-                    _ => value.clone(),
-                };
-                let result = ResultRows::one("set_config".to_owned(), shown);
-                self.command(Command::Set {
-                    name,
-                    value: Some(value),
-                    is_local,
-                })?;
-                return Ok(Outcome::Rows(result, "SELECT"));
-            }
+            } if is_custom(&name) => self.set_custom(&name, value, is_local)?,
+            Command::Set { name, value, .. } => self.settings.set(&name, value)?,
             Command::Show(name) if name == ALL => {
                 return Ok(Outcome::Rows(self.all_settings()?, "SHOW"));
             }
@@ -439,11 +517,13 @@ impl SessionState {
             }
             Command::ResetAll => {
                 self.settings.reset();
+                self.choose(|chosen| chosen.custom.clear(), false);
                 self.select(&[], false);
                 self.set_zone(None, false)?;
             }
             Command::DiscardAll => {
                 self.settings.reset();
+                self.choose(|chosen| chosen.custom.clear(), false);
                 self.select(&[], false);
                 self.set_zone(None, false)?;
                 self.cursors = Cursors::default();
@@ -456,12 +536,15 @@ impl SessionState {
                 return Ok(Outcome::Deallocated(name, tag));
             }
             Command::Notify => {
-                let message = "not supported: NOTIFY; a topic gets its messages from the changes of \
-                               tables";
+                let message = "not supported: NOTIFY; a topic gets its messages from the changes \
+                               of tables";
                 return Err(Error::new(ErrorCode::InvalidSql, message));
             }
             // `Session::run` has executed these statements.
-            Command::Prepare | Command::Execute | Command::SetModes { .. } => {}
+            Command::Prepare
+            | Command::Execute
+            | Command::SetModes { .. }
+            | Command::SetConfig(_) => {}
             // `Session::run` has dropped the temporary tables.
             Command::DiscardTemporary => {}
             Command::DiscardSequences => self.numbers.clear(),
@@ -480,6 +563,7 @@ mod tests {
         let chosen = Chosen {
             schemas: vec!["App".to_owned(), "public".to_owned()],
             time_zone: TimeZone::UTC,
+            custom: BTreeMap::new(),
         };
         let mut state = SessionState::new(Settings::default(), chosen, 0);
         let mut show = |name: &str| match state.command(Command::Show(name.to_owned())) {

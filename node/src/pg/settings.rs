@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sql::parse::creates_by_execute;
-use sql::query::SETTINGS as FIXED;
+use sql::settings::{DEFAULT_SETTINGS as DEFAULTS, SETTINGS as FIXED};
 use sql::temporary::PG_TEMP;
 use types::interval::IntervalStyle;
 use types::limits::{PG_SETTING_MAX_BYTES, PG_SETTINGS_MAX};
 use types::{Error, ErrorCode, Result};
 
-use super::words::{mentions, without_comments};
+use super::set_config::SetConfig;
+use super::words::{identifier, mentions, unquoted, without_comments};
 
 /// The namespace of a session that has not chosen another one.
 pub const PUBLIC: &str = "public";
@@ -53,24 +54,6 @@ const OTHER_VALUES: &[(&str, &str)] = &[
     (INTERVAL_STYLE, VERBOSE),
 ];
 
-/// Default values of settings. They exist because tools ask for them.
-const DEFAULTS: &[(&str, &str)] = &[
-    ("application_name", ""),
-    ("client_min_messages", "notice"),
-    (COPY_IN_PARTS, "off"),
-    ("default_tablespace", ""),
-    ("extra_float_digits", "1"),
-    ("idle_in_transaction_session_timeout", "0"),
-    ("lc_messages", "C"),
-    ("lc_monetary", "C"),
-    ("lc_numeric", "C"),
-    ("lc_time", "C"),
-    ("lock_timeout", "0"),
-    ("row_security", "on"),
-    ("statement_timeout", "0"),
-    ("synchronous_commit", "on"),
-];
-
 /// The name that SHOW has for all settings.
 pub const ALL: &str = "all";
 /// The columns in the result of SHOW ALL.
@@ -109,15 +92,8 @@ pub enum Command {
         /// True for SET LOCAL, which ends with the transaction.
         is_local: bool,
     },
-    /// A query that only calls `set_config`, which returns the new value.
-    SetConfig {
-        /// Name in lower case.
-        name: String,
-        /// The new value.
-        value: String,
-        /// True if the change ends with the transaction.
-        is_local: bool,
-    },
+    /// A query that calls `set_config`, which returns the new values.
+    SetConfig(SetConfig),
     /// SET TRANSACTION or SET SESSION CHARACTERISTICS AS TRANSACTION.
     SetModes {
         /// The modes as text.
@@ -162,7 +138,7 @@ impl Command {
         let second = words.next().unwrap_or_default().to_ascii_uppercase();
         match first.to_ascii_uppercase().as_str() {
             "SET" if second != "CONSTRAINTS" => Some(set(rest)),
-            "SELECT" => set_config(rest),
+            "SELECT" => SetConfig::parse(rest).map(Command::SetConfig),
             "SHOW" if !matches!(second.as_str(), "NAMESPACES" | "TABLES") => {
                 Some(Command::Show(setting(rest)))
             }
@@ -220,7 +196,7 @@ impl Command {
         match self {
             Command::Set { value: None, .. } | Command::ResetAll => "RESET",
             Command::Set { .. } | Command::SetModes { .. } => "SET",
-            Command::SetConfig { .. } => "SELECT",
+            Command::SetConfig(_) => "SELECT",
             Command::Show(_) => "SHOW",
             Command::DiscardAll => "DISCARD ALL",
             Command::DiscardSequences => "DISCARD SEQUENCES",
@@ -251,36 +227,6 @@ fn after<'a>(text: &'a str, word: &str) -> Option<&'a str> {
     let (start, rest) = text.split_at_checked(word.len())?;
     let ends = rest.is_empty() || rest.starts_with(char::is_whitespace);
     (ends && start.eq_ignore_ascii_case(word)).then(|| rest.trim_start())
-}
-
-/// Parses `set_config('name', 'value', false)`. Returns none for any other query.
-fn set_config(query: &str) -> Option<Command> {
-    let call = |text: &'static str| {
-        let (start, rest) = query.split_at_checked(text.len())?;
-        start.eq_ignore_ascii_case(text).then_some(rest)
-    };
-    let arguments = call("set_config(").or_else(|| call("pg_catalog.set_config("))?;
-    let (name, rest) = literal(arguments)?;
-    let (value, rest) = literal(rest.trim_start().strip_prefix(',')?)?;
-    let is_local = rest.trim_start().strip_prefix(',')?.strip_suffix(')')?;
-    Some(Command::SetConfig {
-        name: name.to_ascii_lowercase(),
-        value,
-        is_local: is_local.trim().parse().ok()?,
-    })
-}
-
-/// Splits a string in quotes from the text after it.
-fn literal(text: &str) -> Option<(String, &str)> {
-    let text = text.trim_start().strip_prefix('\'')?;
-    let mut end = 0;
-    loop {
-        end += text.get(end..)?.find('\'')?;
-        match text[end + 1..].starts_with('\'') {
-            true => end += 2,
-            false => return Some((text[..end].replace("''", "'"), &text[end + 1..])),
-        }
-    }
 }
 
 /// Parses the part of a SET statement after SET.
@@ -323,28 +269,6 @@ fn set(text: &str) -> Command {
     let rest = rest.trim_start();
     let value = rest.strip_prefix('=').or_else(|| after(rest, "TO"));
     of(name, value.unwrap_or(rest), is_local)
-}
-
-fn unquoted(text: &str) -> String {
-    let text = text.trim();
-    for quote in ['\'', '"'] {
-        let inner = text
-            .strip_prefix(quote)
-            .and_then(|text| text.strip_suffix(quote));
-        if let Some(inner) = inner {
-            return inner.replace(&format!("{quote}{quote}"), &quote.to_string());
-        }
-    }
-    text.to_owned()
-}
-
-/// Returns the name that an identifier or a string stands for.
-fn identifier(text: &str) -> String {
-    let text = text.trim();
-    match text.starts_with(['"', '\'']) {
-        true => unquoted(text),
-        false => text.to_ascii_lowercase(),
-    }
 }
 
 /// Returns the schemas in a `search_path`. Unqualified names are looked up in them, in order.
@@ -400,14 +324,8 @@ impl Settings {
             let message = format!("parameter \"{name}\" requires a Boolean value");
             return Err(Error::new(ErrorCode::InvalidParameter, message));
         }
-        let is_full = self.0.len() >= PG_SETTINGS_MAX && !self.0.contains_key(name);
-        if is_full || name.len() + value.len() > PG_SETTING_MAX_BYTES {
-            let message = format!(
-                "a connection can have at most {PG_SETTINGS_MAX} settings, each with at most \
-                 {PG_SETTING_MAX_BYTES} bytes"
-            );
-            return Err(Error::new(ErrorCode::ValueTooLarge, message));
-        }
+        let others = self.0.keys().filter(|known| *known != name).count();
+        check_size(name, &value, others)?;
         self.0.insert(name.to_owned(), value);
         Ok(())
     }
@@ -424,6 +342,11 @@ impl Settings {
                 Err(Error::new(ErrorCode::InvalidParameter, message))
             }
         }
+    }
+
+    /// Returns the settings that do not have their default values.
+    pub fn changed(&self) -> &BTreeMap<String, String> {
+        &self.0
     }
 
     /// Returns true if COPY FROM may commit its rows in parts.
@@ -457,6 +380,23 @@ impl Settings {
     }
 }
 
+/// Returns true for a setting such as `app.user`, which has a meaning only for the client.
+pub fn is_custom(name: &str) -> bool {
+    name.contains('.') && name != COPY_IN_PARTS
+}
+
+/// Returns VALUE_TOO_LARGE if a connection that already has `count` settings cannot have this one.
+pub fn check_size(name: &str, value: &str, count: usize) -> Result<()> {
+    if count < PG_SETTINGS_MAX && name.len() + value.len() <= PG_SETTING_MAX_BYTES {
+        return Ok(());
+    }
+    let message = format!(
+        "a connection can have at most {PG_SETTINGS_MAX} settings, each with at most \
+         {PG_SETTING_MAX_BYTES} bytes"
+    );
+    Err(Error::new(ErrorCode::ValueTooLarge, message))
+}
+
 /// Returns true if `value` means the same as `fixed`, the only value of the setting.
 fn is_same(name: &str, fixed: &str, value: &str) -> bool {
     let value = value.to_ascii_lowercase();
@@ -483,14 +423,6 @@ mod tests {
         Some(Command::Set {
             name: name.into(),
             value: Some(value.into()),
-            is_local: false,
-        })
-    }
-
-    fn config(name: &str, value: &str) -> Option<Command> {
-        Some(Command::SetConfig {
-            name: name.into(),
-            value: value.into(),
             is_local: false,
         })
     }
@@ -573,14 +505,6 @@ mod tests {
                 "DEALLOCATE \"s1\"",
                 Some(Command::Deallocate(Some("s1".into()))),
             ),
-            (
-                "SELECT pg_catalog.set_config('search_path', '', false);",
-                config("search_path", ""),
-            ),
-            (
-                "select set_config( 'TimeZone' , 'it''s' , false )",
-                config("timezone", "it's"),
-            ),
             ("LISTEN Orders;", Some(Command::Listen("orders".into()))),
             (
                 "listen \"app.Orders\"",
@@ -588,7 +512,6 @@ mod tests {
             ),
             ("UNLISTEN *", Some(Command::Unlisten(None))),
             ("SELECT set_config('a', 'b', false), 1", None),
-            ("SELECT set_config('a', x, false)", None),
             ("SELECT 1", None),
             ("", None),
         ] {

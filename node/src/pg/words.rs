@@ -83,6 +83,29 @@ pub fn is_about_cursors(text: &str) -> bool {
     is_one_of(first_word(text), &["DECLARE", "FETCH", "MOVE", "CLOSE"])
 }
 
+/// Returns a name or a text without the quotes around it.
+pub fn unquoted(text: &str) -> String {
+    let text = text.trim();
+    for quote in ['\'', '"'] {
+        let inner = text
+            .strip_prefix(quote)
+            .and_then(|text| text.strip_suffix(quote));
+        if let Some(inner) = inner {
+            return inner.replace(&format!("{quote}{quote}"), &quote.to_string());
+        }
+    }
+    text.to_owned()
+}
+
+/// Returns the name that an identifier or a string stands for.
+pub fn identifier(text: &str) -> String {
+    let text = text.trim();
+    match text.starts_with(['"', '\'']) {
+        true => unquoted(text),
+        false => text.to_ascii_lowercase(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

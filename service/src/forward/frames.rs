@@ -1,5 +1,7 @@
 //! The messages on the stream of forwarded calls.
 
+use std::collections::BTreeMap;
+
 use bytes::{Bytes, BytesMut};
 use prost::{Message, Oneof};
 use types::limits::FORWARD_PART_BYTES;
@@ -99,6 +101,9 @@ pub struct ForwardedCall {
     /// The schemas in the search path of the client's session.
     #[prost(string, repeated, tag = "22")]
     pub schemas: Vec<String>,
+    /// The settings that the client's session has changed.
+    #[prost(btree_map = "string, string", tag = "23")]
+    pub settings: BTreeMap<String, String>,
 }
 
 /// A message from the leader, back to the node that the client is connected to.

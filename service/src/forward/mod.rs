@@ -8,7 +8,7 @@ mod frames;
 mod server;
 mod stream;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -110,6 +110,7 @@ impl Forwarder {
             numbers: call.session.numbers.clone(),
             backend_pid: call.session.backend_pid,
             schemas: call.session.schemas.clone(),
+            settings: BTreeMap::clone(&call.session.settings),
             files: call.files.clone(),
             body: call.encoded_body(),
             request: Bytes::copy_from_slice(&call.request),

@@ -256,6 +256,7 @@ fn call_of(forwarded: ForwardedCall) -> Option<Call> {
             numbers: forwarded.numbers,
             backend_pid: forwarded.backend_pid,
             schemas: forwarded.schemas,
+            settings: Arc::new(forwarded.settings),
         },
         files: forwarded.files,
         request: forwarded.request[..].try_into().ok()?,

@@ -5,7 +5,7 @@
 //! client's temporary tables. Only the [`StatementSession`] that it returns has access to the
 //! planner, so no statement skips these checks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql::names::QualifiedName;
@@ -99,6 +99,7 @@ impl Planning {
             time_zone: call.session.zone()?,
             backend_pid: call.session.backend_pid,
             search_path: without_duplicates(&call.session.schemas),
+            settings: Arc::clone(&call.session.settings),
         })
     }
 }
@@ -126,6 +127,8 @@ pub struct StatementSession {
     backend_pid: i32,
     /// See [`Session::search_path`].
     search_path: Vec<String>,
+    /// See [`Session::settings`].
+    settings: Arc<BTreeMap<String, String>>,
 }
 
 impl StatementSession {
@@ -260,6 +263,7 @@ impl StatementSession {
             sequences: Some(&self.sequences),
             uploads: self.uploads.as_ref(),
             backend_pid: self.backend_pid,
+            settings: Some(&self.settings),
             locking: self.locking.as_ref(),
             types: None,
             temporary: self.temporary.as_ref(),

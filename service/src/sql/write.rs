@@ -57,6 +57,8 @@ pub(super) struct Planned {
     audits: Vec<Command>,
     /// The background job that must end before the results can be returned.
     job: Option<JobId>,
+    /// True if the commands only prepare the unit, which must be planned again after `job`.
+    continues: bool,
     /// The background job that must end before the unit can be planned.
     pub waits_for: Option<JobId>,
     /// The rows that the statements lock with FOR UPDATE or FOR SHARE.
@@ -172,6 +174,11 @@ impl StatementBatch<'_> {
                 // Release the turn: writers that wait for the same contended key need not wait for
                 // a job.
                 *turn = None;
+                if let (true, Some(job)) = (planned.continues, planned.job) {
+                    let prepared = self.finish_job(job, Vec::new()).await;
+                    prepared.map_err(|error| at_end(error.into()))?;
+                    return Ok(Attempt::Outdated);
+                }
                 self.applied(planned, &applied).await
             }
             Outcome::Replayed(replayed) => self.replayed(&replayed, unit.statements.len()),
@@ -370,6 +377,7 @@ impl StatementBatch<'_> {
                 false => &mut planned.waits_for,
             };
             *job = job.or(plan.job);
+            planned.continues |= plan.continues;
             if plan.has_effect() {
                 let pushed = self.service.checked(transaction.push(plan));
                 pushed.map_err(at_this)?;
@@ -403,7 +411,9 @@ impl StatementBatch<'_> {
     /// the limit.
     fn envelope(&self, planned: &mut Planned, term: Term, last: usize) -> Result<Envelope> {
         let mut commands = std::mem::take(&mut planned.commands);
-        let mut idempotency = self.idempotency(&planned.results, last);
+        // A retry of the request must not find the results of a part of it.
+        let results = (!planned.continues).then_some(&planned.results);
+        let mut idempotency = results.and_then(|results| self.idempotency(results, last));
         if planned.job.is_some() {
             let deadline = self.deadline_by_wall_clock();
             if sql::attach_request(&mut commands, idempotency.as_ref(), deadline)? {

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use datafusion::sql::sqlparser::ast::{Expr, SetExpr, TableFactor};
 use datafusion::sql::sqlparser::tokenizer::Token;
 use types::Result;
 use types::limits::SQL_MAX_BYTES;
 
 use super::column_sequences::calls;
-use super::dialect::{BoundedDialect, size};
+use super::dialect::size;
 use super::dml::{query, value};
 use super::tokens::{Tokens, invalid};
 use crate::names::CHANGING_FUNCTIONS;
+use crate::query::row_subqueries;
 use crate::statement::{Assignment, InsertValue};
 use crate::visitors::text_length;
 
@@ -90,18 +90,7 @@ fn columns_of_query(tokens: &mut Tokens<'_>, count: usize) -> Result<Vec<InsertV
     }
     // Each subquery has a copy of the query and of the names.
     tokens.charge(count.saturating_mul(size(&query) + count / 4))?;
-    let names: Vec<String> = (0..count).map(|at| format!("\"?{at}\"")).collect();
-    let row = format!("(SELECT 1) AS \"?row\" ({})", names.join(", "));
-    let subquery = |name: &String| {
-        let (text, dialect) = (format!("SELECT {name} FROM {row}"), BoundedDialect::new());
-        let mut column = self::query(&mut Tokens::new(&text, &dialect)?)?;
-        if let SetExpr::Select(select) = &mut *column.body
-            && let Some(from) = select.from.first_mut()
-            && let TableFactor::Derived { subquery, .. } = &mut from.relation
-        {
-            subquery.clone_from(&query);
-        }
-        Ok(InsertValue::Expr(Expr::Subquery(column)))
-    };
-    names.iter().map(subquery).collect()
+    let columns = row_subqueries::columns_of(&query, count);
+    let columns = columns.ok_or_else(|| invalid("the subquery has no columns", at))?;
+    Ok(columns.into_iter().map(InsertValue::Expr).collect())
 }

@@ -52,7 +52,14 @@ pub(super) fn identity(tokens: &mut Tokens<'_>) -> Result<Option<ColumnSequence>
     };
     let mut found = SequenceOptions::default();
     if tokens.take(&Token::LParen) {
-        found = options(tokens)?;
+        let name = match tokens.take_words(&["SEQUENCE", "NAME"]) {
+            true => Some(tokens.qualified_name("a sequence")?),
+            false => None,
+        };
+        found = SequenceOptions {
+            name,
+            ..options(tokens)?
+        };
         tokens.expect(&Token::RParen)?;
     }
     Ok(Some(ColumnSequence {
@@ -201,10 +208,7 @@ pub(super) fn check_column(
     at: Location,
 ) -> Result<()> {
     let is_serial = sequence.kind == SequenceKind::Serial;
-    let is_whole = matches!(
-        data_type,
-        DataType::SmallInt | DataType::Int | DataType::BigInt
-    );
+    let is_whole = data_type.is_whole();
     let message = if !is_whole {
         "identity column type must be smallint, integer, or bigint".to_owned()
     } else if nullable == Some(true) {

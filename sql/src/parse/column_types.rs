@@ -79,10 +79,11 @@ pub(super) fn column_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
         );
         return Err(invalid(&message, at));
     }
-    if element.length.is_some() {
-        let message = "arrays of VARCHAR(n) and CHAR(n) are not supported, because the length \
-                       would not be checked; use TEXT[]";
-        return Err(invalid(message, at));
+    if let Some(TextLength::Char(_)) = element.length {
+        return Err(invalid(
+            "arrays of CHAR(n) are not supported; use VARCHAR(n)[]",
+            at,
+        ));
     }
     if element
         .second_digits
@@ -94,7 +95,10 @@ pub(super) fn column_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     }
     let of = ElementType::try_from(element.data_type);
     let of = of.map_err(|error| invalid(&error.to_string(), at))?;
-    Ok(DataType::Array(of.with_dimensions(dimensions)).into())
+    Ok(ColumnType {
+        length: element.length,
+        ..DataType::Array(of.with_dimensions(dimensions)).into()
+    })
 }
 
 /// Takes the collation of a column with this type, if it is next; see [`collation`].

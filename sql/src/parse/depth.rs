@@ -10,7 +10,9 @@
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan};
-use types::limits::{SQL_CHAIN_MAX, SQL_DEPTH_MAX, SQL_SET_OPERATIONS_MAX, SQL_TABLE_DEPTH_MAX};
+use types::limits::{
+    SQL_CHAIN_MAX, SQL_DEPTH_MAX, SQL_DOUBLING_DEPTH_MAX, SQL_QUERIES_MAX, SQL_SET_OPERATIONS_MAX,
+};
 use types::{Error, Result};
 
 use super::tokens::invalid;
@@ -48,7 +50,7 @@ impl Level {
 /// Refuses a text whose syntax tree could be too deep for a thread's stack.
 pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<()> {
     let mut levels = vec![Level::default()];
-    let mut set_operations = 0;
+    let (mut set_operations, mut queries) = (0, 0);
     let mut repeated = 0;
     let mut last_word = "";
     let mut before = &Token::EOF;
@@ -72,7 +74,7 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<()> {
             Token::Comma => last(&mut levels).end_element(),
             Token::SemiColon => {
                 levels = vec![Level::default()];
-                set_operations = 0;
+                (set_operations, queries) = (0, 0);
             }
             Token::Word(word) => {
                 repeated = if word.value == last_word {
@@ -91,6 +93,11 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<()> {
                             "statement has more than {SQL_SET_OPERATIONS_MAX} joins and set \
                              operations"
                         );
+                        return Err(invalid(&message, at));
+                    }
+                    queries += usize::from(word.keyword == Keyword::SELECT);
+                    if queries > SQL_QUERIES_MAX {
+                        let message = format!("statement has more than {SQL_QUERIES_MAX} queries");
                         return Err(invalid(&message, at));
                     }
                     let level = last(&mut levels);
@@ -134,9 +141,10 @@ fn opened(levels: &mut [Level], before: &Token, at: Location) -> Result<Level> {
             .iter()
             .any(|name| word.value.eq_ignore_ascii_case(name)));
     let doubled = outer.doubled + usize::from(doubles);
-    if doubled > SQL_TABLE_DEPTH_MAX {
+    if doubled > SQL_DOUBLING_DEPTH_MAX {
         let message = format!(
-            "statement has more than {SQL_TABLE_DEPTH_MAX} nested parentheses in FROM or COALESCE"
+            "statement has more than {SQL_DOUBLING_DEPTH_MAX} nested parentheses in FROM or \
+             COALESCE"
         );
         return Err(invalid(&message, at));
     }
@@ -169,9 +177,9 @@ fn note_join(level: &mut Level, before: &Token, keyword: Keyword, at: Location) 
             let needs_condition = !is_cross && !level.is_natural;
             level.is_natural = false;
             level.open_joins += usize::from(needs_condition);
-            if level.open_joins > SQL_TABLE_DEPTH_MAX {
+            if level.open_joins > SQL_DOUBLING_DEPTH_MAX {
                 let message = format!(
-                    "statement has more than {SQL_TABLE_DEPTH_MAX} joins before their conditions"
+                    "statement has more than {SQL_DOUBLING_DEPTH_MAX} joins before their conditions"
                 );
                 return Err(invalid(&message, at));
             }
@@ -229,7 +237,7 @@ fn last(levels: &mut [Level]) -> &mut Level {
 fn joins_queries(keyword: Keyword) -> bool {
     matches!(
         keyword,
-        Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT | Keyword::MINUS | Keyword::JOIN
+        Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT | Keyword::JOIN
     )
 }
 

@@ -31,6 +31,24 @@ const STEPS_MIN: usize = 1_000;
 /// Words that can follow the query of a view in CREATE SCHEMA. They are aliases only after AS.
 const STATEMENTS: [Keyword; 2] = [Keyword::CREATE, Keyword::GRANT];
 
+/// Words that sqlparser reserves, although they can name columns without AS in PostgreSQL.
+const COLUMN_ALIASES: [Keyword; 4] = [
+    Keyword::EXCLUDE,
+    Keyword::EXPLAIN,
+    Keyword::VALUES,
+    Keyword::VIEW,
+];
+
+/// Words that sqlparser reserves, although they can name tables without AS in PostgreSQL.
+const TABLE_ALIASES: [Keyword; 6] = [
+    Keyword::EXPLAIN,
+    Keyword::FORMAT,
+    Keyword::GLOBAL,
+    Keyword::OPEN,
+    Keyword::START,
+    Keyword::VIEW,
+];
+
 /// The words of BETWEEN SYMMETRIC, and whether they negate it.
 const SYMMETRIC: [(&[Keyword], bool); 2] = [
     (&[Keyword::BETWEEN, Keyword::SYMMETRIC], false),
@@ -163,6 +181,13 @@ impl BoundedDialect {
         })))
     }
 
+    /// Parses VALUES as a subquery, as in `x = ANY (VALUES (1), (2))`.
+    fn values(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        let is_list = parser.peek_keyword(Keyword::VALUES)
+            && matches!(parser.peek_nth_token(1).token, Token::LParen);
+        is_list.then(|| parser.parse_query().map(Expr::Subquery))
+    }
+
     /// Parses VARIADIC, which stands before the last argument of a call.
     fn variadic(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         if !parser.parse_keyword(Keyword::VARIADIC) {
@@ -247,6 +272,7 @@ impl Dialect for BoundedDialect {
                     .or_else(|| BoundedDialect::interval(parser))
                     .or_else(|| BoundedDialect::session_value(parser))
                     .or_else(|| BoundedDialect::variadic(parser))
+                    .or_else(|| BoundedDialect::values(parser))
             }
             _ => {
                 self.steps_left.set(0);
@@ -284,8 +310,11 @@ impl Dialect for BoundedDialect {
         self.postgres.is_identifier_part(ch)
     }
 
+    /// In `a>-1`, the minus is a sign. PostgreSQL's rule is that an operator can only end with `+`
+    /// or `-` if it also contains certain other characters. No operator of ours is of this kind,
+    /// except `#-`, which sqlparser recognizes without this method.
     fn is_custom_operator_part(&self, ch: char) -> bool {
-        self.postgres.is_custom_operator_part(ch)
+        !matches!(ch, '+' | '-') && self.postgres.is_custom_operator_part(ch)
     }
 
     fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
@@ -293,11 +322,15 @@ impl Dialect for BoundedDialect {
     }
 
     fn is_column_alias(&self, keyword: &Keyword, _parser: &mut Parser<'_>) -> bool {
-        !STATEMENTS.contains(keyword) && !RESERVED_FOR_COLUMN_ALIAS.contains(keyword)
+        // ON can follow a query without FROM, as in `INSERT … SELECT 1 ON CONFLICT DO NOTHING`.
+        let is_clause = *keyword == Keyword::ON || STATEMENTS.contains(keyword);
+        COLUMN_ALIASES.contains(keyword)
+            || !(is_clause || RESERVED_FOR_COLUMN_ALIAS.contains(keyword))
     }
 
     fn is_table_alias(&self, keyword: &Keyword, _parser: &mut Parser<'_>) -> bool {
-        !STATEMENTS.contains(keyword) && !RESERVED_FOR_TABLE_ALIAS.contains(keyword)
+        TABLE_ALIASES.contains(keyword)
+            || !(STATEMENTS.contains(keyword) || RESERVED_FOR_TABLE_ALIAS.contains(keyword))
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {

@@ -16,7 +16,39 @@ const BEFORE_OPERAND: [&str; 17] = [
     "or", "select", "then", "when", "where",
 ];
 
+/// Keywords of other databases. In PostgreSQL they are ordinary names.
+const OF_OTHERS: [Keyword; 26] = [
+    Keyword::ANTI,
+    Keyword::ASOF,
+    Keyword::CLUSTER,
+    Keyword::CONNECT,
+    Keyword::DISTRIBUTE,
+    Keyword::DIV,
+    Keyword::GLOB,
+    Keyword::MATCH,
+    Keyword::MATCH_CONDITION,
+    Keyword::MATCH_RECOGNIZE,
+    Keyword::MEMBER,
+    Keyword::MINUS,
+    Keyword::OUTPUT,
+    Keyword::PIVOT,
+    Keyword::PREWHERE,
+    Keyword::QUALIFY,
+    Keyword::REGEXP,
+    Keyword::RLIKE,
+    Keyword::SAMPLE,
+    Keyword::SEMI,
+    Keyword::SETTINGS,
+    Keyword::SORT,
+    Keyword::STRAIGHT_JOIN,
+    Keyword::TOP,
+    Keyword::UNPIVOT,
+    Keyword::XOR,
+];
+
 /// Returns the tokens with these corrections:
+/// - keywords of other databases are names;
+/// - `N'text'` is `'text'`;
 /// - string literals on consecutive lines are one literal;
 /// - `x ISNULL` is `x IS NULL`;
 /// - `ORDER BY x USING >` is `ORDER BY x DESC`;
@@ -33,7 +65,8 @@ pub(super) fn corrected(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
     let mut corrected: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     // Position of the last token that is not whitespace, and whether a line has ended after it.
     let (mut last, mut has_line_ended) = (None, false);
-    for token in tokens {
+    for mut token in tokens {
+        plain(&mut token.token);
         if let Token::Whitespace(space) = &token.token {
             has_line_ended |= matches!(
                 space,
@@ -60,6 +93,14 @@ pub(super) fn corrected(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
         match (before.map(|before| &mut before.token), &token.token) {
             (Some(Token::SingleQuotedString(start)), Token::SingleQuotedString(rest))
                 if has_line_ended =>
+            {
+                start.push_str(rest);
+                has_line_ended = false;
+                continue;
+            }
+            // PostgreSQL also replaces the escapes in the rest, which is plain text here.
+            (Some(Token::EscapedStringLiteral(start)), Token::SingleQuotedString(rest))
+                if has_line_ended && !rest.contains('\\') =>
             {
                 start.push_str(rest);
                 has_line_ended = false;
@@ -95,25 +136,15 @@ pub(super) fn corrected(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
                 );
                 return Err(invalid(&message, token.span.start));
             }
-            (Some(before), Token::Word(_)) if is_word(&token, "isnull") => {
-                let is_operator = match before {
-                    Token::Word(word) if word.quote_style.is_none() => {
-                        !BEFORE_OPERAND.contains(&word.value.to_ascii_lowercase().as_str())
-                    }
-                    Token::Word(_) | Token::RParen | Token::RBracket | Token::Number(..) => true,
-                    Token::SingleQuotedString(_) | Token::Placeholder(_) => true,
-                    _ => false,
-                };
-                if is_operator {
-                    for word in ["IS", "NULL"] {
-                        corrected.push(TokenWithSpan {
-                            token: Token::make_keyword(word),
-                            span: token.span,
-                        });
-                    }
-                    (last, has_line_ended) = (corrected.len().checked_sub(1), false);
-                    continue;
+            (Some(before), Token::Word(_)) if is_word(&token, "isnull") && ends_operand(before) => {
+                for word in ["IS", "NULL"] {
+                    corrected.push(TokenWithSpan {
+                        token: Token::make_keyword(word),
+                        span: token.span,
+                    });
                 }
+                (last, has_line_ended) = (corrected.len().checked_sub(1), false);
+                continue;
             }
             (Some(before), Token::Lt | Token::Gt) if keyword(before) == Keyword::USING => {
                 let word = if token.token == Token::Gt {
@@ -131,6 +162,31 @@ pub(super) fn corrected(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
         (last, has_line_ended) = (corrected.len().checked_sub(1), false);
     }
     Ok(corrected)
+}
+
+/// Removes the meaning that a token has only in other databases, or in standard SQL.
+fn plain(token: &mut Token) {
+    match token {
+        Token::Word(word) if OF_OTHERS.contains(&word.keyword) => {
+            word.keyword = Keyword::NoKeyword;
+        }
+        Token::NationalStringLiteral(text) => {
+            *token = Token::SingleQuotedString(std::mem::take(text));
+        }
+        _ => {}
+    }
+}
+
+/// Returns true if an operand can end with this token, so that an operator can follow.
+fn ends_operand(token: &Token) -> bool {
+    match token {
+        Token::Word(word) if word.quote_style.is_none() => {
+            !BEFORE_OPERAND.contains(&word.value.to_ascii_lowercase().as_str())
+        }
+        Token::Word(_) | Token::RParen | Token::RBracket | Token::Number(..) => true,
+        Token::SingleQuotedString(_) | Token::Placeholder(_) => true,
+        _ => false,
+    }
 }
 
 /// Returns true for the name of a type in [`types::opaque`], which sqlparser does not know.

@@ -3,6 +3,8 @@
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use types::value::DataType;
+
 use super::tokens::{RESERVED, keyword};
 
 /// Words after which TABLE begins a query. It also does so at the start of a statement, and after a
@@ -28,12 +30,14 @@ const TIMES: [(Keyword, &str); 4] = [
     (Keyword::LOCALTIMESTAMP, "TIMESTAMP"),
 ];
 
-/// Replaces `TABLE t` by `SELECT * FROM t`, and `CURRENT_TIMESTAMP(3)` by
-/// `CURRENT_TIMESTAMP::TIMESTAMPTZ(3)`.
+/// Replaces `TABLE t` by `SELECT * FROM t`, `CURRENT_TIMESTAMP(3)` by
+/// `CURRENT_TIMESTAMP::TIMESTAMPTZ(3)`, and `x::_text` by `x::text[]`.
 pub(super) fn written_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_short = |token: &TokenWithSpan| {
         let word = keyword(&token.token);
-        word == Keyword::TABLE || TIMES.iter().any(|(function, _)| *function == word)
+        word == Keyword::TABLE
+            || TIMES.iter().any(|(function, _)| *function == word)
+            || element_type(&token.token).is_some()
     };
     if !tokens.iter().any(is_short) {
         return tokens;
@@ -43,7 +47,7 @@ pub(super) fn written_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
     let token = |nth: usize| code.get(nth).map(|at| &tokens[*at].token);
     // The new tokens, each pair with the position after which it belongs.
     let mut added: Vec<(usize, [Token; 2])> = Vec::new();
-    let mut queries = Vec::new();
+    let (mut queries, mut arrays) = (Vec::new(), Vec::new());
     let mut first = Keyword::NoKeyword;
     for (nth, at) in code.iter().enumerate() {
         let word = keyword(&tokens[*at].token);
@@ -60,6 +64,11 @@ pub(super) fn written_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
             (time, after)
         {
             added.push((*at, [Token::DoubleColon, Token::make_keyword(to)]));
+        } else if before == Some(&Token::DoubleColon)
+            && let Some(element) = element_type(&tokens[*at].token)
+        {
+            arrays.push((*at, Token::make_word(element, None)));
+            added.push((*at, [Token::LBracket, Token::RBracket]));
         }
     }
     if added.is_empty() {
@@ -71,6 +80,9 @@ pub(super) fn written_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
             word.keyword = Keyword::SELECT;
         }
     }
+    for (at, element) in arrays {
+        tokens[at].token = element;
+    }
     let mut written = Vec::with_capacity(tokens.len() + 2 * added.len());
     let mut added = added.into_iter().peekable();
     for (at, token) in tokens.into_iter().enumerate() {
@@ -81,6 +93,16 @@ pub(super) fn written_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
         }
     }
     written
+}
+
+/// Returns the type of the elements for the name of an array type in PostgreSQL's catalog, such as
+/// `_text`. Returns `None` for other words.
+fn element_type(token: &Token) -> Option<&str> {
+    let Token::Word(word) = token else {
+        return None;
+    };
+    let element = word.value.strip_prefix('_')?;
+    DataType::by_name(&element.to_ascii_uppercase()).map(|_| element)
 }
 
 /// Returns true if TABLE can begin a query after this token. `first` is the first word of the
@@ -143,6 +165,13 @@ mod tests {
         assert!(parse("SELECT 1 AS table, 2 AS b FROM t").is_ok());
         let error = parse("CREATE TABLE t (table INT)").unwrap_err();
         assert!(error.message.contains("\"table\""), "{error}");
+    }
+
+    #[test]
+    fn array_types_have_names_with_an_underscore() {
+        let short = "SELECT '{a}'::_text, $1::_int4 AS _int4, _bool FROM _bool";
+        let long = "SELECT '{a}'::text[], $1::int4[] AS _int4, _bool FROM _bool";
+        assert_eq!(parse(short).unwrap(), parse(long).unwrap());
     }
 
     #[test]

@@ -354,7 +354,15 @@ impl<'a> Tokens<'a> {
                 name: first,
             });
         }
-        let name = self.name(what)?;
+        // As in PostgreSQL, words such as `user` are not reserved after a point.
+        let name = match unquoted(self.parser.peek_token_ref()) {
+            Some(word) => {
+                let name = word.value.to_ascii_lowercase();
+                self.parser.advance_token();
+                name
+            }
+            None => self.name(what)?,
+        };
         if self.parser.peek_token_ref().token == Token::Period {
             return Err(self.error(&format!(
                 "the name of {what} has at most two parts: namespace.name"

@@ -75,9 +75,12 @@ pub(super) fn plan(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
         table: Table::clone(&found.record),
         draft: Draft::default(),
         waits_for: None,
+        needs_index: false,
         rows: None,
         has_new_rows: false,
         required: required(alter),
+        adds_key: alter.changes.iter().any(adds_key),
+        replaces_key: false,
     };
     edit.draft.expect_unchanged(&found);
     let mut changes: Vec<&TableChange> = alter.changes.iter().collect();
@@ -89,6 +92,9 @@ pub(super) fn plan(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
         is_done |= edit.apply(step)?;
         if edit.waits_for.is_some() {
             break;
+        }
+        if edit.needs_index {
+            return constraints::index_first(context, &found.record, alter);
         }
     }
     let answer = Answer::done(format!("Table {qualified} altered"));
@@ -195,6 +201,7 @@ fn reads_rows(change: &TableChange) -> bool {
             is_required || column.generated.is_some() || !constraints.is_empty()
         }
         TableChange::AddConstraint(_)
+        | TableChange::Type(_)
         | TableChange::Validate(_)
         | TableChange::Nullable {
             nullable: false, ..
@@ -278,6 +285,10 @@ fn new_references(alter: &AlterTable) -> impl Iterator<Item = &ForeignKeyConstra
     })
 }
 
+fn adds_key(change: &TableChange) -> bool {
+    matches!(change, TableChange::AddConstraint(constraint) if is_key(constraint))
+}
+
 fn is_key(constraint: &TableConstraint) -> bool {
     matches!(constraint, TableConstraint::PrimaryKey(_))
 }
@@ -294,6 +305,8 @@ struct Edit<'a> {
     /// The background job that the statement must wait for. It either makes the same change
     /// already, or must end before the change is possible.
     waits_for: Option<JobId>,
+    /// True if the table is large, and a new foreign key needs an index that does not exist.
+    needs_index: bool,
     /// All rows, if the statement has computed new values for them. The statement writes the rows
     /// at its end.
     rows: Option<Vec<StoredRow>>,
@@ -302,6 +315,10 @@ struct Edit<'a> {
     /// The columns that the statement sets to NOT NULL. If it also changes the type of such a
     /// column, the rewritten rows must not contain NULL there.
     required: Vec<&'a str>,
+    /// True if the statement adds a primary key.
+    adds_key: bool,
+    /// True if the statement has dropped the primary key, and the new one has to replace it.
+    replaces_key: bool,
 }
 
 impl Edit<'_> {
@@ -507,7 +524,11 @@ impl Edit<'_> {
         };
         let id = column.id;
         if self.table.primary_key.contains(&id) {
-            let message = format!("column \"{name}\" is in a primary key");
+            let message = format!(
+                "column \"{name}\" is in the primary key; first run ALTER TABLE … DROP CONSTRAINT \
+                 {}",
+                self.table.key_name()
+            );
             return Err(failed(message).into());
         }
         if let Some(job) = column.checked_by {
@@ -523,7 +544,7 @@ impl Edit<'_> {
                 continue;
             }
             foreign_keys::check_unused(self.context, &self.table, &index)?;
-            indexes::remove(&mut self.draft, &self.table, &index);
+            self.remove_index(&index)?;
         }
         let sequences = column_sequences::owned(self.context, &self.table, Some(id))?;
         self.table.columns.retain(|column| column.id != id);
@@ -537,6 +558,19 @@ impl Edit<'_> {
             )
         })?;
         Ok(true)
+    }
+
+    /// Deletes the entries of an index that is no longer in the table's definition.
+    ///
+    /// # Errors
+    /// `SQL_EXECUTION_ERROR` if the statement has copied the rows, because this also creates
+    /// entries, which the deletion would not reach.
+    fn remove_index(&mut self, index: &Index) -> Result<()> {
+        if self.has_new_rows {
+            return Err(combined("dropping an index").into());
+        }
+        indexes::remove(&mut self.draft, &self.table, index);
+        Ok(())
     }
 
     fn rename(&mut self, name: &str, to: &str) -> Result<bool> {

@@ -347,7 +347,12 @@ pub(super) fn set_defaults(
     Ok(())
 }
 
-/// Returns a new sequence for a column. Its name is the one that PostgreSQL would choose.
+/// Returns a new sequence for a column. Without SEQUENCE NAME, its name is the one that PostgreSQL
+/// would choose.
+///
+/// # Errors
+/// `SQL_EXECUTION_ERROR` if the name is taken, and `INVALID_INPUT` if it names another schema than
+/// that of the table.
 pub(super) fn new_of_column(
     context: &Context<'_>,
     draft: &Draft,
@@ -355,6 +360,22 @@ pub(super) fn new_of_column(
     (table, column): (&str, &str),
     options: &SequenceOptions,
 ) -> Result<Sequence> {
+    if let Some(name) = &options.name {
+        let schema = name.namespace.as_ref();
+        if schema.is_some_and(|schema| *schema != namespace.name) {
+            return Err(
+                invalid("not supported: a sequence in another schema than its table").into(),
+            );
+        }
+        let name = name.name.clone();
+        check_new("sequence name", &name)?;
+        if draft.changes(&keys::sequence(namespace.id, &name))
+            || is_taken(context, namespace, &name)?
+        {
+            return Err(failed(format!("relation \"{name}\" already exists")).into());
+        }
+        return Ok(new_sequence(context, namespace, name, options)?);
+    }
     let name_of = |number| generated(table, Some(column), "seq", number);
     let (mut name, mut number) = (name_of(0), 0);
     while draft.changes(&keys::sequence(namespace.id, &name))

@@ -293,10 +293,17 @@ impl Planner {
         if let Some(columns) = columns? {
             return Ok(columns);
         }
-        let columns = self
-            .engine
-            .columns(Arc::clone(read), query, session, &samples);
-        columns.await
+        let columns = |samples: Vec<Param>| {
+            let read = Arc::clone(read);
+            async move { self.engine.columns(read, query, session, &samples).await }
+        };
+        match columns(samples).await {
+            // The query may need texts, as in `$1 || $2`. NULLs have no type there.
+            Err(error) if found.has_unknown() => {
+                columns(found.texts()).await.map_err(|_error| error)
+            }
+            described => described,
+        }
     }
 
     /// Describes a statement that changes rows of the first relation.
@@ -396,6 +403,9 @@ impl Params {
             if !is_known && found.is_some_and(|found| found.is_oid) {
                 self.oids.insert(at);
             }
+            if !is_known && found.is_some_and(|found| found.is_array) {
+                self.arrays.insert(at);
+            }
             if let Some(oid) = found.and_then(|found| found.enum_oid) {
                 self.enums.insert(at, oid);
             }
@@ -418,6 +428,21 @@ impl Params {
             false => sample(self.type_of(at)),
         };
         positions.map(sample).collect()
+    }
+
+    /// Returns true if nothing determines the type of a parameter. It is then a TEXT.
+    fn has_unknown(&self) -> bool {
+        self.types.iter().any(Option::is_none)
+    }
+
+    /// Does the same as [`Params::samples`], with texts for parameters of unknown types.
+    fn texts(&self) -> Vec<Param> {
+        let samples = self.samples().into_iter().zip(&self.types);
+        let samples = samples.map(|(sample, of)| match (of, &sample) {
+            (None, Value::Null) => Value::Text(String::new()),
+            _ => sample,
+        });
+        samples.collect()
     }
 
     fn description(self, columns: Option<Vec<ResultColumn>>) -> Description {

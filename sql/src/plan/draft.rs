@@ -44,6 +44,8 @@ pub struct Plan {
     /// start it, or it is already running. In the second case there is nothing to propose, and the
     /// statement must be planned again after the job.
     pub job: Option<JobId>,
+    /// True if the commands only prepare the statement, which must be planned again after the job.
+    pub continues: bool,
     /// The references that the transaction has to check after the statement or at its end, see
     /// [`Transaction::due`](super::Transaction::due).
     pub deferred: Vec<DeferredReference>,
@@ -60,6 +62,7 @@ impl Plan {
             answer,
             writes: false,
             job: None,
+            continues: false,
             deferred: Vec::new(),
             check_times: None,
         }

@@ -188,6 +188,7 @@ impl Planner {
                     sequences: None,
                     uploads: None,
                     backend_pid: 0,
+                    settings: None,
                     locking: None,
                     types: Some(&types),
                     temporary: None,

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use types::ids::{ColumnId, IndexId};
-use types::limits::{FOREIGN_KEYS_MAX, INDEXES_MAX};
-use types::schema::{ForeignKey, Index, ReferenceAction, Table, TableKind};
-use types::value::DataType;
+use types::limits::{FOREIGN_KEYS_MAX, INDEXES_MAX, REFERENCING_TABLES_MAX};
+use types::schema::{Column, ForeignKey, Index, ReferenceAction, Table, TableKind};
 use types::{Error, ErrorCode};
 
 use super::constraints::{free_index_name, new_name};
 use super::context::{Context, failed, invalid};
-use super::draft::Plan;
+use super::draft::{Draft, Plan, json};
 use super::edits::Edits;
-use super::jobs;
+use super::{jobs, rewrite};
 use crate::catalog::Found;
 use crate::failure::Result;
 use crate::names::QualifiedName;
@@ -225,14 +224,13 @@ fn check_types(
     (columns, parent_columns): (&[ColumnId], &[ColumnId]),
     constraint: &str,
 ) -> types::Result<()> {
-    let is_whole = |of| matches!(of, DataType::SmallInt | DataType::Int | DataType::BigInt);
     for (column, other) in columns.iter().zip(parent_columns) {
         let (Some(column), Some(other)) = (table.column(*column), parent.column(*other)) else {
             continue;
         };
         let (from, to) = (column.data_type, other.data_type);
         let is_same = from == to && enums::id_of(column) == enums::id_of(other);
-        let is_comparable = is_same || is_whole(from) && is_whole(to);
+        let is_comparable = is_same || from.is_whole() && to.is_whole();
         if !is_comparable {
             let message = format!(
                 "foreign key constraint \"{constraint}\" cannot be implemented: key columns \
@@ -321,13 +319,14 @@ fn add_reference(
     if edited.referenced_by.contains(&table.id) {
         return Ok(());
     }
-    if edited.referenced_by.len() >= FOREIGN_KEYS_MAX {
+    if edited.referenced_by.len() >= REFERENCING_TABLES_MAX {
         // Remove the tables that no longer have a foreign key to this table.
         let children = referencing(context, edited)?;
         edited.referenced_by = children.iter().map(|child| child.record.id).collect();
     }
-    if edited.referenced_by.len() >= FOREIGN_KEYS_MAX {
-        let message = format!("at most {FOREIGN_KEYS_MAX} tables can reference the same table");
+    if edited.referenced_by.len() >= REFERENCING_TABLES_MAX {
+        let message =
+            format!("at most {REFERENCING_TABLES_MAX} tables can reference the same table");
         return Err(invalid(message).into());
     }
     edited.referenced_by.push(table.id);
@@ -346,6 +345,34 @@ pub(super) fn referencing(context: &Context<'_>, table: &Table) -> Result<Vec<Fo
         children.extend(child.filter(references));
     }
     Ok(children)
+}
+
+/// Updates the foreign keys of other tables to columns whose types change, because these columns
+/// get new ids. Returns true if there are such foreign keys.
+pub(super) fn follow_types(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &Table,
+    retyped: &[(ColumnId, Column)],
+) -> Result<bool> {
+    let mut is_used = false;
+    for child in referencing(context, table)? {
+        if child.record.id == table.id {
+            // The table's own definition already has the new ids.
+            continue;
+        }
+        let mut after = Table::clone(&child.record);
+        let keys = after.foreign_keys.iter_mut();
+        for key in keys.filter(|key| key.parent == table.id) {
+            rewrite::renumber(&mut key.parent_columns, retyped);
+        }
+        if after != *child.record {
+            is_used = true;
+            draft.expect_unchanged(&child);
+            draft.put(child.key, json(&after));
+        }
+    }
+    Ok(is_used)
 }
 
 /// Returns an error if a foreign key needs an index that is to be dropped.

@@ -19,9 +19,9 @@ use super::index_entries::{IndexedRow, PreparedIndex, owner_and_row};
 use super::{foreign_keys, jobs, temporary, type_users, whole};
 use crate::answer::Answer;
 use crate::catalog::versioned;
-use crate::failure::Result;
+use crate::failure::{Failure, Result};
 use crate::names::{QualifiedName, check_new, fold, generated};
-use crate::query::StoredRow;
+use crate::query::{StoredRow, is_internal_index};
 use crate::statement::{CreateIndex, DropObject, IndexedValue};
 
 /// The name of an indexed expression in error messages.
@@ -384,7 +384,16 @@ pub(super) fn columns_of(table: &Table, index: &Index) -> types::Result<BTreeSet
 pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     temporary::require(context, &drop.name, keys::index_name, "DROP INDEX")?;
     let name = &drop.name.name;
-    let Some((name_key, stored)) = find(context, &drop.name)? else {
+    let found = match find(context, &drop.name) {
+        // The namespace does not exist.
+        Err(Failure::Refused(error))
+            if drop.if_exists && error.code == ErrorCode::TableNotFound =>
+        {
+            return Ok(Plan::nothing(Answer::done(skipping(&error.message))));
+        }
+        found => found?,
+    };
+    let Some((name_key, stored)) = found else {
         let message = format!("index \"{}\" does not exist", drop.name);
         if drop.if_exists {
             return Ok(Plan::nothing(Answer::done(skipping(&message))));
@@ -404,7 +413,18 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     }
     let mut table = Table::clone(&found.record);
     let at = table.indexes.iter().position(|index| index.id == id);
-    let index = table.indexes.remove(at.ok_or_else(missing)?);
+    let at = at.ok_or_else(missing)?;
+    let mut draft = Draft::default();
+    if let Some(hidden) = hidden_name(context, &table, &table.indexes[at])? {
+        draft.delete(name_key);
+        table.indexes[at].name = hidden;
+        put_name(&mut draft, &table, &table.indexes[at]);
+        draft.expect_unchanged(&found);
+        draft.put(found.key, json(&table));
+        audit(context, &mut draft, "DROP INDEX", (&table, name));
+        return Ok(draft.into_plan(Answer::done(format!("Index {name} dropped")))?);
+    }
+    let index = table.indexes.remove(at);
     foreign_keys::check_unused(context, &table, &index)?;
     if index.is_constraint() {
         let message = format!(
@@ -414,12 +434,27 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
         );
         return Err(failed(message).into());
     }
-    let mut draft = Draft::default();
     draft.expect_unchanged(&found);
     draft.put(found.key, json(&table));
     remove(&mut draft, &table, &index);
     audit(context, &mut draft, "DROP INDEX", (&table, name));
     Ok(draft.into_plan(Answer::done(format!("Index {name} dropped")))?)
+}
+
+/// Returns a new name for an index that a foreign key of its table needs. Clients can drop such an
+/// index, as in PostgreSQL, which needs none. It then stays under the name of the foreign key, and
+/// is hidden like an index that was created with the foreign key. Returns `None` for other indexes.
+fn hidden_name(context: &Context<'_>, table: &Table, index: &Index) -> Result<Option<String>> {
+    let mut keys = table.foreign_keys.iter();
+    let key = keys.find(|key| key.index == Some(index.id));
+    let Some(key) = key.filter(|_| !index.unique && !is_internal_index(table, index)) else {
+        return Ok(None);
+    };
+    let name = free_index_name(context, table, |number| match number {
+        0 => key.name.clone(),
+        _ => format!("{}{number}", key.name),
+    })?;
+    Ok(Some(name))
 }
 
 /// Returns the name of the table of an index or a primary key, or `None` if there is none with this

@@ -6,10 +6,10 @@
 //! statement. The rows of a large table are copied by a background job, as for an UPDATE
 //! ([`super::rewrite`]).
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident};
+use datafusion::sql::sqlparser::ast::{DataType as SqlType, Expr, Ident};
 use storage::keys::catalog as keys;
 use types::ids::ColumnId;
-use types::job::{AddedKey, JobWork, Rewrite};
+use types::job::{AddedKey, JobWork, RETYPED_KEY_VERSION, Rewrite};
 use types::limits::JOB_STATEMENT_MAX_BYTES;
 use types::schema::{Column, ENUM_VERSION, Index, Table, TableRewrite};
 use types::value::DataType;
@@ -22,8 +22,10 @@ use super::draft::{Draft, json};
 use super::edits::remove_storage;
 use super::expressions::{columns_in, prepared};
 use super::type_users::{set_type, with_namespaces};
-use super::{column_sequences, jobs, rewrite};
+use super::{column_sequences, foreign_keys, jobs, rewrite};
+use crate::answer::Answer;
 use crate::failure::Result;
+use crate::names::fold;
 use crate::parse::expression_text;
 use crate::query::cast::column_type;
 use crate::query::{StoredRow, enums};
@@ -100,7 +102,8 @@ impl Retyping {
         Ok(Some(Retyping { rewrite }))
     }
 
-    /// Returns the change that gives a table this primary key.
+    /// Returns the change that replaces the primary key of a table. If `key` has no columns, the
+    /// table has no primary key afterwards.
     pub fn of_key(context: &Context<'_>, table: &Table, key: AddedKey) -> Result<Retyping> {
         // Assign each column of the key to itself. Such an assignment fails for NULL, so the job
         // refuses rows without a key.
@@ -128,7 +131,8 @@ impl Retyping {
         &self.rewrite.retyped
     }
 
-    /// Copies `rows`, which are all rows of the table.
+    /// Copies `rows`, which are all rows of the table. Returns true if the draft also changes the
+    /// definitions of other tables.
     pub fn write(
         &self,
         context: &Context<'_>,
@@ -136,8 +140,9 @@ impl Retyping {
         before: &Table,
         after: &mut Table,
         rows: Vec<StoredRow>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         column_sequences::follow_types(context, draft, before, self.columns())?;
+        let is_used = foreign_keys::follow_types(context, draft, before, self.columns())?;
         let storage_id = draft.next_id(context.snapshot(), keys::COUNTER_TABLE)?;
         let target = rewrite::target(before, &self.rewrite, storage_id);
         // Compile the constraints and indexes with the new types. If the table has no rows, nothing
@@ -147,7 +152,7 @@ impl Retyping {
         draft.append(copied.draft);
         remove_storage(draft, before, before.storage_id());
         after.storage_id = Some(storage_id);
-        Ok(())
+        Ok(is_used)
     }
 
     /// Starts a job that copies all rows. Returns the table's definition for the time until the job
@@ -158,9 +163,16 @@ impl Retyping {
         draft: &mut Draft,
         mut table: Table,
     ) -> Result<Table> {
-        // The last step changes the sequences. Check now that this is possible, so that the
-        // statement fails at once and not at the end of the job.
-        column_sequences::follow_types(context, &mut Draft::default(), &table, self.columns())?;
+        // The last step changes sequences and other tables. Check now that this is possible, so
+        // that the statement fails at once and not at the end of the job.
+        let mut last_step = Draft::default();
+        column_sequences::follow_types(context, &mut last_step, &table, self.columns())?;
+        let is_used = foreign_keys::follow_types(context, &mut last_step, &table, self.columns())?;
+        last_step.into_plan(Answer::done(""))?;
+        // Older builds would keep the former ids of the columns in the foreign keys.
+        if is_used || self.definition(&table).foreign_keys != table.foreign_keys {
+            draft.require_version(RETYPED_KEY_VERSION);
+        }
         let storage_id = draft.next_id(context.snapshot(), keys::COUNTER_TABLE)?;
         let changes = self.columns().iter();
         let changes = changes.map(|(_, column)| {
@@ -170,7 +182,10 @@ impl Retyping {
         if let Some(key) = &self.rewrite.added_key {
             let names = key.columns.iter().filter_map(|id| table.column(*id));
             let names: Vec<&str> = names.map(|column| column.name.as_str()).collect();
-            changes.push(format!("ADD PRIMARY KEY ({})", names.join(", ")));
+            changes.push(match names.is_empty() {
+                true => format!("DROP CONSTRAINT {}", table.key_name()),
+                false => format!("ADD PRIMARY KEY ({})", names.join(", ")),
+            });
         }
         let statement = format!(
             "ALTER TABLE {} {}",
@@ -209,7 +224,8 @@ fn check(
         );
         return Err(failed(message).into());
     }
-    check_constraints(table, column)?;
+    check_generated(table, column)?;
+    check_references(context, table, (column, after), change)?;
     let to = after.data_type;
     let refuses = |index: &Index| index.columns.contains(&column.id) && !index.accepts(to);
     let is_key = table.primary_key.contains(&column.id);
@@ -251,8 +267,8 @@ fn check(
     Err(failed(message).into())
 }
 
-/// Refuses a column whose type a generated column or a foreign key depends on.
-fn check_constraints(table: &Table, column: &Column) -> Result<()> {
+/// Refuses a column whose type a generated column depends on.
+fn check_generated(table: &Table, column: &Column) -> Result<()> {
     let name = &column.name;
     if column.generated.is_some() {
         let message = format!("cannot alter type of generated column \"{name}\"");
@@ -270,21 +286,56 @@ fn check_constraints(table: &Table, column: &Column) -> Result<()> {
             return Err(failed(message).into());
         }
     }
-    let own = table.foreign_keys.iter().map(|key| &key.columns);
-    let unique = table.indexes.iter().filter(|index| index.unique);
-    let referenced = unique
-        .map(|index| &index.columns)
-        .chain([&table.primary_key]);
-    let referenced = referenced.filter(|_| !table.referenced_by.is_empty());
-    if own
-        .chain(referenced)
-        .any(|columns| columns.contains(&column.id))
-    {
-        let message = format!(
-            "cannot alter type of column \"{name}\", because a foreign key may use it; drop the \
-             foreign key first"
-        );
-        return Err(failed(message).into());
-    }
     Ok(())
+}
+
+/// Refuses a column that a foreign key uses, unless its values stay equal to those of the other
+/// table. This is certain only for changes from one type of whole numbers to another.
+fn check_references(
+    context: &Context<'_>,
+    table: &Table,
+    (column, after): (&Column, &Column),
+    change: &TypeChange,
+) -> Result<()> {
+    let is_itself = |using: &Expr| match using {
+        Expr::Cast {
+            expr, data_type, ..
+        } if is_whole(data_type) => {
+            matches!(&**expr, Expr::Identifier(name) if fold(name) == column.name)
+        }
+        _ => false,
+    };
+    if column.data_type.is_whole()
+        && after.data_type.is_whole()
+        && change.using.as_ref().is_none_or(is_itself)
+    {
+        return Ok(());
+    }
+    let mut own = table.foreign_keys.iter();
+    let own = own.find(|key| key.columns.contains(&column.id));
+    let mut user = own.map(|key| key.name.clone());
+    for child in foreign_keys::referencing(context, table)? {
+        let mut keys = child.record.foreign_keys.iter();
+        let key =
+            keys.find(|key| key.parent == table.id && key.parent_columns.contains(&column.id));
+        user = user.or_else(|| Some(key?.name.clone()));
+    }
+    let Some(user) = user else {
+        return Ok(());
+    };
+    let message = format!(
+        "cannot alter type of column \"{}\", because foreign key \"{user}\" uses it; drop the \
+         foreign key first",
+        column.name
+    );
+    Err(failed(message).into())
+}
+
+/// Returns true for the types of whole numbers.
+fn is_whole(of: &SqlType) -> bool {
+    use SqlType::{BigInt, Int, Int2, Int4, Int8, Integer, SmallInt};
+    matches!(
+        of,
+        SmallInt(_) | Int2(_) | Int(_) | Integer(_) | Int4(_) | BigInt(_) | Int8(_)
+    )
 }

@@ -23,12 +23,12 @@ use types::{Error, ErrorCode, row};
 
 use super::assignments::Assignments;
 use super::changes::RowChange;
-use super::column_sequences;
 use super::context::Context;
 use super::draft::{Draft, Plan, json};
 use super::jobs::{self, StepResult};
 use super::rows::RowWriter;
 use super::type_users::with_namespaces;
+use super::{column_sequences, foreign_keys};
 use crate::answer::Answer;
 use crate::catalog::{Found, PROVISIONAL_INDEX};
 use crate::failure::Result;
@@ -249,6 +249,7 @@ pub(super) fn session<'a>(
         sequences: Some(sequences),
         uploads: None,
         backend_pid: 0,
+        settings: None,
         locking: None,
         types: Some(types),
         temporary: None,
@@ -300,6 +301,7 @@ pub(super) fn step(
                 if chunk.next.is_none() {
                     let draft = &mut copied.draft;
                     column_sequences::follow_types(context, draft, table, &rewrite.retyped)?;
+                    foreign_keys::follow_types(context, draft, table, &rewrite.retyped)?;
                 }
                 return Ok(StepResult {
                     rows: rows as u64,
@@ -349,13 +351,18 @@ pub(super) fn definition_after(table: &Table, rewrite: &Rewrite) -> Table {
 /// [`Rewrite::retyped`].
 fn with_new_types(table: &Table, columns: &[(ColumnId, Column)]) -> Table {
     let mut after = table.clone();
-    for (before, column) in columns {
-        let keys = after.indexes.iter_mut().map(|index| &mut index.columns);
-        for id in keys.chain([&mut after.primary_key]).flatten() {
-            if id == before {
-                *id = column.id;
-            }
+    for key in &mut after.foreign_keys {
+        renumber(&mut key.columns, columns);
+        renumber(&mut key.delete_columns, columns);
+        if key.parent == table.id {
+            renumber(&mut key.parent_columns, columns);
         }
+    }
+    for index in &mut after.indexes {
+        renumber(&mut index.columns, columns);
+    }
+    renumber(&mut after.primary_key, columns);
+    for (before, column) in columns {
         let place = after.columns.iter_mut().find(|place| place.id == *before);
         if let Some(place) = place {
             *place = column.clone();
@@ -372,6 +379,15 @@ fn with_new_types(table: &Table, columns: &[(ColumnId, Column)]) -> Table {
         }
     }
     after
+}
+
+/// Replaces the ids of columns whose types change with their new ids.
+pub(super) fn renumber(ids: &mut [ColumnId], retyped: &[(ColumnId, Column)]) {
+    for id in ids {
+        if let Some((_, column)) = retyped.iter().find(|(before, _)| before == id) {
+            *id = column.id;
+        }
+    }
 }
 
 /// Rows that were copied to their new keys.

@@ -286,6 +286,7 @@ impl Planner {
                 sequences: None,
                 uploads: None,
                 backend_pid: 0,
+                settings: None,
                 locking: None,
                 types: None,
                 temporary: None,

@@ -342,8 +342,7 @@ fn cast_value(column: &Column, value: Value, to: &SqlType) -> Option<Value> {
         SqlType::Uuid => DataType::Uuid,
         _ => return None,
     };
-    let is_whole = |of| matches!(of, DataType::SmallInt | DataType::Int | DataType::BigInt);
-    let is_same = to == column.data_type || (is_whole(to) && is_whole(column.data_type));
+    let is_same = to == column.data_type || (to.is_whole() && column.data_type.is_whole());
     match is_same && !is_char(column) {
         true => exact_value(value, to),
         false => None,

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use datafusion::arrow::datatypes::{DataType as ArrowType, SchemaRef};
+use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef, Schema, SchemaRef};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::{
     DFSchema, DataFusionError, Result, TableReference, not_impl_err, plan_err,
@@ -33,7 +33,8 @@ use super::functions::average::average;
 use super::functions::percentile::percentile;
 use super::functions::sum::checked_sum;
 use super::functions::variance::variance;
-use super::functions::{self, lenient, session_function};
+use super::functions::{self, collected, lenient, session_function};
+use super::grouped_keys::{self, KeyContext};
 use super::limits::bounded::{self, Budget};
 use super::limits::recursion;
 use super::pg_catalog::{self, PG_CATALOG, PgCatalog};
@@ -86,6 +87,8 @@ pub struct QueryContext<'a> {
     entropy: &'a Arc<dyn Entropy>,
     source: Option<Source<'a>>,
     depends_on_session: AtomicBool,
+    /// True while tables tell DataFusion their primary keys; see [`grouped_keys`].
+    has_keys: AtomicBool,
     budget: Budget,
     views: Arc<PlannedViews>,
     /// The contents of `pg_catalog`. Computed when the statement needs them for the first time.
@@ -106,6 +109,7 @@ impl<'a> QueryContext<'a> {
             entropy,
             source,
             depends_on_session: AtomicBool::new(false),
+            has_keys: AtomicBool::new(false),
             budget: Budget::new(),
             views: Arc::default(),
             pg_catalog: OnceLock::new(),
@@ -142,6 +146,7 @@ impl<'a> QueryContext<'a> {
             entropy: self.entropy,
             source: Some(source),
             depends_on_session: AtomicBool::new(false),
+            has_keys: AtomicBool::new(false),
             budget: self.budget.clone(),
             views: Arc::clone(&self.views),
             pg_catalog: self.pg_catalog.clone(),
@@ -283,7 +288,7 @@ impl<'a> QueryContext<'a> {
             let Some(catalog) = self.pg_catalog() else {
                 return Ok(None);
             };
-            return pg_catalog::table(namespace, name.table(), catalog, source.is_recursive);
+            return pg_catalog::table(namespace, name.table(), catalog);
         }
         let found = source.table(namespace, name.table());
         match found.map_err(storage_error)? {
@@ -317,7 +322,12 @@ impl<'a> QueryContext<'a> {
             false => table,
         };
         let owner = owner(&table, self.session).map(str::to_owned);
+        let key = match self.has_keys.load(Ordering::Relaxed) {
+            true => grouped_keys::of(&table),
+            false => None,
+        };
         let table = StoredTable::new(Arc::clone(&source.read), table, keys, owner)?;
+        let table = table.with_constraints(key);
         Ok(Arc::new(match source.is_recursive {
             true => table.without_flags(),
             false => table,
@@ -392,6 +402,12 @@ fn not_found(name: &str) -> DataFusionError {
     )
 }
 
+impl KeyContext for QueryContext<'_> {
+    fn show_keys(&self, are_shown: bool) {
+        self.has_keys.store(are_shown, Ordering::Relaxed);
+    }
+}
+
 impl ContextProvider for QueryContext<'_> {
     fn get_table_source(&self, name: TableReference) -> Result<Arc<dyn TableSource>> {
         Ok(provider_as_source(self.provider(&name)?))
@@ -414,6 +430,8 @@ impl ContextProvider for QueryContext<'_> {
     }
 
     fn create_cte_work_table(&self, name: &str, schema: SchemaRef) -> Result<Arc<dyn TableSource>> {
+        let fields: Vec<FieldRef> = schema.fields().iter().map(recursion::signed).collect();
+        let schema = Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()));
         Ok(provider_as_source(Arc::new(CteWorkTable::new(
             name, schema,
         ))))
@@ -502,8 +520,9 @@ impl ContextProvider for QueryContext<'_> {
                 Some(function) => Some(Arc::new(function)),
                 None => {
                     let function = self.state.aggregate_functions().get(name)?;
-                    let lenient = lenient::aggregate(function).map(Arc::new);
-                    Some(lenient.unwrap_or_else(|| Arc::clone(function)))
+                    let ours =
+                        lenient::aggregate(function).or_else(|| collected::aggregate(function));
+                    Some(ours.map_or_else(|| Arc::clone(function), Arc::new))
                 }
             },
         }

@@ -246,6 +246,7 @@ fn session_state(rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>) -> Se
         // The first planner that knows an expression plans it. DataFusion's planners come last,
         // because they accept subscripts of any type.
         .with_expr_planners(vec![
+            Arc::new(checkpoints::PlannerCheckpoint),
             Arc::new(NumericSyntax),
             Arc::new(JsonSyntax),
             Arc::new(IntervalSyntax),

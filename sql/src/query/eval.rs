@@ -6,9 +6,9 @@ use std::slice;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
-use datafusion::arrow::datatypes::{DataType as ArrowType, Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType as ArrowType, Schema, SchemaRef};
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::{Expr, ExprSchemable};
+use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
 use types::schema::Table;
@@ -18,6 +18,7 @@ use types::{Error, ErrorCode, Result};
 
 use super::conditions;
 use super::engine::QueryEngine;
+use super::expr_types::ExprTypes;
 use super::expressions::{ExprPlanner, Logical, Scope, physical, rename_excluded};
 use super::failure::{Phase, refusal};
 use super::functions::arithmetic;
@@ -356,7 +357,7 @@ impl QueryEngine {
         scope: &Scope,
         expr: &Expr,
     ) -> datafusion::common::Result<CompiledExpr> {
-        let (_, field): (_, Arc<Field>) = expr.to_field(&scope.schema)?;
+        let field = expr.field(&scope.schema)?;
         let mut used = Vec::new();
         for column in expr.column_refs() {
             used.push(scope.schema.index_of_column(column)?);

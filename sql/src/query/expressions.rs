@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{Field, FieldRef};
+use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::execution::SessionState;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::logical_expr::{Expr, ExprSchemable};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::sql::planner::PlannerContext;
@@ -19,6 +19,7 @@ use types::value::DataType;
 use types::{Error, Result};
 
 use super::context::QueryContext;
+use super::expr_types::ExprTypes;
 use super::failure::{Phase, refusal};
 use super::limits::{expansion, results};
 use super::relations::sql_planner;
@@ -188,7 +189,7 @@ impl Scope {
 
     /// Returns the type of an expression over these columns.
     pub fn type_of(&self, expr: &Expr) -> datafusion::common::Result<DataType> {
-        let (_, field): (_, Arc<Field>) = expr.to_field(&self.schema)?;
+        let field = expr.field(&self.schema)?;
         Ok(convert::data_type(&field))
     }
 

@@ -145,7 +145,7 @@ fn missing_type(message: &str) -> Option<String> {
 }
 
 /// Translates the errors for columns that GROUP BY does not contain.
-fn ungrouped(message: &str) -> Option<String> {
+pub fn ungrouped(message: &str) -> Option<String> {
     let column = between(
         message,
         "column \"",

@@ -1,7 +1,8 @@
 //! The query engine, which evaluates SQL expressions and reads tables.
 //!
-//! Each folder is a layer. Its files use only the folders before it, and [`failure`], which
-//! converts DataFusion's errors and gives them the texts in [`messages`]:
+//! Each folder is a layer. Its files use only the folders before it and two modules: [`expr_types`]
+//! determines the types of expressions, and [`failure`] converts DataFusion's errors, with the
+//! texts in [`messages`]:
 //!
 //! - [`values`] converts values between types.
 //! - [`limits`] limits the time and memory of queries.
@@ -23,6 +24,7 @@
 //!   relations.
 //! - [`context`] resolves names for DataFusion's planner, [`relations`] calls the planner,
 //!   [`views`] plans the queries of views, and [`planned_keys`] plans the keys of tables.
+//!   [`grouped_keys`] plans queries that group rows by a primary key.
 //! - [`explained`] shows the plans of queries.
 //! - [`running`] runs queries, and [`streamed`] returns their rows piece by piece. [`new_tables`]
 //!   runs those whose results become tables.
@@ -36,9 +38,11 @@ mod describe;
 mod engine;
 mod eval;
 mod explained;
+mod expr_types;
 mod expressions;
 mod failure;
 mod functions;
+mod grouped_keys;
 mod joined;
 mod limits;
 mod locked_tables;
@@ -76,20 +80,20 @@ pub use locked_tables::LockedTable;
 pub use over_rows::Relation;
 pub use parquet_reader::ParquetReader;
 pub use parquet_writer::ParquetWriter;
-pub use pg_catalog::{SETTINGS, array_of as pg_array_of, element_of as pg_element_of};
 pub(crate) use pg_catalog::{
     action_name, has_table as has_pg_table, index_keys, is_internal_index,
     is_schema as is_pg_schema, is_table as is_pg_table,
 };
+pub use pg_catalog::{array_of as pg_array_of, element_of as pg_element_of};
 pub use postgres::forget_regexes;
 pub(crate) use postgres::quote_ident;
 pub(crate) use scan::has_subquery;
 pub use scan::{Chunk, ChunkSize, Keep, StoredRow, TargetRows, found_key, rows_from};
 pub use streamed::{ArrowWriter, Portion, RowStream};
 pub(crate) use syntax::ctid::is_used as uses_ctid;
-pub use syntax::params;
 pub(crate) use syntax::result_names::item as result_item;
 pub(crate) use syntax::using::constraint as join_constraint;
+pub use syntax::{params, row_subqueries};
 pub(crate) use system::rows::access_level;
 pub use system::rows::column_default;
 pub use system::{ClusterRow, SystemFacts, TopicOffsetRow, table_columns, table_names};

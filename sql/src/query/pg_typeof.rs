@@ -4,8 +4,9 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 
+use super::expr_types::ExprTypes;
 use super::pg_catalog::{self, TYPE_OF};
 use crate::visitors::transform_plan;
 
@@ -66,6 +67,6 @@ fn type_of(expr: &Expr, schema: &DFSchema) -> Result<u32> {
     {
         return Ok(UNKNOWN);
     }
-    let (_, field) = expr.to_field(schema)?;
+    let field = expr.field(schema)?;
     Ok(pg_catalog::type_oid(&field))
 }

@@ -143,6 +143,10 @@ impl QueryEngine {
         let plan = windows::limit_results(plan)?;
         let plan = analyzer.execute_and_check(plan, config, |_, _| {})?;
         let plan = pg_typeof::plan(implicit_times::plan(plan)?)?;
+        let plan = match is_recursive {
+            true => recursion::align_types(plan)?,
+            false => plan,
+        };
         records::plan(volatile::after_sorts(plan)?)
     }
 

@@ -8,20 +8,24 @@ use datafusion::logical_expr::planner::ContextProvider;
 use datafusion::sql::planner::{ParserOptions, SqlToRel};
 use datafusion::sql::sqlparser::ast;
 
-use super::limits::{grouping_sets, recursion, repeated_queries, tables, with_queries};
+use super::grouped_keys::{self, KeyContext};
+use super::limits::{expansion, grouping_sets, recursion, repeated_queries, tables, with_queries};
 use super::rewrite::{outer_aggregates, outer_rows};
 use super::syntax::{
-    calls, cast_names, group_by, idioms, outer_names, recursive_queries, repeated_columns,
-    result_names, set_functions, table_names, using, value_lists, with_ties,
+    calls, cast_names, group_by, hidden_names, idioms, outer_names, recursive_queries,
+    repeated_columns, result_names, set_functions, table_names, using, value_lists, whole_rows,
+    with_ties,
 };
+use crate::work;
 
 /// Returns DataFusion's plan for a query. The plan contains the queries of views instead of their
 /// names. Its expressions do not behave as in PostgreSQL until the module `rewrite` has changed
 /// them.
-pub fn plan(mut bound: ast::Query, context: &impl ContextProvider) -> Result<LogicalPlan> {
+pub fn plan(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
     let refused = |error: types::Error| DataFusionError::External(Box::new(error));
     tables::check(&bound)?;
     with_queries::check(&bound)?;
+    hidden_names::rename(&mut bound);
     with_ties::translate(&mut bound).map_err(refused)?;
     group_by::expand(&mut bound).map_err(refused)?;
     grouping_sets::check(&bound)?;
@@ -49,16 +53,44 @@ pub fn plan(mut bound: ast::Query, context: &impl ContextProvider) -> Result<Log
     value_lists::type_cells(&mut bound, &plan_of).map_err(refused)?;
     using::rewrite(&mut bound, &plan_of)?;
     repeated_columns::move_to_from(&mut bound);
-    let plan = match plan_of(bound.clone()) {
-        Err(error) if set_functions::name_columns(&mut bound, &plain_rows, &error) => {
-            plan_of(bound)?
+    let planned = match plan_of(bound.clone()) {
+        Err(error) if grouped_keys::may_help(&error) => {
+            context.show_keys(true);
+            let plan = plan_of(bound.clone());
+            context.show_keys(false);
+            plan.and_then(grouped_keys::forget)
         }
-        Err(error) if result_names::is_duplicate_name(&error) && cast_names::assign(&mut bound) => {
-            plan_of(bound)?
-        }
-        plan => plan?,
+        planned => planned,
     };
+    let planned = match planned {
+        Err(error) if set_functions::name_columns(&mut bound, &plain_rows, &error) => {
+            plan_of(bound.clone())
+        }
+        planned => planned,
+    };
+    let planned = match planned {
+        Err(error) if whole_rows::replace_names(&mut bound, &error) => plan_of(bound.clone()),
+        planned => planned,
+    };
+    let mut planned = match planned {
+        Err(error) if result_names::is_duplicate_name(&error) && cast_names::assign(&mut bound) => {
+            plan_of(bound.clone())
+        }
+        planned => planned,
+    };
+    for _ in 0..recursion::WIDENED_MAX {
+        planned = match planned {
+            Err(error) if is_recursive && recursion::widen(&mut bound, &error) => {
+                // Planning again takes time, so stop if the statement was cancelled.
+                work::step(1).map_err(refused)?;
+                plan_of(bound.clone())
+            }
+            _ => break,
+        };
+    }
+    let plan = planned?;
     reads_only.verify_plan(&plan)?;
+    expansion::check_subqueries(&plan)?;
     outer_aggregates::check(&plan)?;
     let plan = outer_rows::plan(plan)?;
     match is_recursive {

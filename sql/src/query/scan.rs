@@ -441,9 +441,14 @@ fn retain_matching(
 /// Returns true if the expression contains a subquery.
 pub(crate) fn has_subquery(expr: &ast::Expr) -> bool {
     let found = visit_expressions(expr, |expr| match expr {
-        ast::Expr::Subquery(_) | ast::Expr::Exists { .. } | ast::Expr::InSubquery { .. } => {
-            ControlFlow::Break(())
-        }
+        ast::Expr::Subquery(_)
+        | ast::Expr::Exists { .. }
+        | ast::Expr::InSubquery { .. }
+        // ARRAY(SELECT …)
+        | ast::Expr::Function(ast::Function {
+            args: ast::FunctionArguments::Subquery(_),
+            ..
+        }) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     });
     found.is_break()

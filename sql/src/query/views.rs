@@ -11,7 +11,6 @@ use std::sync::{Mutex, PoisonError};
 
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
-use datafusion::logical_expr::planner::ContextProvider;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{Query, VisitorMut};
 use types::ids::TableId;
@@ -19,6 +18,7 @@ use types::limits::VIEW_TABLES_MAX;
 use types::schema::{Column, Table, View};
 use types::{Error, ErrorCode};
 
+use super::grouped_keys::KeyContext;
 use super::relations;
 use super::rewrite::view_texts;
 use super::syntax::{params, result_names};
@@ -77,7 +77,7 @@ pub fn query(view: &View) -> Result<Query> {
 pub fn plan(
     mut query: Query,
     columns: &[Column],
-    context: &impl ContextProvider,
+    context: &impl KeyContext,
 ) -> Result<LogicalPlan> {
     result_names::assign(&mut query, false).map_err(external)?;
     let mut planned = named(context, &query, columns);
@@ -89,7 +89,7 @@ pub fn plan(
 }
 
 /// Returns the plan of a query, and gives its columns the names of `columns`.
-fn named(context: &impl ContextProvider, query: &Query, columns: &[Column]) -> Result<LogicalPlan> {
+fn named(context: &impl KeyContext, query: &Query, columns: &[Column]) -> Result<LogicalPlan> {
     let bound = params::bind(query, &[]).map_err(external)?;
     let plan = view_texts::marked(relations::plan(bound, context)?)?;
     check_size(&plan)?;

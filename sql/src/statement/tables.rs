@@ -491,6 +491,8 @@ pub struct AlterSequence {
 /// Options of a sequence. Those that the statement does not contain are `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SequenceOptions {
+    /// SEQUENCE NAME, which only identity columns can have.
+    pub name: Option<QualifiedName>,
     /// AS: the type of the numbers.
     pub data_type: Option<DataType>,
     /// INCREMENT BY: the difference between two numbers.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
 use types::ErrorCode;
-use types::limits::{SQL_CHAIN_MAX, SQL_DEPTH_MAX, SQL_MAX_BYTES, STATEMENTS_MAX};
+use types::limits::{SQL_CHAIN_MAX, SQL_DEPTH_MAX, SQL_MAX_BYTES, SQL_QUERIES_MAX, STATEMENTS_MAX};
 
 use crate::parse::parse;
 
@@ -118,6 +118,21 @@ fn long_chains_are_refused() {
     ] {
         assert!(!parses_quickly(&text), "{}", &text[..40]);
     }
+}
+
+#[test]
+fn the_queries_of_one_statement_are_limited() {
+    let with = |queries: usize| {
+        let queries: Vec<String> = (1..queries)
+            .map(|n| format!("a{n} AS (SELECT 1)"))
+            .collect();
+        format!("WITH {} SELECT 1", queries.join(", "))
+    };
+    assert!(parses_quickly(&with(SQL_QUERIES_MAX)));
+    assert!(!parses_quickly(&with(SQL_QUERIES_MAX + 1)));
+    // Each statement counts on its own.
+    let both = format!("{0}; {0}", with(SQL_QUERIES_MAX));
+    assert!(parses_quickly(&both));
 }
 
 #[test]

@@ -3,13 +3,14 @@
 use types::ids::{ColumnId, JobId};
 use types::job::JobWork;
 use types::limits::ROWS_AT_ONCE_MAX;
-use types::schema::{Check, CheckTime, Index};
+use types::schema::{Check, CheckTime, Index, Table};
 
 use super::Edit;
 use crate::failure::Result;
 use crate::names::{QualifiedName, check_new};
 use crate::plan::constraints::{add_check, has_constraint, index_name, violated_by_rows};
-use crate::plan::context::{failed, invalid};
+use crate::plan::context::{Context, failed, invalid};
+use crate::plan::draft::Plan;
 use crate::plan::edits::Edits;
 use crate::plan::expressions::{columns_in, compile_check};
 use crate::plan::foreign_keys::{add_foreign_key, check_unused};
@@ -18,10 +19,57 @@ use crate::plan::prepared::first_violation;
 use crate::plan::references::check_rows;
 use crate::plan::{indexes, jobs};
 use crate::statement::{
-    CheckConstraint, CreateIndex, ForeignKeyConstraint, IndexKey, IndexedValue, TableConstraint,
-    UniqueConstraint,
+    AlterTable, CheckConstraint, CreateIndex, ForeignKeyConstraint, IndexKey, IndexedValue,
+    TableChange, TableConstraint, UniqueConstraint,
 };
 use crate::time_zone;
+
+/// Returns the plan that creates the index for a new foreign key of a large table. A background job
+/// builds it. The statement has to be planned again after that.
+///
+/// # Errors
+/// `INVALID_INPUT` if the statement has other changes, or if each user has their own rows in the
+/// table.
+pub fn index_first(context: &Context<'_>, table: &Table, alter: &AlterTable) -> Result<Plan> {
+    let key = match alter.changes.as_slice() {
+        [TableChange::AddConstraint(TableConstraint::ForeignKey(key))]
+            if !table.kind.has_owner() =>
+        {
+            key
+        }
+        _ => {
+            let message = format!(
+                "the table has more than {ROWS_AT_ONCE_MAX} rows and no index of the foreign key's \
+                 columns; add the foreign key with a statement of its own"
+            );
+            return Err(invalid(message).into());
+        }
+    };
+    let create = CreateIndex {
+        name: None,
+        if_not_exists: false,
+        unique: false,
+        nulls_not_distinct: false,
+        table: QualifiedName {
+            namespace: Some(table.namespace.clone()),
+            name: table.name.clone(),
+        },
+        keys: key
+            .columns
+            .iter()
+            .map(|name| IndexKey {
+                value: IndexedValue::Column(name.clone()),
+                order: None,
+            })
+            .collect(),
+        included: Vec::new(),
+        condition: None,
+    };
+    Ok(Plan {
+        continues: true,
+        ..indexes::create(context, &create)?
+    })
+}
 
 impl Edit<'_> {
     pub fn add_constraint(&mut self, constraint: &TableConstraint) -> Result<String> {
@@ -49,10 +97,8 @@ impl Edit<'_> {
     }
 
     /// Adds a foreign key. Indexes the existing rows, and checks them unless it is NOT VALID.
-    /// Returns its name.
-    ///
-    /// # Errors
-    /// `INVALID_INPUT` if the table is large and has no index of the columns.
+    /// Returns its name. If the table is large and has no index of the columns, only sets
+    /// [`Edit::needs_index`] or [`Edit::waits_for`].
     fn add_foreign_key(&mut self, constraint: &ForeignKeyConstraint) -> Result<String> {
         const ADD: &str = "ADD CONSTRAINT";
         let mut edits = Edits::default();
@@ -62,11 +108,13 @@ impl Edit<'_> {
         if let Some(index) = index {
             let rows = self.all_rows(ADD)?;
             let Some(rows) = rows else {
-                let message = format!(
-                    "the table has more than {ROWS_AT_ONCE_MAX} rows and no index of the foreign \
-                     key's columns; run CREATE INDEX on ({columns}) first"
-                );
-                return Err(invalid(message).into());
+                let is_alike = |other: &&Index| {
+                    other.columns == index.columns && other.is_plain() && !other.all_owners
+                };
+                let mut indexes = self.table.indexes.iter().filter(is_alike);
+                self.waits_for = indexes.find_map(|other| other.built_by);
+                self.needs_index = self.waits_for.is_none();
+                return Ok(index.name);
             };
             indexes::put_name(&mut self.draft, &self.table, &index);
             let number = self.table.indexes.len() - 1;
@@ -250,12 +298,11 @@ impl Edit<'_> {
         if let Some(at) = table.indexes.iter().position(is_unique) {
             let index = table.indexes.remove(at);
             check_unused(self.context, table, &index)?;
-            indexes::remove(&mut self.draft, table, &index);
+            self.remove_index(&index)?;
             return Ok(true);
         }
-        if name == table.key_name() {
-            let message = "cannot drop the primary key: it identifies rows and messages";
-            return Err(failed(message).into());
+        if table.has_primary_key() && name == table.key_name() {
+            return self.drop_primary_key();
         }
         if if_exists {
             return Ok(false);

@@ -3,7 +3,6 @@
 use types::Error;
 use types::schema::DefaultExpr;
 use types::sequence::Sequence;
-use types::value::DataType;
 
 use super::Edit;
 use crate::catalog::Found;
@@ -72,10 +71,7 @@ impl Edit<'_> {
 
     fn add_identity(&mut self, at: usize, declared: &ColumnSequence) -> Result<bool> {
         let mut column = self.table.columns[at].clone();
-        let is_whole = matches!(
-            column.data_type,
-            DataType::SmallInt | DataType::Int | DataType::BigInt
-        );
+        let is_whole = column.data_type.is_whole();
         if !is_whole {
             let message = "identity column type must be smallint, integer, or bigint";
             return Err(invalid(message).into());

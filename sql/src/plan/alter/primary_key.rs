@@ -1,11 +1,14 @@
-//! Plans ADD PRIMARY KEY.
+//! Plans ADD PRIMARY KEY, and changes that drop a primary key.
 
 use types::job::AddedKey;
+use types::schema::{ForeignKey, PayloadMode};
 use types::{Error, ErrorCode};
 
 use super::Edit;
 use crate::failure::Result;
 use crate::plan::constraints::key_name;
+use crate::plan::context::failed;
+use crate::plan::foreign_keys;
 use crate::plan::retype::Retyping;
 use crate::plan::tables::key_columns;
 use crate::statement::UniqueConstraint;
@@ -15,7 +18,7 @@ impl Edit<'_> {
     /// which they are stored contain the primary key. Returns the constraint's name.
     pub fn add_primary_key(&mut self, constraint: &UniqueConstraint) -> Result<String> {
         let table = &self.table;
-        if table.has_primary_key() {
+        if table.has_primary_key() && !self.replaces_key {
             let name = &table.name;
             let message = format!("multiple primary keys for table \"{name}\" are not allowed");
             return Err(Error::new(ErrorCode::InvalidSql, message).into());
@@ -32,5 +35,57 @@ impl Edit<'_> {
         let retyping = Retyping::of_key(self.context, table, key)?;
         self.copy_rows(retyping, "ADD PRIMARY KEY")?;
         Ok(self.table.key_name())
+    }
+
+    /// Drops the primary key. All rows are copied to keys with generated row ids, as in a table
+    /// that was created without a primary key. If the same statement adds another primary key, only
+    /// that copies the rows.
+    ///
+    /// # Errors
+    /// `SQL_EXECUTION_ERROR` if a foreign key or a topic needs the primary key.
+    pub fn drop_primary_key(&mut self) -> Result<bool> {
+        let table = &self.table;
+        let refused = |what: &str| {
+            let message = format!(
+                "cannot drop constraint {} on table {} because other objects depend on it: {what}",
+                table.key_name(),
+                table.name
+            );
+            Err(failed(message).into())
+        };
+        let mut users = foreign_keys::referencing(self.context, table)?.into_iter();
+        let references = |key: &ForeignKey| key.parent == table.id && key.parent_index.is_none();
+        if let Some(user) = users.find(|child| child.record.foreign_keys.iter().any(references)) {
+            return refused(&format!(
+                "a foreign key of table {} needs it; drop the foreign key first",
+                user.record.name
+            ));
+        }
+        if let Some(key) = table.foreign_keys.iter().find(|key| key.index.is_none()) {
+            let name = &key.name;
+            return refused(&format!(
+                "foreign key {name} uses it to find rows; drop the foreign key first"
+            ));
+        }
+        let mut routes = table.routes.iter();
+        if routes.any(|route| route.payload == PayloadMode::Key) {
+            return refused("the messages of a topic contain it; drop the topic's source first");
+        }
+        if self.adds_key {
+            self.replaces_key = true;
+            return Ok(true);
+        }
+        if let Some(job) = table.jobs().next() {
+            // Wait for the running job, because its steps use the current keys of the rows.
+            self.waits_for = Some(job);
+            return Ok(false);
+        }
+        let none = AddedKey {
+            columns: Vec::new(),
+            name: None,
+        };
+        let retyping = Retyping::of_key(self.context, table, none)?;
+        self.copy_rows(retyping, "DROP CONSTRAINT")?;
+        Ok(true)
     }
 }

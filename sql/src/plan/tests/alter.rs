@@ -136,7 +136,6 @@ fn columns_are_dropped_and_renamed() {
     );
     assert_eq!(row::schema_version(before), Ok(4));
     for (statement, part) in [
-        ("ALTER TABLE t DROP COLUMN id", "primary key"),
         ("ALTER TABLE t DROP COLUMN nothing", "does not exist"),
         ("ALTER TABLE t RENAME nothing TO x", "does not exist"),
         ("ALTER TABLE t RENAME a TO b", "already"),
@@ -321,4 +320,45 @@ fn lookups_use_an_index_if_its_first_column_is_given() {
         database.done("root", "DELETE FROM t WHERE b = 5"),
         "Deleted 5 row(s)"
     );
+}
+
+#[test]
+fn a_primary_key_stays_while_others_need_it() {
+    let database = Database::new();
+    for text in [
+        "CREATE NAMESPACE demo",
+        "CREATE TABLE p (id INT PRIMARY KEY, v INT)",
+        "CREATE TABLE c (a INT REFERENCES p, b INT, PRIMARY KEY (a, b))",
+        "CREATE TABLE s (id INT PRIMARY KEY, v INT)",
+        "CREATE TOPIC demo.e",
+        "ALTER TOPIC demo.e ADD SOURCE demo.s ON INSERT WITH (payload = 'key')",
+    ] {
+        database.ok("root", text);
+    }
+    for (statement, part) in [
+        (
+            "ALTER TABLE p DROP CONSTRAINT p_pkey",
+            "a foreign key of table c needs it",
+        ),
+        ("ALTER TABLE p DROP id", "is in the primary key"),
+        (
+            "ALTER TABLE c DROP CONSTRAINT c_pkey",
+            "foreign key c_a_fkey uses it to find rows",
+        ),
+        (
+            "ALTER TABLE s DROP CONSTRAINT s_pkey",
+            "the messages of a topic contain it",
+        ),
+        (
+            "ALTER TABLE s DROP id, ADD PRIMARY KEY (v)",
+            "is in the primary key",
+        ),
+    ] {
+        let error = database.refused("root", statement);
+        assert!(error.message.contains(part), "{statement}: {error}");
+    }
+    database.ok("root", "ALTER TABLE c DROP CONSTRAINT c_a_fkey");
+    database.ok("root", "ALTER TABLE p DROP CONSTRAINT p_pkey");
+    database.ok("root", "ALTER TABLE p DROP id");
+    assert!(database.texts("root", "SELECT * FROM p").is_empty());
 }

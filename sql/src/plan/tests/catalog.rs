@@ -314,6 +314,7 @@ fn all_tables(database: &Database, user: &str) -> Vec<String> {
         sequences: None,
         uploads: None,
         backend_pid: 0,
+        settings: None,
         locking: None,
         types: None,
         temporary: None,

@@ -329,12 +329,12 @@ fn new_types_must_fit_the_constraints_of_a_table() {
             "used by a generated column",
         ),
         (
-            "ALTER TABLE parent ALTER id TYPE BIGINT",
-            "a foreign key may use it",
+            "ALTER TABLE parent ALTER id TYPE TEXT",
+            "foreign key \"c_p_fkey\" uses it",
         ),
         (
-            "ALTER TABLE c ALTER p TYPE BIGINT",
-            "a foreign key may use it",
+            "ALTER TABLE c ALTER p TYPE BIGINT USING p + 1",
+            "foreign key \"c_p_fkey\" uses it",
         ),
         (
             "INSERT INTO parent VALUES (3, 'x', 5)",

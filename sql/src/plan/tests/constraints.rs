@@ -223,7 +223,6 @@ fn constraints_are_added_and_dropped() {
             "DROP CONSTRAINT t_y_key",
             "constraint \"t_y_key\" of relation \"t\" does not exist",
         ),
-        ("DROP CONSTRAINT t_pkey", "primary key"),
         ("ADD CONSTRAINT t_x_check CHECK (y > 0)", "already exists"),
     ] {
         let error = database.refused("root", &format!("ALTER TABLE t {change}"));

@@ -23,6 +23,7 @@ fn describe(database: &Database, role: Role, text: &str) -> Result<Description, 
         sequences: None,
         uploads: None,
         backend_pid: 0,
+        settings: None,
         locking: None,
         types: None,
         temporary: None,
@@ -105,12 +106,50 @@ fn parameters_have_the_types_of_their_columns() {
 }
 
 #[test]
+fn casts_and_other_values_determine_the_types_of_parameters() {
+    use DataType::{BigInt, Boolean, DateTime, Int, Interval, Json, Numeric, Text, Uuid};
+    let database = shared();
+    for (text, params) in [
+        (
+            "SELECT $1::INT, $2::UUID, CAST($3 AS NUMERIC(8, 2))",
+            &[Int, Uuid, Numeric(None)][..],
+        ),
+        (
+            "SELECT now() - $1::INTERVAL, $2::TIMESTAMPTZ",
+            &[Interval, DateTime],
+        ),
+        // The first use counts.
+        ("SELECT id FROM t WHERE id = $1 OR word = $1::TEXT", &[Int]),
+        ("SELECT id FROM t WHERE $1 = 0 OR v = $1", &[Int]),
+        (
+            "SELECT id FROM t WHERE $1 IS TRUE AND NOT $2",
+            &[Boolean, Boolean],
+        ),
+        (
+            "SELECT coalesce($1, v), greatest($2, id) FROM t",
+            &[BigInt, Int],
+        ),
+        (
+            "UPDATE t SET v = CASE WHEN $1 > 9 THEN $2 ELSE v END",
+            &[Int, BigInt],
+        ),
+        ("SELECT id FROM t LIMIT $1 OFFSET $2", &[BigInt, BigInt]),
+        ("SELECT '{}'::JSONB @> $1, $2 || $3", &[Json, Text, Text]),
+    ] {
+        let described = describe(&database, Role::System, text).expect(text);
+        assert_eq!(described.params, params, "{text}");
+    }
+}
+
+#[test]
 fn a_parameter_of_any_is_an_array() {
     let database = shared();
     for (text, params) in [
         ("SELECT word FROM t WHERE v = $1 AND id = ANY ($2)", 1..2),
         ("DELETE FROM t WHERE word <> ALL ($1)", 0..1),
         ("SELECT word FROM t WHERE id = $1", 0..0),
+        ("SELECT * FROM unnest($1::INT[], $2::TEXT[])", 0..2),
+        ("SELECT '{}'::JSONB #>> $1", 0..1),
     ] {
         let described = describe(&database, Role::System, text).expect(text);
         assert_eq!(described.array_params, params.collect::<Vec<_>>(), "{text}");

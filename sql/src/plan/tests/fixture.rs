@@ -391,6 +391,7 @@ impl Database {
             sequences: Some(&self.sequences),
             uploads: self.uploads.as_ref(),
             backend_pid: 0,
+            settings: None,
             locking: None,
             types: None,
             temporary,

@@ -426,11 +426,14 @@ fn a_job_checks_the_references_of_a_large_table() {
     let rows: Vec<String> = (100..1200).map(|id| format!("({id}, 1, 3)")).collect();
     database.ok("root", &format!("INSERT INTO c VALUES {}", rows.join(", ")));
     let add = "ALTER TABLE c ADD CONSTRAINT f FOREIGN KEY (x) REFERENCES p ON DELETE CASCADE";
-    let error = database.refused("root", add);
+    // The key needs an index, which another job builds first.
+    let plan = database.plan("root", add).unwrap();
+    assert!(plan.continues && plan.job.is_some());
+    let error = database.refused("root", &format!("{add}, ADD y INT"));
     assert_error(
         &error,
         ErrorCode::InvalidInput,
-        "run CREATE INDEX on (x) first",
+        "with a statement of its own",
     );
     database.ok("root", "CREATE INDEX by_x ON c (x)");
     let plan = database.plan("root", add).unwrap();

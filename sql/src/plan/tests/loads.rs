@@ -56,6 +56,7 @@ impl Open<'_> {
             sequences: None,
             uploads: None,
             backend_pid: 0,
+            settings: None,
             locking: None,
             types: None,
             temporary: None,

@@ -301,6 +301,7 @@ fn a_failed_execute_as_user_is_audited() {
         sequences: None,
         uploads: None,
         backend_pid: 0,
+        settings: None,
         locking: None,
         types: None,
         temporary: None,

@@ -88,6 +88,7 @@ fn names_in_a_view_keep_their_meaning() {
         sequences: None,
         uploads: None,
         backend_pid: 0,
+        settings: None,
         locking: None,
         types: None,
         temporary: None,

@@ -1,6 +1,6 @@
-//! AVG of DECIMAL, NUMERIC and intervals. The average of numbers is a NUMERIC with as many digits
-//! as in PostgreSQL. DataFusion's function returns only four digits more than the values have, and
-//! truncates the others.
+//! AVG of integers, DECIMAL, NUMERIC and intervals. The average of numbers is a NUMERIC with as
+//! many digits as in PostgreSQL. DataFusion's function returns a DOUBLE for integers. For a
+//! DECIMAL, it returns only four digits more than the values have, and truncates the others.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,13 +8,15 @@ use std::sync::Arc;
 use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::BigInt;
 use datafusion::arrow::array::types::{Decimal128Type, Decimal256Type, Int64Type};
-use datafusion::arrow::array::{ArrayRef, AsArray};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, PrimitiveArray, new_empty_array,
+};
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef, i256};
 use datafusion::common::{DataFusionError, Result, ScalarValue, internal_err};
 use datafusion::functions_aggregate::average::avg_udaf;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility,
+    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility,
 };
 use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
@@ -28,6 +30,8 @@ use crate::query::values::{convert, numerics};
 
 /// Precision of the sum, in decimal digits.
 const SUM_PRECISION: u8 = 76;
+/// The type to which integers are converted. It can represent every 64-bit integer.
+pub const WHOLE: ArrowType = ArrowType::Decimal128(20, 0);
 
 /// Returns the function AVG.
 pub fn average() -> AggregateUDF {
@@ -65,6 +69,7 @@ impl AggregateUDFImpl for Average {
         match given {
             [number] if numerics::is_numeric(number) => Ok(given.to_vec()),
             [interval] if is_interval(interval) => Ok(vec![INTERVAL]),
+            [whole] if whole.is_integer() => Ok(vec![WHOLE]),
             _ => super::coerced(&self.inner, given),
         }
     }
@@ -121,16 +126,25 @@ impl AggregateUDFImpl for Average {
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
         let field = args.expr_fields.first();
-        field.is_none_or(|field| scale_of(field.data_type()).is_none())
-            && !totals::is_ours(&args)
-            && self.inner.groups_accumulator_supported(args)
+        match field.and_then(|field| scale_of(field.data_type())) {
+            Some(_) => !args.is_distinct,
+            None => !totals::is_ours(&args) && self.inner.groups_accumulator_supported(args),
+        }
     }
 
     fn create_groups_accumulator(
         &self,
         args: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn GroupsAccumulator>> {
-        self.inner.create_groups_accumulator(args)
+        let field = args.expr_fields.first();
+        match field.and_then(|field| scale_of(field.data_type())) {
+            Some(scale) => Ok(Box::new(DecimalAverages {
+                sums: Vec::new(),
+                counts: Vec::new(),
+                scale,
+            })),
+            None => self.inner.create_groups_accumulator(args),
+        }
     }
 
     fn create_sliding_accumulator(
@@ -179,6 +193,19 @@ impl DecimalAverage {
     }
 }
 
+/// Returns the average of `count` DECIMALs with this sum, or NULL if there are none.
+fn quotient_of(sum: i256, count: i64, scale: i8) -> Result<ScalarValue> {
+    if count == 0 {
+        return Ok(ScalarValue::BinaryView(None));
+    }
+    let sum = BigInt::from_signed_bytes_le(&sum.to_le_bytes());
+    let sum = BigDecimal::new(sum, i64::from(scale));
+    match quotient(&sum, &BigDecimal::from(count)) {
+        Some(average) => totals::encoded(&average),
+        None => internal_err!("an average needs at least one value"),
+    }
+}
+
 fn too_large() -> DataFusionError {
     DataFusionError::External(Box::new(out_of_range("numeric")))
 }
@@ -195,15 +222,7 @@ impl Accumulator for DecimalAverage {
             sum = values.fold(i256::ZERO, i256::wrapping_add);
             count = i64::try_from(distinct.len()).map_err(|_| too_large())?;
         }
-        if count == 0 {
-            return Ok(ScalarValue::BinaryView(None));
-        }
-        let sum = BigInt::from_signed_bytes_le(&sum.to_le_bytes());
-        let sum = BigDecimal::new(sum, i64::from(self.scale));
-        match quotient(&sum, &BigDecimal::from(count)) {
-            Some(average) => totals::encoded(&average),
-            None => internal_err!("an average needs at least one value"),
-        }
+        quotient_of(sum, count, self.scale)
     }
 
     fn size(&self) -> usize {
@@ -258,5 +277,112 @@ impl Accumulator for DecimalAverage {
 
     fn supports_retract_batch(&self) -> bool {
         self.distinct.is_none()
+    }
+}
+
+/// Same as [`DecimalAverage`], for many groups at once and without DISTINCT.
+struct DecimalAverages {
+    /// The sum of each group.
+    sums: Vec<i256>,
+    /// The number of values in each group.
+    counts: Vec<i64>,
+    scale: i8,
+}
+
+impl DecimalAverages {
+    fn resize(&mut self, groups: usize) {
+        self.sums.resize(groups, i256::ZERO);
+        self.counts.resize(groups, 0);
+    }
+
+    fn add(&mut self, group: usize, sum: i256, count: i64) -> Result<()> {
+        self.sums[group] = self.sums[group].checked_add(sum).ok_or_else(too_large)?;
+        self.counts[group] += count;
+        Ok(())
+    }
+}
+
+impl GroupsAccumulator for DecimalAverages {
+    fn update_batch(
+        &mut self,
+        values: &[ArrayRef],
+        group_indices: &[usize],
+        filter: Option<&BooleanArray>,
+        total_num_groups: usize,
+    ) -> Result<()> {
+        let [values] = values else {
+            return internal_err!("avg takes exactly one argument");
+        };
+        let values = values.as_primitive::<Decimal128Type>();
+        self.resize(total_num_groups);
+        for (row, group) in group_indices.iter().enumerate() {
+            let is_kept = filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row));
+            if is_kept && values.is_valid(row) {
+                self.add(*group, i256::from_i128(values.value(row)), 1)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
+        let sums = emit_to.take_needed(&mut self.sums).into_iter();
+        let groups = sums.zip(emit_to.take_needed(&mut self.counts));
+        let averages = groups.map(|(sum, count)| quotient_of(sum, count, self.scale));
+        let averages: Vec<ScalarValue> = averages.collect::<Result<_>>()?;
+        match averages.is_empty() {
+            true => Ok(new_empty_array(&convert::arrow_type(DataType::Numeric(
+                None,
+            )))),
+            false => ScalarValue::iter_to_array(averages),
+        }
+    }
+
+    fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
+        let sums = emit_to.take_needed(&mut self.sums);
+        let sums = PrimitiveArray::<Decimal256Type>::from_iter_values(sums);
+        let sums = sums.with_precision_and_scale(SUM_PRECISION, self.scale)?;
+        let counts = emit_to.take_needed(&mut self.counts);
+        let counts = PrimitiveArray::<Int64Type>::from_iter_values(counts);
+        Ok(vec![Arc::new(sums), Arc::new(counts)])
+    }
+
+    fn merge_batch(
+        &mut self,
+        states: &[ArrayRef],
+        group_indices: &[usize],
+        total_num_groups: usize,
+    ) -> Result<()> {
+        let [sums, counts] = states else {
+            return internal_err!("an average has two intermediate results");
+        };
+        let sums = sums.as_primitive::<Decimal256Type>();
+        let counts = counts.as_primitive::<Int64Type>();
+        self.resize(total_num_groups);
+        for (row, group) in group_indices.iter().enumerate() {
+            self.add(*group, sums.value(row), counts.value(row))?;
+        }
+        Ok(())
+    }
+
+    fn convert_to_state(
+        &self,
+        values: &[ArrayRef],
+        filter: Option<&BooleanArray>,
+    ) -> Result<Vec<ArrayRef>> {
+        // Each row is a group of its own.
+        let groups: Vec<usize> = (0..values.first().map_or(0, Array::len)).collect();
+        let mut rows = DecimalAverages {
+            sums: Vec::new(),
+            counts: Vec::new(),
+            scale: self.scale,
+        };
+        rows.update_batch(values, &groups, filter, groups.len())?;
+        rows.state(EmitTo::All)
+    }
+
+    fn size(&self) -> usize {
+        size_of_val(self)
+            + self.sums.capacity() * size_of::<i256>()
+            + self.counts.capacity() * size_of::<i64>()
     }
 }

@@ -2,8 +2,9 @@
 //! before their days, so 40 days would be less than 1 month.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray};
+use datafusion::arrow::array::{ArrayRef, AsArray, IntervalMonthDayNanoArray};
 use datafusion::arrow::datatypes::{
     DataType as ArrowType, Int64Type, IntervalMonthDayNanoType, IntervalUnit,
 };
@@ -20,16 +21,32 @@ use crate::query::values::interval::{from_arrow, to_arrow};
 /// The Arrow type of INTERVAL.
 pub const INTERVAL: ArrowType = ArrowType::Interval(IntervalUnit::MonthDayNano);
 
-fn intervals(array: &ArrayRef) -> impl Iterator<Item = Interval> {
+/// Returns the intervals in an array that are not NULL.
+pub fn values(array: &ArrayRef) -> impl Iterator<Item = Interval> {
     let values = array.as_primitive::<IntervalMonthDayNanoType>().iter();
     values.flatten().map(from_arrow)
 }
 
-fn scalar(interval: Interval) -> Result<ScalarValue> {
+/// Converts an interval for DataFusion.
+///
+/// # Errors
+/// If it is out of range.
+pub fn scalar(interval: Interval) -> Result<ScalarValue> {
     match to_arrow(interval) {
         Some(interval) => Ok(ScalarValue::IntervalMonthDayNano(Some(interval))),
         None => Err(external(interval_out_of_range())),
     }
+}
+
+/// Converts intervals for DataFusion.
+///
+/// # Errors
+/// If one is out of range.
+pub fn array(intervals: &[Interval]) -> Result<ArrayRef> {
+    let values = intervals.iter().map(|interval| to_arrow(*interval));
+    let values: Option<Vec<_>> = values.collect();
+    let values = values.ok_or_else(|| external(interval_out_of_range()))?;
+    Ok(Arc::new(IntervalMonthDayNanoArray::from(values)))
 }
 
 // ---- SUM and AVG ------------------------------------------------------------------------------
@@ -67,7 +84,7 @@ impl IntervalTotal {
     }
 
     fn add_values(&mut self, values: &ArrayRef, count: i64) {
-        for interval in intervals(values) {
+        for interval in self::values(values) {
             match &mut self.distinct {
                 Some(distinct) => {
                     distinct.entry(interval.length()).or_insert(interval);
@@ -260,7 +277,7 @@ impl Best {
 
 impl Accumulator for Best {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        let values = values.iter().flat_map(intervals);
+        let values = values.iter().flat_map(self::values);
         values.for_each(|interval| self.add(interval));
         Ok(())
     }
@@ -285,7 +302,7 @@ impl Accumulator for Best {
     }
 
     fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        for _ in values.iter().flat_map(intervals) {
+        for _ in values.iter().flat_map(self::values) {
             if self
                 .candidates
                 .front()

@@ -1,22 +1,28 @@
 //! Functions that depend on the session or on the time of the statement, functions that generate
 //! ids, and replacements for functions of DataFusion.
 //!
-//! - [`sequences`] contains `nextval` and similar functions, [`files`] contains `FILE`, and
-//!   [`sleep`] contains `pg_sleep`.
+//! - [`sequences`] contains `nextval` and similar functions, [`files`] contains `FILE`, [`clock`]
+//!   contains `clock_timestamp`, and [`sleep`] contains `pg_sleep`.
 //! - [`arithmetic`], [`sum`] and [`average`] return an error instead of a wrong result.
-//! - [`variance`] and [`percentile`] are more exact than DataFusion's functions.
+//! - [`variance`] and [`percentile`] are more exact than DataFusion's functions, and
+//!   [`exact_variance`] has all digits.
 //! - [`moments`] contains sums and averages over windows, [`totals`] those of NUMERIC, and
 //!   [`intervals`] all aggregates of intervals.
+//! - [`collected`] contains aggregates that sort their values themselves.
 //! - [`lenient`] lets some of DataFusion's functions accept more types.
 
 pub mod arithmetic;
 pub mod average;
+mod clock;
+pub mod collected;
+mod exact_variance;
 mod files;
 pub mod intervals;
 pub mod lenient;
 pub mod moments;
 pub mod percentile;
 mod sequences;
+mod setting;
 mod sleep;
 pub mod sum;
 pub mod totals;
@@ -70,6 +76,8 @@ pub fn session_function(
     }
     let own = sequences::function(name, session)
         .or_else(|| files::function(name, session))
+        .or_else(|| setting::function(name, session))
+        .or_else(|| clock::function(name))
         .or_else(|| sleep::function(name));
     if let Some(function) = own {
         return Some(Ok(function));

@@ -205,7 +205,11 @@ fn add_one<K: Ord>(counts: &mut BTreeMap<K, i64>, key: K, one: i64) {
     }
 }
 
-fn decoded(bytes: &[u8]) -> Result<Numeric> {
+/// Decodes a NUMERIC.
+///
+/// # Errors
+/// An internal error if the bytes are invalid.
+pub fn decoded(bytes: &[u8]) -> Result<Numeric> {
     match from_bytes(bytes) {
         Some(number) => Ok(number),
         None => internal_err!("not a NUMERIC"),

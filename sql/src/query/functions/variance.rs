@@ -15,7 +15,12 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility,
 };
 
+use types::value::DataType;
+
+use super::average::WHOLE;
+use super::exact_variance;
 use super::moments::{Moments, Moving, Statistic, doubles};
+use crate::query::values::convert;
 
 /// Returns the function of this name, or None if it is not a variance or standard deviation.
 pub fn variance(name: &str) -> Option<AggregateUDF> {
@@ -56,14 +61,26 @@ impl AggregateUDFImpl for Variance {
     }
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
-        super::coerced(&self.inner, given)
+        match given {
+            [whole] if whole.is_integer() => Ok(vec![WHOLE]),
+            [exact] if exact_variance::is_exact(exact) => Ok(given.to_vec()),
+            _ => super::coerced(&self.inner, given),
+        }
     }
 
-    fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
-        Ok(ArrowType::Float64)
+    fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {
+        Ok(match types.first() {
+            Some(exact) if exact_variance::is_exact(exact) => {
+                convert::arrow_type(DataType::Numeric(None))
+            }
+            _ => ArrowType::Float64,
+        })
     }
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        if let Some(exact) = exact_variance::accumulator(&args, self.statistic) {
+            return Ok(exact);
+        }
         match args.is_distinct {
             true => self.inner.accumulator(args),
             false => Ok(Box::new(Deviation {
@@ -74,6 +91,9 @@ impl AggregateUDFImpl for Variance {
     }
 
     fn state_fields(&self, args: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
+        if let Some(fields) = exact_variance::state_fields(&args) {
+            return Ok(fields);
+        }
         if args.is_distinct {
             return self.inner.state_fields(args);
         }
@@ -88,6 +108,9 @@ impl AggregateUDFImpl for Variance {
         &self,
         args: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn Accumulator>> {
+        if let Some(exact) = exact_variance::accumulator(&args, self.statistic) {
+            return Ok(exact);
+        }
         match args.is_distinct {
             true => self.inner.create_sliding_accumulator(args),
             false => Ok(Moving::accumulator(self.statistic)),

@@ -24,11 +24,12 @@ use std::task::{Context, Poll, ready};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{DataFusionError, Result, internal_err};
+use datafusion::common::{DFSchema, DataFusionError, Result, internal_err};
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{RecordBatchStream, SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr};
 use datafusion::logical_expr::{LogicalPlan, WindowFrame, WindowFrameBound};
 use datafusion::optimizer::OptimizerConfig;
 use datafusion::optimizer::optimizer::{ApplyOrder, OptimizerRule};
@@ -99,7 +100,33 @@ impl OptimizerRule for CheckedRule {
     }
 }
 
-fn check() -> Result<()> {
+/// Stops the planner when the statement is cancelled. It checks this at each operator and function,
+/// and leaves the planning to the other extensions.
+#[derive(Debug)]
+pub struct PlannerCheckpoint;
+
+impl ExprPlanner for PlannerCheckpoint {
+    fn plan_binary_op(
+        &self,
+        expr: RawBinaryExpr,
+        _schema: &DFSchema,
+    ) -> Result<PlannerResult<RawBinaryExpr>> {
+        check()?;
+        Ok(PlannerResult::Original(expr))
+    }
+
+    fn plan_scalar(
+        &self,
+        expr: RawScalarExpr,
+        _schema: &DFSchema,
+    ) -> Result<PlannerResult<RawScalarExpr>> {
+        check()?;
+        Ok(PlannerResult::Original(expr))
+    }
+}
+
+/// Returns an error if the statement was cancelled or holds too much memory.
+pub fn check() -> Result<()> {
     work::step(0).map_err(|error| DataFusionError::External(Box::new(error)))
 }
 

@@ -1,4 +1,4 @@
-//! Limits the size of the expressions that the optimizer creates.
+//! Limits the size of the expressions that the optimizer creates, and how deeply subqueries nest.
 //!
 //! The optimizer moves the condition of `SELECT … FROM (SELECT a || b AS c …) WHERE c = c` into the
 //! inner query (filter pushdown), and replaces each `c` with the expression that calculates it. The
@@ -11,10 +11,11 @@
 
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DataFusionError, Result};
-use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan};
+use types::limits::SQL_DOUBLING_DEPTH_MAX;
 use types::{Error, ErrorCode};
 
+use crate::visitors::subquery_of;
 use crate::work;
 
 /// Largest size of an expression, and of all expressions in a plan, in bytes.
@@ -43,6 +44,39 @@ pub fn check(plan: &LogicalPlan) -> Result<()> {
         0 | 1 => Ok(()),
         _ => columns(plan).map(|_| ()),
     }
+}
+
+/// Limits how deeply subqueries nest in expressions, including those in views. DataFusion checks a
+/// subquery once for itself and once as a part of the query around it, so the time doubles with
+/// each level.
+///
+/// # Errors
+/// `INVALID_SQL` beyond [`SQL_DOUBLING_DEPTH_MAX`] levels.
+pub fn check_subqueries(plan: &LogicalPlan) -> Result<()> {
+    if subquery_depth(plan)? <= SQL_DOUBLING_DEPTH_MAX {
+        return Ok(());
+    }
+    let message = format!(
+        "subqueries are nested more than {SQL_DOUBLING_DEPTH_MAX} levels deep, including those in \
+         views; use joins instead"
+    );
+    let error = Error::new(ErrorCode::InvalidSql, message);
+    Err(DataFusionError::External(Box::new(error)))
+}
+
+fn subquery_depth(plan: &LogicalPlan) -> Result<usize> {
+    let mut deepest = 0;
+    plan.apply(|node| {
+        node.apply_expressions(|expr| {
+            expr.apply(|part| {
+                if let Some(subquery) = subquery_of(part) {
+                    deepest = deepest.max(1 + subquery_depth(subquery)?);
+                }
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })
+    })?;
+    Ok(deepest)
 }
 
 /// Checks expressions that are about to be optimized or copied.
@@ -127,11 +161,7 @@ fn size(expr: &Expr, of_column: &impl Fn(&Column) -> usize) -> Result<usize> {
     let mut bytes = match expr {
         Expr::Column(column) => of_column(column),
         Expr::Literal(value, _) => value.size(),
-        Expr::ScalarSubquery(subquery)
-        | Expr::Exists(Exists { subquery, .. })
-        | Expr::InSubquery(InSubquery { subquery, .. })
-        | Expr::SetComparison(SetComparison { subquery, .. }) => plan_size(&subquery.subquery)?,
-        _ => EXPRESSION_BYTES,
+        expr => subquery_of(expr).map_or(Ok(EXPRESSION_BYTES), plan_size)?,
     };
     let mut repeated = repeated_parts(expr);
     expr.apply_children(|part| {

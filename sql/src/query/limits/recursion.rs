@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DataFusionError, Result, TableReference, plan_err};
@@ -20,13 +21,19 @@ use datafusion::sql::sqlparser::ast;
 use types::limits::RECURSION_ROUNDS_MAX;
 use types::{Error, ErrorCode};
 
-use crate::visitors::visit;
+use crate::names;
+use crate::query::rewrite::kept_types::{as_field, with_name_of};
+use crate::query::values::wire_types;
+use crate::visitors::{visit, visit_mut};
 
 /// Equals [`RECURSION_ROUNDS_MAX`]. Unit tests exceed the limit, so it is smaller there.
 const ROUNDS_MAX: usize = match cfg!(test) {
     true => 200,
     false => RECURSION_ROUNDS_MAX,
 };
+
+/// Maximum number of columns that [`widen`] casts in a query, which is planned again for each.
+pub const WIDENED_MAX: usize = 20;
 
 /// Returns true if the query contains WITH RECURSIVE.
 pub fn is_used(query: &ast::Query) -> bool {
@@ -59,7 +66,9 @@ pub fn type_literals(query: &mut ast::Query) {
         match start {
             ast::SetExpr::Select(start) => {
                 for item in &mut start.projection {
-                    if let ast::SelectItem::ExprWithAlias { expr, .. } = item {
+                    if let ast::SelectItem::ExprWithAlias { expr, .. }
+                    | ast::SelectItem::UnnamedExpr(expr) = item
+                    {
                         type_literal(expr);
                     }
                 }
@@ -73,19 +82,161 @@ pub fn type_literals(query: &mut ast::Query) {
     }
 }
 
-/// Casts an integer literal to INT if it fits. Other expressions stay unchanged.
-fn type_literal(expr: &mut ast::Expr) {
-    if let ast::Expr::Value(literal) = expr
-        && let ast::Value::Number(digits, _) = &literal.value
-        && digits.parse::<i32>().is_ok()
-    {
-        *expr = ast::Expr::Cast {
-            kind: ast::CastKind::Cast,
-            expr: Box::new(expr.clone()),
-            data_type: ast::DataType::Int(None),
-            format: None,
-        };
+/// Casts the integer literals in a calculation to INT if they fit. Other expressions do not change.
+pub fn type_literal(expr: &mut ast::Expr) {
+    use ast::BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
+    match expr {
+        ast::Expr::Nested(inner) => type_literal(inner),
+        ast::Expr::BinaryOp {
+            left,
+            op: Plus | Minus | Multiply | Divide | Modulo,
+            right,
+        } => {
+            type_literal(left);
+            type_literal(right);
+        }
+        ast::Expr::Value(literal) => {
+            if let ast::Value::Number(digits, _) = &literal.value
+                && digits.parse::<i32>().is_ok()
+            {
+                *expr = cast(expr.clone(), ast::DataType::Int(None));
+            }
+        }
+        _ => {}
     }
+}
+
+fn cast(expr: ast::Expr, data_type: ast::DataType) -> ast::Expr {
+    ast::Expr::Cast {
+        kind: ast::CastKind::Cast,
+        expr: Box::new(expr),
+        data_type,
+        format: None,
+    }
+}
+
+/// If the planner has refused a recursive query because the parts of a column have different types,
+/// casts this column in the non-recursive term: to NUMERIC for DECIMALs with different digits, and
+/// to TEXT if it is only NULL. Returns false for other errors.
+pub fn widen(query: &mut ast::Query, error: &DataFusionError) -> bool {
+    let DataFusionError::Plan(message) = error.find_root() else {
+        return false;
+    };
+    let column = message
+        .strip_prefix("Recursive CTE '")
+        .and_then(|rest| rest.split_once("' column "))
+        .and_then(|(name, rest)| Some((name, rest.split_once(" has type ")?)));
+    let Some((name, (number, types))) = column else {
+        return false;
+    };
+    let to = match types.split_once(" in the non-recursive term but ") {
+        Some(("Null", of_others)) if of_others.starts_with("Utf8") => ast::DataType::Text,
+        Some((start, of_others))
+            if [start, of_others]
+                .iter()
+                .all(|of| of.starts_with("Decimal")) =>
+        {
+            ast::DataType::Numeric(ast::ExactNumberInfo::None)
+        }
+        _ => return false,
+    };
+    let number = number.parse::<usize>().ok();
+    let Some(at) = number.and_then(|number| number.checked_sub(1)) else {
+        return false;
+    };
+    let name = name.to_owned();
+    visit_mut(query, &mut Widener { name, at, to }).is_break()
+}
+
+/// Casts the column `at` of the recursive query `name` to the type `to`.
+struct Widener {
+    name: String,
+    at: usize,
+    to: ast::DataType,
+}
+
+impl ast::VisitorMut for Widener {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
+        let with = query.with.as_mut().filter(|with| with.recursive);
+        for cte in with.into_iter().flat_map(|with| &mut with.cte_tables) {
+            if names::fold(&cte.alias.name) != self.name {
+                continue;
+            }
+            let ast::SetExpr::SetOperation { left, .. } = &mut *cte.query.body else {
+                continue;
+            };
+            let values: Vec<&mut ast::Expr> = match &mut **left {
+                ast::SetExpr::Select(start) => match start.projection.get_mut(self.at) {
+                    Some(
+                        ast::SelectItem::ExprWithAlias { expr, .. }
+                        | ast::SelectItem::UnnamedExpr(expr),
+                    ) => vec![expr],
+                    _ => continue,
+                },
+                ast::SetExpr::Values(start) => {
+                    let rows = start.rows.iter_mut();
+                    rows.filter_map(|row| row.content.get_mut(self.at))
+                        .collect()
+                }
+                _ => continue,
+            };
+            for value in values {
+                *value = cast(value.clone(), self.to.clone());
+            }
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Returns the type of a column of a recursive query. DataFusion numbers rows with unsigned
+/// integers, which calculations with them would not keep.
+pub fn signed(field: &FieldRef) -> FieldRef {
+    match field.data_type() {
+        ArrowType::UInt64 => Arc::new(field.as_ref().clone().with_data_type(ArrowType::Int64)),
+        _ => Arc::clone(field),
+    }
+}
+
+/// Gives the result of each recursive term exactly the types of the non-recursive term, which its
+/// expressions may have lost since [`keep_types`]. `plan` is a plan with its final types.
+///
+/// # Errors
+/// Returns DataFusion's errors for an invalid plan.
+pub fn align_types(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let aligned = plan.transform_down_with_subqueries(|node| {
+        let LogicalPlan::RecursiveQuery(mut query) = node else {
+            return Ok(Transformed::no(node));
+        };
+        let (wanted, given) = (query.static_term.schema(), query.recursive_term.schema());
+        // Expressions can still lose their metadata, even if the fields have it.
+        let is_same = |(wanted, given): (&FieldRef, &FieldRef)| {
+            let has_metadata = [wanted, given]
+                .iter()
+                .any(|field| !field.metadata().is_empty());
+            wanted.data_type() == given.data_type() && !has_metadata
+        };
+        if wanted.fields().iter().zip(given.fields()).all(is_same) {
+            return Ok(Transformed::no(LogicalPlan::RecursiveQuery(query)));
+        }
+        let columns = wanted.fields().iter().zip(given.iter());
+        let columns = columns.map(|(wanted, (table, field))| {
+            let column = Expr::Column(Column::from((table, field)));
+            let column = match wanted.data_type() == field.data_type() {
+                true => column,
+                false => Expr::Cast(Cast::new(Box::new(column), wanted.data_type().clone())),
+            };
+            let wanted = wanted.as_ref().clone().with_name("").with_nullable(true);
+            as_field(column, wanted).alias_qualified(table.cloned(), field.name())
+        });
+        let columns: Vec<Expr> = columns.collect();
+        let term = LogicalPlanBuilder::new_from_arc(query.recursive_term);
+        query.recursive_term = Arc::new(term.project(columns)?.build()?);
+        Ok(Transformed::yes(LogicalPlan::RecursiveQuery(query)))
+    });
+    aligned.data()
 }
 
 /// Casts the result of each non-recursive term to the types that the planner gave it. The recursive
@@ -105,8 +256,14 @@ pub fn keep_types(plan: LogicalPlan) -> Result<LogicalPlan> {
             .schema()
             .iter()
             .map(|(table, field)| {
-                let column = Box::new(Expr::Column(Column::from((table, field))));
-                let kept = Expr::Cast(Cast::new_from_field(column, Arc::clone(field)));
+                let column = Expr::Column(Column::from((table, field)));
+                let cast = Cast::new_from_field(Box::new(column.clone()), signed(field));
+                let kept = match (field.data_type(), wire_types::tagged(field)) {
+                    // Later steps can change the name of the type, such as `oid[]`.
+                    (ArrowType::List(_), _) => with_name_of(Expr::Cast(cast), column),
+                    (_, Some(tagged)) => as_field(Expr::Cast(cast), tagged),
+                    (_, None) => Expr::Cast(cast),
+                };
                 kept.alias_qualified(table.cloned(), field.name())
             })
             .collect();

@@ -101,8 +101,7 @@ impl Visitor for Search {
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         if let Expr::Function(call) = expr
-            && let Some(name) = call.name.0.last().and_then(|name| name.as_ident())
-            && names::CHANGING_FUNCTIONS.contains(&names::fold(name).as_str())
+            && names::is_changing(call)
         {
             self.mark();
         }

@@ -8,9 +8,10 @@ use types::{Error, ErrorCode};
 use super::fixed_names::{PG_CATALOG, ROOT};
 use super::objects::{PgCatalog, Relation, RelationKind, identifiers, qualified};
 use super::signatures::{Call, CatalogFunction, Returns};
-use super::{oids, pg_types, settings, shown, user_types};
+use super::sizes::{self, Part};
+use super::{oids, pg_types, shown, user_types};
 use crate::query::postgres::{external, quote_ident};
-use crate::query::values::enums;
+use crate::query::values::{cast, enums};
 
 const fn text(
     name: &'static str,
@@ -277,28 +278,6 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
         Ok(Value::Boolean(is_own || session.role == Role::System))
     }),
     // ---- The server ----
-    text("current_setting", 2, |catalog, args| {
-        let Value::Text(name) = &args[0] else {
-            return Ok(Value::Null);
-        };
-        if name.eq_ignore_ascii_case("search_path") {
-            let session = catalog.session();
-            let path = session.search_path.iter().map(|schema| quote_ident(schema));
-            let path = path.collect::<Vec<_>>().join(", ");
-            return Ok(Value::Text(match session.search_path.is_empty() {
-                true => quote_ident(session.namespace.unwrap_or_default()),
-                false => path,
-            }));
-        }
-        match (settings::value(name), args.get(1)) {
-            (Some(value), _) => Ok(Value::Text(value)),
-            (None, Some(Value::Boolean(true))) => Ok(Value::Null),
-            (None, _) => {
-                let message = format!("unrecognized configuration parameter \"{name}\"");
-                Err(external(Error::new(ErrorCode::InvalidParameter, message)))
-            }
-        }
-    }),
     text("pg_encoding_to_char", 1, |_, args| {
         let is_utf8 = number(&args[0]) == Some(6);
         Ok(Value::Text(if is_utf8 { "UTF8" } else { "" }.to_owned()))
@@ -319,20 +298,34 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
             Ok(Value::BigInt(own.unwrap_or_default().into()))
         },
     ),
-    // These functions return NULL, because the server does not measure the size of single tables.
-    size("pg_table_size"),
-    size("pg_relation_size"),
-    size("pg_indexes_size"),
-    size("pg_total_relation_size"),
-    size("pg_database_size"),
-    size("pg_tablespace_size"),
+    size("pg_table_size", |catalog, args| {
+        let relation = relation(catalog, &args[0])?;
+        sizes::of(catalog, relation, Part::Itself)
+    }),
+    size("pg_relation_size", |catalog, args| {
+        let relation = relation(catalog, &args[0])?;
+        sizes::of(catalog, relation, Part::Itself)
+    }),
+    size("pg_indexes_size", |catalog, args| {
+        let relation = relation(catalog, &args[0])?;
+        sizes::of(catalog, relation, Part::Indexes)
+    }),
+    size("pg_total_relation_size", |catalog, args| {
+        let relation = relation(catalog, &args[0])?;
+        sizes::of(catalog, relation, Part::All)
+    }),
+    size("pg_database_size", |catalog, _| sizes::all(catalog)),
+    size("pg_tablespace_size", |catalog, _| sizes::all(catalog)),
     text("pg_size_pretty", 1, |_, args| {
         Ok(number(&args[0]).map_or(Value::Null, |bytes| Value::Text(shown_size(bytes))))
     }),
 ];
 
-const fn size(name: &'static str) -> CatalogFunction {
-    of(name, 2, Returns::Plain(DataType::BigInt), none)
+const fn size(
+    name: &'static str,
+    call: fn(&PgCatalog, &[Value]) -> Result<Value>,
+) -> CatalogFunction {
+    of(name, 2, Returns::Plain(DataType::BigInt), call)
 }
 
 fn none(_: &PgCatalog, _: &[Value]) -> Result<Value> {
@@ -356,6 +349,10 @@ fn number(value: &Value) -> Option<i64> {
         Value::Int(number) => Some((*number).into()),
         Value::BigInt(number) => Some(*number),
         Value::Text(digits) => digits.parse().ok(),
+        Value::Decimal { .. } | Value::Numeric(_) => match cast(value.clone(), DataType::BigInt) {
+            Ok(Value::BigInt(number)) => Some(number),
+            _ => None,
+        },
         _ => None,
     }
 }

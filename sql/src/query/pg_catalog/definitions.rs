@@ -88,12 +88,11 @@ impl Definition {
         self.oid < FIRST_VIEW
     }
 
-    /// Returns the Arrow schema. If `is_tagged` is false, the metadata of its fields does not name
-    /// their types.
-    pub fn arrow_schema(&self, is_tagged: bool) -> SchemaRef {
+    /// Returns the Arrow schema.
+    pub fn arrow_schema(&self) -> SchemaRef {
         let fields = self.columns.iter().map(|column| {
             let field = Field::new(column.name, column.arrow_type(), true);
-            match wire_types::tag(column.type_name).filter(|_| is_tagged) {
+            match wire_types::tag(column.type_name) {
                 Some(tag) => field.with_metadata(HashMap::from([(
                     convert::TYPE_KEY.to_owned(),
                     tag.to_owned(),

@@ -8,7 +8,7 @@
 //!   [`user_types`] enum types and domains, and [`shown`] indexes and constraints. [`rows`]
 //!   converts the rows to Arrow.
 //! - [`calls`] contains the functions, [`signatures`] the type that describes a function, and
-//!   [`functions`] adapts them to DataFusion.
+//!   [`functions`] adapts them to DataFusion. [`sizes`] estimates the sizes of tables.
 //! - [`shown_names`] converts object ids in results to names, as for `oid::regclass`.
 //!   [`fixed_names`] has the names that exist in every cluster.
 //! - [`settings`] lists PostgreSQL's settings that have a fixed value in Duet.
@@ -23,10 +23,10 @@ mod objects;
 mod oids;
 mod pg_types;
 mod rows;
-mod settings;
 mod shown;
 mod shown_names;
 mod signatures;
+mod sizes;
 mod tables;
 mod user_types;
 
@@ -40,7 +40,6 @@ pub use fixed_names::{INFORMATION_SCHEMA, PG_CATALOG, is_schema};
 pub use functions::{function, regtype_function};
 pub use objects::{PgCatalog, is_internal as is_internal_index};
 pub use pg_types::{array_of, element_of, of_field as type_oid};
-pub use settings::SETTINGS;
 pub(crate) use shown::{action_name, index_keys};
 pub use shown_names::{is_object_id, show_names, shown};
 
@@ -55,14 +54,11 @@ pub fn has_table(schema: &str, name: &str) -> bool {
     definitions::find(schema, name).is_some()
 }
 
-/// Returns a table, or None if the schema does not have it. If the query contains WITH RECURSIVE,
-/// `is_recursive` omits the names of types from the metadata of columns, see
-/// [`super::context::Source`].
+/// Returns a table, or None if the schema does not have it.
 pub fn table(
     schema: &str,
     name: &str,
     catalog: &PgCatalog,
-    is_recursive: bool,
 ) -> Result<Option<Arc<dyn TableProvider>>> {
     let Some(definition) = definitions::find(schema, name) else {
         return Ok(None);
@@ -72,7 +68,7 @@ pub fn table(
         _ => information_schema::rows(definition, catalog),
     };
     let rows = rows.map_err(|error| DataFusionError::External(Box::new(error)))?;
-    Ok(Some(Arc::new(rows.table(!is_recursive)?)))
+    Ok(Some(Arc::new(rows.table()?)))
 }
 
 /// Returns true if a table of one of the schemas never has rows.

@@ -116,6 +116,7 @@ impl PgCatalog {
             sequences: None,
             uploads: None,
             backend_pid: self.backend_pid,
+            settings: None,
             locking: None,
             types: None,
             temporary: self.temporary.as_ref(),
@@ -125,6 +126,11 @@ impl PgCatalog {
     /// Returns the name of the schema with the session's temporary tables.
     pub fn temporary(&self) -> Option<&str> {
         self.session().temporary_namespace()
+    }
+
+    /// Returns the snapshot from which the catalog is read.
+    pub fn snapshot(&self) -> &dyn Snapshot {
+        self.read.as_ref()
     }
 
     /// Returns the last number that a sequence has returned, or None if it has not returned any.

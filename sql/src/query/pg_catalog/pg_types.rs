@@ -230,7 +230,10 @@ pub fn of_column(column: &Column) -> (u32, i64) {
         return (enums::oid(id), -1);
     }
     match column.length {
-        Some(TextLength::Varchar(length)) => (1043, i64::from(length) + 4),
+        Some(TextLength::Varchar(length)) => {
+            let is_array = matches!(column.data_type, DataType::Array(_));
+            (if is_array { 1015 } else { 1043 }, i64::from(length) + 4)
+        }
         Some(TextLength::Char(length)) => (1042, i64::from(length) + 4),
         None => {
             let (oid, modifier) = of(column.data_type);

@@ -121,12 +121,11 @@ impl Rows {
         self.rows.push(row);
     }
 
-    /// Returns the table. If `is_tagged` is false, the metadata of its columns does not name their
-    /// types.
+    /// Returns the table.
     ///
     /// # Errors
     /// `SQL_EXECUTION_ERROR` if there are more rows than a result can have.
-    pub fn table(self, is_tagged: bool) -> Result<MemTable> {
+    pub fn table(self) -> Result<MemTable> {
         if self.rows.len() > RESULT_ROWS_MAX {
             let name = self.table.name;
             let message = format!("{name} has more than {RESULT_ROWS_MAX} rows");
@@ -139,7 +138,7 @@ impl Rows {
             array(cells, &column.arrow_type())
         });
         let arrays: Vec<ArrayRef> = arrays.collect::<Result<_>>()?;
-        let batch = RecordBatch::try_new(self.table.arrow_schema(is_tagged), arrays)?;
+        let batch = RecordBatch::try_new(self.table.arrow_schema(), arrays)?;
         MemTable::try_new(batch.schema(), vec![vec![batch]])
     }
 }
@@ -213,6 +212,6 @@ mod tests {
         assert!(column("indpred").is_null(0));
         let key = column("indkey").as_list::<i32>().value(0);
         assert_eq!(key.as_primitive::<Int16Type>().values(), &[2, 1]);
-        assert!(rows.table(true).is_ok());
+        assert!(rows.table().is_ok());
     }
 }

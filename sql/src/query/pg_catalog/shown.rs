@@ -188,7 +188,10 @@ pub fn index_keys(table: &Table, at: Option<usize>) -> Vec<(String, KeyOrder)> {
         Some(index) => {
             let keys = index.keys().map(|(value, order)| match value {
                 Indexed::Column(id) => (name(id), order),
-                Indexed::Expression(text) => (format!("({text})"), order),
+                Indexed::Expression(text) => match parse::expression(text) {
+                    Ok(Expr::Function(_)) => (text.to_owned(), order),
+                    _ => (format!("({text})"), order),
+                },
             });
             keys.collect()
         }

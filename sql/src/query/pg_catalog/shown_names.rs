@@ -8,10 +8,11 @@ use datafusion::common::{Column, DFSchema, Result, plan_err};
 use datafusion::logical_expr::expr::{Cast, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, ScalarUDF};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, ScalarUDF};
 
 use super::functions::{self, function};
 use super::objects::PgCatalog;
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
 use crate::visitors::transform_plan;
 
@@ -27,7 +28,7 @@ pub fn is_object_id(field: &Field) -> bool {
 /// Returns an error if the object id is a column, because only a function call contains the catalog
 /// that has the names.
 pub fn shown(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
-    let Ok((_, field)) = expr.to_field(schema) else {
+    let Ok(field) = expr.field(schema) else {
         return Ok(None);
     };
     let Some(tag) = functions::shown_tag(&field) else {
@@ -111,7 +112,7 @@ fn takes_names(expr: &Expr) -> bool {
 /// Converts the object ids among the operands to names, if [`takes_names`] returns true for `expr`.
 fn with_names(mut expr: Expr, schema: &DFSchema, catalog: &Arc<PgCatalog>) -> Transformed<Expr> {
     let name_of = |arg: &Expr| {
-        let (_, field) = arg.to_field(schema).ok()?;
+        let field = arg.field(schema).ok()?;
         let name = functions::shown_tag(&field).and_then(functions::name_of)?;
         function(name, catalog)
     };

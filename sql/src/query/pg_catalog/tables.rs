@@ -7,8 +7,9 @@ use super::fixed_names::ROOT;
 use super::objects::{Objects, PgCatalog, Relation, RelationKind, numbers, qualified};
 use super::rows::{Cell, Rows};
 use super::shown::{self, ConstraintKind};
-use super::{attributes, oids, pg_types, settings, user_types};
+use super::{attributes, oids, pg_types, user_types};
 use crate::query::values::enums;
+use crate::settings;
 use crate::temporary::is_temporary;
 
 /// Adds the rows of one table.
@@ -624,7 +625,7 @@ fn all_settings(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<
     for (name, value) in settings::SETTINGS {
         rows.add([
             ("name", Cell::from(*name)),
-            ("setting", Cell::from(settings::value(name))),
+            ("setting", Cell::from(settings::value(name, None))),
             ("context", Cell::from("internal")),
             ("vartype", Cell::from("string")),
             ("source", Cell::from("default")),

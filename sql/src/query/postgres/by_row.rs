@@ -14,6 +14,7 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 
 use super::errors::external;
 use crate::query::limits::bounded;
+use crate::query::values::interval::is_interval;
 use crate::query::values::{cast, convert, enums, numerics};
 use crate::work;
 
@@ -49,6 +50,7 @@ pub enum Arg {
     Instant,
     Date,
     Time,
+    Interval,
     Bytes,
     Json,
     Boolean,
@@ -82,6 +84,7 @@ impl Arg {
             Arg::Instant => matches!(given, ArrowType::Timestamp(..)),
             Arg::Date => matches!(given, ArrowType::Date32 | ArrowType::Date64),
             Arg::Time => matches!(given, ArrowType::Time32(_) | ArrowType::Time64(_)),
+            Arg::Interval => is_interval(given),
             Arg::Bytes => {
                 given.is_binary() && !enums::is_enum(given) && !numerics::is_numeric(given)
             }
@@ -143,6 +146,7 @@ impl Arg {
             },
             Arg::Date => DataType::Date,
             Arg::Time => DataType::Time,
+            Arg::Interval => DataType::Interval,
             Arg::Bytes => DataType::Bytes,
             Arg::Boolean => DataType::Boolean,
             Arg::Texts => match given {

@@ -2,7 +2,8 @@
 //! digits, including the zeros at the end of a fraction.
 
 use bigdecimal::num_bigint::BigInt;
-use bigdecimal::{BigDecimal, Zero};
+use bigdecimal::num_traits::Signed;
+use bigdecimal::{BigDecimal, RoundingMode, Zero};
 
 /// Quotients, roots, logarithms and powers have at least this many significant digits.
 pub const DIGITS_MIN: i64 = 16;
@@ -50,6 +51,68 @@ pub fn quotient(a: &BigDecimal, b: &BigDecimal) -> Option<BigDecimal> {
         rounded_quotient(&dividend, &divisor),
         scale,
     ))
+}
+
+/// The number of some values, their sum, and the sum of their squares.
+#[derive(Clone, Debug, Default)]
+pub struct Moments {
+    pub count: i64,
+    pub sum: BigDecimal,
+    pub squares: BigDecimal,
+}
+
+impl Moments {
+    /// Adds the moments of other values.
+    pub fn add(&mut self, other: &Moments) {
+        self.count += other.count;
+        self.sum = sum(&self.sum, &other.sum);
+        self.squares = sum(&self.squares, &other.squares);
+    }
+
+    /// Removes a value.
+    pub fn remove(&mut self, value: &BigDecimal) {
+        self.count -= 1;
+        self.sum = difference(&self.sum, value);
+        self.squares = difference(&self.squares, &product(value, value));
+    }
+
+    /// Returns the variance of the values, or `None` if there are too few. They can be a sample or
+    /// the whole population.
+    pub fn variance(&self, is_sample: bool) -> Option<BigDecimal> {
+        let divisor = if is_sample {
+            self.count - 1
+        } else {
+            self.count
+        };
+        if divisor < 1 {
+            return None;
+        }
+        let count = BigDecimal::from(self.count);
+        let of_sum = product(&self.sum, &self.sum);
+        let dividend = difference(&product(&count, &self.squares), &of_sum);
+        match dividend.is_positive() {
+            true => quotient(&dividend, &(count * BigDecimal::from(divisor))),
+            false => Some(BigDecimal::zero()),
+        }
+    }
+}
+
+impl From<BigDecimal> for Moments {
+    fn from(value: BigDecimal) -> Moments {
+        Moments {
+            count: 1,
+            squares: product(&value, &value),
+            sum: value,
+        }
+    }
+}
+
+/// Returns the square root of a number that is not negative, with this number of decimal places.
+pub fn root(number: &BigDecimal, scale: i64) -> BigDecimal {
+    // Calculate one more digit, which says how to round the last one.
+    let square = number.with_scale(2 * (scale + 1)).into_bigint_and_scale().0;
+    let root = BigDecimal::new(square.sqrt(), scale + 1);
+    root.with_scale_round(scale, RoundingMode::HalfUp)
 }
 
 /// Returns `dividend / divisor`, rounded half away from zero. The divisor is not 0.

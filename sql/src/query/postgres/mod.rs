@@ -15,8 +15,10 @@ mod encoding;
 mod errors;
 mod exact;
 mod floats;
+mod hash;
 mod infinite;
 mod int_series;
+mod interval_format;
 mod interval_math;
 mod intervals;
 mod json;
@@ -48,14 +50,17 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::{Expr, ExprSchemable, ScalarUDF};
+use datafusion::logical_expr::{Expr, ScalarUDF};
 
 use any_types::AnyFunction;
 use by_row::Function;
 
+use super::expr_types::ExprTypes;
+
 pub use self::regex::forget as forget_regexes;
 pub use by_row::{Arg, ByRow, Growth, each_row, type_name};
-pub use decimal_math::quotient;
+pub use dates::EXTRACT;
+pub use decimal_math::{Moments, quotient, root};
 pub use difference::difference;
 pub use dimensions::{NAME as WITH_DIMENSIONS, has_dimensions, with_dimensions};
 pub use errors::external;
@@ -77,19 +82,21 @@ pub use shown_text::shown_text;
 const VARIADIC: &str = "$variadic_";
 
 /// All overloads of all functions.
-const FUNCTIONS: [&[Function]; 15] = [
+const FUNCTIONS: [&[Function]; 17] = [
     // These come before the functions of DOUBLE, which accept DECIMALs too.
     powers::FUNCTIONS,
     math::FUNCTIONS,
     numeric::FUNCTIONS,
     exact::FUNCTIONS,
     text::FUNCTIONS,
+    hash::FUNCTIONS,
     regex::FUNCTIONS,
     patterns::FUNCTIONS,
     encoding::FUNCTIONS,
     bytes::FUNCTIONS,
     dates::FUNCTIONS,
     time_format::FUNCTIONS,
+    interval_format::FUNCTIONS,
     number_format::FUNCTIONS,
     parse_time::FUNCTIONS,
     json::FUNCTIONS,
@@ -110,8 +117,9 @@ const ANY_FUNCTIONS: [&[AnyFunction]; 9] = [
 ];
 
 /// Functions of [`ANY_FUNCTIONS`] whose first argument is JSON.
-const OF_JSON: [&str; 11] = [
+const OF_JSON: [&str; 12] = [
     "$json_field",
+    "$json_field_array",
     "$json_field_text",
     "jsonb_extract_path",
     "jsonb_extract_path_text",
@@ -236,7 +244,7 @@ pub fn replace(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
         return function;
     }
     let ours = self::function("date_part", Some(&function)).map_or(function, Arc::new);
-    self::function(dates::EXTRACT, Some(&ours)).map_or(ours, Arc::new)
+    self::function(EXTRACT, Some(&ours)).map_or(ours, Arc::new)
 }
 
 /// Returns true for one of our functions. It converts its arguments itself, if necessary.

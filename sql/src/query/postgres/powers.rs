@@ -14,7 +14,9 @@ use types::numeric::Numeric;
 use types::value::{DataType, Value};
 
 use super::by_row::{Arg, Function};
-use super::decimal_math::{DIGITS_MIN, GROUP_DIGITS, SCALE_MAX, first_group, rounded_quotient};
+use super::decimal_math::{
+    DIGITS_MIN, GROUP_DIGITS, SCALE_MAX, first_group, root, rounded_quotient,
+};
 use super::errors::failed;
 use super::exact::{function, numeric, result, rough, rough_result};
 use super::math;
@@ -72,10 +74,7 @@ fn scale_of(wanted: i64, args: &[&BigDecimal]) -> i64 {
 fn square_root(number: &BigDecimal) -> Result<BigDecimal> {
     let (group, _) = first_group(number);
     let scale = scale_of(DIGITS_MIN + 1 - (group + 1) * GROUP_DIGITS / 2, &[number]);
-    // Calculate one more digit, which says how to round the last one.
-    let square = number.with_scale(2 * (scale + 1)).into_bigint_and_scale().0;
-    let root = BigDecimal::new(square.sqrt(), scale + 1);
-    Ok(root.with_scale_round(scale, RoundingMode::HalfUp))
+    Ok(root(number, scale))
 }
 
 // ---- Logarithms -------------------------------------------------------------------------------

@@ -11,8 +11,8 @@ use types::value::{DataType, Value};
 use super::by_row::each_row;
 use crate::query::values::convert;
 
-/// Returns the text that clients see for a value whose type is in [`types::opaque`]. A cast to TEXT
-/// can return another one: the INET `10.0.0.1` becomes `10.0.0.1/32`.
+/// Returns the text that clients see for a BYTEA or for a value whose type is in [`types::opaque`].
+/// A cast to TEXT can return another one: the INET `10.0.0.1` becomes `10.0.0.1/32`.
 pub fn shown_text(value: Expr) -> Expr {
     let function = ScalarUDF::new_from_impl(ShownText {
         signature: Signature::any(1, Volatility::Immutable),
@@ -42,7 +42,11 @@ impl ScalarUDFImpl for ShownText {
         let fields = args.arg_fields.iter();
         let types: Vec<DataType> = fields.map(|field| convert::data_type(field)).collect();
         each_row(&args, &types, DataType::Text, |values| {
-            Ok(Value::Text(values.iter().map(to_text).collect()))
+            let text = |value: &Value| match value {
+                Value::Bytes(_) => format!("\\x{}", to_text(value)),
+                value => to_text(value),
+            };
+            Ok(Value::Text(values.iter().map(text).collect()))
         })
     }
 }

@@ -96,6 +96,10 @@ pub const FUNCTIONS: &[Function] = &[
             ))),
         }
     }),
+    // DataFusion's function returns 'SS' for 'ß'.
+    text_function("upper", &[Arg::Text], |args| {
+        Ok(Value::Text(text(args, 0).chars().map(upper).collect()))
+    }),
     text_function("reverse", &[Arg::Text], |args| {
         Ok(Value::Text(text(args, 0).chars().rev().collect()))
     }),
@@ -115,13 +119,20 @@ pub const FUNCTIONS: &[Function] = &[
         for c in text(args, 0).chars() {
             match is_inside {
                 true => capitalized.extend(c.to_lowercase()),
-                false => capitalized.extend(c.to_uppercase()),
+                false => capitalized.push(upper(c)),
             }
             is_inside = c.is_alphanumeric();
         }
         Ok(Value::Text(capitalized))
     }),
 ];
+
+/// Returns the capital letter, or the character itself if it has none of one character.
+fn upper(c: char) -> char {
+    let mut capital = c.to_uppercase();
+    let first = capital.next();
+    first.filter(|_| capital.next().is_none()).unwrap_or(c)
+}
 
 fn text(args: &[Value], at: usize) -> &str {
     match args.get(at) {

@@ -62,7 +62,11 @@ pub const FUNCTIONS: &[Function] = &[Function {
                 Value::DateTime(at) => Offset::at(*at)?,
                 _ => (dates::instant(&args[0])?, Offset::default()),
             };
-            format(template, at, &offset).map(Value::Text)
+            let number = |keyword: &str| number(keyword, at);
+            let name = |keyword: &str, is_lowercase, is_padded| {
+                Ok(name(keyword, is_lowercase, is_padded, (at, &offset)))
+            };
+            format(template, number, name).map(Value::Text)
         }
         _ => Ok(Value::Null),
     },
@@ -211,8 +215,17 @@ impl Offset {
     }
 }
 
-/// Formats a time.
-fn format(template: &str, at: NaiveDateTime, offset: &Offset) -> Result<String> {
+/// Formats a time or an interval. `number` returns the value of a numeric pattern, and the width to
+/// which it is padded with zeros. `name` returns the value of another pattern; its last arguments
+/// are true for a pattern in lower case, and for one that is padded with blanks.
+///
+/// # Errors
+/// The errors of `name`, and an error for a pattern that is not supported.
+pub fn format(
+    template: &str,
+    number: impl Fn(&str) -> Option<(i64, usize)>,
+    name: impl Fn(&str, bool, bool) -> Result<String>,
+) -> Result<String> {
     let mut out = String::new();
     for piece in pieces(template)? {
         match piece {
@@ -223,7 +236,7 @@ fn format(template: &str, at: NaiveDateTime, offset: &Offset) -> Result<String> 
                 is_padded,
                 ordinal,
             } => {
-                let shown = match number(keyword, at) {
+                let shown = match number(keyword) {
                     Some((number, width)) => {
                         let is_fraction = keyword.starts_with("FF") || keyword.ends_with("S");
                         let mut shown = match is_padded || (is_fraction && width > 2) {
@@ -236,7 +249,7 @@ fn format(template: &str, at: NaiveDateTime, offset: &Offset) -> Result<String> 
                         }
                         shown
                     }
-                    None => name(keyword, is_lowercase, is_padded, (at, offset)),
+                    None => name(keyword, is_lowercase, is_padded)?,
                 };
                 out.push_str(&shown);
             }
@@ -245,24 +258,32 @@ fn format(template: &str, at: NaiveDateTime, offset: &Offset) -> Result<String> 
     Ok(out)
 }
 
+/// Returns the value of a pattern for fractions of a second, and the width to which it is padded
+/// with zeros. Returns `None` for other patterns.
+pub fn fraction(keyword: &str, micros: i64) -> Option<(i64, usize)> {
+    let digits = match keyword {
+        "FF1" => 1,
+        "FF2" => 2,
+        "FF3" | "MS" => 3,
+        "FF4" => 4,
+        "FF5" => 5,
+        "FF6" | "US" => 6,
+        _ => return None,
+    };
+    Some((micros / 10_i64.pow(6 - digits), digits as usize))
+}
+
 /// Returns the value of a numeric pattern, and the width to which it is padded with zeros.
 fn number(keyword: &str, at: NaiveDateTime) -> Option<(i64, usize)> {
     let micros = i64::from(at.nanosecond() / 1_000);
     let year = |year: i32| i64::from(if year > 0 { year } else { 1 - year });
     let (year, iso_year) = (year(at.year()), year(at.iso_week().year()));
-    let fraction = |digits: u32| micros / 10_i64.pow(6 - digits);
     let (number, width) = match keyword {
         "HH" | "HH12" => (i64::from(at.hour12().1), 2),
         "HH24" => (i64::from(at.hour()), 2),
         "MI" => (i64::from(at.minute()), 2),
         "SS" => (i64::from(at.second()), 2),
         "SSSS" | "SSSSS" => (i64::from(at.num_seconds_from_midnight()), 1),
-        "FF1" => return Some((fraction(1), 1)),
-        "FF2" => (fraction(2), 2),
-        "FF3" | "MS" => (fraction(3), 3),
-        "FF4" => (fraction(4), 4),
-        "FF5" => (fraction(5), 5),
-        "FF6" | "US" => (micros, 6),
         "MM" => (i64::from(at.month()), 2),
         "DDD" => (i64::from(at.ordinal()), 3),
         "IDDD" => {
@@ -288,7 +309,7 @@ fn number(keyword: &str, at: NaiveDateTime) -> Option<(i64, usize)> {
         "I" => (iso_year % 10, 1),
         // The Julian day: the number of days since 1 January 4713 BC of the Julian calendar.
         "J" => (i64::from(at.num_days_from_ce()) + 1_721_425, 1),
-        _ => return None,
+        _ => return fraction(keyword, micros),
     };
     Some((number, width))
 }

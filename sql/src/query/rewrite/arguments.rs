@@ -7,10 +7,11 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef, IntervalUnit
 use datafusion::common::{DFSchema, Result, plan_err};
 use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
-use datafusion::logical_expr::{Expr, ExprSchemable, ScalarUDF};
+use datafusion::logical_expr::{Expr, ScalarUDF};
 use types::value::DataType;
 
 use super::{conversion, whole_literals};
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{Arg, ByRow, finite, interval_stride, midnight, type_name};
 use crate::query::values::interval::is_interval;
 use crate::query::values::{convert, enums, numerics};
@@ -49,10 +50,7 @@ const OF_FINITE_TIMES: [&str; 7] = [
 /// If the function would convert a number, BOOLEAN, time or enum value to text, which PostgreSQL
 /// never does without a cast.
 pub fn as_taken(function: &ScalarUDF, args: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
-    let fields: Result<Vec<_>> = args
-        .iter()
-        .map(|arg| arg.to_field(schema).map(|(_, field)| field))
-        .collect();
+    let fields: Result<Vec<_>> = args.iter().map(|arg| arg.field(schema)).collect();
     let Ok(fields) = fields else { return Ok(args) };
     // The planner reports arguments that do not fit.
     let Ok(taken) = fields_with_udf(&fields, function) else {

@@ -12,8 +12,8 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err, plan_err};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    BinaryExpr, ColumnarValue, Expr, ExprSchemable, Operator, ReturnFieldArgs, ScalarFunctionArgs,
-    ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    BinaryExpr, ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
+    ScalarUDFImpl, Signature, Volatility,
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::value::{DataType, ElementType, Value};
@@ -22,6 +22,7 @@ use types::{Error, ErrorCode};
 use super::array_functions::{FUNCTIONS, OF_ONE_DIMENSION, Of, SLICE, SLICES, elements, key};
 use super::conversion::conversion;
 use super::{dimensions, parameters, whole_literals};
+use crate::query::expr_types::ExprTypes;
 use crate::query::limits::bounded;
 use crate::query::postgres::{Growth, external, type_name};
 use crate::query::syntax::arrays::{ARRAY_CAST, VALUES};
@@ -30,12 +31,17 @@ use crate::work;
 
 /// Returns the type of the elements of an array.
 fn element_of(expr: &Expr, schema: &DFSchema) -> Option<ElementType> {
-    let (_, field) = expr.to_field(schema).ok()?;
+    let field = expr.field(schema).ok()?;
     lists::element_of(&field)
 }
 
 /// Gives numbers and parameters in an operand the types that they have in PostgreSQL.
 fn narrow(expr: &Expr, schema: &DFSchema) -> Result<Expr> {
+    // The operands of a planned call already have them. In a long `a || b || c …`, each operator
+    // would go through all operands before it again.
+    if planned(expr).is_some() {
+        return Ok(expr.clone());
+    }
     whole_literals::typed(parameters::typed(expr.clone(), schema)?)
 }
 
@@ -50,7 +56,7 @@ fn common(args: &[Expr], schema: &DFSchema) -> Option<ElementType> {
         // A string literal takes the type of the array, and so does a number next to REALs.
         Expr::Literal(value, _) if !is_number(value) || first == DataType::Float => None,
         arg => {
-            let (_, field) = arg.to_field(schema).ok()?;
+            let field = arg.field(schema).ok()?;
             Some(convert::data_type(&field))
         }
     });
@@ -62,14 +68,13 @@ fn common(args: &[Expr], schema: &DFSchema) -> Option<ElementType> {
 /// timestamp. Otherwise returns `a`, which is the type of the array, unless this is a text and `b`
 /// a type of [`types::opaque`].
 fn wider(a: DataType, b: DataType) -> DataType {
-    let is_whole = |of| matches!(of, DataType::SmallInt | DataType::Int | DataType::BigInt);
     match () {
         // A DATE would lose the time of day.
         () if a == DataType::Date && matches!(b, DataType::Timestamp | DataType::DateTime) => b,
         // The results of functions such as `array_agg` have lost the type of their elements.
         () if a == DataType::Text && matches!(b, DataType::Opaque(_)) => b,
         () if a == b || !a.is_numeric() || !b.is_numeric() => a,
-        () if is_whole(a) && is_whole(b) => match (a, b) {
+        () if a.is_whole() && b.is_whole() => match (a, b) {
             (DataType::BigInt, _) | (_, DataType::BigInt) => DataType::BigInt,
             _ => DataType::Int,
         },
@@ -167,8 +172,8 @@ fn check_arrays(name: &str, args: &[Expr], most: usize, schema: &DFSchema) -> Re
         return plan_err!("{refusal}");
     }
     let is_vector = |arg: &Expr| {
-        let field = arg.to_field(schema);
-        field.is_ok_and(|(_, field)| wire_types::starts_at_zero(&field))
+        let field = arg.field(schema);
+        field.is_ok_and(|field| wire_types::starts_at_zero(&field))
     };
     let what = match name {
         "array_dims" | "array_lower" | "array_upper" => name,
@@ -203,6 +208,32 @@ pub fn planned(expr: &Expr) -> Option<(&'static str, &[Expr])> {
     };
     let planned = call.func.inner().downcast_ref::<ArrayCall>()?;
     Some((planned.name, call.args.as_slice()))
+}
+
+/// Plans a call again that [`plan_call`] or [`plan_quantified`] has planned, if a rewrite has
+/// changed the types of its arguments. In `SELECT 1 = ANY (a) FROM (SELECT ARRAY[1] AS a)`, the
+/// planner treats `a` as an array of BIGINT, but it becomes one of INT. Returns `None` for other
+/// calls.
+///
+/// # Errors
+/// As [`plan_call`].
+pub fn updated(call: &ScalarFunction, schema: &DFSchema) -> Result<Option<Expr>> {
+    let Some(planned) = call.func.inner().downcast_ref::<ArrayCall>() else {
+        return plan_quantified(call, schema);
+    };
+    let innermost = |of: DataType| match of {
+        DataType::Array(element) => element.innermost(),
+        other => other,
+    };
+    let has_changed = |(arg, of): (&Expr, &DataType)| {
+        let now = arg.field(schema).map(|field| lists::data_type(&field));
+        let (now, planned) = (now.map_or(*of, innermost), innermost(*of));
+        now != planned && now.is_whole() && planned.is_whole()
+    };
+    match call.args.iter().zip(&planned.args).any(has_changed) {
+        true => plan_call(planned.name, &call.args, schema),
+        false => Ok(None),
+    }
 }
 
 /// Returns `left op right` for arrays, or `None` if neither operand is one.
@@ -263,6 +294,17 @@ pub fn comparison(
         .is_none()
     {
         return Ok(None);
+    }
+    let has_labels = |expr: &Expr| {
+        let field = expr.field(schema);
+        field.is_ok_and(|field| lists::has_labels(&field))
+    };
+    let is_ordered = matches!(
+        op,
+        Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq
+    );
+    if is_ordered && (has_labels(left) || has_labels(right)) {
+        return not_impl_err!("the order of arrays of enum values");
     }
     let Some(element) = common(&[left.clone(), right.clone()], schema) else {
         return Ok(None);

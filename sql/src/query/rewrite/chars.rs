@@ -10,11 +10,11 @@
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, plan_err};
-use datafusion::logical_expr::expr::InSubquery;
-use datafusion::logical_expr::{Expr, ExprSchemable, lit};
+use datafusion::logical_expr::{Expr, lit};
 use types::value::DataType;
 
 use super::kept_types::as_field;
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
 use crate::query::values::type_names::{Modifier, modifier};
 use crate::query::values::{convert, lists};
@@ -37,7 +37,7 @@ const SHOW_BLANKS: [&str; 12] = [
 
 /// Returns the length of an expression of type CHAR(n), and `None` for other expressions.
 fn length(expr: &Expr, schema: &DFSchema) -> Option<u32> {
-    let (_, field) = expr.to_field(schema).ok()?;
+    let field = expr.field(schema).ok()?;
     convert::char_length(&field)
 }
 
@@ -63,19 +63,6 @@ pub fn arguments(function: &str, args: Vec<Expr>, schema: &DFSchema) -> Result<V
     match SHOW_BLANKS.contains(&function) {
         true => args.into_iter().map(|arg| padded(arg, schema)).collect(),
         false => Ok(args),
-    }
-}
-
-/// Removes the blanks at the end of the literal in `'a ' IN (SELECT c …)`, if `c` is a CHAR(n).
-pub fn match_subquery(expr: &mut InSubquery) {
-    let columns = expr.subquery.subquery.schema().fields();
-    let is_char = columns
-        .first()
-        .is_some_and(|of| convert::char_length(of).is_some());
-    if let (true, Expr::Literal(literal, _)) = (is_char, &*expr.expr)
-        && let Some(text) = literal.try_as_str().flatten()
-    {
-        *expr.expr = lit(text.trim_end_matches(' '));
     }
 }
 

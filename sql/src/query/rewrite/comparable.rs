@@ -6,21 +6,20 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err, plan_err};
-use datafusion::logical_expr::expr::{Cast, InSubquery, ScalarFunction, WindowFunction};
+use datafusion::logical_expr::expr::{Cast, ScalarFunction, WindowFunction};
 use datafusion::logical_expr::type_coercion::binary::binary_numeric_coercion;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use types::ids::TypeId;
 use types::opaque::OpaqueType;
 use types::value::DataType;
 
 use super::operands::{self, Operand};
 use super::{chars, conversion};
+use crate::names::OF_ONE_TYPE;
+use crate::query::expr_types::ExprTypes;
 use crate::query::pg_catalog;
 use crate::query::postgres::type_name;
 use crate::query::values::{convert, enums, lists, numerics};
-
-/// Functions that convert their arguments to one type, which is also the type of the result.
-const OF_ONE_TYPE: [&str; 3] = ["coalesce", "greatest", "least"];
 
 /// Types of the same kind can be compared with each other.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -109,7 +108,7 @@ pub fn name_of(field: &Field) -> String {
 ///
 /// # Errors
 /// PostgreSQL's: `operator does not exist: text = integer`.
-fn check(left: &Field, op: &str, right: &Field) -> Result<()> {
+pub fn check(left: &Field, op: &str, right: &Field) -> Result<()> {
     if !are_different(left, right) {
         return Ok(());
     }
@@ -135,18 +134,9 @@ pub fn check_operands(expr: &Expr, op: &str, item: &Expr, schema: &DFSchema) -> 
     if is_text_literal(expr) || is_text_literal(item) {
         return Ok(());
     }
-    match (expr.to_field(schema), item.to_field(schema)) {
-        (Ok((_, left)), Ok((_, right))) => check(&left, op, &right),
+    match (expr.field(schema), item.field(schema)) {
+        (Ok(left), Ok(right)) => check(&left, op, &right),
         // The planner reports what is wrong with the operand.
-        _ => Ok(()),
-    }
-}
-
-/// Checks the comparison in `expr IN (SELECT …)`; see [`check`].
-pub fn check_subquery(expr: &InSubquery, schema: &DFSchema) -> Result<()> {
-    let columns = expr.subquery.subquery.schema();
-    match (expr.expr.to_field(schema), columns.fields().first()) {
-        (Ok((_, left)), Some(right)) if !is_text_literal(&expr.expr) => check(&left, "=", right),
         _ => Ok(()),
     }
 }
@@ -154,8 +144,8 @@ pub fn check_subquery(expr: &InSubquery, schema: &DFSchema) -> Result<()> {
 /// Checks that both operands of LIKE, or of another operator that searches text, are text.
 pub fn check_texts(text: &Expr, op: &str, pattern: &Expr, schema: &DFSchema) -> Result<()> {
     for operand in [text, pattern] {
-        match operand.to_field(schema) {
-            Ok((_, of)) if kind(of.data_type()).is_some_and(|kind| kind != Kind::Text) => {
+        match operand.field(schema) {
+            Ok(of) if kind(of.data_type()).is_some_and(|kind| kind != Kind::Text) => {
                 return plan_err!("operator does not exist: {} {op}", name_of(&of));
             }
             _ => {}
@@ -172,8 +162,8 @@ pub fn check_join(node: &LogicalPlan) -> Result<()> {
     let (left, right) = (join.left.schema(), join.right.schema());
     join.on
         .iter()
-        .try_for_each(|(a, b)| match (a.to_field(left), b.to_field(right)) {
-            (Ok((_, a)), Ok((_, b))) => check(&a, "=", &b),
+        .try_for_each(|(a, b)| match (a.field(left), b.field(right)) {
+            (Ok(a), Ok(b)) => check(&a, "=", &b),
             _ => Ok(()),
         })
 }
@@ -312,7 +302,7 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
     let exprs = chars::of_one_type(what, shown.collect::<Result<_>>()?, schema)?;
     let exprs = keep_digits(exprs, schema);
     let field_of = |expr: &Expr| {
-        let (_, field) = expr.to_field(schema).ok()?;
+        let field = expr.field(schema).ok()?;
         (!field.data_type().is_null()).then_some(field)
     };
     let is_numeric =

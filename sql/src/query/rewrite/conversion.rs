@@ -11,18 +11,20 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, plan_err};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
-    ScalarUDFImpl, Signature, Volatility, lit,
+    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Volatility, lit,
 };
 use types::value::{DataType, NoElementType, Value};
 use types::{Error, ErrorCode, cell};
 
+use super::kept_types::as_field;
 use super::{chars, dimensions, view_texts, whole_literals};
+use crate::query::expr_types::ExprTypes;
 use crate::query::functions::arithmetic::out_of_range;
 use crate::query::pg_catalog;
 use crate::query::postgres::{self, each_row};
 use crate::query::values::type_names::{Modifier, letter, modifier, without_modifier};
-use crate::query::values::{cast, convert, domains, enums, lists, numerics, wire_types};
+use crate::query::values::{cast, convert, domains, enums, lists, wire_types};
 use crate::time_zone::{self, TimeZone};
 
 /// Returns `CAST(expr AS to)`, or with `is_try` a cast that returns NULL instead of an error.
@@ -34,7 +36,7 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
     if domains::is_used(to) {
         return plan_err!("not supported: arrays of domains, and TRY_CAST to a domain");
     }
-    let Ok((_, from)) = expr.to_field(schema) else {
+    let Ok(from) = expr.field(schema) else {
         return Ok(arrow_cast(expr, to, is_try));
     };
     let (given, wanted) = (convert::data_type(&from), convert::data_type(to));
@@ -45,6 +47,16 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
     let is_char = convert::char_length(&from).is_some();
     if is_char && wanted == DataType::Text && modifier(to).is_none() {
         return Ok(chars::text(expr, schema));
+    }
+    if wanted == DataType::Text
+        && modifier(to).is_none()
+        && from.data_type() == to.data_type()
+        && wire_types::tagged(&from).is_some()
+        && wire_types::tagged(to).is_none()
+    {
+        // DataFusion omits a cast to the same Arrow type, so the result would still have a type
+        // such as `name`.
+        return Ok(as_field(expr, Field::new("", to.data_type().clone(), true)));
     }
     let expr = match wanted {
         DataType::Bytes => chars::padded(expr, schema)?,
@@ -185,13 +197,15 @@ pub fn to_text(expr: Expr, is_concat: bool, schema: &DFSchema) -> Result<Expr> {
     if let Some(name) = pg_catalog::shown(&expr, schema)? {
         return Ok(name);
     }
-    let (_, field) = expr.to_field(schema)?;
-    if is_concat && convert::opaque_type(&field).is_some() {
+    let field = expr.field(schema)?;
+    let of = field.data_type();
+    let is_opaque = is_concat && convert::opaque_type(&field).is_some();
+    if is_opaque || convert::data_type(&field) == DataType::Bytes {
         return Ok(postgres::shown_text(expr));
     }
-    let of = field.data_type();
-    let is_binary = of.is_binary() && !enums::is_enum(of) && !numerics::is_numeric(of);
-    if of.is_string() || of.is_integer() || of.is_null() || of.is_nested() || is_binary {
+    let is_shown = is_concat && matches!(of, ArrowType::List(_));
+    let is_nested = of.is_nested() && !is_shown;
+    if of.is_string() || of.is_integer() || of.is_null() || is_nested {
         return Ok(expr);
     }
     let text = match is_concat && *of == ArrowType::Boolean {

@@ -24,7 +24,7 @@ use datafusion::common::{
     not_impl_err,
 };
 use datafusion::functions_aggregate::expr_fn::{bool_or, count, first_value};
-use datafusion::logical_expr::expr::{Case, Exists, InSubquery};
+use datafusion::logical_expr::expr::{Case, Exists, InSubquery, SetComparison};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::logical_plan::Subquery;
 use datafusion::logical_expr::{
@@ -36,7 +36,7 @@ use datafusion::logical_expr::{
 use types::{Error, ErrorCode};
 
 use super::correlated_rows::OuterKeys;
-use crate::visitors::transform_plan;
+use crate::visitors::{is_lateral, transform_plan};
 
 /// The correlated subqueries to rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +86,11 @@ struct Outer {
     input: Arc<LogicalPlan>,
     /// The rows with the subqueries joined so far.
     joined: Arc<LogicalPlan>,
+    /// True if DataFusion cannot evaluate IN, EXISTS and ANY with a subquery in this operator. They
+    /// must then be columns of [`Outer::rows`].
+    needs_columns: bool,
+    /// These conditions, with the names of their columns.
+    conditions: Vec<Expr>,
 }
 
 impl Outer {
@@ -93,6 +98,25 @@ impl Outer {
         Outer {
             input: Arc::clone(input),
             joined: Arc::clone(input),
+            needs_columns: false,
+            conditions: Vec::new(),
+        }
+    }
+
+    fn with_columns(input: &Arc<LogicalPlan>) -> Outer {
+        Outer {
+            needs_columns: true,
+            ..Outer::new(input)
+        }
+    }
+
+    /// Returns the rows with all joined subqueries and the values of all conditions.
+    fn rows(self) -> Result<LogicalPlanBuilder> {
+        let columns = self.joined.schema().columns().into_iter().map(Expr::from);
+        let rows = LogicalPlanBuilder::from(Arc::clone(&self.joined));
+        match self.conditions.is_empty() {
+            true => Ok(rows),
+            false => rows.project(columns.chain(self.conditions)),
         }
     }
 }
@@ -126,9 +150,7 @@ impl Joiner {
                     return Ok(Transformed::no(LogicalPlan::Filter(filter)));
                 }
                 let columns = input.schema().columns().into_iter().map(Expr::from);
-                let plan = LogicalPlanBuilder::from(outer.joined)
-                    .filter(predicate.data)?
-                    .project(columns)?;
+                let plan = outer.rows()?.filter(predicate.data)?.project(columns)?;
                 Ok(Transformed::yes(plan.build()?))
             }
             LogicalPlan::Projection(projection) => {
@@ -136,38 +158,36 @@ impl Joiner {
                 match self.exprs(&projection.expr, &mut outer)? {
                     None => Ok(Transformed::no(LogicalPlan::Projection(projection))),
                     Some(exprs) => {
-                        let plan = LogicalPlanBuilder::from(outer.joined).project(exprs)?;
+                        let plan = outer.rows()?.project(exprs)?;
                         Ok(Transformed::yes(plan.build()?))
                     }
                 }
             }
             LogicalPlan::Aggregate(aggregate) => {
-                let mut outer = Outer::new(&aggregate.input);
+                let mut outer = Outer::with_columns(&aggregate.input);
                 let all = [aggregate.group_expr.as_slice(), &aggregate.aggr_expr].concat();
                 match self.exprs(&all, &mut outer)? {
                     None => Ok(Transformed::no(LogicalPlan::Aggregate(aggregate))),
                     Some(mut groups) => {
                         let values = groups.split_off(aggregate.group_expr.len());
-                        let plan = LogicalPlanBuilder::from(outer.joined);
-                        Ok(Transformed::yes(plan.aggregate(groups, values)?.build()?))
+                        let plan = outer.rows()?.aggregate(groups, values)?;
+                        Ok(Transformed::yes(plan.build()?))
                     }
                 }
             }
             LogicalPlan::Window(window) => {
-                let mut outer = Outer::new(&window.input);
+                let mut outer = Outer::with_columns(&window.input);
                 match self.exprs(&window.window_expr, &mut outer)? {
                     None => Ok(Transformed::no(LogicalPlan::Window(window))),
                     Some(exprs) => {
                         let columns = window.schema.columns().into_iter().map(Expr::from);
-                        let plan = LogicalPlanBuilder::from(outer.joined)
-                            .window(exprs)?
-                            .project(columns)?;
+                        let plan = outer.rows()?.window(exprs)?.project(columns)?;
                         Ok(Transformed::yes(plan.build()?))
                     }
                 }
             }
             LogicalPlan::Sort(mut sort) => {
-                let mut outer = Outer::new(&sort.input);
+                let mut outer = Outer::with_columns(&sort.input);
                 let all: Vec<Expr> = sort.expr.iter().map(|by| by.expr.clone()).collect();
                 let Some(exprs) = self.exprs(&all, &mut outer)? else {
                     return Ok(Transformed::no(LogicalPlan::Sort(sort)));
@@ -175,7 +195,7 @@ impl Joiner {
                 let columns = sort.input.schema().columns().into_iter().map(Expr::from);
                 let by = sort.expr.iter().zip(exprs);
                 sort.expr = by.map(|(by, expr)| by.with_expr(expr)).collect();
-                sort.input = outer.joined;
+                sort.input = Arc::new(outer.rows()?.build()?);
                 let plan = LogicalPlanBuilder::from(LogicalPlan::Sort(sort)).project(columns)?;
                 Ok(Transformed::yes(plan.build()?))
             }
@@ -209,13 +229,14 @@ impl Joiner {
         expr.transform_down(|expr| {
             let (Expr::Exists(Exists { subquery, .. })
             | Expr::InSubquery(InSubquery { subquery, .. })
+            | Expr::SetComparison(SetComparison { subquery, .. })
             | Expr::ScalarSubquery(subquery)) = &expr
             else {
                 return Ok(Transformed::no(expr));
             };
             let columns = outer_columns(&subquery.subquery, outer.input.schema())?;
             let matters = match self.subqueries {
-                Subqueries::All => true,
+                Subqueries::All => !matches!(expr, Expr::SetComparison(_)),
                 Subqueries::Miscomputed => {
                     matches!(expr, Expr::Exists(_)) && has_ungrouped_aggregate(&subquery.subquery)?
                 }
@@ -225,7 +246,10 @@ impl Joiner {
                 return not_impl_err!("GROUPING SETS, ROLLUP and CUBE in a correlated subquery");
             }
             if columns.is_empty() || !matters {
-                return Ok(Transformed::no(expr));
+                return match outer.needs_columns && !matches!(expr, Expr::ScalarSubquery(_)) {
+                    true => Ok(self.column(expr, outer)),
+                    false => Ok(Transformed::no(expr)),
+                };
             }
             if self.subqueries == Subqueries::Miscomputed && has_subquery(&subquery.subquery)? {
                 // Nested subqueries may refer to a table of the subquery that has the same name as
@@ -236,6 +260,15 @@ impl Joiner {
             let joined = self.join(expr, columns, outer)?;
             Ok(Transformed::new(joined, true, TreeNodeRecursion::Jump))
         })
+    }
+
+    /// Adds a condition with a subquery to the columns of `outer`, and returns that column.
+    fn column(&mut self, condition: Expr, outer: &mut Outer) -> Transformed<Expr> {
+        self.count += 1;
+        let name = format!("?condition {}", self.count);
+        outer.conditions.push(condition.alias(&name));
+        let column = Expr::from(Column::from_name(name));
+        Transformed::new(column, true, TreeNodeRecursion::Jump)
     }
 
     fn join(&mut self, expr: Expr, columns: Vec<Column>, outer: &mut Outer) -> Result<Expr> {
@@ -391,14 +424,6 @@ fn output(subquery: &Subquery) -> Result<Expr> {
     match subquery.subquery.schema().columns().as_slice() {
         [column] => Ok(column.clone().into()),
         _ => not_impl_err!("a correlated subquery with more than one column"),
-    }
-}
-
-fn is_lateral(plan: &LogicalPlan) -> bool {
-    match plan {
-        LogicalPlan::Subquery(_) => true,
-        LogicalPlan::SubqueryAlias(alias) => is_lateral(&alias.input),
-        _ => false,
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, NullEquality, Result, not_impl_err};
 use datafusion::functions_window::expr_fn::row_number;
@@ -20,7 +21,8 @@ use super::interval_keys::is_interval;
 use super::json_syntax::is_json;
 use super::kept_types::as_field;
 use super::numerics::is_numeric;
-use crate::query::values::convert;
+use crate::query::expr_types::ExprTypes;
+use crate::query::values::{convert, lists};
 use crate::visitors::transform_expressions;
 
 /// Aggregates that return 0 for an empty input. The others return NULL.
@@ -33,10 +35,13 @@ pub struct OuterKeys {
     /// Names of the columns that hold the keys in the plan of the subquery.
     names: Vec<String>,
     /// The keys as expressions over the outer plan. JSON, NUMERICs and intervals are converted to
-    /// text here, because equal values with different texts must be different keys.
+    /// text here, because equal values with different texts must be different keys. So are arrays,
+    /// because DataFusion's joins do not find those that contain NULL.
     outer: Vec<Expr>,
     /// For each key that is converted to text, its original type.
     types: Vec<Option<DataType>>,
+    /// The original fields of the keys that are arrays.
+    arrays: Vec<Option<Field>>,
     /// A plan that returns each combination of keys once.
     values: Arc<LogicalPlan>,
 }
@@ -58,12 +63,25 @@ impl OuterKeys {
             () if is_json(key, outer.schema()) => Some(DataType::Json),
             () if is_numeric(key, outer.schema()) => Some(DataType::Numeric(None)),
             () if is_interval(key, outer.schema()) => Some(DataType::Interval),
-            () => None,
+            () => match key.field(outer.schema()) {
+                Ok(field) if matches!(field.data_type(), ArrowType::List(_)) => {
+                    Some(lists::data_type(&field))
+                }
+                _ => None,
+            },
         };
         let types: Vec<Option<DataType>> = keys.iter().map(kept_type).collect();
+        let array_field = |key: &Expr| {
+            let field = key.field(outer.schema()).ok()?;
+            let is_array = matches!(field.data_type(), ArrowType::List(_));
+            is_array.then(|| field.as_ref().clone().with_name("").with_nullable(true))
+        };
+        let arrays = keys.iter().map(array_field).collect();
         let text = convert::field("", DataType::Text, true);
         let expr = |(key, of): (&Expr, &Option<DataType>)| match of {
-            Some(DataType::Numeric(_) | DataType::Interval) => to_type(key.clone(), DataType::Text),
+            Some(DataType::Numeric(_) | DataType::Interval | DataType::Array(_)) => {
+                to_type(key.clone(), DataType::Text)
+            }
             Some(_) => as_field(key.clone(), text.clone()),
             None => key.clone(),
         };
@@ -78,6 +96,7 @@ impl OuterKeys {
             names,
             outer: exprs,
             types,
+            arrays,
             values: Arc::new(values),
         })
     }
@@ -95,6 +114,10 @@ impl OuterKeys {
     fn typed(&self, at: usize, key: Expr) -> Expr {
         match self.types[at] {
             Some(of @ (DataType::Numeric(_) | DataType::Interval)) => to_type(key, of),
+            Some(of @ DataType::Array(_)) => match &self.arrays[at] {
+                Some(field) => as_field(to_type(key, of), field.clone()),
+                None => to_type(key, of),
+            },
             Some(of) => as_field(key, convert::field("", of, true)),
             None => key,
         }

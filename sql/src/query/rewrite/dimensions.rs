@@ -7,12 +7,13 @@
 
 use datafusion::common::{DFSchema, Result, not_impl_err, plan_err};
 use datafusion::functions_nested::expr_fn::make_array;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::{Cast, TryCast};
-use datafusion::logical_expr::{Expr, ExprSchemable};
 use types::limits::ARRAY_DIMENSIONS_MAX;
 use types::value::ElementType;
 
 use super::{conversion, parameters, whole_literals};
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{OR_EMPTY, POSITIONS, SUBSCRIPTS, has_dimensions, with_dimensions};
 use crate::query::syntax::cast_names::NAMED_CAST;
 use crate::query::syntax::outer_names::MAKE_ARRAY;
@@ -51,7 +52,7 @@ pub fn count(expr: &Expr, schema: &DFSchema) -> Option<usize> {
             None
         }
         expr => {
-            let (_, field) = expr.to_field(schema).ok()?;
+            let field = expr.field(schema).ok()?;
             lists::element_of(&field).map(ElementType::dimensions)
         }
     }
@@ -68,8 +69,8 @@ pub fn has_several(expr: &Expr, schema: &DFSchema) -> bool {
 /// # Errors
 /// If the array would have too many dimensions.
 pub fn of_rows(elements: &[Expr], schema: &DFSchema) -> Result<Option<Expr>> {
-    let depth = |expr: &Expr| match expr.to_field(schema) {
-        Ok((_, field)) => lists::innermost(&field).1,
+    let depth = |expr: &Expr| match expr.field(schema) {
+        Ok(field) => lists::innermost(&field).1,
         Err(_) => 0,
     };
     match elements.iter().map(depth).max().unwrap_or(0) {

@@ -7,19 +7,19 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, plan_err};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility, lit,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit,
 };
 use types::enum_type::EnumType;
 
-use super::kept_types::OF_ONE_TYPE;
 use super::operands::{self, Operand};
+use crate::names::OF_ONE_TYPE;
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::external;
 use crate::query::values::{convert, enums};
 
 /// Returns the field of an expression that has an enum type.
 fn enum_field(expr: &Expr, schema: &DFSchema) -> Option<FieldRef> {
-    let (_, field) = expr.to_field(schema).ok()?;
+    let field = expr.field(schema).ok()?;
     field.metadata().get(enums::KEY).is_some().then_some(field)
 }
 
@@ -33,8 +33,8 @@ pub fn with_labels(name: &str, args: Vec<Expr>, schema: &DFSchema) -> Result<Vec
         return Ok(args);
     }
     let is_opaque = |arg: &Expr| {
-        let field = arg.to_field(schema);
-        field.is_ok_and(|(_, field)| convert::opaque_type(&field).is_some())
+        let field = arg.field(schema);
+        field.is_ok_and(|field| convert::opaque_type(&field).is_some())
     };
     let mut all = args.iter();
     let found = all.find(|arg| enum_field(arg, schema).is_some() || is_opaque(arg));

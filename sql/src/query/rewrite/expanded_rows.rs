@@ -9,7 +9,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::logical_plan::{Projection, Sort, Unnest};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-use crate::visitors::transform_plan;
+use crate::visitors::{subquery_of, transform_plan};
 
 /// Moves each sort below the set-returning functions, unless it sorts by their results.
 ///
@@ -56,14 +56,7 @@ fn sorted_first(sort: &Sort) -> Result<Option<LogicalPlan>> {
 /// Returns a sort key over the rows that are not expanded yet. Returns `None` if it depends on the
 /// results of the functions.
 fn unexpanded(key: &Expr, shown: &Projection, expanded: &Unnest) -> Result<Option<Expr>> {
-    let is_query = |part: &Expr| {
-        use Expr::{Exists, InSubquery, ScalarSubquery, SetComparison};
-        Ok(matches!(
-            part,
-            Exists(_) | InSubquery(_) | ScalarSubquery(_) | SetComparison(_)
-        ))
-    };
-    if key.exists(is_query)? {
+    if key.exists(|part| Ok(subquery_of(part).is_some()))? {
         return Ok(None);
     }
     let key = key.clone().transform_up(|part| {

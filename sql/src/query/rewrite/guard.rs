@@ -15,12 +15,11 @@ use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{AggregateFunction, Case, Cast, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{merge_schema, split_binary_owned};
-use datafusion::logical_expr::{
-    BinaryExpr, Expr, ExprSchemable, Filter, LogicalPlan, Operator, lit,
-};
+use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, lit};
 use datafusion::optimizer::{Optimizer, OptimizerRule};
 
 use super::volatile;
+use crate::query::expr_types::ExprTypes;
 use crate::query::limits::expansion;
 use crate::query::postgres::{MIDNIGHT, NUMERIC_KEY};
 use crate::visitors::transform_plan;

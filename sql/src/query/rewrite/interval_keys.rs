@@ -3,10 +3,11 @@
 
 use datafusion::common::{DFSchema, Result, ScalarValue, plan_err};
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Expr, ExprSchemable, lit};
+use datafusion::logical_expr::{Expr, lit};
 
 use super::comparable;
 use super::json_syntax::call;
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
 use crate::query::values::interval;
 

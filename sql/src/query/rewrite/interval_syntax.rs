@@ -1,31 +1,50 @@
-//! Plans operators and functions of intervals.
+//! Plans operators and functions of intervals, and gives string literals the type of the operand
+//! next to them if DataFusion would refuse them.
+
+use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{DFSchema, Result};
+use datafusion::functions::datetime;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr};
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use datafusion::sql::sqlparser::ast::BinaryOperator;
+use types::value::DataType;
 
 use super::comparable::{self, is_text_literal};
+use super::conversion::to_type;
 use super::interval_keys::{self, is_interval};
 use super::numerics::operator;
+use super::operands::{self, Operand};
 use super::operators::{self, is_comparison};
+use crate::query::expr_types::ExprTypes;
+use crate::query::postgres;
+use crate::query::values::convert;
+use crate::query::values::interval::is_interval as is_interval_type;
 
 /// An extension of DataFusion's planner for three kinds of expressions: intervals that are
-/// multiplied, divided or compared with string literals, literals that are subtracted from a
-/// timestamp, and functions that return one of their arguments. DataFusion cannot determine the
-/// type of the result, or would compare the months of intervals before their days.
+/// multiplied, divided or compared with string literals, differences of times, and functions that
+/// return one of their arguments. DataFusion cannot determine the type of the result, or would
+/// compare the months of intervals before their days.
 #[derive(Debug)]
 pub struct IntervalSyntax;
 
 impl ExprPlanner for IntervalSyntax {
     fn plan_binary_op(
         &self,
-        expr: RawBinaryExpr,
+        mut expr: RawBinaryExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawBinaryExpr>> {
         let of_interval = is_interval(&expr.left, schema) || is_interval(&expr.right, schema);
         let of_literal = is_text_literal(&expr.left) || is_text_literal(&expr.right);
+        if of_interval && matches!(expr.op, BinaryOperator::Multiply | BinaryOperator::Divide) {
+            type_factor(&mut expr.left);
+            type_factor(&mut expr.right);
+        }
+        if let Some(op) = operator(&expr.op) {
+            type_literal(&mut expr, op, schema)?;
+        }
         let op = match operator(&expr.op) {
             Some(op) if is_comparison(op) && of_interval && of_literal => {
                 let left = Box::new(interval_keys::key(expr.left)?);
@@ -34,9 +53,10 @@ impl ExprPlanner for IntervalSyntax {
                 return Ok(PlannerResult::Planned(compared));
             }
             Some(op @ (Operator::Multiply | Operator::Divide)) if of_interval => op,
-            Some(Operator::Minus) if of_literal && is_timestamp(&expr.left, schema) => {
+            Some(Operator::Minus) if of_literal && is_temporal(&expr.left, schema) => {
                 Operator::Minus
             }
+            Some(op @ (Operator::Plus | Operator::Minus)) if has_other_sum(&expr, schema) => op,
             _ => return Ok(PlannerResult::Original(expr)),
         };
         Ok(
@@ -62,9 +82,90 @@ impl ExprPlanner for IntervalSyntax {
         }
         Ok(PlannerResult::Original(RawScalarExpr { func, args }))
     }
+
+    /// Plans EXTRACT with our function, so that its type is known from the start.
+    fn plan_extract(&self, args: Vec<Expr>) -> Result<PlannerResult<Vec<Expr>>> {
+        let function = postgres::replace(datetime::date_part());
+        let call = ScalarFunction::new_udf(function, args);
+        Ok(PlannerResult::Planned(Expr::ScalarFunction(call)))
+    }
 }
 
-fn is_timestamp(expr: &Expr, schema: &DFSchema) -> bool {
+/// Makes a parameter that an interval is multiplied or divided by a DOUBLE. The planner would take
+/// it for another interval.
+fn type_factor(operand: &mut Expr) {
+    if let Expr::Placeholder(parameter) = operand
+        && parameter.field.is_none()
+    {
+        let field = convert::field("", DataType::Double, true);
+        parameter.field = Some(Arc::new(field));
+    }
+}
+
+/// Gives a string literal the type of the other operand, if the operator takes two values of this
+/// type: `'yes' = true`, `date - '2024-01-01'`, `interval + '1 day'`. What is added to a time or a
+/// timestamp is an interval, and what an interval is multiplied by is a DOUBLE.
+///
+/// # Errors
+/// `TYPE_MISMATCH` if the literal is not a value of the type.
+fn type_literal(expr: &mut RawBinaryExpr, op: Operator, schema: &DFSchema) -> Result<()> {
+    let (literal, other) = match (is_text_literal(&expr.left), is_text_literal(&expr.right)) {
+        (true, false) => (&mut expr.left, &expr.right),
+        (false, true) => (&mut expr.right, &expr.left),
+        _ => return Ok(()),
+    };
+    let other = Operand::of(other, schema);
+    let operand = match (other.arrow(), op) {
+        (Some(ArrowType::Time64(_) | ArrowType::Timestamp(..)), Operator::Plus) => {
+            Some(DataType::Interval)
+        }
+        (Some(of), Operator::Multiply | Operator::Divide) if is_interval_type(of) => {
+            Some(DataType::Double)
+        }
+        _ => None,
+    };
+    if let Some(data_type) = operand {
+        *literal = to_type(std::mem::take(literal), data_type);
+        return Ok(());
+    }
+    let is_of_pair = match other.arrow() {
+        Some(ArrowType::Boolean | ArrowType::List(_)) => is_comparison(op),
+        Some(ArrowType::Date32 | ArrowType::Time64(_)) => op == Operator::Minus,
+        Some(of) if is_interval_type(of) => matches!(op, Operator::Plus | Operator::Minus),
+        _ => false,
+    };
+    if is_of_pair {
+        *literal = operands::match_type(std::mem::take(literal), &other)?;
+    }
+    Ok(())
+}
+
+/// Returns true if DataFusion cannot add the operands, or gives the sum another type than
+/// PostgreSQL: for a timestamp and a TIME, and for a DATE and an interval.
+fn has_other_sum(expr: &RawBinaryExpr, schema: &DFSchema) -> bool {
+    // In a long chain of operators, the left operand is long and the right one is short.
+    let Ok(right) = expr.right.get_type(schema) else {
+        return false;
+    };
+    let is_left = |is_wanted: fn(&ArrowType) -> bool| {
+        let left = expr.left.get_type(schema);
+        left.is_ok_and(|left| is_wanted(&left))
+    };
+    match right {
+        ArrowType::Time64(_) => is_left(|of| matches!(of, ArrowType::Timestamp(..))),
+        ArrowType::Timestamp(..) => is_left(|of| matches!(of, ArrowType::Time64(_))),
+        ArrowType::Date32 => is_left(is_interval_type),
+        of if is_interval_type(&of) => is_left(|of| *of == ArrowType::Date32),
+        _ => false,
+    }
+}
+
+fn is_temporal(expr: &Expr, schema: &DFSchema) -> bool {
     let of = expr.get_type(schema);
-    of.is_ok_and(|of| matches!(of, ArrowType::Timestamp(..)))
+    of.is_ok_and(|of| {
+        matches!(
+            of,
+            ArrowType::Timestamp(..) | ArrowType::Date32 | ArrowType::Time64(_)
+        )
+    })
 }

@@ -12,18 +12,19 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result, not_impl_err, plan_err};
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::expr::{
-    AggregateFunction, Case, InSubquery, ScalarFunction, SetComparison, Sort, WindowFunction,
+    AggregateFunction, Case, InSubquery, SetComparison, Sort, WindowFunction,
 };
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{grouping_set_to_exprlist, merge_schema};
 use datafusion::logical_expr::{
-    Aggregate, Distinct, DistinctOn, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder,
-    Subquery, WindowFunctionDefinition,
+    Aggregate, Distinct, DistinctOn, Expr, Join, LogicalPlan, LogicalPlanBuilder, Subquery,
+    WindowFunctionDefinition,
 };
 use types::value::DataType;
 
-use super::json_syntax::{is_json, json_key};
-use super::{arrays, interval_keys, kept_types, numerics};
+use super::json_syntax::{self, is_json, json_key};
+use super::{arrays, interval_keys, kept_types, numerics, rows};
+use crate::query::expr_types::ExprTypes;
 use crate::query::functions::intervals;
 use crate::query::values::lists;
 use crate::visitors::transform_plan;
@@ -67,7 +68,7 @@ fn key_of_text(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     if numerics::is_numeric(&expr, schema) {
         return numerics::key(expr).map(Some);
     }
-    let field = expr.to_field(schema).ok().map(|(_, field)| field);
+    let field = expr.field(schema).ok();
     let Some(element) = field.and_then(|field| lists::element_of(&field)) else {
         return Ok(None);
     };
@@ -341,6 +342,14 @@ fn arguments(name: &str, is_distinct: bool, args: &mut [Expr], schema: &DFSchema
     if !is_distinct && !matches!(name, "min" | "max") {
         return Ok(false);
     }
+    if let [number] = &mut *args
+        && numerics::is_numeric(number, schema)
+        && (name.starts_with("stddev") || name.starts_with("var"))
+    {
+        // Without zeros at their end, equal numbers have the same bytes.
+        *number = json_syntax::call("trim_scale", vec![std::mem::take(number)])?;
+        return Ok(true);
+    }
     let is_supported =
         |arg: &Expr| numerics::is_numeric(arg, schema) || interval_keys::is_interval(arg, schema);
     if matches!(name, "avg" | "max" | "min" | "sum") && args.first().is_some_and(is_supported) {
@@ -365,15 +374,8 @@ fn arguments(name: &str, is_distinct: bool, args: &mut [Expr], schema: &DFSchema
 fn sought(expr: &mut Expr, subquery: &mut Subquery, schema: &DFSchema) -> Result<bool> {
     let inner = Arc::clone(subquery.subquery.schema());
     let mut columns: Vec<Expr> = inner.columns().into_iter().map(Expr::from).collect();
-    let operands = match expr {
-        Expr::ScalarFunction(ScalarFunction { func, args })
-            if func.name() == "struct" && args.len() == columns.len() =>
-        {
-            args.as_mut_slice()
-        }
-        expr => std::slice::from_mut(expr),
-    };
     let mut is_changed = false;
+    let operands = rows::values(expr, columns.len());
     for (operand, column) in operands.iter_mut().zip(&mut columns) {
         let name = column.qualified_name();
         if let Some(keys) = numerics::pair((operand, schema), (column, &inner))? {

@@ -15,18 +15,20 @@ use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, RawScalarExpr,
 };
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, GetFieldAccess, Operator, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, GetFieldAccess, Operator, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::value::DataType;
 
 use super::comparable::{self, is_text_literal};
 use super::{
     arrays, dimensions, enums, interval_keys, kept_types, missing_functions, numerics, opaque,
-    operands, subscripts,
+    operands, parameters, subscripts, table_rows,
 };
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{self, WITH_DIMENSIONS, type_name};
 use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
 use crate::query::syntax::result_names;
+use crate::query::syntax::whole_rows::ROW_OF;
 use crate::query::tables::stored_rows::ROW_ID;
 use crate::query::values::{convert, wire_types};
 use crate::unsupported;
@@ -85,7 +87,7 @@ pub fn is_json(expr: &Expr, schema: &DFSchema) -> bool {
                 .chain(&case.else_expr)
                 .any(|result| is_json(result, schema))
         }
-        expr => expr.to_field(schema).is_ok_and(|(_, field)| {
+        expr => expr.field(schema).is_ok_and(|field| {
             field.data_type().is_string() && convert::data_type(&field) == DataType::Json
         }),
     }
@@ -94,9 +96,10 @@ pub fn is_json(expr: &Expr, schema: &DFSchema) -> bool {
 impl ExprPlanner for JsonSyntax {
     fn plan_binary_op(
         &self,
-        expr: RawBinaryExpr,
+        mut expr: RawBinaryExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawBinaryExpr>> {
+        parameters::type_operands(&mut expr, schema);
         if let Some(planned) = opaque::operator(&expr.left, &expr.op, &expr.right, schema)? {
             return Ok(PlannerResult::Planned(planned));
         }
@@ -222,6 +225,9 @@ impl ExprPlanner for JsonSyntax {
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawScalarExpr>> {
         let RawScalarExpr { func, mut args } = expr;
+        if func.name() == ROW_OF {
+            return table_rows::plan_call(&args, schema).map(PlannerResult::Planned);
+        }
         if let Some(planned) = arrays::plan_added(func.name(), &args, schema)? {
             return Ok(PlannerResult::Planned(planned));
         }
@@ -282,7 +288,10 @@ impl ExprPlanner for JsonSyntax {
             }
         }
         for at in postgres::json_arguments(&func, &args, schema) {
-            let Some(arg) = args.get(at) else { continue };
+            let Some(arg) = args.get_mut(at) else {
+                continue;
+            };
+            parameters::set_type(arg, convert::field("", DataType::Json, true));
             if let Operand::Other(of) = Operand::of(arg, schema) {
                 let of = type_name(&of);
                 return plan_err!("argument must be JSON, not type {of}; cast it to JSON");
@@ -333,9 +342,9 @@ fn with_number(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<RawBinaryEx
 /// Adds 1 to the subscript of a vector, such as an `int2vector`, because the subscripts of vectors
 /// begin with 0 in PostgreSQL.
 fn from_one(mut expr: RawFieldAccessExpr, schema: &DFSchema) -> RawFieldAccessExpr {
-    let field = expr.expr.to_field(schema);
+    let field = expr.expr.field(schema);
     if let GetFieldAccess::ListIndex { key } = &mut expr.field_access
-        && field.is_ok_and(|(_, field)| wire_types::starts_at_zero(&field))
+        && field.is_ok_and(|field| wire_types::starts_at_zero(&field))
     {
         **key = Expr::clone(key) + lit(1_i64);
     }
@@ -460,6 +469,9 @@ pub fn call(name: &str, args: Vec<Expr>) -> Result<Expr> {
 
 /// Replaces the name of a table, which stands for a whole row, with a JSON object of its columns.
 fn row(arg: Expr, schema: &DFSchema) -> Result<Expr> {
+    if let Some(columns) = table_rows::columns(&arg) {
+        return call("$row", columns.to_vec());
+    }
     let name = match &arg {
         Expr::Column(Column {
             relation: None,

@@ -6,20 +6,19 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, internal_err};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
-    ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Volatility,
 };
 use types::value::{DataType, ElementType};
 
+use crate::names::OF_ONE_TYPE;
+use crate::query::expr_types::ExprTypes;
 use crate::query::syntax::outer_names::MAKE_ARRAY;
-use crate::query::values::{convert, enums, lists};
+use crate::query::values::{convert, enums, lists, wire_types};
 
-/// Functions whose result is one of their arguments.
-pub const OF_ONE_TYPE: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
-
-/// Gives CASE, and the functions in [`OF_ONE_TYPE`], the type that their possible results have.
-/// Gives ARRAY the type of its elements if this is in [`types::opaque`]. Other expressions stay
-/// unchanged.
+/// Gives CASE, subqueries, and the functions in [`OF_ONE_TYPE`], the type that their possible
+/// results have. DataFusion replaces some subqueries with a CASE. Gives ARRAY the type of its
+/// elements if this is in [`types::opaque`]. Other expressions stay unchanged.
 pub fn typed(expr: Expr, schema: &DFSchema) -> Expr {
     if let Some(field) = opaque_array(&expr, schema) {
         return as_field(expr, field);
@@ -32,9 +31,18 @@ pub fn typed(expr: Expr, schema: &DFSchema) -> Expr {
         Expr::ScalarFunction(call) if OF_ONE_TYPE.contains(&call.func.name()) => {
             call.args.iter().collect()
         }
+        Expr::ScalarSubquery(_) => {
+            return match expr.field(schema) {
+                Ok(field) if is_named(&field) => {
+                    let field = field.as_ref().clone().with_name("").with_nullable(true);
+                    as_field(expr, field)
+                }
+                _ => expr,
+            };
+        }
         _ => return expr,
     };
-    let field_of = |expr: &Expr| expr.to_field(schema).ok().map(|(_, field)| field);
+    let field_of = |expr: &Expr| expr.field(schema).ok();
     let is_value = |result: &&&Expr| !matches!(result, Expr::Literal(..));
     let fields = results.iter().filter(is_value);
     let fields: Vec<FieldRef> = fields.filter_map(|result| field_of(result)).collect();
@@ -42,14 +50,22 @@ pub fn typed(expr: Expr, schema: &DFSchema) -> Expr {
     let (Some(kept), Some(made)) = (kept, field_of(&expr)) else {
         return expr;
     };
-    let of = convert::data_type(kept);
-    let is_same = |field: &FieldRef| field.data_type().is_null() || convert::data_type(field) == of;
-    if made.data_type() != kept.data_type() || is_named(&made) || !fields.iter().all(is_same) {
+    let (of, tagged) = (convert::data_type(kept), wire_types::tagged(kept));
+    let is_same = |field: &FieldRef| {
+        let is_same = convert::data_type(field) == of && wire_types::tagged(field) == tagged;
+        field.data_type().is_null() || is_same
+    };
+    // COALESCE has the right type here, but DataFusion replaces it with a CASE that does not.
+    let is_coalesce = matches!(&expr, Expr::ScalarFunction(call) if call.func.name() == "coalesce");
+    if made.data_type() != kept.data_type()
+        || (is_named(&made) && !is_coalesce)
+        || !fields.iter().all(is_same)
+    {
         return expr;
     }
     let field = match enums::of(kept) {
         Some(of) => enums::field("", &of, true),
-        None => convert::field("", of, true),
+        None => tagged.unwrap_or_else(|| convert::field("", of, true)),
     };
     as_field(expr, field)
 }
@@ -63,7 +79,7 @@ fn opaque_array(expr: &Expr, schema: &DFSchema) -> Option<Field> {
         return None;
     }
     let element = call.args.iter().find_map(|arg| {
-        let (_, field) = arg.to_field(schema).ok()?;
+        let field = arg.field(schema).ok()?;
         convert::opaque_type(&field)
     })?;
     let element = ElementType::try_from(DataType::Opaque(element)).ok()?;
@@ -76,6 +92,7 @@ fn is_named(field: &Field) -> bool {
     match convert::data_type(field) {
         DataType::Enum => field.metadata().get(enums::KEY).is_some(),
         DataType::Opaque(_) => true,
+        _ if wire_types::tagged(field).is_some() => true,
         DataType::Text | DataType::File => false,
         _ => field.data_type().is_string(),
     }
@@ -118,6 +135,49 @@ impl ScalarUDFImpl for Typed {
         match args.args.pop() {
             Some(value) => Ok(value),
             None => internal_err!("a result must have exactly one value"),
+        }
+    }
+}
+
+/// Returns the value of `expr`. If the metadata of `named` has the name of a type when the query
+/// runs, the result has this type.
+pub fn with_name_of(expr: Expr, named: Expr) -> Expr {
+    let function = ScalarUDF::new_from_impl(Named {
+        signature: Signature::any(2, Volatility::Immutable),
+    });
+    function.call(vec![expr, named])
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Named {
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for Named {
+    fn name(&self) -> &str {
+        "$named"
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
+        internal_err!("the type also depends on the metadata of the arguments")
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        let [value, named] = args.arg_fields else {
+            return internal_err!("{} takes two arguments", self.name());
+        };
+        let field = Field::new(self.name(), value.data_type().clone(), true);
+        Ok(Arc::new(field.with_metadata(named.metadata().clone())))
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        match args.args.into_iter().next() {
+            Some(value) => Ok(value),
+            None => internal_err!("{} takes two arguments", self.name()),
         }
     }
 }

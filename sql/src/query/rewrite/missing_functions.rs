@@ -4,11 +4,11 @@
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err, plan_err};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
 use super::comparable;
+use crate::query::expr_types::ExprTypes;
 use crate::query::syntax::set_functions;
 use crate::unsupported;
 
@@ -68,8 +68,8 @@ fn type_of(arg: &Expr, schema: &DFSchema) -> String {
         }
         Expr::Literal(ScalarValue::Float64(Some(_)), _) => "numeric".to_owned(),
         literal if comparable::is_text_literal(literal) => "unknown".to_owned(),
-        arg => match arg.to_field(schema) {
-            Ok((_, field)) if !field.data_type().is_null() => comparable::name_of(&field),
+        arg => match arg.field(schema) {
+            Ok(field) if !field.data_type().is_null() => comparable::name_of(&field),
             _ => "unknown".to_owned(),
         },
     }

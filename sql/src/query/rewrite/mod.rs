@@ -13,15 +13,16 @@
 //!   [`records`] converts records in results to text, and [`kept_types`] keeps types that
 //!   DataFusion drops. [`json_syntax`], [`interval_syntax`] and [`opaque`] extend its planner, and
 //!   [`missing_functions`] reports functions that do not exist. [`interval_keys`] compares
-//!   intervals. [`implicit_times`] and [`view_texts`] are for sessions in other time zones than
-//!   UTC.
+//!   intervals. [`members`] prepares `IN (SELECT …)`, and [`rows`] the rows before it.
+//!   [`outer_types`] updates the types of outer columns in subqueries. [`implicit_times`] and
+//!   [`view_texts`] are for sessions in other time zones than UTC.
 //! - [`set_operations`] converts the columns of UNION, INTERSECT and EXCEPT, and [`json_groups`]
 //!   compares their JSON by value, as it does for DISTINCT and GROUP BY.
 //! - [`multisets`], [`correlated`], [`correlated_rows`], [`expanded_rows`], [`guard`] and
 //!   [`ordering`] change plans that DataFusion would refuse or run incorrectly. [`volatile`] does
 //!   so for functions such as `nextval`. [`outer_aggregates`] and [`window_frames`] refuse queries
-//!   that it would answer incorrectly, and [`outer_rows`] makes whole rows NULL that an outer join
-//!   added.
+//!   that it would answer incorrectly. [`table_rows`] plans whole rows of tables, and
+//!   [`outer_rows`] makes those NULL that an outer join added.
 
 mod arguments;
 mod array_functions;
@@ -41,7 +42,8 @@ pub mod interval_keys;
 pub mod interval_syntax;
 pub mod json_groups;
 pub mod json_syntax;
-mod kept_types;
+pub mod kept_types;
+mod members;
 pub mod missing_functions;
 pub mod multisets;
 pub mod numerics;
@@ -51,12 +53,15 @@ mod operators;
 pub mod ordering;
 pub mod outer_aggregates;
 pub mod outer_rows;
+mod outer_types;
 pub mod parameters;
 pub mod records;
 pub mod relative_times;
 mod result_types;
+mod rows;
 mod set_operations;
 mod subscripts;
+mod table_rows;
 pub mod view_texts;
 pub mod volatile;
 pub mod whole_literals;
@@ -73,7 +78,7 @@ use datafusion::logical_expr::expr::{
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, WindowFunctionDefinition, lit,
+    BinaryExpr, Expr, LogicalPlan, Operator, WindowFunctionDefinition, lit,
 };
 use types::ids::WallTimeUs;
 
@@ -82,16 +87,16 @@ use operands::Operand;
 use operators::is_comparison;
 
 use super::functions::{arithmetic, lenient};
-use super::limits::bounded;
+use super::limits::{bounded, checkpoints};
 use super::postgres;
 use super::syntax::cast_names::NAMED_CAST;
 use super::values::numerics::is_numeric;
-use crate::visitors::transform_plan;
+use crate::query::expr_types::ExprTypes;
 
 /// Rewrites all expressions in `plan` and keeps their names. `now` is the time of the statement,
 /// and `compile` compiles the constraints of domains.
 pub fn plan(plan: LogicalPlan, now: WallTimeUs, compile: Compile<'_>) -> Result<LogicalPlan> {
-    let rewritten = transform_plan(plan, |node| {
+    outer_types::transform(plan, &mut |node| {
         let node = set_operations::of_one_type(node)?;
         comparable::check_join(&node)?;
         let schema = merge_schema(&node.inputs());
@@ -122,8 +127,7 @@ pub fn plan(plan: LogicalPlan, now: WallTimeUs, compile: Compile<'_>) -> Result<
         node.map_data(LogicalPlan::recompute_schema)?
             .map_data(whole_literals::typed_values)?
             .transform_data(result_types::plan)
-    })?;
-    Ok(rewritten.data)
+    })
 }
 
 /// Returns true for a plain column, which needs no change. Most expressions of a plan are columns.
@@ -149,26 +153,7 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
             comparable::check_condition("NOT", &inner, schema)?;
             Ok(Transformed::no(Expr::Not(inner)))
         }
-        Expr::InList(InList {
-            expr,
-            list,
-            negated,
-        }) => {
-            let of = Operand::of(&expr, schema);
-            for item in &list {
-                comparable::check_operands(&expr, "=", item, schema)?;
-            }
-            let list: Result<Vec<Expr>> = list
-                .into_iter()
-                .map(|item| operands::match_type(item, &of))
-                .collect();
-            let (expr, list) = json_syntax::sort_keys(*expr, list?, schema)?;
-            Ok(Transformed::yes(Expr::InList(InList {
-                expr: Box::new(expr),
-                list,
-                negated,
-            })))
-        }
+        Expr::InList(list) => rewrite_list(list, schema).map(Transformed::yes),
         Expr::Between(between) => rewrite_between(between, schema).map(Transformed::yes),
         Expr::Like(mut like) => {
             comparable::check_texts(&like.expr, "LIKE", &like.pattern, schema)?;
@@ -180,15 +165,22 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
             let case = kept_types::typed(case, schema);
             Ok(Transformed::yes(chars::typed(case, schema)))
         }
-        Expr::InSubquery(mut expr) => {
-            comparable::check_subquery(&expr, schema)?;
-            chars::match_subquery(&mut expr);
-            Ok(Transformed::yes(Expr::InSubquery(expr)))
+        Expr::InSubquery(mut is_in) => {
+            members::typed(&mut is_in.expr, "=", &is_in.subquery, schema)?;
+            Ok(Transformed::yes(Expr::InSubquery(is_in)))
+        }
+        Expr::SetComparison(mut any) => {
+            members::typed(&mut any.expr, &any.op.to_string(), &any.subquery, schema)?;
+            Ok(Transformed::yes(Expr::SetComparison(any)))
         }
         Expr::ScalarFunction(ScalarFunction { func, mut args }) if func.name() == NAMED_CAST => {
             Ok(Transformed::yes(args.swap_remove(0)))
         }
         Expr::ScalarFunction(function) => {
+            checkpoints::check()?;
+            if let Some(updated) = arrays::updated(&function, schema)? {
+                return Ok(Transformed::yes(updated));
+            }
             if let Some(compared) = json_syntax::compared(&function, schema)? {
                 return Ok(Transformed::yes(compared));
             }
@@ -217,6 +209,12 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
             dimensions::check_aggregate(call.fun.name(), &call.params.args, schema)?;
             let mut call = comparable::check_window(*call, schema)?;
             let params = &mut call.params;
+            for key in &mut params.partition_by {
+                *key = operands::without_negative_zero(std::mem::take(key), schema);
+            }
+            for key in &mut params.order_by {
+                key.expr = operands::without_negative_zero(std::mem::take(&mut key.expr), schema);
+            }
             window_frames::typed(&mut params.window_frame, &params.order_by, schema)?;
             numerics::convert_aggregated(call.fun.name(), &mut call.params.args, schema);
             if let WindowFunctionDefinition::AggregateUDF(function) = call.fun {
@@ -225,6 +223,7 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
             }
             Ok(Transformed::yes(Expr::WindowFunction(Box::new(call))))
         }
+        Expr::ScalarSubquery(_) => Ok(Transformed::yes(kept_types::typed(expr, schema))),
         Expr::AggregateFunction(call) => {
             let call = rewrite_aggregate(call, schema)?;
             Ok(Transformed::yes(Expr::AggregateFunction(call)))
@@ -264,6 +263,7 @@ fn rewrite_binary(
     right: Expr,
     schema: &DFSchema,
 ) -> Result<Transformed<Expr>> {
+    checkpoints::check()?;
     let same = |left, right| {
         Expr::BinaryExpr(BinaryExpr {
             left: Box::new(left),
@@ -310,6 +310,9 @@ fn rewrite_binary(
     }
     if is_of_bits(op) {
         operators::check_bits(&left, op, &right, schema)?;
+        if let Some(shifted) = operators::shifted_smallint(&left, op, &right, schema) {
+            return Ok(Transformed::yes(shifted));
+        }
     }
     if !is_calculation(op) {
         let left = match op {
@@ -341,17 +344,39 @@ fn rewrite_binary(
         return Ok(Transformed::yes(calculated));
     }
     if op == Operator::StringConcat {
-        let is_text = of_left.is_text() || of_right.is_text();
-        if !(is_text && of_left.is_flat() && of_right.is_flat()) {
-            return Ok(Transformed::no(same(left, right)));
-        }
-        let left = conversion::to_text(left, false, schema)?;
-        let joined = arithmetic::concat(left, conversion::to_text(right, false, schema)?);
-        return Ok(Transformed::yes(joined));
+        return rewrite_concatenation(left, right, schema);
     }
     let left = operands::widen_literal(left, &of_right);
     let right = operands::widen_literal(right, &of_left);
     Ok(Transformed::yes(same(left, right)))
+}
+
+/// Rewrites `left || right` for BYTEAs, and for text next to any type except arrays.
+fn rewrite_concatenation(left: Expr, right: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    let (of_left, of_right) = (Operand::of(&left, schema), Operand::of(&right, schema));
+    let same = |left, right| {
+        let (left, right) = (Box::new(left), Box::new(right));
+        Expr::BinaryExpr(BinaryExpr::new(left, Operator::StringConcat, right))
+    };
+    let joins_bytes = |of: &Operand, operand: &Expr| {
+        of.is_bytes() || of.is_null() || comparable::is_text_literal(operand)
+    };
+    if (of_left.is_bytes() || of_right.is_bytes())
+        && joins_bytes(&of_left, &left)
+        && joins_bytes(&of_right, &right)
+    {
+        let left = operands::match_type(left, &of_right)?;
+        let right = operands::match_type(right, &of_left)?;
+        return Ok(Transformed::yes(same(left, right)));
+    }
+    let is_text = of_left.is_text() || of_right.is_text();
+    let is_shown = |of: &Operand| of.is_flat() || of.is_bytes();
+    if !(is_text && is_shown(&of_left) && is_shown(&of_right)) {
+        return Ok(Transformed::no(same(left, right)));
+    }
+    let left = conversion::to_text(left, false, schema)?;
+    let joined = arithmetic::concat(left, conversion::to_text(right, false, schema)?);
+    Ok(Transformed::yes(joined))
 }
 
 fn is_calculation(op: Operator) -> bool {
@@ -411,6 +436,34 @@ fn bounded_like(like: Like) -> Result<Expr> {
         true => Expr::Not(Box::new(is_like)),
         false => is_like,
     })
+}
+
+/// Rewrites `expr IN (a, b, …)`. A literal gets the type of the values next to it.
+fn rewrite_list(list: InList, schema: &DFSchema) -> Result<Expr> {
+    let InList {
+        expr,
+        list,
+        negated,
+    } = list;
+    let mut values = list.iter().map(|item| Operand::of(item, schema));
+    let (expr, of) = match values.find(Operand::has_bytes) {
+        Some(of) => (operands::match_type(*expr, &of)?, of),
+        None => {
+            let of = Operand::of(&expr, schema);
+            (*expr, of)
+        }
+    };
+    for item in &list {
+        comparable::check_operands(&expr, "=", item, schema)?;
+    }
+    let list = list.into_iter();
+    let list = list.map(|item| operands::match_type(item, &of));
+    let (expr, list) = json_syntax::sort_keys(expr, list.collect::<Result<_>>()?, schema)?;
+    Ok(Expr::InList(InList {
+        expr: Box::new(expr),
+        list,
+        negated,
+    }))
 }
 
 fn rewrite_between(between: Between, schema: &DFSchema) -> Result<Expr> {

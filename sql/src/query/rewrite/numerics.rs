@@ -11,17 +11,19 @@ use datafusion::common::{DFSchema, Result, plan_err};
 use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams, ScalarFunction};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, ScalarUDF};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
-use types::value::DataType;
+use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
 use super::comparable::{self, is_text_literal};
 use super::conversion::{to_double, to_type};
 use super::json_syntax::call;
 use super::operators;
+use crate::query::expr_types::ExprTypes;
 use crate::query::functions::lenient::OF_PAIRS;
 use crate::query::functions::totals;
-use crate::query::postgres::{MINUS, NUMERIC_KEY, type_name};
+use crate::query::postgres::{EXTRACT, MINUS, NUMERIC_KEY, type_name};
+use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
 use crate::query::values::interval::is_interval;
 use crate::query::values::numerics;
 
@@ -37,17 +39,9 @@ const OF_VALUES: [(&str, &str); 3] = [
     ("least", "$numeric_least"),
 ];
 
-/// Aggregate functions that calculate with DOUBLEs. A NUMERIC argument is converted to DOUBLE, as
-/// for the functions in [`OF_PAIRS`].
-const OF_DOUBLES: [&str; 7] = [
-    "percentile_cont",
-    "stddev",
-    "stddev_pop",
-    "stddev_samp",
-    "var_pop",
-    "var_samp",
-    "variance",
-];
+/// Largest scale of a product that is still a DECIMAL. With 38 digits in all, it can have 18 digits
+/// before the decimal point. Other products are NUMERIC, which takes longer to calculate.
+const PRODUCT_SCALE_MAX: i16 = 20;
 
 /// Returns true if the values of an expression are NUMERIC.
 pub fn is_numeric(expr: &Expr, schema: &DFSchema) -> bool {
@@ -130,7 +124,8 @@ pub fn binary(left: &Expr, op: Operator, right: &Expr, schema: &DFSchema) -> Res
         // The planner reports what is wrong with the operand.
         return Ok(None);
     };
-    if !numerics::is_numeric(&a) && !numerics::is_numeric(&b) {
+    let is_of_decimals = !numerics::is_numeric(&a) && !numerics::is_numeric(&b);
+    if is_of_decimals && !(op == Multiply && needs_numeric(&a, &b)) {
         return Ok(None);
     }
     let double = |expr: &Expr, of: &ArrowType| match numerics::is_numeric(of) {
@@ -177,6 +172,26 @@ pub fn binary(left: &Expr, op: Operator, right: &Expr, schema: &DFSchema) -> Res
     call(&op.to_string(), vec![number(left), number(right)]).map(Some)
 }
 
+/// Returns true if the product can have more digits than a DECIMAL. Both types must be those of
+/// numbers, and at least one of them a DECIMAL.
+fn needs_numeric(a: &ArrowType, b: &ArrowType) -> bool {
+    let digits = |of: &ArrowType| match of {
+        ArrowType::Decimal128(precision, scale) => Some((*precision, i16::from(*scale))),
+        ArrowType::Int16 => Some((5, 0)),
+        ArrowType::Int32 => Some((10, 0)),
+        ArrowType::Int64 => Some((19, 0)),
+        _ => None,
+    };
+    match (digits(a), digits(b)) {
+        (Some((a_digits, a_scale)), Some((b_digits, b_scale))) => {
+            (a.is_decimal() || b.is_decimal())
+                && (a_digits + b_digits > DECIMAL_PRECISION_MAX
+                    || a_scale + b_scale > PRODUCT_SCALE_MAX)
+        }
+        _ => false,
+    }
+}
+
 /// Returns `-expr` for a NUMERIC.
 ///
 /// # Errors
@@ -208,7 +223,8 @@ pub fn compared(function: &ScalarFunction, schema: &DFSchema) -> Result<Option<E
     call(replaced, args).map(Some)
 }
 
-/// Converts the NUMERIC arguments of a function to DOUBLE if it does not take a NUMERIC.
+/// Converts the NUMERIC arguments of a function to DOUBLE if it does not take a NUMERIC, and to
+/// text if it joins texts.
 ///
 /// # Errors
 /// Returns DataFusion's errors for an invalid argument.
@@ -223,7 +239,9 @@ pub fn accepted(func: &ScalarUDF, args: Vec<Expr>, schema: &DFSchema) -> Result<
     if !args.iter().any(|arg| is_numeric(arg, schema)) || accepts(&args)? {
         return Ok(args);
     }
+    let joins_texts = matches!(func.name(), "concat" | "concat_ws");
     let double = |arg: &Expr| match is_numeric(arg, schema) {
+        true if joins_texts => to_type(arg.clone(), DataType::Text),
         true => to_double(arg.clone()),
         false => arg.clone(),
     };
@@ -234,9 +252,9 @@ pub fn accepted(func: &ScalarUDF, args: Vec<Expr>, schema: &DFSchema) -> Result<
     })
 }
 
-/// Converts the NUMERIC arguments of an aggregate that takes floats.
+/// Converts the NUMERIC arguments of an aggregate that takes only DOUBLEs.
 pub fn convert_aggregated(name: &str, args: &mut [Expr], schema: &DFSchema) {
-    if !OF_DOUBLES.contains(&name) && !OF_PAIRS.contains(&name) {
+    if name != "percentile_cont" && !OF_PAIRS.contains(&name) {
         return;
     }
     for arg in args {
@@ -278,8 +296,20 @@ pub(super) fn operator(op: &BinaryOperator) -> Option<Operator> {
         BinaryOperator::LtEq => Operator::LtEq,
         BinaryOperator::Gt => Operator::Gt,
         BinaryOperator::GtEq => Operator::GtEq,
+        BinaryOperator::Spaceship => Operator::IsNotDistinctFrom,
         _ => return None,
     })
+}
+
+/// Converts the result of EXTRACT to NUMERIC, which is its type in PostgreSQL. There is no
+/// remainder of a DOUBLE.
+fn extracted(operand: Expr) -> Expr {
+    match &operand {
+        Expr::ScalarFunction(call) if call.func.name() == EXTRACT => {
+            to_type(operand, DataType::Numeric(None))
+        }
+        _ => operand,
+    }
 }
 
 impl ExprPlanner for NumericSyntax {
@@ -299,6 +329,10 @@ impl ExprPlanner for NumericSyntax {
                     }
                 }
             }
+        }
+        if expr.op == BinaryOperator::Modulo {
+            expr.left = extracted(expr.left);
+            expr.right = extracted(expr.right);
         }
         let planned = match operator(&expr.op) {
             Some(op) => binary(&expr.left, op, &expr.right, schema)?,
@@ -328,6 +362,12 @@ impl ExprPlanner for NumericSyntax {
         if let (name @ ("power" | "encode"), [first, second]) = (func.name(), args.as_slice()) {
             args = typed_literals(name, [first, second], schema).into();
         }
+        if matches!(func.name(), "mod" | "div") {
+            args = args.into_iter().map(extracted).collect();
+        }
+        if func.name() == "nullif" {
+            args = promoted(args, schema);
+        }
         let call = ScalarFunction::new_udf(func, args);
         if let Some(compared) = compared(&call, schema)? {
             return Ok(PlannerResult::Planned(compared));
@@ -340,9 +380,34 @@ impl ExprPlanner for NumericSyntax {
             let name = func.name().to_ascii_uppercase();
             args = comparable::of_one_type(&name, args, schema)?;
         }
-        let args = accepted(&func, args, schema)?;
+        if !matches!(func.name(), MAKE_ARRAY | MAKE_CELLS) {
+            args = accepted(&func, args, schema)?;
+        }
         Ok(PlannerResult::Original(RawScalarExpr { func, args }))
     }
+}
+
+/// Converts the first argument of NULLIF to the type in which `=` compares it with the second one.
+/// This is also the type of the result, so `nullif(7, 2.0)` is NUMERIC.
+fn promoted(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
+    let [first, second] = args.as_slice() else {
+        return args;
+    };
+    let (Ok(of_first), Ok(of_second)) = (first.get_type(schema), second.get_type(schema)) else {
+        return args;
+    };
+    let is_exact = |of: &ArrowType| of.is_decimal() || numerics::is_numeric(of);
+    let first = match () {
+        () if of_second.is_floating() && is_exact(&of_first) => to_double(first.clone()),
+        () if of_second.is_floating() && of_first.is_integer() => {
+            to_type(first.clone(), DataType::Double)
+        }
+        () if is_exact(&of_second) && of_first.is_integer() => {
+            to_type(first.clone(), DataType::Numeric(None))
+        }
+        () => return args,
+    };
+    vec![first, second.clone()]
 }
 
 /// Gives string literals among the arguments of `power` and `encode` the types that they have in

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::{DFSchema, Result, internal_err, plan_err};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
-    ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Volatility,
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::opaque::{Call, Function, OpaqueType};
@@ -16,11 +16,12 @@ use types::{Error, ErrorCode};
 
 use super::comparable::{is_text_literal, name_of};
 use super::conversion::conversion;
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::each_row;
 use crate::query::values::{cast, convert, enums};
 
-/// Returns `left op right`. Returns `None` if neither operand has such a type, and for operators
-/// that also exist for built-in types, such as `=` and `||`.
+/// Returns `left op right`. Returns `None` if neither operand has such a type, and for comparisons
+/// and `||`, which are planned elsewhere.
 ///
 /// # Errors
 /// PostgreSQL's if the types do not have the operator: `operator does not exist: inet << macaddr`.
@@ -30,22 +31,27 @@ pub fn operator(
     right: &Expr,
     schema: &DFSchema,
 ) -> Result<Option<Expr>> {
-    let is_for_some_types = matches!(
+    let is_planned_here = matches!(
         op,
         BinaryOperator::Custom(_)
             | BinaryOperator::PGBitwiseShiftLeft
             | BinaryOperator::PGBitwiseShiftRight
             | BinaryOperator::PGOverlap
+            | BinaryOperator::Plus
+            | BinaryOperator::Minus
+            | BinaryOperator::Multiply
+            | BinaryOperator::Divide
+            | BinaryOperator::Modulo
     );
     let is_opaque = |operand: &Expr| type_of(operand, schema).is_some();
-    if !is_for_some_types || (!is_opaque(left) && !is_opaque(right)) {
+    if !is_planned_here || (!is_opaque(left) && !is_opaque(right)) {
         return Ok(None);
     }
     let planned = plan_call(&op.to_string(), &[left.clone(), right.clone()], schema)?;
     if planned.is_some() {
         return Ok(planned);
     }
-    let ((_, left), (_, right)) = (left.to_field(schema)?, right.to_field(schema)?);
+    let (left, right) = (left.field(schema)?, right.field(schema)?);
     let (left, right) = (name_of(&left), name_of(&right));
     plan_err!("operator does not exist: {left} {op} {right}")
 }
@@ -99,7 +105,11 @@ fn find(of: OpaqueType, name: &str, args: usize) -> Option<&'static Function> {
 }
 
 fn type_of(expr: &Expr, schema: &DFSchema) -> Option<OpaqueType> {
-    let (_, field) = expr.to_field(schema).ok()?;
+    // The operators of these types are function calls, so do not visit the operands of others.
+    if matches!(expr, Expr::BinaryExpr(_)) {
+        return None;
+    }
+    let field = expr.field(schema).ok()?;
     convert::opaque_type(&field)
 }
 
@@ -108,7 +118,7 @@ fn accepts(of: OpaqueType, arg: &Expr, schema: &DFSchema) -> bool {
     if is_text_literal(arg) {
         return true;
     }
-    let Ok((_, field)) = arg.to_field(schema) else {
+    let Ok(field) = arg.field(schema) else {
         return false;
     };
     let arrow = field.data_type();

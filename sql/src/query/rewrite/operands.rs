@@ -2,16 +2,18 @@
 //! `at = '1500-01-01'` compares times, and `0.1` next to a DOUBLE is a DOUBLE.
 
 use std::cell::OnceCell;
+use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::{DFSchema, DataFusionError, Result, ScalarValue, plan_err};
-use datafusion::logical_expr::{Expr, ExprSchemable, lit};
+use datafusion::logical_expr::{Expr, lit};
 use types::enum_type::EnumType;
 use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType, Value};
 
 use super::conversion::{as_double, to_double, to_type};
 use super::view_texts;
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
 use crate::query::values::{array_text, cast, convert, enums, lists, numbers, numerics};
 use crate::time_zone;
@@ -29,8 +31,17 @@ impl Operand {
     /// Describes an expression over the columns of `schema`.
     pub fn of(expr: &Expr, schema: &DFSchema) -> Operand {
         Operand {
-            field: expr.to_field(schema).ok().map(|(_, field)| field),
+            field: expr.field(schema).ok(),
             is_literal: matches!(expr, Expr::Literal(..)),
+            enum_type: OnceCell::new(),
+        }
+    }
+
+    /// Describes a column.
+    pub fn of_column(field: &FieldRef) -> Operand {
+        Operand {
+            field: Some(Arc::clone(field)),
+            is_literal: false,
             enum_type: OnceCell::new(),
         }
     }
@@ -67,6 +78,23 @@ impl Operand {
     pub fn is_whole(&self) -> bool {
         self.arrow()
             .is_some_and(|of| of.is_signed_integer() || of.is_null())
+    }
+
+    /// Returns true for types whose values DataFusion knows only as bytes, such as BYTEA and enum
+    /// types, but not for NUMERIC. It would compare them with a string literal as texts.
+    pub fn has_bytes(&self) -> bool {
+        self.arrow()
+            .is_some_and(|of| of.is_binary() && !numerics::is_numeric(of))
+    }
+
+    /// Returns true for a BYTEA.
+    pub fn is_bytes(&self) -> bool {
+        self.data_type() == Some(DataType::Bytes)
+    }
+
+    /// Returns true for NULL.
+    pub fn is_null(&self) -> bool {
+        self.arrow().is_some_and(ArrowType::is_null)
     }
 
     /// Returns true for text.
@@ -155,6 +183,15 @@ pub fn widen_decimal(expr: Expr, of: &Operand, other: &Operand) -> Expr {
     match of.is_decimal() && !of.is_literal && other.is_float() {
         true => to_double(expr),
         false => expr,
+    }
+}
+
+/// Replaces `-0` by 0 in a key of a window. DataFusion sorts `-0` before 0, but they are equal.
+pub fn without_negative_zero(key: Expr, schema: &DFSchema) -> Expr {
+    match key.get_type(schema) {
+        Ok(ArrowType::Float64) => key + lit(0.0_f64),
+        Ok(ArrowType::Float32) => key + lit(0.0_f32),
+        _ => key,
     }
 }
 

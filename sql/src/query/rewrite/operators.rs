@@ -6,12 +6,13 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{DFSchema, Result, plan_err};
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
 use types::value::DataType;
 
 use super::comparable::common_time;
 use super::conversion;
 use super::operands::as_time;
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{checked_float, difference, function, midnight, shifted, type_name};
 use crate::query::values::interval::is_interval;
 use crate::query::values::{convert, numerics};
@@ -26,9 +27,7 @@ pub fn calculate(
     right: &Expr,
     schema: &DFSchema,
 ) -> Result<Option<Expr>> {
-    let (Ok((_, left_field)), Ok((_, right_field))) =
-        (left.to_field(schema), right.to_field(schema))
-    else {
+    let (Ok(left_field), Ok(right_field)) = (left.field(schema), right.field(schema)) else {
         // The planner reports what is wrong with the operand.
         return Ok(None);
     };
@@ -84,6 +83,34 @@ pub fn check_bits(left: &Expr, op: Operator, right: &Expr, schema: &DFSchema) ->
         }
         false => Ok(()),
     }
+}
+
+/// Returns `left op right` if this shifts the bits of a SMALLINT. The result is a SMALLINT even if
+/// `right` is an INT, and loses the bits that it has no place for.
+pub fn shifted_smallint(
+    left: &Expr,
+    op: Operator,
+    right: &Expr,
+    schema: &DFSchema,
+) -> Option<Expr> {
+    let is_left = match op {
+        Operator::BitwiseShiftLeft => true,
+        Operator::BitwiseShiftRight => false,
+        _ => return None,
+    };
+    if left.get_type(schema).ok()? != ArrowType::Int16 {
+        return None;
+    }
+    let binary = |left, op, right| Expr::BinaryExpr(BinaryExpr::new(left, op, right));
+    let whole = Box::new(conversion::to_type(left.clone(), DataType::Int));
+    let shifted = binary(whole, op, Box::new(right.clone()));
+    if !is_left {
+        return Some(conversion::to_type(shifted, DataType::SmallInt));
+    }
+    // Keep the lowest 16 bits, and give the highest one of them the meaning of the sign.
+    let kept = shifted & lit(0xFFFF_i32);
+    let signed = (kept ^ lit(0x8000_i32)) - lit(0x8000_i32);
+    Some(conversion::to_type(signed, DataType::SmallInt))
 }
 
 /// Returns `left op right` as a call of `regexp_like`, if `op` takes a regular expression.
@@ -152,6 +179,14 @@ fn temporal(
         }
         Operator::Plus | Operator::Minus if is_shifted(a) && is_interval(b) => {
             Some(shifted(instant(left, a), op, right.clone()))
+        }
+        Operator::Plus | Operator::Minus if is_instant(a) && is_time(b) => {
+            let time = conversion::to_type(right.clone(), DataType::Interval);
+            Some(shifted(left.clone(), op, time))
+        }
+        Operator::Plus if is_time(a) && is_instant(b) => {
+            let time = conversion::to_type(left.clone(), DataType::Interval);
+            Some(shifted(right.clone(), op, time))
         }
         Operator::Plus if is_interval(a) && is_shifted(b) => {
             Some(shifted(instant(right, b), op, left.clone()))

@@ -10,7 +10,7 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, lit};
 
-use super::json_syntax;
+use super::{json_syntax, table_rows};
 use crate::query::postgres::OUTER_ROW;
 use crate::visitors::transform_plan;
 
@@ -37,7 +37,7 @@ pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
         let names = NamePreserver::new(&node);
         let named = |expr: Expr| {
             let name = names.save(&expr);
-            let expr = expr.transform_up(|part| replace(part, &inputs))?;
+            let expr = expr.transform_down(|part| replace(part, &inputs))?;
             Ok(expr.update_data(|expr| name.restore(expr)))
         };
         node.map_expressions(|expr| match expr {
@@ -60,7 +60,8 @@ fn stop_if(is_found: bool) -> TreeNodeRecursion {
 fn has_rows(node: &LogicalPlan) -> Result<bool> {
     let mut is_found = false;
     node.apply_expressions(|expr| {
-        is_found |= expr.exists(|part| Ok(whole_row(part).is_some()))?;
+        is_found |= expr
+            .exists(|part| Ok(whole_row(part).is_some() || table_rows::columns(part).is_some()))?;
         Ok(stop_if(is_found))
     })?;
     Ok(is_found)
@@ -76,21 +77,26 @@ fn whole_row(expr: &Expr) -> Option<&ScalarFunction> {
 fn replace(expr: Expr, inputs: &[LogicalPlan]) -> Result<Transformed<Expr>> {
     let replaced = match whole_row(&expr) {
         Some(call) => replacement(call, inputs)?,
-        None => None,
+        None => table_rows::lowered(&expr, |columns| is_filled(columns, inputs)),
     };
     Ok(match replaced {
-        Some(replaced) => Transformed::yes(replaced),
+        // The new expression can contain the same row again.
+        Some(replaced) => Transformed::new(replaced, true, TreeNodeRecursion::Jump),
         None => Transformed::no(expr),
     })
 }
 
-fn replacement(call: &ScalarFunction, inputs: &[LogicalPlan]) -> Result<Option<Expr>> {
-    // The arguments are the names and the values of the columns.
-    let is_filled = |columns: &[Expr]| match columns.get(1) {
+/// Returns true if an outer join can fill these columns with NULL. `columns` are their names and
+/// values.
+fn is_filled(columns: &[Expr], inputs: &[LogicalPlan]) -> bool {
+    match columns.get(1) {
         Some(Expr::Column(column)) => inputs.iter().any(|input| can_be_filled(input, column)),
         _ => false,
-    };
-    if is_filled(&call.args) {
+    }
+}
+
+fn replacement(call: &ScalarFunction, inputs: &[LogicalPlan]) -> Result<Option<Expr>> {
+    if is_filled(&call.args, inputs) {
         return json_syntax::call(OUTER_ROW, call.args.clone()).map(Some);
     }
     // In `count(table.*)`, the arguments are the name of the table and whether the call is
@@ -105,7 +111,10 @@ fn replacement(call: &ScalarFunction, inputs: &[LogicalPlan]) -> Result<Option<E
     let Some(columns) = columns.find(|columns| !columns.is_empty()) else {
         return plan_err!("missing FROM-clause entry for table \"{table}\"");
     };
-    let replaced = match (is_filled(&columns), *is_distinct == ScalarValue::from(true)) {
+    let replaced = match (
+        is_filled(&columns, inputs),
+        *is_distinct == ScalarValue::from(true),
+    ) {
         (true, _) => json_syntax::call(OUTER_ROW, columns)?,
         (false, true) => json_syntax::call("$row", columns)?,
         (false, false) => lit(1_i64),

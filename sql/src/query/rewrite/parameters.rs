@@ -7,30 +7,34 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
+use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result, internal_err};
 use datafusion::logical_expr::expr::{
     Between, BinaryExpr, Case, Cast, InList, InSubquery, Like, ScalarFunction,
 };
+use datafusion::logical_expr::planner::RawBinaryExpr;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
-    ScalarUDFImpl, Signature, Volatility, lit,
+    ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
+    Signature, Volatility, lit,
 };
+use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::cell::to_text;
+use types::value::{DataType, ElementType};
 
+use super::rows;
+use crate::names::OF_ONE_TYPE;
+use crate::query::expr_types::ExprTypes;
 use crate::query::syntax::cast_names::NAMED_CAST;
 use crate::query::syntax::params::MARKER;
-use crate::query::values::convert;
+use crate::query::syntax::whole_rows::ROW_OF;
+use crate::query::values::{convert, lists};
 use crate::time_zone;
-
-/// Functions that compare their arguments with each other or convert them to one type.
-const OF_ONE_TYPE: [&str; 4] = ["nullif", "coalesce", "greatest", "least"];
 
 /// Returns the function of this name if it marks a parameter or a cast. Such a function returns its
 /// first argument.
 pub fn marker(name: &str) -> Option<ScalarUDF> {
-    let name = [MARKER, NAMED_CAST]
+    let name = [MARKER, NAMED_CAST, ROW_OF]
         .into_iter()
         .find(|known| *known == name)?;
     Some(ScalarUDF::new_from_impl(Marker {
@@ -76,6 +80,47 @@ impl ScalarUDFImpl for Marker {
     }
 }
 
+/// Sets the type of a parameter without a value that is an operand of JSON or of an array. Clients
+/// ask for the types of parameters before they send the values.
+pub fn type_operands(expr: &mut RawBinaryExpr, schema: &DFSchema) {
+    use BinaryOperator::{
+        ArrowAt, AtArrow, HashArrow, HashLongArrow, HashMinus, PGOverlap, QuestionAnd,
+        QuestionPipe, StringConcat,
+    };
+    let (unknown, other) = match (&mut expr.left, &mut expr.right) {
+        (left @ Expr::Placeholder(_), right) => (left, right),
+        (left, right @ Expr::Placeholder(_)) => (right, left),
+        _ => return,
+    };
+    let texts = ElementType::try_from(DataType::Text);
+    let of = match (&expr.op, texts) {
+        (HashArrow | HashLongArrow | HashMinus | QuestionAnd | QuestionPipe, Ok(texts)) => {
+            Some(lists::field("", texts, true))
+        }
+        (ArrowAt | AtArrow | PGOverlap | StringConcat, _) => match other.field(schema) {
+            Ok(field) => {
+                let is_array = matches!(field.data_type(), ArrowType::List(_));
+                let is_typed = is_array || convert::data_type(&field) == DataType::Json;
+                is_typed.then(|| field.as_ref().clone())
+            }
+            Err(_) => None,
+        },
+        _ => None,
+    };
+    if let Some(of) = of {
+        set_type(unknown, of);
+    }
+}
+
+/// Sets the type of a parameter without a value, unless the type is known.
+pub fn set_type(expr: &mut Expr, of: Field) {
+    if let Expr::Placeholder(parameter) = expr
+        && parameter.field.is_none()
+    {
+        parameter.field = Some(Arc::new(of));
+    }
+}
+
 /// Returns the value of a marked parameter, or None for any other expression.
 fn marked(expr: &Expr) -> Option<&Expr> {
     match expr {
@@ -118,8 +163,9 @@ fn adapt(expr: &mut Expr, schema: &DFSchema) {
             expr, low, high, ..
         }) => match_types([&mut **expr, &mut **low, &mut **high], schema),
         Expr::InSubquery(InSubquery { expr, subquery, .. }) => {
-            if let Some(field) = subquery.subquery.schema().fields().first() {
-                convert_to_text(expr, field.data_type());
+            let columns = subquery.subquery.schema().fields();
+            for (value, column) in rows::values(expr, columns.len()).iter_mut().zip(columns) {
+                convert_to_text(value, column.data_type());
             }
         }
         Expr::Case(Case {
@@ -212,7 +258,7 @@ fn text(literal: &Expr) -> Option<String> {
                 return text.map(str::to_owned);
             }
             let array = value.to_array().ok()?;
-            let field = datafusion::arrow::datatypes::Field::new("", value.data_type(), true);
+            let field = Field::new("", value.data_type(), true);
             let values = convert::to_values(&array, convert::data_type(&field)).ok()?;
             values.first().map(to_text)
         }

@@ -4,8 +4,9 @@
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{Column, DFSchema, Result};
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{has_dimensions, is_record, record_text, with_dimensions};
 
 /// Converts the records in the result of a query to text, and checks its arrays.

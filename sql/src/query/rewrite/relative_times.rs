@@ -4,11 +4,12 @@
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::{Between, BinaryExpr, Cast, InList, TryCast};
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator, lit};
+use datafusion::logical_expr::{Expr, Operator, lit};
 use types::cell::to_text;
 use types::ids::WallTimeUs;
 use types::value::{DataType, Value};
 
+use crate::query::expr_types::ExprTypes;
 use crate::query::values::{convert, datetime};
 
 /// Replaces literals such as `'today'` if they are cast to a date or time, or stand next to one. If
@@ -21,8 +22,8 @@ pub fn resolved(expr: Expr, schema: &DFSchema, now: WallTimeUs) -> Result<Transf
         return Ok(Transformed::no(expr));
     }
     let type_of = |expr: &Expr| {
-        let field = expr.to_field(schema).ok();
-        field.map(|(_, field)| convert::data_type(&field))
+        let field = expr.field(schema).ok();
+        field.map(|field| convert::data_type(&field))
     };
     expr.transform_up(|mut expr| {
         let is_resolved = match &mut expr {

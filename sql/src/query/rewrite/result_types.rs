@@ -8,9 +8,9 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result};
 use datafusion::logical_expr::expr::{AggregateFunction, Alias, Cast, WindowFunction};
-use datafusion::logical_expr::{
-    Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition,
-};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition};
+
+use crate::query::expr_types::ExprTypes;
 
 /// Returns `node` with a projection that converts the results of its functions, if necessary.
 pub fn plan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {

@@ -9,13 +9,13 @@ use datafusion::common::{Column, Result};
 use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::logical_expr::{
-    Distinct, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Projection,
-    SubqueryAlias, Union, Window,
+    Distinct, Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, SubqueryAlias, Union, Window,
 };
 use types::value::DataType;
 
 use super::operands::{self, Operand};
 use super::{chars, comparable, conversion, multisets};
+use crate::query::expr_types::ExprTypes;
 use crate::query::values::{convert, numerics};
 
 /// Converts the columns of a set operation to common types. Other plans stay unchanged.

@@ -27,7 +27,7 @@ use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 
-use crate::visitors::transform_plan;
+use crate::visitors::{subquery_of, transform_plan};
 
 /// DataFusion's rule that moves filters towards the tables.
 const FILTER_RULE: &str = "push_down_filter";
@@ -89,17 +89,9 @@ fn after_sort(sort: Sort) -> Result<Transformed<LogicalPlan>> {
 }
 
 fn has_subquery(expr: &Expr) -> bool {
-    let is_subquery = |part: &Expr| {
-        matches!(
-            part,
-            Expr::ScalarSubquery(_)
-                | Expr::Exists(_)
-                | Expr::InSubquery(_)
-                | Expr::SetComparison(_)
-        )
-    };
     // The closure never fails.
-    expr.exists(|part| Ok(is_subquery(part))).unwrap_or(true)
+    expr.exists(|part| Ok(subquery_of(part).is_some()))
+        .unwrap_or(true)
 }
 
 // ---- Filters of groups ------------------------------------------------------------------------

@@ -5,9 +5,10 @@
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{DFSchema, Result, ScalarValue, plan_err};
 use datafusion::logical_expr::expr::Sort;
-use datafusion::logical_expr::{ExprSchemable, WindowFrame, WindowFrameBound};
+use datafusion::logical_expr::{WindowFrame, WindowFrameBound};
 use types::value::{DataType, Value};
 
+use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{external, type_name};
 use crate::query::values::{cast, convert};
 

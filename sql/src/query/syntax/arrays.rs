@@ -3,19 +3,18 @@
 //! - A cast keeps the dimensions of an array, and the type that it names does not determine them.
 //! - In `(a[2:3])[1]`, the second subscript refers to the slice. In `a[2:3][1]`, both refer to `a`.
 //! - The bounds of a slice are optional, as in `a[2:]`.
-//! - In `a IS DISTINCT FROM '{1}'`, the literal is an array.
 //!
 //! [`crate::query::rewrite`] replaces the calls that this module adds.
 
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, ArrayElemTypeDef, BinaryOperator, DataType, Expr, FunctionArg, FunctionArguments,
+    AccessExpr, ArrayElemTypeDef, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
     Subscript, TableFactor, TableFunctionArgs, Value, VisitMut, VisitorMut,
 };
 use types::limits::ARRAY_DIMENSIONS_MAX;
 
-use super::cast_names::NAMED_CAST;
+use super::cast_names::{NAMED_CAST, named};
 use super::set_functions::{call, is_unnest, unnamed};
 use crate::query::values::array_text;
 use crate::visitors::visit_mut;
@@ -39,7 +38,7 @@ impl VisitorMut for Marker {
         match factor {
             TableFactor::UNNEST { array_exprs, .. } => {
                 for array in array_exprs {
-                    wrap(array, VALUES);
+                    *array = values(array.clone());
                 }
             }
             TableFactor::Table {
@@ -69,12 +68,6 @@ impl VisitorMut for Marker {
                     wrap(root, NAMED_CAST);
                 }
                 access_chain.iter_mut().for_each(add_bounds);
-            }
-            Expr::IsDistinctFrom(left, right) if is_array_literal(left, right) => {
-                *expr = Expr::IsNotTrue(equal(left, right));
-            }
-            Expr::IsNotDistinctFrom(left, right) if is_array_literal(left, right) => {
-                *expr = Expr::IsTrue(equal(left, right));
             }
             Expr::Cast {
                 expr: operand,
@@ -115,8 +108,17 @@ fn wrap(expr: &mut Expr, name: &str) {
 /// Wraps the arguments of UNNEST in calls of [`VALUES`].
 fn take_values(arrays: &mut [FunctionArg]) {
     for array in arrays {
-        *array = unnamed(call(VALUES, vec![array.clone()]));
+        *array = match &*array {
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(array)) => unnamed(values(array.clone())),
+            other => unnamed(call(VALUES, vec![other.clone()])),
+        };
     }
+}
+
+/// Returns a call of [`VALUES`] for an array. A cast keeps the name of its type, so that
+/// `'{1}'::int[]` and `'{1}'::text[]` stay different arrays.
+fn values(array: Expr) -> Expr {
+    call(VALUES, vec![unnamed(named(array))])
 }
 
 /// Adds the missing bounds of a slice, as in `a[2:]`. DataFusion requires both.
@@ -131,27 +133,6 @@ fn add_bounds(access: &mut AccessExpr) {
         lower_bound.get_or_insert_with(|| number(1));
         upper_bound.get_or_insert_with(|| number(i32::MAX));
     }
-}
-
-/// Returns true if an operand is a string literal for an array.
-fn is_array_literal(left: &Expr, right: &Expr) -> bool {
-    [left, right].into_iter().any(|operand| match operand {
-        Expr::Value(literal) => match &literal.value {
-            Value::SingleQuotedString(text) => text.trim_start().starts_with('{'),
-            _ => false,
-        },
-        _ => false,
-    })
-}
-
-/// Returns `left = right`. Unlike IS DISTINCT FROM, this operator converts a literal to an array.
-fn equal(left: &Expr, right: &Expr) -> Box<Expr> {
-    let equal = Expr::BinaryOp {
-        left: Box::new(left.clone()),
-        op: BinaryOperator::Eq,
-        right: Box::new(right.clone()),
-    };
-    Box::new(Expr::Nested(Box::new(equal)))
 }
 
 /// Returns true for subscripts in parentheses.
@@ -191,14 +172,11 @@ mod tests {
     fn calls_mark_arrays_whose_dimensions_are_unknown() {
         for (sql, expected) in [
             (
-                "SELECT unnest(a), (a[2:3])[1], a[2:3][1] FROM unnest(b, c)",
+                "SELECT unnest(a), (a[2:3])[1], a[2:3][1] FROM unnest(b, '{1}'::INT[])",
                 "SELECT unnest(\"$values\"(a)), \"$cast\"((a[2:3]))[1], a[2:3][1] \
-                 FROM unnest(\"$values\"(b), \"$values\"(c))",
+                 FROM unnest(\"$values\"(b), \"$values\"(\"$cast\"('{1}'::INT[], 'INT[]')))",
             ),
-            (
-                "SELECT a[:2], a[2:], a IS DISTINCT FROM '{1}', a IS NOT DISTINCT FROM b",
-                "SELECT a[1:2], a[2:2147483647], (a = '{1}') IS NOT TRUE, a IS NOT DISTINCT FROM b",
-            ),
+            ("SELECT a[:2], a[2:]", "SELECT a[1:2], a[2:2147483647]"),
             (
                 "SELECT '{{1}}'::INT[], '{1}'::INT[][3], NULL::INT[], a::INT[], a::INT",
                 "SELECT '{{1}}'::INT[][], '{1}'::INT[], NULL::INT[], \"$array_cast\"(a::INT[]), \

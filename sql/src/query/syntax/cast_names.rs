@@ -1,6 +1,7 @@
 //! Gives casts different names. The planner names aggregates and the columns of GROUP BY after
 //! their expressions, but leaves out casts. So it refuses `GROUP BY at::date, at::time` and
-//! `sum(n), sum(n::float8)`, because two columns would have the same name.
+//! `sum(n), sum(n::float8)`, because two columns would have the same name. It would expand only one
+//! array for `unnest('{1}'::int[], '{1}'::text[])`.
 
 use std::ops::ControlFlow;
 
@@ -18,19 +19,24 @@ pub const NAMED_CAST: &str = "$cast";
 pub fn assign(query: &mut Query) -> bool {
     let mut is_found = false;
     let _: ControlFlow<()> = visit_expressions_mut(query, |expr| {
-        if let Expr::Cast {
-            expr: operand,
-            data_type,
-            ..
-        } = expr
-            && !matches!(**operand, Expr::Value(_))
+        if matches!(expr, Expr::Cast { expr: operand, .. } if !matches!(**operand, Expr::Value(_)))
         {
-            let name = Value::SingleQuotedString(data_type.to_string());
-            let args = [expr.clone(), Expr::Value(name.into())];
-            *expr = call(NAMED_CAST, args.map(unnamed).to_vec());
+            *expr = named(expr.clone());
             is_found = true;
         }
         ControlFlow::Continue(())
     });
     is_found
+}
+
+/// Wraps a cast in a call of [`NAMED_CAST`]. Other expressions stay unchanged.
+pub fn named(expr: Expr) -> Expr {
+    let Expr::Cast { data_type, .. } = &expr else {
+        return expr;
+    };
+    let name = Value::SingleQuotedString(data_type.to_string());
+    call(
+        NAMED_CAST,
+        vec![unnamed(expr), unnamed(Expr::Value(name.into()))],
+    )
 }

@@ -5,6 +5,7 @@
 //! - collations that have no effect
 //! - casts to object ids, such as `'t'::regclass`
 //! - `ARRAY(SELECT …)`
+//! - the search of asyncpg for the type of a domain, see [`base_type`]
 //! - `_pg_expandarray`, which returns the elements of an array with their positions.
 //!
 //! [`super::empty_tables`] first removes queries of tables that never have rows.
@@ -65,7 +66,7 @@ impl VisitorMut for Translator {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        if let Some(value) = self.field(expr) {
+        if let Some(value) = self.field(expr).or_else(|| base_type(expr)) {
             *expr = value;
         }
         if let Expr::Function(function) = expr {
@@ -120,6 +121,45 @@ impl VisitorMut for Translator {
     }
 }
 
+/// Returns `t.typbasetype` for the subquery `(WITH RECURSIVE typebases … WHERE t2.oid = t.oid …)`,
+/// in which asyncpg searches for the type of the domain `t`. The subquery also finds the type of a
+/// domain of another domain, which cannot exist here. Returns `None` for other expressions.
+fn base_type(expr: &Expr) -> Option<Expr> {
+    let Expr::Subquery(query) = expr else {
+        return None;
+    };
+    let [bases] = query.with.as_ref()?.cte_tables.as_slice() else {
+        return None;
+    };
+    if bases.alias.name.value != "typebases" {
+        return None;
+    }
+    let SetExpr::SetOperation { left, .. } = &*bases.query.body else {
+        return None;
+    };
+    let SetExpr::Select(first) = &**left else {
+        return None;
+    };
+    let reads_types = first.from.iter().any(|from| match &from.relation {
+        TableFactor::Table { name, .. } => name.to_string().ends_with("pg_type"),
+        _ => false,
+    });
+    let Some(Expr::BinaryOp { right, .. }) = first.selection.as_ref().filter(|_| reads_types)
+    else {
+        return None;
+    };
+    match &**right {
+        Expr::CompoundIdentifier(parts) => {
+            let [domain, _] = parts.as_slice() else {
+                return None;
+            };
+            let parts = vec![domain.clone(), Ident::new("typbasetype")];
+            Some(Expr::CompoundIdentifier(parts))
+        }
+        _ => None,
+    }
+}
+
 impl Translator {
     /// Returns the expression for a field of [`EXPAND_ARRAY`]'s records, such as `(keys).x`.
     fn field(&self, expr: &Expr) -> Option<Expr> {
@@ -144,6 +184,11 @@ impl Translator {
                 };
                 let positions = call(POSITIONS, list.args.clone());
                 Some(call("unnest", vec![unnamed(positions)]))
+            }
+            // A column of a table, as in `(t).id`.
+            (_, Expr::Identifier(table)) => {
+                let parts = vec![table.clone(), field.clone()];
+                Some(Expr::CompoundIdentifier(parts))
             }
             _ => None,
         }
@@ -293,7 +338,10 @@ fn plain_rows(query: &Query) -> Option<Query> {
         return None;
     };
     let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(by, _) if by.is_empty());
-    let is_plain = rows.with.is_none()
+    // Without FROM, the value can only have columns of outer queries. An aggregate of them would
+    // belong to the outer query.
+    let is_plain = !select.from.is_empty()
+        && rows.with.is_none()
         && rows.limit_clause.is_none()
         && rows.fetch.is_none()
         && select.distinct.is_none()

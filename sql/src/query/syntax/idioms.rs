@@ -3,7 +3,7 @@
 //!   The array can also be a literal such as `'{a,b}'`, which is the form of a parameter's value.
 //! - Rows are compared value by value, so that `(1, NULL) = (1, 2)` and `(NULL, 1) < (1, 2)` are
 //!   NULL instead of false.
-//! - `jsonb_agg(x)` and `array_to_json(array_agg(x))` convert an array of texts to JSON.
+//! - Aggregates that collect values are rewritten by [`list_aggregates`].
 //! - `array_length` and similar functions are calculated from the subscripts of the array.
 //! - `(a, b) OVERLAPS (c, d)` becomes a call of a function.
 //! - Patterns of LIKE get a backslash as their escape character.
@@ -18,16 +18,19 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, ObjectName, OrderByExpr,
-    OrderByOptions, UnaryOperator, Value, VisitMut, VisitorMut,
+    FunctionArgExpr, FunctionArguments, UnaryOperator, Value, VisitMut, VisitorMut,
 };
 use types::{Error, Result};
 
 use super::copies::{Copies, count_copied};
+use super::list_aggregates::{self, argument};
 use super::params::MARKER;
-use super::set_functions::{call, names_column, unnamed};
-use super::value_lists::has_query;
-use super::{arrays, catalog_queries, named_arguments, ordered_sets, other_names, times};
+use super::row_subqueries::row;
+use super::set_functions::{call, unnamed};
+use super::{
+    arrays, catalog_queries, named_arguments, ordered_sets, other_names, row_subqueries, times,
+    whole_rows,
+};
 use crate::names;
 use crate::query::postgres;
 use crate::query::values::array_text;
@@ -62,6 +65,7 @@ impl VisitorMut for Translator {
         if let Err(error) = self.copies.add(repeated(expr)) {
             return ControlFlow::Break(error);
         }
+        times::unquote_field(expr);
         let translated = match expr {
             Expr::Interval(literal) => times::interval_literal(literal),
             _ => Ok(translated(expr)),
@@ -99,6 +103,13 @@ fn repeated(expr: &Expr) -> usize {
         Expr::BinaryOp { left, op, right } if is_of_rows(op) && row(left).is_some() => {
             count_copied(left) + count_copied(right)
         }
+        Expr::BinaryOp {
+            left,
+            op: BinaryOperator::Eq | BinaryOperator::NotEq,
+            right,
+        } if matches!(&**right, Expr::Subquery(_)) => {
+            row(left).map_or(0, |left| count_copied(right).saturating_mul(left.len()))
+        }
         Expr::Like {
             any, expr, pattern, ..
         }
@@ -112,7 +123,10 @@ fn repeated(expr: &Expr) -> usize {
             let name = function.name.0.last().and_then(|name| name.as_ident());
             let is_aggregate = name.is_some_and(|name| names::fold(name).ends_with("_agg"));
             match is_aggregate || !function.within_group.is_empty() {
-                true => count_copied(expr),
+                true => {
+                    let calls = ordered_sets::fractions(function).map_or(1, <[Expr]>::len);
+                    count_copied(expr).saturating_mul(calls)
+                }
                 false => 0,
             }
         }
@@ -145,7 +159,8 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
             ..
         } => match elements(right) {
             Some(elements) => each(left, compare_op, &elements, &BinaryOperator::Or),
-            None => quantified("$any", left, compare_op, right),
+            None => row_subqueries::quantified(left, compare_op, right, false)
+                .or_else(|| quantified("$any", left, compare_op, right)),
         },
         Expr::AllOp {
             left,
@@ -153,16 +168,38 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
             right,
         } => match elements(right) {
             Some(elements) => each(left, compare_op, &elements, &BinaryOperator::And),
-            None => quantified("$all", left, compare_op, right),
+            None => row_subqueries::quantified(left, compare_op, right, true)
+                .or_else(|| quantified("$all", left, compare_op, right)),
         },
+        Expr::InSubquery {
+            expr,
+            subquery,
+            negated,
+        } => row_subqueries::member(expr, subquery, *negated),
+        // DataFusion asks our extensions of its planner only for binary operators.
+        Expr::IsDistinctFrom(left, right) => {
+            let equal = binary(
+                (**left).clone(),
+                &BinaryOperator::Spaceship,
+                (**right).clone(),
+            );
+            Some(negated_if(true, equal))
+        }
+        Expr::IsNotDistinctFrom(left, right) => Some(binary(
+            (**left).clone(),
+            &BinaryOperator::Spaceship,
+            (**right).clone(),
+        )),
         Expr::InList {
             expr,
             list,
             negated,
         } => {
             let row = row(expr)?;
-            let equal: Option<Vec<Expr>> =
-                list.iter().map(|other| equal_rows(row, other)).collect();
+            let equal: Option<Vec<Expr>> = list
+                .iter()
+                .map(|other| equal_rows(&row, &self::row(other)?))
+                .collect();
             Some(negated_if(*negated, combine(equal?, &BinaryOperator::Or)?))
         }
         Expr::BinaryOp {
@@ -170,19 +207,27 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
             op: op @ (BinaryOperator::Eq | BinaryOperator::NotEq),
             right,
         } => {
-            let equal = equal_rows(row(left)?, right)?;
+            let left = row(left)?;
+            let equal = match row_subqueries::columns(right, left.len()) {
+                Some(columns) => equal_rows(&left, &columns)?,
+                None => equal_rows(&left, &row(right)?)?,
+            };
             Some(negated_if(*op == BinaryOperator::NotEq, equal))
         }
         Expr::BinaryOp { left, op, right } if is_of_rows(op) => {
             let right = row(right)?;
             let left = row(left).filter(|left| left.len() == right.len())?;
             match op {
-                BinaryOperator::Overlaps => overlaps(left, right),
-                op => ordered_rows(left, op, right),
+                BinaryOperator::Overlaps => overlaps(&left, &right),
+                op => ordered_rows(&left, op, &right),
             }
         }
         Expr::Function(function) => {
-            sort_distinct(function);
+            list_aggregates::sort_distinct(function);
+            if let Some(counted) = counted_rows(function) {
+                return Some(counted);
+            }
+            whole_rows::replace_arguments(function);
             translated_call(function)
         }
         Expr::UnaryOp { op, expr } => unary(op, expr),
@@ -198,17 +243,16 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
             Some(call_of("$jsonpath", [expr]))
         }
         // For a row, IS NULL and IS NOT NULL are both false if only some of its values are NULL.
-        Expr::IsNull(inner) => each_value(row(inner)?, Expr::IsNull),
-        Expr::IsNotNull(inner) => each_value(row(inner)?, Expr::IsNotNull),
-        _ => translated_pattern(expr),
+        Expr::IsNull(inner) => each_value(&row(inner)?, Expr::IsNull),
+        Expr::IsNotNull(inner) => each_value(&row(inner)?, Expr::IsNotNull),
+        _ => whole_rows::of_wildcard(expr).or_else(|| translated_pattern(expr)),
     }
 }
 
 fn translated_call(function: &Function) -> Option<Expr> {
     age(function)
-        .or_else(|| json_aggregate(function))
-        .or_else(|| json_array(function))
-        .or_else(|| counted_rows(function))
+        .or_else(|| list_aggregates::json_aggregate(function))
+        .or_else(|| list_aggregates::json_array(function))
         .or_else(|| array_bound(function))
         .or_else(|| variadic(function))
         .or_else(|| ordered_sets::translated(function))
@@ -407,15 +451,10 @@ fn quantified(name: &str, left: &Expr, op: &BinaryOperator, right: &Expr) -> Opt
     Some(call_of(name, [&op, left, right]))
 }
 
-fn row(expr: &Expr) -> Option<&[Expr]> {
-    match expr {
-        Expr::Tuple(values) if !values.is_empty() => Some(values),
-        _ => None,
+fn equal_rows(left: &[Expr], right: &[Expr]) -> Option<Expr> {
+    if left.len() != right.len() {
+        return None;
     }
-}
-
-fn equal_rows(left: &[Expr], right: &Expr) -> Option<Expr> {
-    let right = row(right).filter(|right| right.len() == left.len())?;
     let pairs = left.iter().cloned().zip(right.iter().cloned());
     let equal = pairs.map(|(left, right)| binary(left, &BinaryOperator::Eq, right));
     combine(equal.collect(), &BinaryOperator::And)
@@ -526,6 +565,8 @@ fn unary(op: &UnaryOperator, expr: &Expr) -> Option<Expr> {
                 op: UnaryOperator::Minus,
                 expr: Box::new(ones),
             };
+            // No integer is narrower than a SMALLINT, so the result has the type of the operand.
+            let ones = ordered_sets::cast(ones, DataType::SmallInt(None));
             binary(expr.clone(), &BinaryOperator::PGBitwiseXor, ones)
         }
         UnaryOperator::Minus => match expr {
@@ -621,65 +662,6 @@ fn array_bound(function: &Function) -> Option<Expr> {
     is_first.then(|| call(extreme, vec![unnamed(numbers())]))
 }
 
-/// Translates `jsonb_agg`, `jsonb_object_agg` and the same functions for `json`.
-fn json_aggregate(function: &Function) -> Option<Expr> {
-    let [name] = function.name.0.as_slice() else {
-        return None;
-    };
-    let name = names::fold(name.as_ident()?);
-    let (kind, of) = name.split_once('_')?;
-    let to_json = if kind == "jsonb" {
-        "to_jsonb"
-    } else {
-        "to_json"
-    };
-    let FunctionArguments::List(list) = &function.args else {
-        return None;
-    };
-    let args: Option<Vec<&Expr>> = list
-        .args
-        .iter()
-        .map(|arg| match arg {
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => Some(arg),
-            _ => None,
-        })
-        .collect();
-    let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
-    match (kind, of, args?.as_slice()) {
-        ("json" | "jsonb", "agg", [value]) if is_distinct => {
-            let values = array_agg(function, (*value).clone());
-            Some(call(to_json, vec![unnamed(values)]))
-        }
-        ("json" | "jsonb", "agg", [value]) => {
-            let value = call(to_json, vec![unnamed((*value).clone())]);
-            let values = array_agg(function, value);
-            Some(call(&format!("${kind}_of_list"), vec![unnamed(values)]))
-        }
-        ("json" | "jsonb", "object_agg", [name, value]) if !is_distinct => {
-            let name = Expr::Cast {
-                kind: CastKind::Cast,
-                expr: Box::new((*name).clone()),
-                data_type: DataType::Text,
-                format: None,
-            };
-            let value = call(to_json, vec![unnamed((*value).clone())]);
-            let lists = [name, value].map(|of| unnamed(array_agg(function, of)));
-            Some(call(&format!("${kind}_of_lists"), lists.to_vec()))
-        }
-        _ => None,
-    }
-}
-
-/// Translates `array_to_json(array_agg(x))`, because there are no arrays of JSON.
-fn json_array(function: &Function) -> Option<Expr> {
-    let Expr::Function(aggregate) = argument(function, "array_to_json")? else {
-        return None;
-    };
-    let value = call_of("to_json", [argument(aggregate, "array_agg")?]);
-    let values = array_agg(aggregate, value);
-    Some(call("$json_array", vec![unnamed(values)]))
-}
-
 /// Translates a call with VARIADIC before its last argument.
 fn variadic(function: &Function) -> Option<Expr> {
     let ([name], FunctionArguments::List(list)) = (function.name.0.as_slice(), &function.args)
@@ -710,55 +692,5 @@ fn variadic(function: &Function) -> Option<Expr> {
             args.push(array);
             Some(call(&postgres::variadic(name, others.len())?, args))
         }
-    }
-}
-
-/// Returns the only argument of a call, if it calls the function with this name.
-fn argument<'a>(function: &'a Function, name: &str) -> Option<&'a Expr> {
-    let ([called], FunctionArguments::List(list)) = (function.name.0.as_slice(), &function.args)
-    else {
-        return None;
-    };
-    match list.args.as_slice() {
-        [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))]
-            if names::fold(called.as_ident()?) == name && list.duplicate_treatment.is_none() =>
-        {
-            Some(argument)
-        }
-        _ => None,
-    }
-}
-
-/// Returns `array_agg(value)` with the clauses of another aggregate.
-fn array_agg(like: &Function, value: Expr) -> Expr {
-    let mut function = like.clone();
-    function.name = ObjectName::from(vec![Ident::new("array_agg")]);
-    if let FunctionArguments::List(list) = &mut function.args {
-        list.args = vec![unnamed(value)];
-    }
-    sort_distinct(&mut function);
-    Expr::Function(function)
-}
-
-/// Sorts the values of `array_agg(DISTINCT x)` and `string_agg(DISTINCT x, ',')`, as PostgreSQL
-/// does.
-fn sort_distinct(function: &mut Function) {
-    let name = function.name.0.last().and_then(|name| name.as_ident());
-    if let FunctionArguments::List(list) = &mut function.args
-        && list.duplicate_treatment == Some(DuplicateTreatment::Distinct)
-        && list.clauses.is_empty()
-        && name.is_some_and(|name| matches!(&*names::fold(name), "array_agg" | "string_agg"))
-        && let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(value))) = list.args.first()
-        // DataFusion refuses to sort by a constant or a subquery.
-        && names_column(value)
-        && !has_query(value)
-    {
-        let order = OrderByExpr {
-            expr: value.clone(),
-            options: OrderByOptions::default(),
-            with_fill: None,
-        };
-        let order = FunctionArgumentClause::OrderBy(vec![order]);
-        list.clauses.push(order);
     }
 }

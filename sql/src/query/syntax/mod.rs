@@ -1,17 +1,21 @@
 //! Rewrites the syntax tree of a statement before it is planned, and evaluates what needs no plan.
 //!
-//! - [`params`] replaces parameters with their values, and [`literal`] evaluates literals.
-//! - [`result_names`] names the columns of results, and [`cast_names`] names casts.
+//! - [`params`] replaces parameters with their values, [`param_uses`] finds their types, and
+//!   [`literal`] evaluates literals.
+//! - [`result_names`] names the columns of results, [`numbered_names`] makes their names unique,
+//!   and [`cast_names`] names casts.
 //! - [`idioms`] rewrites expressions that DataFusion evaluates differently than PostgreSQL, and
-//!   [`times`] the literals of intervals.
-//! - [`group_by`] simplifies grouping sets, and [`ordered_sets`] implements `percentile_disc`.
+//!   [`times`] the literals of intervals. [`row_subqueries`] does so for `(a, b) IN (SELECT …)`.
+//! - [`group_by`] simplifies grouping sets, [`ordered_sets`] implements `percentile_disc`, and
+//!   [`list_aggregates`] rewrites aggregates that collect values, such as `jsonb_agg`.
 //! - [`value_lists`] gives the cells of VALUES their types, and [`arrays`] marks arrays that can
 //!   have several dimensions.
 //! - [`named_arguments`] completes the arguments of calls, and [`other_names`] translates calls
 //!   that are casts or operators.
 //! - [`set_functions`] implements set-returning functions, [`using`] implements `JOIN … USING`, and
 //!   [`outer_names`] qualifies the columns of outer queries.
-//! - [`repeated_columns`] finds ambiguous columns of subqueries.
+//! - [`repeated_columns`] finds ambiguous columns of subqueries, and [`hidden_names`] renames WITH
+//!   queries that have the name of an outer one.
 //! - [`ctid`] hides the system column that identifies rows from `*`.
 //! - [`recursive_queries`] checks WITH RECURSIVE, [`calls`] checks calls of functions, and
 //!   [`table_names`] checks that tables have different names.
@@ -19,6 +23,7 @@
 //!   use.
 //! - [`row_limit`] evaluates LIMIT and OFFSET for queries whose rows DataFusion does not count, and
 //!   [`with_ties`] implements FETCH … WITH TIES.
+//! - [`whole_rows`] finds rows of tables that are used as values.
 //! - [`copies`] limits the size of what these rewrites create.
 
 pub mod arrays;
@@ -29,20 +34,26 @@ pub mod copies;
 pub mod ctid;
 pub mod empty_tables;
 pub mod group_by;
+pub mod hidden_names;
 pub mod idioms;
+pub mod list_aggregates;
 pub mod literal;
 pub mod named_arguments;
+pub mod numbered_names;
 pub mod ordered_sets;
 pub mod other_names;
 pub mod outer_names;
+pub mod param_uses;
 pub mod params;
 pub mod recursive_queries;
 pub mod repeated_columns;
 pub mod result_names;
 pub mod row_limit;
+pub mod row_subqueries;
 pub mod set_functions;
 pub mod table_names;
 pub mod times;
 pub mod using;
 pub mod value_lists;
+pub mod whole_rows;
 pub mod with_ties;

@@ -1,9 +1,12 @@
 //! Rewrites the aggregates `mode` and `percentile_disc`, which DataFusion does not have. Both
-//! return an element of the sorted array of all values, which ends with the NULLs.
+//! return an element of the sorted array of all values, which ends with the NULLs. If there are
+//! several fractions, as in `percentile_cont(ARRAY[0.25, 0.75])`, there is a call for each of them.
 
+use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArgumentClause, FunctionArguments, Ident, ObjectName, OrderByExpr, Value,
+    Array, BinaryOperator, CaseWhen, CastKind, DataType, Expr, Function, FunctionArg,
+    FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, ObjectName, OrderByExpr,
+    Value,
 };
 
 use super::params::MARKER;
@@ -18,6 +21,9 @@ pub fn translated(function: &Function) -> Option<Expr> {
     let FunctionArguments::List(list) = &function.args else {
         return None;
     };
+    if let Some(fractions) = fractions(function) {
+        return Some(percentiles(function, order, fractions));
+    }
     match (fold(name.as_ident()?).as_str(), list.args.as_slice()) {
         ("mode", []) => Some(call("$mode", vec![unnamed(sorted(function, order))])),
         ("percentile_disc", [FunctionArg::Unnamed(FunctionArgExpr::Expr(fraction))]) => {
@@ -38,9 +44,58 @@ pub fn translated(function: &Function) -> Option<Expr> {
     }
 }
 
-/// Returns true for a constant from 0 to 1, which `percentile_disc` takes.
+/// Returns the fractions in `percentile_cont(ARRAY[0.25, 0.75])`, or `None` if there is no array.
+pub fn fractions(function: &Function) -> Option<&[Expr]> {
+    let FunctionArguments::List(list) = &function.args else {
+        return None;
+    };
+    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))] = list.args.as_slice() else {
+        return None;
+    };
+    let mut array = argument;
+    while let Expr::Nested(inner) | Expr::Cast { expr: inner, .. } = array {
+        array = inner;
+    }
+    match array {
+        Expr::Array(array) if !function.within_group.is_empty() => Some(&array.elem),
+        _ => None,
+    }
+}
+
+/// Returns the array of the percentiles for all fractions. It is NULL if there are no values.
+fn percentiles(function: &Function, order: &OrderByExpr, fractions: &[Expr]) -> Expr {
+    let percentile = |fraction: &Expr| {
+        let mut call = function.clone();
+        if let FunctionArguments::List(list) = &mut call.args {
+            list.args = vec![unnamed(fraction.clone())];
+        }
+        translated(&call).unwrap_or(Expr::Function(call))
+    };
+    let array = Expr::Array(Array {
+        elem: fractions.iter().map(percentile).collect(),
+        named: true,
+    });
+    let has_values = Expr::BinaryOp {
+        left: Box::new(aggregate(function, "count", order.expr.clone(), None)),
+        op: BinaryOperator::Gt,
+        right: Box::new(Expr::Value(Value::Number("0".to_owned(), false).into())),
+    };
+    Expr::Case {
+        case_token: AttachedToken::empty(),
+        end_token: AttachedToken::empty(),
+        operand: None,
+        conditions: vec![CaseWhen {
+            condition: has_values,
+            result: array,
+        }],
+        else_result: None,
+    }
+}
+
+/// Returns true for constants from 0 to 1, which `percentile_disc` takes.
 pub fn is_fraction(expr: &Expr) -> bool {
     match expr {
+        Expr::Array(array) => array.elem.iter().all(is_fraction),
         Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => is_fraction(inner),
         Expr::Value(literal) => match &literal.value {
             Value::Number(text, _) | Value::SingleQuotedString(text) => text

@@ -7,7 +7,8 @@
 //! so the rest of the plan does not change.
 //!
 //! In `FROM customer, LATERAL (SELECT customer.id, …) o`, DataFusion does not call the column `id`
-//! but `outer_ref(customer.id)`. So the column gets its name as an alias.
+//! but `outer_ref(customer.id)`. So the column gets its name as an alias. The same applies to other
+//! subqueries in FROM and WITH, if they are part of a subquery.
 //!
 //! In `ARRAY[customer.id]`, DataFusion does not find columns of outer queries at all. So the array
 //! becomes a call of the function that creates it.
@@ -74,10 +75,9 @@ impl VisitorMut for Qualifier {
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
         if let TableFactor::Derived {
-            lateral: true,
-            subquery,
-            ..
+            lateral, subquery, ..
         } = factor
+            && (*lateral || self.is_in_subquery())
         {
             name_columns(subquery);
         }
@@ -85,6 +85,12 @@ impl VisitorMut for Qualifier {
     }
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        if let Some(with) = &mut query.with
+            && !self.scopes.is_empty()
+        {
+            let queries = with.cte_tables.iter_mut().map(|part| &mut *part.query);
+            queries.for_each(name_columns);
+        }
         // ORDER BY can also refer to these tables, although it belongs to the query and not to the
         // SELECT.
         self.scopes.push(match &*query.body {

@@ -6,18 +6,22 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use datafusion::common::{Column, Result};
+use datafusion::common::{Column, Result, plan_err};
 use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
 };
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
-use datafusion::sql::sqlparser::ast::{Cte, Query, SelectItem, SetExpr, TableFactor, VisitorMut};
+use datafusion::sql::sqlparser::ast::{
+    Cte, Ident, Query, SelectItem, SetExpr, TableAlias, TableAliasColumnDef, TableFactor,
+    VisitorMut,
+};
 
 use super::result_names;
-use crate::parse;
 use crate::visitors::visit_mut;
+use crate::{names, parse};
 
-/// An extension of DataFusion's planner for subqueries and joins in FROM that have an alias.
+/// An extension of DataFusion's planner for subqueries and joins in FROM that have an alias, and
+/// for tables whose alias names their columns.
 #[derive(Debug)]
 pub struct RepeatedColumns;
 
@@ -31,16 +35,49 @@ impl RelationPlanner for RepeatedColumns {
             TableFactor::Derived { alias, .. } | TableFactor::NestedJoin { alias, .. } => {
                 alias.take()
             }
+            TableFactor::Table { alias, .. }
+                if alias
+                    .as_ref()
+                    .is_some_and(|alias| !alias.columns.is_empty()) =>
+            {
+                alias.take()
+            }
             _ => None,
         };
-        if alias.is_none() {
+        let Some(mut alias) = alias else {
             return Ok(RelationPlanning::Original(Box::new(relation)));
-        }
+        };
         // Without an alias, DataFusion plans the relation.
         let plan = with_numbers(context.plan(relation)?)?;
-        let planned = PlannedRelation::new(plan, alias);
+        complete(&mut alias, &plan)?;
+        let planned = PlannedRelation::new(plan, Some(alias));
         Ok(RelationPlanning::Planned(Box::new(planned)))
     }
+}
+
+/// Adds the names of the last columns to an alias such as `t (a)`, which only names the first ones.
+/// DataFusion needs all of them.
+///
+/// # Errors
+/// PostgreSQL's if the alias names more columns than there are.
+fn complete(alias: &mut TableAlias, plan: &LogicalPlan) -> Result<()> {
+    let (available, specified) = (plan.schema().fields().len(), alias.columns.len());
+    if specified == 0 {
+        return Ok(());
+    }
+    if specified > available {
+        return plan_err!(
+            "table \"{}\" has {available} columns available but {specified} columns specified",
+            names::fold(&alias.name)
+        );
+    }
+    let others = plan.schema().fields().iter().skip(alias.columns.len());
+    let others = others.map(|field| TableAliasColumnDef {
+        name: Ident::with_quote('"', field.name()),
+        data_type: None,
+    });
+    alias.columns.extend(others);
+    Ok(())
 }
 
 /// Adds numbers to the names that several columns have. Results do not show the numbers. Removes

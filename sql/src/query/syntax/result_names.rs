@@ -10,6 +10,9 @@ use datafusion::sql::sqlparser::ast::{
 };
 use types::{Error, ErrorCode, Result};
 
+use super::numbered_names::REPEATED;
+pub use super::numbered_names::{numbered, shown, without_numbers};
+use super::{row_subqueries, set_functions};
 use crate::names;
 use crate::visitors::{visit_expressions, visit_mut};
 
@@ -68,34 +71,14 @@ pub fn is_duplicate_name(error: &DataFusionError) -> bool {
     }
 }
 
-/// Separates a repeated name from the number that makes it unique. It is an invisible character
-/// that identifiers do not contain.
-const REPEATED: char = '\u{2063}';
-
-/// Removes the number that [`assign`] adds to repeated names.
-pub fn shown(planned: &str) -> &str {
-    planned.split(REPEATED).next().unwrap_or(planned)
-}
-
-/// Removes the numbers of repeated names from the text of a message or plan.
-pub fn without_numbers(text: &str) -> String {
-    let mut parts = text.split(REPEATED);
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |shown, part| {
-        shown + part.trim_start_matches(|c: char| c.is_ascii_digit())
-    })
-}
+/// The start of the names that columns have only within a subquery.
+const RENAMED: &str = "$renamed_";
 
 /// Returns an item for a query that the server has written itself. Its name differs from those of
 /// other columns, but messages and plans show the name that PostgreSQL has for the expression.
 pub fn item(at: usize, expr: Expr) -> SelectItem {
     let alias = Ident::with_quote('"', numbered(&of_expr(&expr), at));
     SelectItem::ExprWithAlias { expr, alias }
-}
-
-/// Returns a name that differs from those of the other columns. Results show it as `name`.
-pub fn numbered(name: &str, at: usize) -> String {
-    format!("{name}{REPEATED}{at}")
 }
 
 /// Gives each computed column its PostgreSQL name as an alias, in the query and all subqueries, so
@@ -138,9 +121,23 @@ impl VisitorMut for Namer {
         else {
             return ControlFlow::Continue(());
         };
-        match resolve_order(&mut select.projection, order_by, self.depth == 0) {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(error) => ControlFlow::Break(error),
+        let is_subquery = self.depth > 0;
+        let renamed = resolve_order(&mut select.projection, order_by, is_subquery);
+        let Some(first) = renamed.first().filter(|_| is_subquery) else {
+            return ControlFlow::Continue(());
+        };
+        match with_names(query) {
+            Some(named) => {
+                *query = named;
+                ControlFlow::Continue(())
+            }
+            None => {
+                let message = format!(
+                    "ORDER BY uses \"{first}\", which is also the name of a result column; rename the \
+                     result column"
+                );
+                ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message))
+            }
         }
     }
 
@@ -152,6 +149,9 @@ impl VisitorMut for Namer {
                 SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)
             )
         });
+        // The planner computes the results of set-returning functions beside the columns of the
+        // tables, which can have the same names as result columns.
+        let is_expanded = self.depth <= 1 && items.iter().any(returns_rows);
         let repeated = match self.depth {
             0 | 1 => BTreeSet::new(),
             _ => repeated_names(items),
@@ -179,7 +179,8 @@ impl VisitorMut for Namer {
                 }
                 _ => continue,
             };
-            let is_taken = !taken.insert(name.clone()) || (self.all && has_wildcard);
+            let is_taken =
+                !taken.insert(name.clone()) || (self.all && (has_wildcard || is_expanded));
             let name = match is_taken {
                 true => numbered(&name, at),
                 false => name,
@@ -190,6 +191,25 @@ impl VisitorMut for Namer {
         }
         ControlFlow::Continue(())
     }
+}
+
+/// Returns true if an item calls a set-returning function.
+fn returns_rows(item: &SelectItem) -> bool {
+    let found = visit_expressions(item, |expr| match expr {
+        Expr::Function(call) => {
+            let name = call.name.0.last().and_then(|name| name.as_ident());
+            let returns_rows = |name: &Ident| {
+                let name = names::fold(name);
+                name == "unnest" || set_functions::returns_rows(&name)
+            };
+            match name.is_some_and(returns_rows) {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
 }
 
 /// Returns the names that several items have. A wildcard has none.
@@ -204,18 +224,25 @@ fn repeated_names(items: &[SelectItem]) -> BTreeSet<String> {
 }
 
 /// Resolves ORDER BY as PostgreSQL does. An expression that equals a result column refers to it.
-/// Names inside other expressions refer to the table's columns, although the planner prefers result
-/// columns.
+/// Names inside other expressions, and names after that of a table, refer to the table's columns.
+/// The planner would prefer result columns, so these get new names. Returns their former names.
 fn resolve_order(
     items: &mut [SelectItem],
     order_by: &mut OrderBy,
-    is_outermost: bool,
-) -> Result<()> {
+    is_subquery: bool,
+) -> Vec<String> {
+    let mut renamed = Vec::new();
     let OrderByKind::Expressions(keys) = &mut order_by.kind else {
-        return Ok(());
+        return renamed;
     };
     for at in 0..keys.len() {
-        if matches!(keys[at].expr, Expr::Identifier(_) | Expr::Value(_)) {
+        if let Expr::Identifier(name) = &keys[at].expr {
+            if let Some(alias) = numbered_alias(items, &names::fold(name)) {
+                keys[at].expr = Expr::Identifier(alias);
+            }
+            continue;
+        }
+        if matches!(keys[at].expr, Expr::Value(_)) {
             continue;
         }
         let shown = items.iter().find_map(|item| match item {
@@ -234,28 +261,64 @@ fn resolve_order(
             if column_name(expr).as_ref() == Some(&name) || !is_named(&keys[at].expr, &name) {
                 continue;
             }
-            if !is_outermost {
-                let message = format!(
-                    "ORDER BY uses \"{name}\", which is also the name of a result column; \
-                     rename the result column"
-                );
-                return Err(Error::new(ErrorCode::InvalidSql, message));
-            }
-            *alias = Ident::with_quote('"', format!("{name}{REPEATED}"));
+            let new = match is_subquery {
+                true => format!("{RENAMED}{name}"),
+                false => format!("{name}{REPEATED}"),
+            };
+            *alias = Ident::with_quote('"', new);
             for key in &mut *keys {
                 if matches!(&key.expr, Expr::Identifier(ident) if names::fold(ident) == name) {
                     key.expr = Expr::Identifier(alias.clone());
                 }
             }
+            renamed.push(name);
         }
     }
-    Ok(())
+    renamed
 }
 
-/// Returns true if the expression contains this name without a table before it.
+/// Returns the alias of the only result column that is shown with this name, if the alias has a
+/// number.
+fn numbered_alias(items: &[SelectItem], name: &str) -> Option<Ident> {
+    let mut aliases = items.iter().filter_map(|item| match item {
+        SelectItem::ExprWithAlias { alias, .. } if shown(&alias.value) == name => Some(alias),
+        _ => None,
+    });
+    let alias = aliases.next().filter(|alias| alias.value != name)?;
+    aliases.next().is_none().then(|| alias.clone())
+}
+
+/// Gives the result columns of a subquery that [`resolve_order`] has renamed their names again, in
+/// a query around it. Returns `None` if the subquery has a wildcard, because its columns are not
+/// known yet.
+fn with_names(query: &Query) -> Option<Query> {
+    let names = projection(&query.body)?.iter().map(|item| match item {
+        SelectItem::ExprWithAlias { alias, .. } => Some(alias.clone()),
+        SelectItem::UnnamedExpr(Expr::Identifier(name)) => Some(name.clone()),
+        SelectItem::UnnamedExpr(Expr::CompoundIdentifier(parts)) => parts.last().cloned(),
+        _ => None,
+    });
+    let items = names.map(|name| {
+        let name = name?;
+        let alias = match name.value.strip_prefix(RENAMED) {
+            Some(former) => Ident::with_quote('"', former),
+            None => name.clone(),
+        };
+        let expr = Expr::Identifier(name);
+        Some(SelectItem::ExprWithAlias { expr, alias })
+    });
+    let items = items.collect::<Option<Vec<SelectItem>>>()?;
+    let mut outer = row_subqueries::selected(query)?;
+    if let SetExpr::Select(select) = &mut *outer.body {
+        select.projection = items;
+    }
+    Some(outer)
+}
+
+/// Returns true if the expression contains this name, with or without a table before it.
 fn is_named(expr: &Expr, name: &str) -> bool {
-    let found = visit_expressions(expr, |part| match part {
-        Expr::Identifier(ident) if names::fold(ident) == name => ControlFlow::Break(()),
+    let found = visit_expressions(expr, |part| match column_name(part) {
+        Some(found) if found == name => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     });
     found.is_break()

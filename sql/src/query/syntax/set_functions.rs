@@ -26,7 +26,7 @@ use types::{Error, ErrorCode};
 
 use super::copies::{Copies, count_copied, count_parts};
 use super::outer_names::MAKE_CELLS;
-use super::{named_arguments, result_names};
+use super::{named_arguments, numbered_names};
 use crate::names;
 use crate::query::postgres::{POSITIONS, SERIES, SUBSCRIPTS};
 use crate::visitors::{transform_plan, visit_expressions, visit_mut};
@@ -369,6 +369,7 @@ fn field(record: &Expr, column: TableAliasColumnDef) -> types::Result<SelectItem
     let data_type = column.data_type.ok_or_else(no_definition)?;
     let function = match data_type {
         DataType::JSON | DataType::JSONB => "$json_field",
+        DataType::Array(_) => "$json_field_array",
         DataType::Varchar(Some(_))
         | DataType::CharacterVarying(Some(_))
         | DataType::CharVarying(Some(_))
@@ -458,7 +459,7 @@ fn unnested(factor: &TableFactor) -> Option<TableFactor> {
     // queries therefore cannot use.
     let name = |at| match arrays.len() {
         1 => names::fold(&alias.name),
-        _ => result_names::numbered("unnest", at),
+        _ => numbered_names::numbered("unnest", at),
     };
     let first = arrays.first().cloned().filter(|_| is_numbered);
     let numbers = first.map(|first| (row_numbers(first), ORDINALITY.to_owned()));

@@ -1,5 +1,5 @@
 //! Translates literals of intervals that DataFusion does not support, such as `INTERVAL '1 day
-//! 02:00'` and `INTERVAL '1-2' YEAR TO MONTH`.
+//! 02:00'` and `INTERVAL '1-2' YEAR TO MONTH`, and the quoted fields of EXTRACT.
 
 use datafusion::sql::sqlparser::ast::{DateTimeField, Expr, Interval as Literal, Value};
 use types::Result;
@@ -8,6 +8,18 @@ use types::value::Value as Cell;
 
 use crate::query::values::cast;
 use crate::query::values::interval::{self, LastField};
+
+/// Removes the quotes of a field, as in `EXTRACT('year' FROM day)`. DataFusion would take them for
+/// a part of its name.
+pub fn unquote_field(expr: &mut Expr) {
+    if let Expr::Extract {
+        field: DateTimeField::Custom(name),
+        ..
+    } = expr
+    {
+        name.quote_style = None;
+    }
+}
 
 /// Converts a literal to units that DataFusion supports. Returns `None` for an interval that is not
 /// a literal, and for unknown fields.

@@ -8,7 +8,7 @@ use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session as DataFusionSession;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Result, internal_err};
+use datafusion::common::{Constraints, Result, internal_err};
 use datafusion::datasource::{TableProvider, TableType};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
@@ -40,6 +40,8 @@ pub struct StoredTable {
     schema: SchemaRef,
     /// The path of all scans, if the query depends on the order of the rows.
     ordered: Option<OrderedPath>,
+    /// The primary key, if DataFusion should know it; see [`crate::query::grouped_keys`].
+    constraints: Option<Constraints>,
 }
 
 impl StoredTable {
@@ -65,6 +67,7 @@ impl StoredTable {
             owner,
             schema,
             ordered: None,
+            constraints: None,
         })
     }
 
@@ -74,6 +77,12 @@ impl StoredTable {
             ordered: Some(path),
             ..self.clone()
         }
+    }
+
+    /// Tells DataFusion the primary key of the table.
+    pub fn with_constraints(mut self, constraints: Option<Constraints>) -> StoredTable {
+        self.constraints = constraints;
+        self
     }
 
     /// Removes the primary key and NOT NULL flags from the columns.
@@ -93,6 +102,10 @@ impl fmt::Debug for StoredTable {
 impl TableProvider for StoredTable {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
+    }
+
+    fn constraints(&self) -> Option<&Constraints> {
+        self.constraints.as_ref()
     }
 
     fn table_type(&self) -> TableType {

@@ -1,5 +1,6 @@
 //! Reads stored rows in batches for DataFusion.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -68,21 +69,29 @@ impl Path {
     ) -> impl Iterator<Item = storage::Result<Pair>> + 'a {
         let ranges = self.ranges.iter();
         let found = ranges.flat_map(move |range| read.scan(range, self.direction));
-        found.map(move |found| self.row(read, table, found?))
+        found.map(move |found| {
+            let found = found?;
+            match &self.entries_of {
+                Some(prefix) => row_of_entry(read, table, prefix, (&found.0, &found.1)),
+                None => Ok(found),
+            }
+        })
     }
+}
 
-    /// Returns the key and the value of a row. `found` is the row itself or its index entry.
-    fn row(&self, read: &dyn Snapshot, table: &Table, found: Pair) -> storage::Result<Pair> {
-        let Some(prefix) = &self.entries_of else {
-            return Ok(found);
-        };
-        let (key, stored) = found;
-        let (_, primary_key) = versioned(&key, &stored)?;
-        let key = [prefix.as_slice(), primary_key].concat();
-        match read.get(&key)? {
-            Some(stored) => Ok((key, stored)),
-            None => Err(corrupt(table, &key)),
-        }
+/// Returns the key and the value of the row that an index entry refers to. `prefix` is the prefix
+/// of the keys of rows.
+fn row_of_entry(
+    read: &dyn Snapshot,
+    table: &Table,
+    prefix: &[u8],
+    (key, stored): (&[u8], &[u8]),
+) -> storage::Result<Pair> {
+    let (_, primary_key) = versioned(key, stored)?;
+    let key = [prefix, primary_key].concat();
+    match read.get(&key)? {
+        Some(stored) => Ok((key, stored)),
+        None => Err(corrupt(table, &key)),
     }
 }
 
@@ -164,50 +173,33 @@ impl Reader {
 
     /// Returns the next batch, or None at the end.
     pub fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
-        let mut builders: Vec<ColumnBuilder> = self
-            .types
-            .iter()
-            .map(|data_type| ColumnBuilder::new(*data_type))
-            .collect();
-        let (mut rows, mut bytes) = (0, 0);
-        let rows_max = self.path.batch_rows.min(self.limit_left);
-        let mut values = self.missing.clone();
+        let mut batch = Batch {
+            builders: self
+                .types
+                .iter()
+                .map(|of| ColumnBuilder::new(*of))
+                .collect(),
+            values: self.missing.clone(),
+            rows: 0,
+            bytes: 0,
+            rows_max: self.path.batch_rows.min(self.limit_left),
+        };
         while let Some(mut range) = self.path.ranges.pop() {
-            let mut full_at = None;
-            for pair in self.read.scan(&range, self.path.direction) {
-                let pair = pair.map_err(external)?;
-                if rows == rows_max || bytes >= BATCH_BYTES_MAX {
-                    full_at = Some(pair.0);
-                    break;
+            let Some(mut next) = self.read_range(&range, &mut batch)? else {
+                continue;
+            };
+            match self.path.direction {
+                Direction::Forward => range.start = next,
+                Direction::Reverse => {
+                    // The end of a range is exclusive, and this key has not been read yet.
+                    next.push(0);
+                    range.end = Some(next);
                 }
-                let row = self.path.row(&*self.read, &self.table, pair);
-                let (key, stored) = row.map_err(external)?;
-                if self.expiry.has_expired(&stored) {
-                    work::step(1).map_err(|error| DataFusionError::External(Box::new(error)))?;
-                    continue;
-                }
-                self.decode(&key, &stored, &mut values)?;
-                for (builder, value) in builders.iter_mut().zip(&values) {
-                    builder
-                        .push(value)
-                        .map_err(|_| external(corrupt(&self.table, &key)))?;
-                }
-                rows += 1;
-                bytes += stored.len();
             }
-            if let Some(mut key) = full_at {
-                match self.path.direction {
-                    Direction::Forward => range.start = key,
-                    Direction::Reverse => {
-                        // The end of a range is exclusive, and this key has not been read yet.
-                        key.push(0);
-                        range.end = Some(key);
-                    }
-                }
-                self.path.ranges.push(range);
-                break;
-            }
+            self.path.ranges.push(range);
+            break;
         }
+        let Batch { builders, rows, .. } = batch;
         if rows == 0 {
             return Ok(None);
         }
@@ -220,6 +212,52 @@ impl Reader {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let batch = RecordBatch::try_new_with_options(Arc::clone(&self.schema), arrays, &options)?;
         Ok(Some(batch))
+    }
+
+    /// Adds the rows of a range to the batch. If the batch is full, returns the first key that was
+    /// not added.
+    fn read_range(&self, range: &KeyRange, batch: &mut Batch) -> Result<Option<Vec<u8>>> {
+        let mut outcome = Ok(None);
+        let visited = self
+            .read
+            .visit(range, self.path.direction, &mut |key, stored| {
+                outcome = match batch.is_full() {
+                    true => Ok(Some(key.to_vec())),
+                    false => self.add_found(key, stored, batch).map(|()| None),
+                };
+                match outcome {
+                    Ok(None) => ControlFlow::Continue(()),
+                    _ => ControlFlow::Break(()),
+                }
+            });
+        visited.map_err(external)?;
+        outcome
+    }
+
+    /// Adds a row to the batch, unless it has expired. The pair is the row itself or its index
+    /// entry.
+    fn add_found(&self, key: &[u8], stored: &[u8], batch: &mut Batch) -> Result<()> {
+        let Some(prefix) = &self.path.entries_of else {
+            return self.add_row(key, stored, batch);
+        };
+        let row = row_of_entry(&*self.read, &self.table, prefix, (key, stored));
+        let (key, stored) = row.map_err(external)?;
+        self.add_row(&key, &stored, batch)
+    }
+
+    fn add_row(&self, key: &[u8], stored: &[u8], batch: &mut Batch) -> Result<()> {
+        if self.expiry.has_expired(stored) {
+            return work::step(1).map_err(|error| DataFusionError::External(Box::new(error)));
+        }
+        self.decode(key, stored, &mut batch.values)?;
+        for (builder, value) in batch.builders.iter_mut().zip(&batch.values) {
+            builder
+                .push(value)
+                .map_err(|_| external(corrupt(&self.table, key)))?;
+        }
+        batch.rows += 1;
+        batch.bytes += stored.len();
+        Ok(())
     }
 
     fn decode(&self, key: &[u8], stored: &[u8], values: &mut [Value]) -> Result<()> {
@@ -241,6 +279,23 @@ impl Reader {
             values[*at] = Value::Bytes(row_id.to_vec());
         }
         Ok(())
+    }
+}
+
+/// A batch to which rows are added.
+struct Batch {
+    builders: Vec<ColumnBuilder>,
+    /// The values of the last row.
+    values: Vec<Value>,
+    rows: usize,
+    /// Size of the rows in storage.
+    bytes: usize,
+    rows_max: usize,
+}
+
+impl Batch {
+    fn is_full(&self) -> bool {
+        self.rows == self.rows_max || self.bytes >= BATCH_BYTES_MAX
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use types::limits::STATEMENT_MEMORY_MAX_BYTES;
 
-use super::fixture::chat;
+use super::fixture::{chat, spawn};
 use crate::shares::Shares;
 use crate::work;
 
@@ -22,7 +22,7 @@ fn cancel(sql: &str) {
     let cancelled = Arc::new(AtomicBool::new(false));
     let (sender, receiver) = mpsc::channel();
     let (text, stop) = (sql.to_owned(), Arc::clone(&cancelled));
-    let thread = std::thread::spawn(move || {
+    let thread = spawn(move || {
         let share = Shares::new(STATEMENT_MEMORY_MAX_BYTES).of("alice");
         let result = work::until_cancelled(stop, share, || database.select(&text, &[]));
         // The receiver no longer exists if the test has failed.
@@ -124,6 +124,12 @@ fn one_search_for_a_regular_expression() {
                                FROM generate_series(1, 32000) g(i)) \
          WHERE t ~ ('[0-7]' || part || '[g-z]' || part || '[0-7]')",
     );
+}
+
+#[test]
+fn planning() {
+    let chain = ["x"; 900].join("||");
+    cancel(&format!("SELECT {chain} FROM (SELECT ARRAY[1] AS x)"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::JoinHandle;
 
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
@@ -264,6 +265,13 @@ impl Database {
     }
 }
 
+/// Starts a thread with a stack as large as those of the server, because planning recurses into
+/// expressions.
+pub fn spawn<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    let thread = std::thread::Builder::new().stack_size(256 << 20);
+    thread.spawn(run).expect("a thread starts")
+}
+
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     runtime.expect("a runtime").block_on(future)
@@ -293,6 +301,7 @@ pub fn session(user: &'static str, role: Role) -> Session<'static> {
         sequences: None,
         uploads: None,
         backend_pid: 0,
+        settings: None,
         locking: None,
         types: None,
         temporary: None,

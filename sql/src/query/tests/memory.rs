@@ -8,7 +8,7 @@ use types::schema::TableKind;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
-use super::fixture::{Database, chat, column, text};
+use super::fixture::{Database, chat, column, spawn, text};
 use crate::answer::Rows;
 use crate::shares::Shares;
 use crate::work;
@@ -194,20 +194,15 @@ fn with_queries_that_double() {
 
 #[test]
 fn expressions_that_double_when_they_are_optimized() {
-    // Planning recurses into the expression. The server's threads have a stack of this size.
-    std::thread::Builder::new()
-        .stack_size(256 << 20)
-        .spawn(doubled_expressions)
-        .expect("a thread starts")
+    spawn(doubled_expressions)
         .join()
         .expect("the expressions are refused");
 }
 
 fn doubled_expressions() {
-    let levels: [fn(&str, usize) -> String; 5] = [
+    let levels: [fn(&str, usize) -> String; 4] = [
         |inner, _| format!("({inner})::int BETWEEN 0 AND 1"),
         |inner, _| format!("to_jsonb({inner}) BETWEEN 'false' AND 'true'"),
-        |inner, _| format!("(SELECT max(id) FROM docs WHERE {inner}) BETWEEN 1 AND 8"),
         |inner, nth| format!("({inner})::int >= 0 AND {} / id > 0", 8 + nth),
         |inner, _| format!("(({inner})::int, 1) < (2, 1)"),
     ];

@@ -281,8 +281,8 @@ fn results_without_an_sql_type_get_the_nearest_one() {
         ),
         (
             "SELECT avg(age) FROM authors",
-            DataType::Double,
-            Value::Double(40.0),
+            DataType::Numeric(None),
+            Value::Numeric(Numeric::parse("40.0000000000000000").unwrap()),
         ),
         (
             "SELECT array_agg(id ORDER BY id) FROM messages",

@@ -6,7 +6,7 @@ use types::ErrorCode;
 use types::schema::{AccessLevel, Role, TableKind};
 use types::value::{DataType, Value};
 
-use super::fixture::{Database, chat, column, query, run, session, text};
+use super::fixture::{Database, chat, column, query, run, session, spawn, text};
 use crate::query::{Keep, TargetRows};
 
 fn ints(database: &Database, sql: &str) -> Vec<i64> {
@@ -215,11 +215,7 @@ fn access_levels_are_enforced() {
 
 #[test]
 fn long_expressions_do_not_overflow_the_stack() {
-    // Planning recurses into the expression. The server's threads have a stack of this size.
-    std::thread::Builder::new()
-        .stack_size(256 << 20)
-        .spawn(long_expressions)
-        .expect("a thread starts")
+    spawn(long_expressions)
         .join()
         .expect("none of them overflows");
 }

@@ -112,11 +112,24 @@ pub fn assign(value: Value, column: &Column) -> Result<Value> {
         return enums::convert(value, of);
     }
     match (cast(value, column.data_type)?, column.length) {
-        (Value::Text(text), Some(length)) => of_length(text, length).map(Value::Text),
+        (value @ (Value::Text(_) | Value::Array(_)), Some(length)) => with_length(value, length),
         (value, _) => match column.second_digits {
             Some(digits) => rounded(value, digits.into()),
             None => Ok(value),
         },
+    }
+}
+
+/// Applies [`of_length`] to a text, or to all texts in an array.
+fn with_length(value: Value, length: TextLength) -> Result<Value> {
+    match value {
+        Value::Text(text) => of_length(text, length).map(Value::Text),
+        Value::Array(elements) => {
+            let elements = elements.into_iter();
+            let elements = elements.map(|element| with_length(element, length));
+            elements.collect::<Result<_>>().map(Value::Array)
+        }
+        other => Ok(other),
     }
 }
 
@@ -155,7 +168,10 @@ pub fn column_type(column: &Column) -> String {
         return full_name(of.namespace(), of.name());
     }
     match (column.length, column.second_digits) {
-        (Some(length), _) => length.to_string(),
+        (Some(length), _) => {
+            let of_text = column.data_type.to_string();
+            of_text.replacen(DataType::Text.name().sql, &length.to_string(), 1)
+        }
         (None, Some(digits)) => format!("{}({digits})", column.data_type),
         (None, None) if column.is_float => "FLOAT".to_owned(),
         (None, None) => column.data_type.to_string(),

@@ -22,7 +22,7 @@ pub fn invalid_text(text: &str, to: DataType) -> Error {
         return mismatch(invalid_time(&invalid, &quoted, to));
     }
     let name = to.name().postgres;
-    let is_whole_type = matches!(to, DataType::SmallInt | DataType::Int | DataType::BigInt);
+    let is_whole_type = to.is_whole();
     let digits = text.trim().trim_start_matches(['-', '+']);
     if matches!(to, DataType::Numeric(_) | DataType::Decimal { .. }) {
         match Numeric::parse_any(text.trim()) {

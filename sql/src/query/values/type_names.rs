@@ -203,9 +203,11 @@ impl TypePlanner for TypeNames {
 fn declared(column: &Column) -> FieldRef {
     let field = convert::column_field(column, false).with_name("");
     let modifier = match (column.length, column.second_digits, column.data_type) {
-        (Some(TextLength::Varchar(length) | TextLength::Char(length)), ..) => length.to_string(),
+        (Some(TextLength::Varchar(length) | TextLength::Char(length)), _, DataType::Text) => {
+            length.to_string()
+        }
         (None, Some(digits), _) => digits.to_string(),
-        (None, None, DataType::Numeric(Some(Digits { precision, scale }))) => {
+        (_, None, DataType::Numeric(Some(Digits { precision, scale }))) => {
             format!("{precision},{scale}")
         }
         _ => return Arc::new(field),

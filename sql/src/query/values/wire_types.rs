@@ -5,8 +5,9 @@
 //! under [`TYPE_KEY`], as for UUIDs.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
+use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use types::schema::Column;
 use types::value::{DataType, ElementType};
 
@@ -14,6 +15,8 @@ use super::convert::{self, TYPE_KEY};
 use super::interval::is_interval;
 use super::{enums, lists};
 
+/// The object id of the type `name`.
+const NAME: u32 = 19;
 /// The object id of the type `oid`.
 const OID: u32 = 26;
 /// The object id of REAL. The HTTP API calls both REAL and FLOAT `Float`.
@@ -22,7 +25,7 @@ const REAL: u32 = 700;
 /// Types that the metadata of a field can name, with their object ids.
 const TAGS: [(&str, u32); 14] = [
     ("char", 18),
-    ("name", 19),
+    ("name", NAME),
     ("int2vector", 22),
     ("regproc", 24),
     ("oid", OID),
@@ -96,6 +99,26 @@ pub fn of(field: &Field) -> Option<u32> {
     }
 }
 
+/// Returns the field of an array whose elements have the type of `value`. `array` is the field
+/// without this type.
+pub fn array_field(value: &Field, array: FieldRef) -> FieldRef {
+    let tag = match of(value) {
+        Some(NAME) => "_name",
+        Some(OID) => "_oid",
+        _ => return array,
+    };
+    let metadata = HashMap::from([(TYPE_KEY.to_owned(), tag.to_owned())]);
+    Arc::new(array.as_ref().clone().with_metadata(metadata))
+}
+
+/// Returns the field without its name if its metadata names one of [`TAGS`], and otherwise `None`.
+pub fn tagged(field: &Field) -> Option<Field> {
+    let tag = field.metadata().get(TYPE_KEY)?;
+    TAGS.iter().find(|(known, _)| known == tag)?;
+    let metadata = HashMap::from([(TYPE_KEY.to_owned(), tag.clone())]);
+    Some(Field::new("", field.data_type().clone(), true).with_metadata(metadata))
+}
+
 /// Returns true for a column of object ids.
 pub fn is_oid(field: &Field) -> bool {
     of(field) == Some(OID)
@@ -131,8 +154,6 @@ fn array_of(item: &ArrowType) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use datafusion::arrow::datatypes::IntervalUnit;
 
     use super::*;

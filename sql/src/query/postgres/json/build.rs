@@ -8,6 +8,7 @@ use super::tree::Json;
 use crate::query::postgres::any_types::{AnyFunction, Made, Texts};
 use crate::query::postgres::errors::failed;
 use crate::query::postgres::{arrays, json_text};
+use crate::query::values::array_text;
 
 /// The function that converts a row to JSON, as `$row` does, but returns NULL if all columns are
 /// NULL. An outer join creates such a row for a table in which it finds no match.
@@ -124,6 +125,15 @@ pub const FUNCTIONS: &[AnyFunction] = &[
     of_any("$json_field_text", (2, 2), DataType::Text, |args| {
         field(args, |value| {
             let text = value.to_plain_text()?;
+            Ok(text.map_or(Value::Null, Value::Text))
+        })
+    }),
+    of_any("$json_field_array", (2, 2), DataType::Text, |args| {
+        field(args, |value| {
+            let text = match value {
+                Json::Array(elements) => Some(array_literal(elements)?),
+                other => other.to_plain_text()?,
+            };
             Ok(text.map_or(Value::Null, Value::Text))
         })
     }),
@@ -255,6 +265,27 @@ fn field(args: &[Value], found: fn(&Json<'_>) -> Result<Value>) -> Result<Value>
     }
 }
 
+/// Returns the elements of a JSON array as the literal of an SQL array: `{1,2}` for `[1, 2]`. Its
+/// depth is that of the JSON text, which is limited.
+fn array_literal(elements: &[Json<'_>]) -> Result<String> {
+    if elements
+        .iter()
+        .all(|element| matches!(element, Json::Array(_)))
+    {
+        let arrays = elements.iter().filter_map(|element| match element {
+            Json::Array(inner) => Some(array_literal(inner)),
+            _ => None,
+        });
+        return Ok(format!(
+            "{{{}}}",
+            arrays.collect::<Result<Vec<_>>>()?.join(",")
+        ));
+    }
+    let texts = elements.iter().map(Json::to_plain_text);
+    let texts: Vec<Option<String>> = texts.collect::<Result<_>>()?;
+    Ok(array_text::literal(texts.iter().map(Option::as_deref)))
+}
+
 /// Returns a JSON array of the elements in a list, which are JSON texts.
 fn list(args: &[Value], comma: &str) -> Result<Value> {
     let elements = args.first().map_or(Ok(Vec::new()), arrays::texts)?;
@@ -271,7 +302,7 @@ fn members(args: &[Value], colon: &str) -> Result<Value> {
         return Ok(Value::Null);
     };
     let (names, values) = (arrays::texts(names)?, arrays::texts(values)?);
-    let mut out = String::from("{");
+    let mut out = String::from("{ ");
     for (at, (name, value)) in names.iter().zip(&values).enumerate() {
         let name = name
             .as_deref()
@@ -281,7 +312,7 @@ fn members(args: &[Value], colon: &str) -> Result<Value> {
         out.push_str(colon);
         out.push_str(value.as_deref().unwrap_or("null"));
     }
-    out.push('}');
+    out.push_str(" }");
     Ok(Value::Json(out))
 }
 

@@ -1,0 +1,105 @@
+//! `array_agg` and `string_agg`, which sort their values themselves. DataFusion's `string_agg`
+//! needs sorted rows, so a query could not have two calls with different orders. `array_agg` of
+//! names returns the type `name[]`, as in PostgreSQL. Some drivers return this type as text, and
+//! applications rely on that.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
+use datafusion::common::Result;
+use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion::logical_expr::utils::AggregateOrderSensitivity;
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ReversedUDAF, Signature,
+};
+
+use crate::query::values::wire_types;
+
+/// Returns a version of `array_agg` or `string_agg` that sorts its values. Returns `None` for other
+/// aggregates.
+pub fn aggregate(function: &Arc<AggregateUDF>) -> Option<AggregateUDF> {
+    matches!(function.name(), "array_agg" | "string_agg").then(|| {
+        AggregateUDF::new_from_impl(Collected {
+            inner: Arc::clone(function),
+        })
+    })
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Collected {
+    /// DataFusion's function. Its accumulator sorts the values if the rows are not sorted.
+    inner: Arc<AggregateUDF>,
+}
+
+impl AggregateUDFImpl for Collected {
+    fn name(&self) -> &str {
+        self.inner.name()
+    }
+
+    fn signature(&self) -> &Signature {
+        self.inner.signature()
+    }
+
+    fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {
+        self.inner.return_type(types)
+    }
+
+    fn return_field(&self, args: &[FieldRef]) -> Result<FieldRef> {
+        let field = self.inner.return_field(args)?;
+        Ok(match args.first() {
+            Some(value) if self.name() == "array_agg" => wire_types::array_field(value, field),
+            _ => field,
+        })
+    }
+
+    fn state_fields(&self, args: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
+        self.inner.state_fields(args)
+    }
+
+    fn accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        self.inner.accumulator(args)
+    }
+
+    fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
+        self.inner.groups_accumulator_supported(args)
+    }
+
+    fn create_groups_accumulator(
+        &self,
+        args: AccumulatorArgs<'_>,
+    ) -> Result<Box<dyn GroupsAccumulator>> {
+        self.inner.create_groups_accumulator(args)
+    }
+
+    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
+        AggregateOrderSensitivity::SoftRequirement
+    }
+
+    fn with_beneficial_ordering(
+        self: Arc<Self>,
+        is_sorted: bool,
+    ) -> Result<Option<Arc<dyn AggregateUDFImpl>>> {
+        let inner = AggregateUDF::clone(&self.inner).with_beneficial_ordering(is_sorted)?;
+        // `string_agg` sorts its values again, even if the rows are sorted.
+        Ok(Some(match inner {
+            Some(inner) => Arc::new(Collected {
+                inner: Arc::new(inner),
+            }),
+            None => self,
+        }))
+    }
+
+    fn reverse_expr(&self) -> ReversedUDAF {
+        match self.inner.reverse_udf() {
+            ReversedUDAF::Reversed(inner) => {
+                let reversed = AggregateUDF::new_from_impl(Collected { inner });
+                ReversedUDAF::Reversed(Arc::new(reversed))
+            }
+            other => other,
+        }
+    }
+
+    fn supports_null_handling_clause(&self) -> bool {
+        self.inner.supports_null_handling_clause()
+    }
+}

@@ -1,0 +1,66 @@
+//! Lets a query use all columns of a table that it groups by the primary key, as in
+//! `SELECT u.*, count(*) FROM u JOIN … GROUP BY u.id`.
+//!
+//! DataFusion adds such columns to the GROUP BY clause if the table tells it the primary key. Only
+//! queries that fail otherwise are planned in this way, because it adds all columns of the table.
+//! The plan then forgets the keys, so that the optimizer does not draw conclusions from them.
+
+use std::sync::Arc;
+
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{
+    Constraint, Constraints, DFSchema, DataFusionError, FunctionalDependencies, Result,
+};
+use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::logical_expr::planner::ContextProvider;
+use datafusion::logical_expr::{LogicalPlan, TableScan};
+use types::schema::Table;
+
+use super::messages;
+use super::tables::provider::StoredTable;
+use crate::visitors::transform_plan;
+
+/// A planner's context whose tables can tell DataFusion their primary keys.
+pub trait KeyContext: ContextProvider {
+    /// Lets the tables tell their keys, or stops it.
+    fn show_keys(&self, are_shown: bool);
+}
+
+/// Returns true if a query failed because GROUP BY does not contain a column.
+pub fn may_help(error: &DataFusionError) -> bool {
+    match error.find_root() {
+        DataFusionError::Plan(message) => messages::ungrouped(message).is_some(),
+        _ => false,
+    }
+}
+
+/// Returns the primary key of a table in DataFusion's form, or `None` if it has none.
+pub fn of(table: &Table) -> Option<Constraints> {
+    let place = |id| table.columns.iter().position(|column| column.id == id);
+    let key = table.primary_key.iter().map(|id| place(*id));
+    let key: Vec<usize> = key.collect::<Option<_>>()?;
+    (!key.is_empty()).then(|| Constraints::new_unverified(vec![Constraint::PrimaryKey(key)]))
+}
+
+/// Removes the primary keys of all tables from a plan.
+///
+/// # Errors
+/// Returns DataFusion's errors for an invalid plan.
+pub fn forget(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let plan = transform_plan(plan, |node| match node {
+        LogicalPlan::TableScan(scan) => without_key(scan).map(Transformed::yes),
+        node => node.recompute_schema().map(Transformed::yes),
+    })?;
+    Ok(plan.data)
+}
+
+fn without_key(mut scan: TableScan) -> Result<LogicalPlan> {
+    let provider = source_as_provider(&scan.source)?;
+    if let Some(stored) = provider.downcast_ref::<StoredTable>() {
+        scan.source = provider_as_source(Arc::new(stored.clone().with_constraints(None)));
+        let schema = DFSchema::clone(&scan.projected_schema);
+        let schema = schema.with_functional_dependencies(FunctionalDependencies::empty())?;
+        scan.projected_schema = Arc::new(schema);
+    }
+    Ok(LogicalPlan::TableScan(scan))
+}

@@ -1,0 +1,27 @@
+//! Gives the literals before `IN (SELECT …)`, `= ANY (SELECT …)` and similar conditions the types
+//! of the subquery's columns. In `(1, 'ok') IN (SELECT id, mood FROM t)`, `'ok'` becomes an enum
+//! value.
+
+use datafusion::common::{DFSchema, Result};
+use datafusion::logical_expr::{Expr, Subquery};
+
+use super::comparable;
+use super::operands::{self, Operand};
+use super::rows;
+use crate::query::expr_types::ExprTypes;
+
+/// Converts the literals in `expr`, which `op` compares with the results of `subquery`.
+///
+/// # Errors
+/// PostgreSQL's errors, if a value cannot be compared with its column, or if a literal is no value
+/// of its type.
+pub fn typed(expr: &mut Expr, op: &str, subquery: &Subquery, schema: &DFSchema) -> Result<()> {
+    let columns = subquery.subquery.schema().fields();
+    for (value, column) in rows::values(expr, columns.len()).iter_mut().zip(columns) {
+        if let (false, Ok(of)) = (comparable::is_text_literal(value), value.field(schema)) {
+            comparable::check(&of, op, column)?;
+        }
+        *value = operands::match_type(std::mem::take(value), &Operand::of_column(column))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,179 @@
+//! Plans whole rows of tables as values. The marker [`ROW_OF`] becomes a call of `$record` with the
+//! names and values of the columns. [`lowered`] replaces conditions on such rows, and rows that an
+//! outer join can make NULL.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, StructArray};
+use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef, Fields};
+use datafusion::common::{
+    Column, DFSchema, DataFusionError, Result, ScalarValue, internal_err, plan_err,
+};
+use datafusion::logical_expr::expr::{Case, ScalarFunction};
+use datafusion::logical_expr::{
+    BinaryExpr, Cast, ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs,
+    ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit,
+};
+
+use super::json_syntax::columns_of;
+use crate::query::postgres::record_text;
+use crate::work;
+
+/// Name of the function that stands for a row. Its arguments are the names and the values of the
+/// columns: name, value, name, value and so on.
+const RECORD: &str = "$record";
+
+/// Plans a call of [`ROW_OF`]. If the table's name is also that of a column, returns the column. An
+/// argument that is no name is already the value of the row.
+///
+/// [`ROW_OF`]: crate::query::syntax::whole_rows::ROW_OF
+///
+/// # Errors
+/// If there is no such table, or if the columns exceed the memory of the statement.
+pub fn plan_call(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
+    let [row] = args else {
+        return internal_err!("a row has exactly one table");
+    };
+    let name = match row {
+        Expr::Column(Column {
+            relation: None,
+            name,
+            ..
+        }) if schema.fields_with_unqualified_name(name).is_empty() => name,
+        value => return Ok(value.clone()),
+    };
+    let columns = columns_of(name, schema);
+    if columns.is_empty() {
+        return plan_err!("missing FROM-clause entry for table \"{name}\"");
+    }
+    // `lowered` copies the columns up to three times.
+    work::allocate(4 * columns.len() * size_of::<Expr>())
+        .map_err(|error| DataFusionError::External(Box::new(error)))?;
+    let record = Arc::new(ScalarUDF::new_from_impl(Record {
+        signature: Signature::variadic_any(Volatility::Immutable),
+    }));
+    Ok(Expr::ScalarFunction(ScalarFunction::new_udf(
+        record, columns,
+    )))
+}
+
+/// Returns the names and values of a row's columns. Returns `None` for other expressions.
+pub fn columns(expr: &Expr) -> Option<&[Expr]> {
+    match expr {
+        Expr::ScalarFunction(call) if call.func.name() == RECORD => Some(&call.args),
+        _ => None,
+    }
+}
+
+/// Returns the values of a row's columns.
+fn values(expr: &Expr) -> Option<impl Iterator<Item = &Expr>> {
+    Some(columns(expr)?.iter().skip(1).step_by(2))
+}
+
+/// Returns an expression without whole rows, or with rows that are NULL as in PostgreSQL, for:
+/// - a condition that compares two rows or looks for NULLs in a row
+/// - the text of a row
+/// - a row that an outer join can fill with NULL, which makes the whole row NULL
+///
+/// `is_filled` finds such a join for the names and values of columns. Returns `None` for other
+/// expressions.
+pub fn lowered(expr: &Expr, is_filled: impl Fn(&[Expr]) -> bool) -> Option<Expr> {
+    let all = |row: &Expr, of: fn(Box<Expr>) -> Expr| {
+        let conditions = values(row)?.map(|value| of(Box::new(value.clone())));
+        conditions.reduce(Expr::and)
+    };
+    let is_missing = |row: &Expr| {
+        let is_filled = columns(row).is_some_and(&is_filled);
+        all(row, Expr::IsNull).filter(|_| is_filled)
+    };
+    let unless_missing = |is_missing: Expr, value: Expr| {
+        let null = Box::new(lit(ScalarValue::Null));
+        let cases = vec![(Box::new(is_missing), null)];
+        Expr::Case(Case::new(None, cases, Some(Box::new(value))))
+    };
+    let row_or_null = |row: &Expr| Some(unless_missing(is_missing(row)?, row.clone()));
+    match expr {
+        Expr::IsNull(row) => all(row, Expr::IsNull),
+        Expr::IsNotNull(row) => all(row, Expr::IsNotNull),
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
+            use Operator::{Eq, IsDistinctFrom, IsNotDistinctFrom, NotEq};
+            let is_negated = match op {
+                Eq | IsNotDistinctFrom => false,
+                NotEq | IsDistinctFrom => true,
+                _ => return None,
+            };
+            if columns(left)?.len() != columns(right)?.len() {
+                return None;
+            }
+            // Unlike in `(a, b) = (c, d)`, two NULLs are equal here, as in PostgreSQL.
+            let pairs = values(left)?.zip(values(right)?);
+            let equal = pairs.map(|(left, right)| {
+                let (left, right) = (Box::new(left.clone()), Box::new(right.clone()));
+                Expr::BinaryExpr(BinaryExpr::new(left, IsNotDistinctFrom, right))
+            });
+            let equal = equal.reduce(Expr::and)?;
+            let compared = match is_negated {
+                true => Expr::Not(Box::new(equal)),
+                false => equal,
+            };
+            let missing = [left, right].into_iter().filter_map(|row| is_missing(row));
+            let missing = missing
+                .reduce(Expr::or)
+                .filter(|_| matches!(op, Eq | NotEq));
+            Some(match missing {
+                Some(missing) => unless_missing(missing, compared),
+                None => compared,
+            })
+        }
+        Expr::Cast(Cast { expr, field }) if field.data_type().is_string() => {
+            columns(expr)?;
+            let row = row_or_null(expr).unwrap_or_else(|| Expr::clone(expr));
+            let text = Box::new(record_text(row));
+            Some(Expr::Cast(Cast::new_from_field(text, Arc::clone(field))))
+        }
+        row => row_or_null(row),
+    }
+}
+
+/// The function that makes a row. Unlike DataFusion's `named_struct`, it keeps types such as JSON.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Record {
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for Record {
+    fn name(&self) -> &str {
+        RECORD
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
+        internal_err!("the type of a row depends on the names of its columns")
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        let names = args.scalar_arguments.iter().step_by(2);
+        let values = args.arg_fields.iter().skip(1).step_by(2);
+        let fields = names.zip(values).map(|(name, value)| {
+            let name = name.and_then(|name| name.try_as_str().flatten());
+            let value = value.as_ref().clone().with_nullable(true);
+            value.with_name(name.unwrap_or_default())
+        });
+        let fields: Fields = fields.collect();
+        Ok(Field::new(RECORD, ArrowType::Struct(fields), false).into())
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let ArrowType::Struct(fields) = args.return_field.data_type() else {
+            return internal_err!("a row must have columns");
+        };
+        let values = args.args.iter().skip(1).step_by(2);
+        let values = values.map(|value| value.to_array(args.number_rows));
+        let values: Vec<ArrayRef> = values.collect::<Result<_>>()?;
+        let rows = StructArray::try_new(fields.clone(), values, None)?;
+        Ok(ColumnarValue::Array(Arc::new(rows)))
+    }
+}

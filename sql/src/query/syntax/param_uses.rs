@@ -1,0 +1,250 @@
+//! Finds the types of parameters that DataFusion's planner does not find: those of `$1` in
+//! `$1::INT`, `coalesce($1, n)`, `CASE WHEN … THEN $1 ELSE n END`, `$1 IS TRUE` and `LIMIT $1`.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, CaseWhen, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
+    FunctionArguments, LimitClause, Query, Select, UnaryOperator, Value, Visitor, VisitorMut,
+};
+use types::{Error, Result};
+
+use super::copies::{Copies, count_copied};
+use super::ordered_sets;
+use super::params::number;
+use crate::names;
+use crate::query::limits::recursion;
+use crate::visitors::{visit, visit_mut};
+
+/// Values that need more memory than this number of expressions are not copied.
+const COPIED_MAX: usize = 20;
+
+/// Returns the positions of the parameters whose first use is a cast, such as `$1::INT`, and the
+/// types to which they are cast. These are then the types of the parameters.
+pub fn casts(query: &Query) -> Vec<(usize, DataType)> {
+    let mut casts = Casts::default();
+    let ControlFlow::Continue(()) = visit(query, &mut casts);
+    casts.found
+}
+
+#[derive(Default)]
+struct Casts {
+    seen: BTreeSet<usize>,
+    found: Vec<(usize, DataType)>,
+}
+
+impl Visitor for Casts {
+    type Break = Infallible;
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
+        let (value, to) = match expr {
+            Expr::Cast {
+                expr, data_type, ..
+            } => (unnested(expr), Some(data_type)),
+            expr => (expr, None),
+        };
+        if let Some(at) = position(value)
+            && self.seen.insert(at)
+            && let Some(to) = to
+        {
+            self.found.push((at, to.clone()));
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+fn unnested(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Nested(inner) => unnested(inner),
+        expr => expr,
+    }
+}
+
+/// Returns the position of a parameter, or `None` for other expressions.
+fn position(expr: &Expr) -> Option<usize> {
+    match expr {
+        Expr::Value(value) => match &value.value {
+            Value::Placeholder(name) => number(name).ok()?.checked_sub(1),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// Returns the positions of the parameters that are numbers of rows, as in `LIMIT $1`.
+pub fn row_counts(query: &Query) -> Vec<usize> {
+    let mut counts = RowCounts(Vec::new());
+    let ControlFlow::Continue(()) = visit(query, &mut counts);
+    counts.0
+}
+
+struct RowCounts(Vec<usize>);
+
+impl Visitor for RowCounts {
+    type Break = Infallible;
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Infallible> {
+        let (limit, offset) = match &query.limit_clause {
+            Some(LimitClause::LimitOffset { limit, offset, .. }) => {
+                (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
+            }
+            _ => (None, None),
+        };
+        let fetch = query.fetch.as_ref();
+        let fetch = fetch.and_then(|fetch| fetch.quantity.as_ref());
+        let counts = [limit, offset, fetch].into_iter().flatten();
+        self.0.extend(counts.filter_map(position));
+        ControlFlow::Continue(())
+    }
+}
+
+/// Compares parameters with the values next to them, from which the planner learns their types. The
+/// query then has another result, and must not run.
+///
+/// # Errors
+/// `SQL_EXECUTION_ERROR` if the copies of these values exceed a limit of [`Copies`].
+pub fn compare(query: &mut Query) -> Result<()> {
+    match visit_mut(query, &mut Comparer::default()) {
+        ControlFlow::Continue(()) => Ok(()),
+        ControlFlow::Break(error) => Err(error),
+    }
+}
+
+#[derive(Default)]
+struct Comparer {
+    /// The positions of the parameters that [`Comparer::compare_with_typed`] has replaced.
+    replaced: BTreeSet<usize>,
+    copies: Copies,
+}
+
+impl VisitorMut for Comparer {
+    type Break = Error;
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
+        select.selection.iter_mut().for_each(compare_with_true);
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        match expr {
+            Expr::Function(Function {
+                name,
+                args: FunctionArguments::List(list),
+                ..
+            }) => {
+                let name = name.0.last().and_then(|name| name.as_ident());
+                if name.is_some_and(|name| names::OF_ONE_TYPE.contains(&names::fold(name).as_str()))
+                {
+                    let values = list.args.iter_mut().filter_map(|arg| match arg {
+                        FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => Some(arg),
+                        _ => None,
+                    });
+                    self.compare_with_typed(values)?;
+                }
+            }
+            Expr::Case {
+                conditions,
+                else_result,
+                operand,
+                ..
+            } => {
+                if operand.is_none() {
+                    let conditions = conditions.iter_mut();
+                    conditions.for_each(|when| compare_with_true(&mut when.condition));
+                }
+                let results = conditions.iter_mut().map(|when| &mut when.result);
+                let results = results.chain(else_result.as_deref_mut());
+                self.compare_with_typed(results)?;
+            }
+            Expr::BinaryOp {
+                left,
+                op: BinaryOperator::And | BinaryOperator::Or,
+                right,
+            } => {
+                compare_with_true(left);
+                compare_with_true(right);
+            }
+            // The planner refuses the operator if it knows neither type.
+            Expr::BinaryOp {
+                left,
+                op: BinaryOperator::StringConcat,
+                right,
+            } if position(left).is_some() && position(right).is_some() => {
+                **left = ordered_sets::cast(Expr::clone(left), DataType::Text);
+            }
+            Expr::BinaryOp { left, right, .. } => {
+                if position(left).is_some() {
+                    recursion::type_literal(right);
+                } else if position(right).is_some() {
+                    recursion::type_literal(left);
+                }
+            }
+            Expr::UnaryOp {
+                op: UnaryOperator::Not,
+                expr,
+            }
+            | Expr::IsTrue(expr)
+            | Expr::IsNotTrue(expr)
+            | Expr::IsFalse(expr)
+            | Expr::IsNotFalse(expr) => compare_with_true(expr),
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Replaces a parameter `$1` with `$1 = true`.
+fn compare_with_true(expr: &mut Expr) {
+    if position(expr).is_some() {
+        *expr = equals(expr.clone(), Expr::Value(Value::Boolean(true).into()));
+    }
+}
+
+impl Comparer {
+    /// Replaces each parameter `$1` with `CASE WHEN $1 = x THEN x END`, where `x` is one of the
+    /// other values. Replaces only the first use of a parameter, which is enough to find its type.
+    fn compare_with_typed<'a>(
+        &mut self,
+        values: impl Iterator<Item = &'a mut Expr>,
+    ) -> ControlFlow<Error> {
+        let values: Vec<&mut Expr> = values.collect();
+        let is_typed = |value: &Expr| {
+            let is_null = matches!(value, Expr::Value(value) if value.value == Value::Null);
+            !is_null && position(value).is_none() && count_copied(value) <= COPIED_MAX
+        };
+        let typed = values.iter().find(|value| is_typed(value));
+        let Some(typed) = typed.map(|typed| Expr::clone(typed)) else {
+            return ControlFlow::Continue(());
+        };
+        let copied = 2 * count_copied(&typed);
+        for value in values {
+            if position(value).is_some_and(|at| self.replaced.insert(at)) {
+                if let Err(error) = self.copies.add(copied) {
+                    return ControlFlow::Break(error);
+                }
+                *value = Expr::Case {
+                    case_token: AttachedToken::empty(),
+                    end_token: AttachedToken::empty(),
+                    operand: None,
+                    conditions: vec![CaseWhen {
+                        condition: equals(value.clone(), typed.clone()),
+                        result: typed.clone(),
+                    }],
+                    else_result: None,
+                };
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+fn equals(left: Expr, right: Expr) -> Expr {
+    Expr::BinaryOp {
+        left: Box::new(left),
+        op: BinaryOperator::Eq,
+        right: Box::new(right),
+    }
+}

@@ -14,8 +14,8 @@ use crate::sse::Events;
 
 /// Time limit for any response.
 const ANSWER_MAX: Duration = Duration::from_secs(150);
-/// Longest time for which a connection is kept for the next request. It is shorter than the time
-/// after which a stopping node closes idle connections.
+/// Idle timeout of pooled connections. It is shorter than the time after which a stopping node
+/// closes idle connections.
 const IDLE_MAX: Duration = Duration::from_secs(3);
 
 /// An HTTP client that uses the nodes of a cluster in turn.

@@ -40,7 +40,7 @@ pub const CHANGING_FUNCTIONS: [&str; 9] = [
     "uuid_v7",
 ];
 
-/// Functions whose result is one of their arguments, which therefore have one type.
+/// Functions that return one of their arguments. All arguments must therefore have a common type.
 pub const OF_ONE_TYPE: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
 
 /// Returns true for a call of one of the [`CHANGING_FUNCTIONS`].

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::time_zone;
 
-/// Settings with a fixed value, as names in lower case with their values. Only the time zone can be
-/// changed, and this is its default.
+/// Settings that clients cannot set freely, as names in lower case with their default values. Most
+/// accept no other value. The time zone, `intervalstyle` and the transaction modes do.
 pub const SETTINGS: &[(&str, &str)] = &[
     ("bytea_output", "hex"),
     ("client_encoding", "UTF8"),
@@ -34,8 +34,8 @@ pub const SETTINGS: &[(&str, &str)] = &[
     ("transaction_read_only", "off"),
 ];
 
-/// The settings that clients can change, with their default values. Only `duet.copy_in_parts` has
-/// an effect.
+/// The other settings, which clients can change, with their default values. Only
+/// `duet.copy_in_parts` has an effect.
 pub const DEFAULT_SETTINGS: &[(&str, &str)] = &[
     ("application_name", ""),
     ("client_min_messages", "notice"),

@@ -377,7 +377,7 @@ fn put_varint(out: &mut Vec<u8>, mut value: u128) {
 }
 
 fn take_varint(rest: &mut &[u8]) -> Result<u128, MalformedRow> {
-    // Calculations with u64 are faster, and 9 bytes of seven bits fit into it.
+    // Decode up to 9 bytes (63 bits) with u64 arithmetic, which is faster than u128.
     let mut value = 0_u64;
     for (at, byte) in rest.iter().enumerate().take(9) {
         value |= u64::from(byte & 0x7f) << (7 * at);

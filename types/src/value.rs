@@ -309,7 +309,7 @@ impl DataType {
         )
     }
 
-    /// Returns true for the types of whole numbers. Equal numbers of these types are equal keys.
+    /// Returns true for the integer types: SMALLINT, INT and BIGINT.
     pub const fn is_whole(self) -> bool {
         matches!(self, DataType::SmallInt | DataType::Int | DataType::BigInt)
     }

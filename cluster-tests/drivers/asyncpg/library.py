@@ -1,6 +1,6 @@
 """Tests asyncpg, which sends each parameter in the binary format of the type that the server names.
 
-So the server must find the same type for a parameter as PostgreSQL, also where nothing but a cast
+The server must therefore infer the same type for each parameter as PostgreSQL, even if only a cast
 or another value determines it.
 """
 

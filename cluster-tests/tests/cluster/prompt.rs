@@ -203,8 +203,8 @@ async fn the_prompt_survives_errors_and_interrupts() {
     };
     terminal.shows("as root", 1).await;
     terminal.shows("duet> ", 1).await;
-    // The screen also shows what was typed, and the URL with a port. The results are sums with more
-    // digits than a port, so that they do not appear in either.
+    // The screen also shows the typed text and the node's URL. The expected results are sums with
+    // more digits than a port number, so they appear in neither.
     terminal.types("SELECT (1000000 +\r");
     terminal.shows("duet(> ", 1).await;
     terminal.types("23) AS a, 'b\r");

@@ -62,8 +62,8 @@ pub struct Chosen {
     pub schemas: Vec<String>,
     /// The time zone.
     pub time_zone: TimeZone,
-    /// The values of settings whose names have a point, such as `app.user`. Only the client's own
-    /// queries use them.
+    /// The values of custom settings, whose names contain a dot, such as `app.user`. Only the
+    /// client's own queries use them.
     pub custom: BTreeMap<String, String>,
 }
 
@@ -259,15 +259,16 @@ impl SessionState {
         Ok(())
     }
 
-    /// Changes a setting such as `app.user`. No value means the default, which is an empty text.
+    /// Changes a custom setting such as `app.user`. `None` resets it to the empty string.
     ///
     /// # Errors
-    /// VALUE_TOO_LARGE if the session would have too many of them, or for a long value.
+    /// VALUE_TOO_LARGE if the session would have too many custom settings, or if this one is too
+    /// long.
     fn set_custom(&mut self, name: &str, value: Option<String>, is_local: bool) -> Result<()> {
         let value = value.unwrap_or_default();
         let others = self.chosen.custom.keys().filter(|known| *known != name);
         check_size(name, &value, others.count())?;
-        // As in PostgreSQL, the name stays known when the transaction ends.
+        // As in PostgreSQL, the setting still exists after the transaction, even after a rollback.
         if let Some(transaction) = &mut self.transaction {
             for chosen in [
                 &mut transaction.after_commit,

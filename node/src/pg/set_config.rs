@@ -4,12 +4,13 @@
 
 use super::words::identifier;
 
-/// The calls in such a query.
+/// A query that consists only of calls of `set_config` and `current_setting`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetConfig {
     /// The columns of the result, one for each call.
     pub columns: Vec<Column>,
-    /// A query for what [`Column`] needs, as texts.
+    /// A query that returns, as texts, the arguments of each `set_config` and the result of each
+    /// `current_setting`.
     pub query: String,
 }
 
@@ -17,18 +18,19 @@ pub struct SetConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
     pub name: String,
-    /// True for `set_config`, which needs three texts: the name of the setting, its value, and
-    /// whether the change ends with the transaction. False for `current_setting`, which needs its
-    /// result.
+    /// True for `set_config`, for which [`SetConfig::query`] returns three texts: the name of the
+    /// setting, its value, and whether the change ends with the transaction. False for
+    /// `current_setting`, for which it returns one.
     pub is_change: bool,
 }
 
-/// The conversions of the arguments of `set_config` to text. Parameters get their types from these.
+/// The casts that convert the arguments of `set_config` to text. They also determine the types of
+/// parameters.
 const ARGUMENTS: [&str; 3] = ["::TEXT", "::TEXT", "::BOOLEAN::TEXT"];
 
 impl SetConfig {
-    /// Parses the part of a query after SELECT. Returns none if it contains anything else, or does
-    /// not change a setting.
+    /// Parses the part of a query after SELECT. Returns `None` unless it consists only of calls of
+    /// `set_config` and `current_setting`, and changes a setting.
     pub fn parse(text: &str) -> Option<SetConfig> {
         let (mut columns, mut texts) = (Vec::new(), Vec::new());
         let mut rest = text;
@@ -42,7 +44,7 @@ impl SetConfig {
             let (arguments, after) = split_arguments(call.trim_start().strip_prefix('(')?)?;
             match is_change {
                 true if arguments.len() != ARGUMENTS.len() => return None,
-                // It would have to return the new value.
+                // The query runs before any change, so this call would return the old value.
                 false if columns.iter().any(|column: &Column| column.is_change) => return None,
                 true => {
                     let arguments = arguments.iter().zip(ARGUMENTS);
@@ -67,7 +69,7 @@ impl SetConfig {
     }
 }
 
-/// Returns the text after a prefix, in any case.
+/// Returns the text after a prefix. The comparison ignores case.
 fn without_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(rest)

@@ -344,7 +344,7 @@ impl Settings {
         }
     }
 
-    /// Returns the settings that do not have their default values.
+    /// Returns the settings that the client has set and not reset.
     pub fn changed(&self) -> &BTreeMap<String, String> {
         &self.0
     }

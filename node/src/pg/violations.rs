@@ -1,11 +1,11 @@
-//! The constraint that an error is about. Drivers and ORMs read its name from a field of its own,
-//! and not from the message.
+//! Adds PostgreSQL's error fields to constraint violations. Drivers and ORMs read the name of the
+//! constraint from such a field, not from the message.
 
 use pgwire::error::ErrorInfo;
 use types::ErrorCode;
 
 /// Fills the fields for the constraint, the table and the column, and moves the end of the message
-/// to the detail, as PostgreSQL does. Leaves errors unchanged that are not about a constraint.
+/// to the detail, as PostgreSQL does. Errors that are not constraint violations stay unchanged.
 pub fn describe(code: ErrorCode, info: &mut ErrorInfo) {
     let is_violation = matches!(
         code,
@@ -17,7 +17,7 @@ pub fn describe(code: ErrorCode, info: &mut ErrorInfo) {
     if !is_violation {
         return;
     }
-    // The detail contains values of the row, in which these words could occur too.
+    // Split off the detail first, because the row's values in it could look like the names below.
     let (message, detail) = match info.message.split_once("\": ") {
         Some((message, detail)) => (format!("{message}\""), Some(format!("{detail}."))),
         None => (info.message.clone(), None),

@@ -11,8 +11,8 @@ use crate::http::Serving;
 
 /// Time for which idle client connections stay open, so that clients can use them once more and
 /// learn that they will close. It is long because closing an idle HTTP/1.1 connection could collide
-/// with a new request. Duet's client closes such connections after a shorter time. A node without
-/// connections does not wait.
+/// with a new request. Duet's client closes its idle connections sooner. A node without connections
+/// does not wait.
 const LINGER: Duration = Duration::from_secs(5);
 /// Longest wait for requests in flight after [`LINGER`].
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);

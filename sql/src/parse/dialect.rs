@@ -31,7 +31,7 @@ const STEPS_MIN: usize = 1_000;
 /// Words that can follow the query of a view in CREATE SCHEMA. They are aliases only after AS.
 const STATEMENTS: [Keyword; 2] = [Keyword::CREATE, Keyword::GRANT];
 
-/// Words that sqlparser reserves, although they can name columns without AS in PostgreSQL.
+/// Words that sqlparser reserves, but that PostgreSQL accepts as column aliases without AS.
 const COLUMN_ALIASES: [Keyword; 4] = [
     Keyword::EXCLUDE,
     Keyword::EXPLAIN,
@@ -39,7 +39,7 @@ const COLUMN_ALIASES: [Keyword; 4] = [
     Keyword::VIEW,
 ];
 
-/// Words that sqlparser reserves, although they can name tables without AS in PostgreSQL.
+/// Words that sqlparser reserves, but that PostgreSQL accepts as table aliases without AS.
 const TABLE_ALIASES: [Keyword; 6] = [
     Keyword::EXPLAIN,
     Keyword::FORMAT,

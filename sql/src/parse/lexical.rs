@@ -98,7 +98,8 @@ pub(super) fn corrected(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
                 has_line_ended = false;
                 continue;
             }
-            // PostgreSQL also replaces the escapes in the rest, which is plain text here.
+            // PostgreSQL also processes escapes in the continuation of an `E'…'` literal. The
+            // tokenizer has not done so, so join the parts only if there are no escapes.
             (Some(Token::EscapedStringLiteral(start)), Token::SingleQuotedString(rest))
                 if has_line_ended && !rest.contains('\\') =>
             {
@@ -164,7 +165,7 @@ pub(super) fn corrected(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
     Ok(corrected)
 }
 
-/// Removes the meaning that a token has only in other databases, or in standard SQL.
+/// Turns a keyword of other databases into a name, and `N'text'` into `'text'`.
 fn plain(token: &mut Token) {
     match token {
         Token::Word(word) if OF_OTHERS.contains(&word.keyword) => {

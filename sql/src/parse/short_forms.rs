@@ -95,8 +95,8 @@ pub(super) fn written_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
     written
 }
 
-/// Returns the type of the elements for the name of an array type in PostgreSQL's catalog, such as
-/// `_text`. Returns `None` for other words.
+/// Returns the element type for PostgreSQL's internal name of an array type: `text` for `_text`.
+/// Returns `None` for other words.
 fn element_type(token: &Token) -> Option<&str> {
     let Token::Word(word) = token else {
         return None;

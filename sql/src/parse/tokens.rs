@@ -354,7 +354,7 @@ impl<'a> Tokens<'a> {
                 name: first,
             });
         }
-        // As in PostgreSQL, words such as `user` are not reserved after a point.
+        // As in PostgreSQL, words such as `user` are not reserved after a dot.
         let name = match unquoted(self.parser.peek_token_ref()) {
             Some(word) => {
                 let name = word.value.to_ascii_lowercase();

@@ -310,7 +310,8 @@ struct Edit<'a> {
     /// All rows, if the statement has computed new values for them. The statement writes the rows
     /// at its end.
     rows: Option<Vec<StoredRow>>,
-    /// True if the statement copies all rows. Its later changes cannot read the new rows.
+    /// True if the statement copies all rows, or changes the foreign keys of other tables. Its
+    /// later changes cannot read the results.
     has_new_rows: bool,
     /// The columns that the statement sets to NOT NULL. If it also changes the type of such a
     /// column, the rewritten rows must not contain NULL there.
@@ -563,8 +564,8 @@ impl Edit<'_> {
     /// Deletes the entries of an index that is no longer in the table's definition.
     ///
     /// # Errors
-    /// `SQL_EXECUTION_ERROR` if the statement has copied the rows, because this also creates
-    /// entries, which the deletion would not reach.
+    /// `SQL_EXECUTION_ERROR` if the statement has already copied the rows. The copy has created new
+    /// index entries, which would not be deleted.
     fn remove_index(&mut self, index: &Index) -> Result<()> {
         if self.has_new_rows {
             return Err(combined("dropping an index").into());

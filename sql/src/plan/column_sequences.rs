@@ -351,8 +351,8 @@ pub(super) fn set_defaults(
 /// would choose.
 ///
 /// # Errors
-/// `SQL_EXECUTION_ERROR` if the name is taken, and `INVALID_INPUT` if it names another schema than
-/// that of the table.
+/// `SQL_EXECUTION_ERROR` if the name is taken, and `INVALID_INPUT` if its schema is not that of the
+/// table.
 pub(super) fn new_of_column(
     context: &Context<'_>,
     draft: &Draft,

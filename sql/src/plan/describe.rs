@@ -298,7 +298,7 @@ impl Planner {
             async move { self.engine.columns(read, query, session, &samples).await }
         };
         match columns(samples).await {
-            // The query may need texts, as in `$1 || $2`. NULLs have no type there.
+            // Try again with texts, because untyped NULLs fail in expressions such as `$1 || $2`.
             Err(error) if found.has_unknown() => {
                 columns(found.texts()).await.map_err(|_error| error)
             }
@@ -430,12 +430,12 @@ impl Params {
         positions.map(sample).collect()
     }
 
-    /// Returns true if nothing determines the type of a parameter. It is then a TEXT.
+    /// Returns true if the type of any parameter is unknown. Such a parameter is described as TEXT.
     fn has_unknown(&self) -> bool {
         self.types.iter().any(Option::is_none)
     }
 
-    /// Does the same as [`Params::samples`], with texts for parameters of unknown types.
+    /// Returns [`Params::samples`], but with empty texts for the parameters of unknown type.
     fn texts(&self) -> Vec<Param> {
         let samples = self.samples().into_iter().zip(&self.types);
         let samples = samples.map(|(sample, of)| match (of, &sample) {

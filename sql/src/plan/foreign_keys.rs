@@ -347,8 +347,8 @@ pub(super) fn referencing(context: &Context<'_>, table: &Table) -> Result<Vec<Fo
     Ok(children)
 }
 
-/// Updates the foreign keys of other tables to columns whose types change, because these columns
-/// get new ids. Returns true if there are such foreign keys.
+/// Updates the foreign keys in other tables that reference the retyped columns, because these
+/// columns get new ids. Returns true if it has updated any.
 pub(super) fn follow_types(
     context: &Context<'_>,
     draft: &mut Draft,

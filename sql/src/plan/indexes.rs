@@ -441,9 +441,10 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     Ok(draft.into_plan(Answer::done(format!("Index {name} dropped")))?)
 }
 
-/// Returns a new name for an index that a foreign key of its table needs. Clients can drop such an
-/// index, as in PostgreSQL, which needs none. It then stays under the name of the foreign key, and
-/// is hidden like an index that was created with the foreign key. Returns `None` for other indexes.
+/// Returns a new name for a dropped index that a foreign key of its table still needs. PostgreSQL's
+/// foreign keys need no index, so DROP INDEX must succeed. The index is therefore renamed after the
+/// foreign key, which hides it like an index that was created with the key. Returns `None` for
+/// other indexes.
 fn hidden_name(context: &Context<'_>, table: &Table, index: &Index) -> Result<Option<String>> {
     let mut keys = table.foreign_keys.iter();
     let key = keys.find(|key| key.index == Some(index.id));

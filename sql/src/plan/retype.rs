@@ -169,7 +169,7 @@ impl Retyping {
         column_sequences::follow_types(context, &mut last_step, &table, self.columns())?;
         let is_used = foreign_keys::follow_types(context, &mut last_step, &table, self.columns())?;
         last_step.into_plan(Answer::done(""))?;
-        // Older builds would keep the former ids of the columns in the foreign keys.
+        // Older builds would leave the old column ids in the foreign keys.
         if is_used || self.definition(&table).foreign_keys != table.foreign_keys {
             draft.require_version(RETYPED_KEY_VERSION);
         }
@@ -289,8 +289,8 @@ fn check_generated(table: &Table, column: &Column) -> Result<()> {
     Ok(())
 }
 
-/// Refuses a column that a foreign key uses, unless its values stay equal to those of the other
-/// table. This is certain only for changes from one type of whole numbers to another.
+/// Refuses to change the type of a column that a foreign key uses, unless its values still match
+/// those in the other table. Only a change from one integer type to another guarantees this.
 fn check_references(
     context: &Context<'_>,
     table: &Table,
@@ -331,7 +331,7 @@ fn check_references(
     Err(failed(message).into())
 }
 
-/// Returns true for the types of whole numbers.
+/// Returns true for the integer types.
 fn is_whole(of: &SqlType) -> bool {
     use SqlType::{BigInt, Int, Int2, Int4, Int8, Integer, SmallInt};
     matches!(

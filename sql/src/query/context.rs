@@ -87,7 +87,7 @@ pub struct QueryContext<'a> {
     entropy: &'a Arc<dyn Entropy>,
     source: Option<Source<'a>>,
     depends_on_session: AtomicBool,
-    /// True while tables tell DataFusion their primary keys; see [`grouped_keys`].
+    /// True while tables expose their primary keys to DataFusion; see [`grouped_keys`].
     has_keys: AtomicBool,
     budget: Budget,
     views: Arc<PlannedViews>,

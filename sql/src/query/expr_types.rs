@@ -4,8 +4,8 @@
 //! DataFusion also writes each expression as text, to name its field, and does so again for each of
 //! its operands. The time therefore grows with the square of the number of operators, as in
 //! `a + b + c + …`. The planner needs the type of each operand of such a chain, so a chain of a few
-//! hundred operators took many seconds. These methods replace the operands with columns of the same
-//! types, so that DataFusion writes only short names.
+//! hundred operators would take many seconds. These methods replace the operands with columns of
+//! the same types, so that DataFusion writes only short names.
 
 use std::sync::Arc;
 
@@ -101,8 +101,8 @@ fn result_type(left: &ArrowType, op: &Operator, right: &ArrowType) -> Result<Arr
     BinaryTypeCoercer::new(left, op, right).get_result_type()
 }
 
-/// Returns a column with the type of `expr`. An outer column has its own type, so the schema need
-/// not contain it.
+/// Returns a column with the type of `expr`. It is an outer reference, which carries its own type,
+/// so the schema need not contain it.
 fn column_like(expr: &Expr, schema: &DFSchema) -> Result<Expr> {
     let field = expr.field(schema)?;
     Ok(Expr::OuterReferenceColumn(field, Column::from_name("")))

@@ -1,9 +1,9 @@
 //! Lets a query use all columns of a table that it groups by the primary key, as in
 //! `SELECT u.*, count(*) FROM u JOIN … GROUP BY u.id`.
 //!
-//! DataFusion adds such columns to the GROUP BY clause if the table tells it the primary key. Only
-//! queries that fail otherwise are planned in this way, because it adds all columns of the table.
-//! The plan then forgets the keys, so that the optimizer does not draw conclusions from them.
+//! DataFusion adds such columns to the GROUP BY clause if it knows the primary key. It adds all
+//! columns of the table, so the keys are exposed only after a query has failed without them. They
+//! are then removed from the plan, so that the optimizer does not rely on them.
 
 use std::sync::Arc;
 
@@ -20,9 +20,9 @@ use super::messages;
 use super::tables::provider::StoredTable;
 use crate::visitors::transform_plan;
 
-/// A planner's context whose tables can tell DataFusion their primary keys.
+/// A planner's context whose tables can expose their primary keys to DataFusion.
 pub trait KeyContext: ContextProvider {
-    /// Lets the tables tell their keys, or stops it.
+    /// Sets whether the tables expose their primary keys.
     fn show_keys(&self, are_shown: bool);
 }
 

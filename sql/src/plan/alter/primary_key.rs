@@ -14,8 +14,9 @@ use crate::plan::tables::key_columns;
 use crate::statement::UniqueConstraint;
 
 impl Edit<'_> {
-    /// Adds a primary key to a table that has none. All rows are copied, because the keys under
-    /// which they are stored contain the primary key. Returns the constraint's name.
+    /// Adds a primary key to a table that has none, or replaces the one that the statement drops.
+    /// All rows are copied, because the keys under which they are stored contain the primary key.
+    /// Returns the constraint's name.
     pub fn add_primary_key(&mut self, constraint: &UniqueConstraint) -> Result<String> {
         let table = &self.table;
         if table.has_primary_key() && !self.replaces_key {
@@ -38,8 +39,8 @@ impl Edit<'_> {
     }
 
     /// Drops the primary key. All rows are copied to keys with generated row ids, as in a table
-    /// that was created without a primary key. If the same statement adds another primary key, only
-    /// that copies the rows.
+    /// that was created without a primary key. If the same statement adds another primary key, the
+    /// rows are copied only once, when the new key is added.
     ///
     /// # Errors
     /// `SQL_EXECUTION_ERROR` if a foreign key or a topic needs the primary key.

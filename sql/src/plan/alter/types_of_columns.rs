@@ -62,8 +62,8 @@ impl Edit<'_> {
         match rows {
             Some(rows) => {
                 let (draft, after) = (&mut self.draft, &mut self.table);
-                // A later change must not add a foreign key to one of the other tables, because it
-                // would write that table's old definition again.
+                // If this updates the foreign keys of other tables, refuse later changes too. A new
+                // foreign key to such a table would overwrite it with its old definition.
                 self.has_new_rows |= retyping.write(self.context, draft, &before, after, rows)?;
                 let key = keys::table_version(self.table.id, self.table.schema_version);
                 self.draft.put_new(key, json(&self.table));

@@ -24,7 +24,7 @@ pub fn function(name: &str) -> Option<ScalarUDF> {
     })
 }
 
-/// All rows that are evaluated together, which are a few thousand, get the same time.
+/// Reads the clock once per batch, so up to a few thousand rows get the same time.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ClockTimestamp {
     signature: Signature,

@@ -1,7 +1,7 @@
-//! `array_agg` and `string_agg`, which sort their values themselves. DataFusion's `string_agg`
-//! needs sorted rows, so a query could not have two calls with different orders. `array_agg` of
-//! names returns the type `name[]`, as in PostgreSQL. Some drivers return this type as text, and
-//! applications rely on that.
+//! Versions of `array_agg` and `string_agg` that sort their values themselves. DataFusion's
+//! `string_agg` needs sorted rows, so a query could not have two calls with different orders. For
+//! values of type `name`, `array_agg` returns `name[]`, as in PostgreSQL. Some drivers do not parse
+//! this type, and applications rely on getting it as text.
 
 use std::sync::Arc;
 

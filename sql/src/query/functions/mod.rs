@@ -4,8 +4,8 @@
 //! - [`sequences`] contains `nextval` and similar functions, [`files`] contains `FILE`, [`clock`]
 //!   contains `clock_timestamp`, and [`sleep`] contains `pg_sleep`.
 //! - [`arithmetic`], [`sum`] and [`average`] return an error instead of a wrong result.
-//! - [`variance`] and [`percentile`] are more exact than DataFusion's functions, and
-//!   [`exact_variance`] has all digits.
+//! - [`variance`] and [`percentile`] are more exact than DataFusion's functions. [`exact_variance`]
+//!   calculates variances of integers, DECIMAL and NUMERIC without floats.
 //! - [`moments`] contains sums and averages over windows, [`totals`] those of NUMERIC, and
 //!   [`intervals`] all aggregates of intervals.
 //! - [`collected`] contains aggregates that sort their values themselves.

@@ -121,7 +121,7 @@ impl AggregateUDFImpl for Percentile {
     }
 }
 
-/// A type of values between which others can be calculated.
+/// A type whose values can be interpolated.
 trait Continuous: Copy + Debug + Send + Sync + 'static {
     /// Returns the values of an array that are not NULL.
     fn read(array: &ArrayRef) -> Result<Vec<Self>>;

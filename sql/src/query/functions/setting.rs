@@ -55,7 +55,7 @@ impl Hash for Changed {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct CurrentSetting {
     changed: Changed,
-    /// The search path, unless the session has changed it.
+    /// The value of `search_path` if the session has not set one.
     schema: String,
     signature: Signature,
 }

@@ -8,8 +8,8 @@
 //!   memory of the whole statement after each expression that may have a large result.
 //! - [`constants`] and [`portions`] limit the number of rows for which an operator copies values.
 //! - [`expansion`] limits the size of the plans that the optimizer creates, and how deeply
-//!   subqueries nest. [`tables`],
-//!   [`with_queries`] and [`grouping_sets`] do the same for the planner.
+//!   subqueries nest. [`tables`], [`with_queries`] and [`grouping_sets`] limit the size of the
+//!   plans that the planner creates.
 //! - [`recursion`] limits how often WITH RECURSIVE repeats its query. [`repeated_queries`] refuses
 //!   WITH queries that would return other rows at each use.
 

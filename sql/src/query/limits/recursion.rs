@@ -32,7 +32,8 @@ const ROUNDS_MAX: usize = match cfg!(test) {
     false => RECURSION_ROUNDS_MAX,
 };
 
-/// Maximum number of columns that [`widen`] casts in a query, which is planned again for each.
+/// Maximum number of columns that [`widen`] casts in one query. The query is planned again after
+/// each cast.
 pub const WIDENED_MAX: usize = 20;
 
 /// Returns true if the query contains WITH RECURSIVE.
@@ -115,9 +116,9 @@ fn cast(expr: ast::Expr, data_type: ast::DataType) -> ast::Expr {
     }
 }
 
-/// If the planner has refused a recursive query because the parts of a column have different types,
-/// casts this column in the non-recursive term: to NUMERIC for DECIMALs with different digits, and
-/// to TEXT if it is only NULL. Returns false for other errors.
+/// Casts a column of the non-recursive term if `error` says that the recursive term gives it
+/// another type. Two different DECIMAL types become NUMERIC, and an untyped NULL next to a text
+/// becomes TEXT. Returns false for other errors.
 pub fn widen(query: &mut ast::Query, error: &DataFusionError) -> bool {
     let DataFusionError::Plan(message) = error.find_root() else {
         return false;
@@ -191,8 +192,8 @@ impl ast::VisitorMut for Widener {
     }
 }
 
-/// Returns the type of a column of a recursive query. DataFusion numbers rows with unsigned
-/// integers, which calculations with them would not keep.
+/// Returns the field of a recursive query's column, with BIGINT instead of an unsigned type.
+/// DataFusion's row numbers are unsigned, but calculations with them return other types.
 pub fn signed(field: &FieldRef) -> FieldRef {
     match field.data_type() {
         ArrowType::UInt64 => Arc::new(field.as_ref().clone().with_data_type(ArrowType::Int64)),
@@ -200,8 +201,8 @@ pub fn signed(field: &FieldRef) -> FieldRef {
     }
 }
 
-/// Gives the result of each recursive term exactly the types of the non-recursive term, which its
-/// expressions may have lost since [`keep_types`]. `plan` is a plan with its final types.
+/// Casts the result of each recursive term to the exact types of the non-recursive term. Rewrites
+/// after [`keep_types`] can make them differ, so `plan` must already have its final types.
 ///
 /// # Errors
 /// Returns DataFusion's errors for an invalid plan.
@@ -211,7 +212,7 @@ pub fn align_types(plan: LogicalPlan) -> Result<LogicalPlan> {
             return Ok(Transformed::no(node));
         };
         let (wanted, given) = (query.static_term.schema(), query.recursive_term.schema());
-        // Expressions can still lose their metadata, even if the fields have it.
+        // Always restore metadata, because later steps can drop it from the expressions.
         let is_same = |(wanted, given): (&FieldRef, &FieldRef)| {
             let has_metadata = [wanted, given]
                 .iter()

@@ -11,7 +11,6 @@
 //!   [`functions`] adapts them to DataFusion. [`sizes`] estimates the sizes of tables.
 //! - [`shown_names`] converts object ids in results to names, as for `oid::regclass`.
 //!   [`fixed_names`] has the names that exist in every cluster.
-//! - [`settings`] lists PostgreSQL's settings that have a fixed value in Duet.
 
 mod attributes;
 mod calls;

@@ -1,6 +1,6 @@
 //! The sizes of tables and indexes, for functions such as `pg_table_size`. They are estimates of
-//! the space in data files. If no file contains rows of a table yet, up to 1,000 of its rows are
-//! counted instead.
+//! the space in data files. If no file contains rows of a table yet, the sizes of up to 1,000 of
+//! its rows are added up instead.
 
 use std::ops::ControlFlow;
 
@@ -14,7 +14,7 @@ use super::objects::{PgCatalog, Relation, RelationKind};
 use crate::query::postgres::external;
 use crate::work;
 
-/// Up to this number of rows or index entries are read if no file contains them yet.
+/// Maximum number of rows or index entries that are read if no file contains them yet.
 const COUNTED_MAX: usize = 1_000;
 
 /// The parts of a relation.
@@ -49,8 +49,8 @@ pub fn of(catalog: &PgCatalog, relation: Option<&Relation>, part: Part) -> Resul
     sum(catalog, ranges)
 }
 
-/// Returns the size of all data in bytes, including messages. Does not count single rows, because
-/// they can belong to other users.
+/// Returns the size of all data in files, in bytes, including messages. Does not add up rows that
+/// are only in memory, because they can belong to other users.
 pub fn all(catalog: &PgCatalog) -> Result<Value> {
     let mut total = 0;
     for kind in Kind::ALL {

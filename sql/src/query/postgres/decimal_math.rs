@@ -53,7 +53,7 @@ pub fn quotient(a: &BigDecimal, b: &BigDecimal) -> Option<BigDecimal> {
     ))
 }
 
-/// The number of some values, their sum, and the sum of their squares.
+/// The count, the sum and the sum of squares of a set of values.
 #[derive(Clone, Debug, Default)]
 pub struct Moments {
     pub count: i64,
@@ -76,8 +76,8 @@ impl Moments {
         self.squares = difference(&self.squares, &product(value, value));
     }
 
-    /// Returns the variance of the values, or `None` if there are too few. They can be a sample or
-    /// the whole population.
+    /// Returns the variance of the values, or `None` if there are too few. `is_sample` selects the
+    /// sample variance instead of the population variance.
     pub fn variance(&self, is_sample: bool) -> Option<BigDecimal> {
         let divisor = if is_sample {
             self.count - 1

@@ -71,7 +71,7 @@ fn number(keyword: &str, of: Interval) -> Option<(i64, usize)> {
         "DD" => (i64::from(of.days), 2),
         _ => return fraction(keyword, micros),
     };
-    // The sign needs a place of its own.
+    // The minus sign does not count as a digit.
     Some((number, width + usize::from(number < 0)))
 }
 

@@ -127,7 +127,7 @@ pub const FUNCTIONS: &[Function] = &[
     }),
 ];
 
-/// Returns the capital letter, or the character itself if it has none of one character.
+/// Returns the character in upper case, or unchanged if that would take several characters.
 fn upper(c: char) -> char {
     let mut capital = c.to_uppercase();
     let first = capital.next();

@@ -216,8 +216,8 @@ impl Offset {
 }
 
 /// Formats a time or an interval. `number` returns the value of a numeric pattern, and the width to
-/// which it is padded with zeros. `name` returns the value of another pattern; its last arguments
-/// are true for a pattern in lower case, and for one that is padded with blanks.
+/// which it is padded with zeros. `name` returns the value of another pattern; its arguments are
+/// the pattern, whether it is in lower case, and whether to pad the value with blanks.
 ///
 /// # Errors
 /// The errors of `name`, and an error for a pattern that is not supported.

@@ -37,8 +37,8 @@ fn element_of(expr: &Expr, schema: &DFSchema) -> Option<ElementType> {
 
 /// Gives numbers and parameters in an operand the types that they have in PostgreSQL.
 fn narrow(expr: &Expr, schema: &DFSchema) -> Result<Expr> {
-    // The operands of a planned call already have them. In a long `a || b || c …`, each operator
-    // would go through all operands before it again.
+    // Skip planned calls, whose operands already have these types. Otherwise each operator in a
+    // long `a || b || c …` would visit all earlier operands again.
     if planned(expr).is_some() {
         return Ok(expr.clone());
     }
@@ -210,10 +210,9 @@ pub fn planned(expr: &Expr) -> Option<(&'static str, &[Expr])> {
     Some((planned.name, call.args.as_slice()))
 }
 
-/// Plans a call again that [`plan_call`] or [`plan_quantified`] has planned, if a rewrite has
-/// changed the types of its arguments. In `SELECT 1 = ANY (a) FROM (SELECT ARRAY[1] AS a)`, the
-/// planner treats `a` as an array of BIGINT, but it becomes one of INT. Returns `None` for other
-/// calls.
+/// Plans a call from [`plan_call`] or [`plan_quantified`] again if a rewrite has changed the types
+/// of its arguments. In `SELECT 1 = ANY (a) FROM (SELECT ARRAY[1] AS a)`, the planner treats `a` as
+/// an array of BIGINT, but it becomes one of INT. Returns `None` for other calls.
 ///
 /// # Errors
 /// As [`plan_call`].

@@ -89,7 +89,7 @@ struct Outer {
     /// True if DataFusion cannot evaluate IN, EXISTS and ANY with a subquery in this operator. They
     /// must then be columns of [`Outer::rows`].
     needs_columns: bool,
-    /// These conditions, with the names of their columns.
+    /// The IN, EXISTS and ANY conditions that become columns, each with its column name as alias.
     conditions: Vec<Expr>,
 }
 

@@ -35,8 +35,8 @@ pub struct OuterKeys {
     /// Names of the columns that hold the keys in the plan of the subquery.
     names: Vec<String>,
     /// The keys as expressions over the outer plan. JSON, NUMERICs and intervals are converted to
-    /// text here, because equal values with different texts must be different keys. So are arrays,
-    /// because DataFusion's joins do not find those that contain NULL.
+    /// text here, because equal values with different texts must be different keys. Arrays are
+    /// converted too, because DataFusion's joins do not match arrays that contain NULL.
     outer: Vec<Expr>,
     /// For each key that is converted to text, its original type.
     types: Vec<Option<DataType>>,

@@ -91,8 +91,8 @@ impl ExprPlanner for IntervalSyntax {
     }
 }
 
-/// Makes a parameter that an interval is multiplied or divided by a DOUBLE. The planner would take
-/// it for another interval.
+/// Gives the parameter in `interval * $1` or `interval / $1` the type DOUBLE. The planner would
+/// treat it as another interval.
 fn type_factor(operand: &mut Expr) {
     if let Expr::Placeholder(parameter) = operand
         && parameter.field.is_none()
@@ -103,8 +103,9 @@ fn type_factor(operand: &mut Expr) {
 }
 
 /// Gives a string literal the type of the other operand, if the operator takes two values of this
-/// type: `'yes' = true`, `date - '2024-01-01'`, `interval + '1 day'`. What is added to a time or a
-/// timestamp is an interval, and what an interval is multiplied by is a DOUBLE.
+/// type: `'yes' = true`, `date - '2024-01-01'`, `interval + '1 day'`. A literal that is added to a
+/// time or a timestamp becomes an interval. A literal that multiplies or divides an interval
+/// becomes a DOUBLE.
 ///
 /// # Errors
 /// `TYPE_MISMATCH` if the literal is not a value of the type.
@@ -140,10 +141,10 @@ fn type_literal(expr: &mut RawBinaryExpr, op: Operator, schema: &DFSchema) -> Re
     Ok(())
 }
 
-/// Returns true if DataFusion cannot add the operands, or gives the sum another type than
-/// PostgreSQL: for a timestamp and a TIME, and for a DATE and an interval.
+/// Returns true if DataFusion cannot add the operands, or if its result type differs from
+/// PostgreSQL's: for a timestamp and a TIME, and for a DATE and an interval.
 fn has_other_sum(expr: &RawBinaryExpr, schema: &DFSchema) -> bool {
-    // In a long chain of operators, the left operand is long and the right one is short.
+    // Check the right operand first, because the left one is large in a long chain of operators.
     let Ok(right) = expr.right.get_type(schema) else {
         return false;
     };

@@ -346,7 +346,7 @@ fn arguments(name: &str, is_distinct: bool, args: &mut [Expr], schema: &DFSchema
         && numerics::is_numeric(number, schema)
         && (name.starts_with("stddev") || name.starts_with("var"))
     {
-        // Without zeros at their end, equal numbers have the same bytes.
+        // Remove trailing zeros, so that equal numbers have the same bytes.
         *number = json_syntax::call("trim_scale", vec![std::mem::take(number)])?;
         return Ok(true);
     }

@@ -139,8 +139,8 @@ impl ScalarUDFImpl for Typed {
     }
 }
 
-/// Returns the value of `expr`. If the metadata of `named` has the name of a type when the query
-/// runs, the result has this type.
+/// Returns `expr` with the metadata of `named`, which can name a type such as `oid[]`. The result
+/// follows later changes to that metadata.
 pub fn with_name_of(expr: Expr, named: Expr) -> Expr {
     let function = ScalarUDF::new_from_impl(Named {
         signature: Signature::any(2, Volatility::Immutable),

@@ -13,8 +13,8 @@ use crate::query::expr_types::ExprTypes;
 /// Converts the literals in `expr`, which `op` compares with the results of `subquery`.
 ///
 /// # Errors
-/// PostgreSQL's errors, if a value cannot be compared with its column, or if a literal is no value
-/// of its type.
+/// PostgreSQL's errors, if a value cannot be compared with its column, or if a literal is not valid
+/// for the column's type.
 pub fn typed(expr: &mut Expr, op: &str, subquery: &Subquery, schema: &DFSchema) -> Result<()> {
     let columns = subquery.subquery.schema().fields();
     for (value, column) in rows::values(expr, columns.len()).iter_mut().zip(columns) {

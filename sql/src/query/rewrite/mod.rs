@@ -8,21 +8,22 @@
 //! - [`conversion`] implements casts, [`operators`] implements operators, and [`arguments`]
 //!   converts the arguments of functions. [`arrays`], [`chars`] and [`enums`] do all this for
 //!   arrays, CHAR(n) and enum types, and [`numerics`] does it for NUMERIC. [`array_functions`],
-//!   [`subscripts`] and [`dimensions`] belong to [`arrays`]. [`domains`] checks the
-//!   constraints of domains in casts. [`relative_times`] replaces literals such as `'today'`,
-//!   [`records`] converts records in results to text, and [`kept_types`] keeps types that
-//!   DataFusion drops. [`json_syntax`], [`interval_syntax`] and [`opaque`] extend its planner, and
+//!   [`subscripts`] and [`dimensions`] belong to [`arrays`]. [`domains`] checks the constraints of
+//!   domains in casts. [`relative_times`] replaces literals such as `'today'`, [`records`] converts
+//!   records in results to text, and [`kept_types`] keeps types that DataFusion drops.
+//!   [`json_syntax`], [`interval_syntax`] and [`opaque`] extend its planner, and
 //!   [`missing_functions`] reports functions that do not exist. [`interval_keys`] compares
-//!   intervals. [`members`] prepares `IN (SELECT …)`, and [`rows`] the rows before it.
-//!   [`outer_types`] updates the types of outer columns in subqueries. [`implicit_times`] and
-//!   [`view_texts`] are for sessions in other time zones than UTC.
+//!   intervals. [`members`] gives the literals before `IN (SELECT …)` their types, and [`rows`]
+//!   splits a row such as `(a, b)` into its values. [`outer_types`] updates the types of outer
+//!   columns in subqueries. [`implicit_times`] and [`view_texts`] are for sessions in other time
+//!   zones than UTC.
 //! - [`set_operations`] converts the columns of UNION, INTERSECT and EXCEPT, and [`json_groups`]
 //!   compares their JSON by value, as it does for DISTINCT and GROUP BY.
 //! - [`multisets`], [`correlated`], [`correlated_rows`], [`expanded_rows`], [`guard`] and
 //!   [`ordering`] change plans that DataFusion would refuse or run incorrectly. [`volatile`] does
 //!   so for functions such as `nextval`. [`outer_aggregates`] and [`window_frames`] refuse queries
 //!   that it would answer incorrectly. [`table_rows`] plans whole rows of tables, and
-//!   [`outer_rows`] makes those NULL that an outer join added.
+//!   [`outer_rows`] makes such a row NULL if an outer join found no match.
 
 mod arguments;
 mod array_functions;

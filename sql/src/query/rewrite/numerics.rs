@@ -172,8 +172,8 @@ pub fn binary(left: &Expr, op: Operator, right: &Expr, schema: &DFSchema) -> Res
     call(&op.to_string(), vec![number(left), number(right)]).map(Some)
 }
 
-/// Returns true if the product can have more digits than a DECIMAL. Both types must be those of
-/// numbers, and at least one of them a DECIMAL.
+/// Returns true if the product of a DECIMAL and a DECIMAL or an integer may not fit into a DECIMAL.
+/// Returns false for other types.
 fn needs_numeric(a: &ArrowType, b: &ArrowType) -> bool {
     let digits = |of: &ArrowType| match of {
         ArrowType::Decimal128(precision, scale) => Some((*precision, i16::from(*scale))),
@@ -301,8 +301,8 @@ pub(super) fn operator(op: &BinaryOperator) -> Option<Operator> {
     })
 }
 
-/// Converts the result of EXTRACT to NUMERIC, which is its type in PostgreSQL. There is no
-/// remainder of a DOUBLE.
+/// Converts the result of EXTRACT to NUMERIC, which is its type in PostgreSQL. Ours is a DOUBLE,
+/// which `%`, `mod` and `div` do not accept.
 fn extracted(operand: Expr) -> Expr {
     match &operand {
         Expr::ScalarFunction(call) if call.func.name() == EXTRACT => {

@@ -105,7 +105,8 @@ fn find(of: OpaqueType, name: &str, args: usize) -> Option<&'static Function> {
 }
 
 fn type_of(expr: &Expr, schema: &DFSchema) -> Option<OpaqueType> {
-    // The operators of these types are function calls, so do not visit the operands of others.
+    // Operators on these types are planned as function calls, so a binary expression never has such
+    // a type. Returning early avoids visiting its operands.
     if matches!(expr, Expr::BinaryExpr(_)) {
         return None;
     }

@@ -86,7 +86,7 @@ pub fn check_bits(left: &Expr, op: Operator, right: &Expr, schema: &DFSchema) ->
 }
 
 /// Returns `left op right` if this shifts the bits of a SMALLINT. The result is a SMALLINT even if
-/// `right` is an INT, and loses the bits that it has no place for.
+/// `right` is an INT, and bits beyond the lowest 16 are lost.
 pub fn shifted_smallint(
     left: &Expr,
     op: Operator,
@@ -107,7 +107,7 @@ pub fn shifted_smallint(
     if !is_left {
         return Some(conversion::to_type(shifted, DataType::SmallInt));
     }
-    // Keep the lowest 16 bits, and give the highest one of them the meaning of the sign.
+    // Keep the lowest 16 bits, and sign-extend them.
     let kept = shifted & lit(0xFFFF_i32);
     let signed = (kept ^ lit(0x8000_i32)) - lit(0x8000_i32);
     Some(conversion::to_type(signed, DataType::SmallInt))

@@ -81,7 +81,7 @@ fn columns_of_enclosing_queries(subquery: &LogicalPlan) -> Result<Vec<Column>> {
     Ok(columns)
 }
 
-/// Returns the columns that a part of a query uses, but `visible` does not have.
+/// Returns the outer columns that `part` uses and that no plan in `visible` has.
 fn columns_beyond(part: &LogicalPlan, visible: &[&LogicalPlan]) -> Result<Vec<Column>> {
     let mut columns = columns_of_enclosing_queries(part)?;
     columns.retain(|column| !visible.iter().any(|plan| plan.schema().has_column(column)));

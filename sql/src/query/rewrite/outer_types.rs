@@ -14,8 +14,8 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use crate::visitors::{is_lateral, subquery_of, transform_plan};
 
-/// Replaces each operator of a plan with the result of `rewrite`. The operator comes after its
-/// inputs, and after the subqueries in its expressions.
+/// Replaces each operator of a plan with the result of `rewrite`. An operator is rewritten after
+/// its inputs and after the subqueries in its expressions.
 ///
 /// # Errors
 /// Those of `rewrite`.

@@ -80,7 +80,7 @@ impl ScalarUDFImpl for Marker {
     }
 }
 
-/// Sets the type of a parameter without a value that is an operand of JSON or of an array. Clients
+/// Sets the type of an unbound parameter that is an operand of a JSON or array operator. Clients
 /// ask for the types of parameters before they send the values.
 pub fn type_operands(expr: &mut RawBinaryExpr, schema: &DFSchema) {
     use BinaryOperator::{

@@ -23,8 +23,8 @@ use crate::work;
 /// columns: name, value, name, value and so on.
 const RECORD: &str = "$record";
 
-/// Plans a call of [`ROW_OF`]. If the table's name is also that of a column, returns the column. An
-/// argument that is no name is already the value of the row.
+/// Plans a call of [`ROW_OF`]. If the table's name is also that of a column, returns the column.
+/// Any argument other than a name is returned unchanged.
 ///
 /// [`ROW_OF`]: crate::query::syntax::whole_rows::ROW_OF
 ///
@@ -70,13 +70,13 @@ fn values(expr: &Expr) -> Option<impl Iterator<Item = &Expr>> {
     Some(columns(expr)?.iter().skip(1).step_by(2))
 }
 
-/// Returns an expression without whole rows, or with rows that are NULL as in PostgreSQL, for:
+/// Rewrites these uses of whole rows, so that they behave as in PostgreSQL:
 /// - a condition that compares two rows or looks for NULLs in a row
 /// - the text of a row
 /// - a row that an outer join can fill with NULL, which makes the whole row NULL
 ///
-/// `is_filled` finds such a join for the names and values of columns. Returns `None` for other
-/// expressions.
+/// `is_filled` gets the names and values of a row's columns, and returns true if there is such a
+/// join. Returns `None` for other expressions.
 pub fn lowered(expr: &Expr, is_filled: impl Fn(&[Expr]) -> bool) -> Option<Expr> {
     let all = |row: &Expr, of: fn(Box<Expr>) -> Expr| {
         let conditions = values(row)?.map(|value| of(Box::new(value.clone())));

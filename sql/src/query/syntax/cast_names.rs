@@ -1,7 +1,7 @@
 //! Gives casts different names. The planner names aggregates and the columns of GROUP BY after
 //! their expressions, but leaves out casts. So it refuses `GROUP BY at::date, at::time` and
-//! `sum(n), sum(n::float8)`, because two columns would have the same name. It would expand only one
-//! array for `unnest('{1}'::int[], '{1}'::text[])`.
+//! `sum(n), sum(n::float8)`, because two columns would have the same name. For the same reason, it
+//! would expand only one array in `unnest('{1}'::int[], '{1}'::text[])`.
 
 use std::ops::ControlFlow;
 

@@ -5,7 +5,7 @@
 //! - collations that have no effect
 //! - casts to object ids, such as `'t'::regclass`
 //! - `ARRAY(SELECT …)`
-//! - the search of asyncpg for the type of a domain, see [`base_type`]
+//! - asyncpg's query for the base type of a domain, see [`base_type`]
 //! - `_pg_expandarray`, which returns the elements of an array with their positions.
 //!
 //! [`super::empty_tables`] first removes queries of tables that never have rows.
@@ -122,8 +122,8 @@ impl VisitorMut for Translator {
 }
 
 /// Returns `t.typbasetype` for the subquery `(WITH RECURSIVE typebases … WHERE t2.oid = t.oid …)`,
-/// in which asyncpg searches for the type of the domain `t`. The subquery also finds the type of a
-/// domain of another domain, which cannot exist here. Returns `None` for other expressions.
+/// with which asyncpg finds the base type of the domain `t`. The recursion is only needed for
+/// domains over other domains, which Duet does not have. Returns `None` for other expressions.
 fn base_type(expr: &Expr) -> Option<Expr> {
     let Expr::Subquery(query) = expr else {
         return None;

@@ -176,7 +176,7 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
             subquery,
             negated,
         } => row_subqueries::member(expr, subquery, *negated),
-        // DataFusion asks our extensions of its planner only for binary operators.
+        // Use `<=>`, because DataFusion calls our planner extensions only for binary operators.
         Expr::IsDistinctFrom(left, right) => {
             let equal = binary(
                 (**left).clone(),

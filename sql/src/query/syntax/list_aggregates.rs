@@ -1,5 +1,5 @@
 //! Rewrites aggregates that collect values: `jsonb_agg(x)` and `array_to_json(array_agg(x))`
-//! convert an array of texts to JSON, and the values of `array_agg(DISTINCT x)` get an order.
+//! convert an array of texts to JSON, and the values of `array_agg(DISTINCT x)` are sorted.
 
 use datafusion::sql::sqlparser::ast::{
     CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr,

@@ -19,7 +19,7 @@ use crate::names;
 use crate::query::limits::recursion;
 use crate::visitors::{visit, visit_mut};
 
-/// Values that need more memory than this number of expressions are not copied.
+/// Largest size of a value that [`compare`] copies, as counted by [`count_copied`].
 const COPIED_MAX: usize = 20;
 
 /// Returns the positions of the parameters whose first use is a cast, such as `$1::INT`, and the
@@ -101,8 +101,8 @@ impl Visitor for RowCounts {
     }
 }
 
-/// Compares parameters with the values next to them, from which the planner learns their types. The
-/// query then has another result, and must not run.
+/// Adds comparisons of parameters with the values next to them, so that the planner can infer their
+/// types. This changes the result of the query, so it must not be run afterwards.
 ///
 /// # Errors
 /// `SQL_EXECUTION_ERROR` if the copies of these values exceed a limit of [`Copies`].

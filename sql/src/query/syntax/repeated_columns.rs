@@ -55,7 +55,7 @@ impl RelationPlanner for RepeatedColumns {
     }
 }
 
-/// Adds the names of the last columns to an alias such as `t (a)`, which only names the first ones.
+/// Adds the remaining column names to an alias such as `t (a)`, which names only the first columns.
 /// DataFusion needs all of them.
 ///
 /// # Errors

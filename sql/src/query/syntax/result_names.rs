@@ -71,7 +71,7 @@ pub fn is_duplicate_name(error: &DataFusionError) -> bool {
     }
 }
 
-/// The start of the names that columns have only within a subquery.
+/// Prefix of the temporary names that [`resolve_order`] gives to the result columns of a subquery.
 const RENAMED: &str = "$renamed_";
 
 /// Returns an item for a query that the server has written itself. Its name differs from those of
@@ -224,7 +224,7 @@ fn repeated_names(items: &[SelectItem]) -> BTreeSet<String> {
 }
 
 /// Resolves ORDER BY as PostgreSQL does. An expression that equals a result column refers to it.
-/// Names inside other expressions, and names after that of a table, refer to the table's columns.
+/// Names inside other expressions, and qualified names such as `t.a`, refer to the table's columns.
 /// The planner would prefer result columns, so these get new names. Returns their former names.
 fn resolve_order(
     items: &mut [SelectItem],
@@ -288,9 +288,8 @@ fn numbered_alias(items: &[SelectItem], name: &str) -> Option<Ident> {
     aliases.next().is_none().then(|| alias.clone())
 }
 
-/// Gives the result columns of a subquery that [`resolve_order`] has renamed their names again, in
-/// a query around it. Returns `None` if the subquery has a wildcard, because its columns are not
-/// known yet.
+/// Wraps a subquery in a query that restores the column names that [`resolve_order`] has changed.
+/// Returns `None` if the subquery has a wildcard, because its columns are not known yet.
 fn with_names(query: &Query) -> Option<Query> {
     let names = projection(&query.body)?.iter().map(|item| match item {
         SelectItem::ExprWithAlias { alias, .. } => Some(alias.clone()),

@@ -1,7 +1,7 @@
-//! Rewrites `x = ANY (SELECT …)` as `x IN (SELECT …)`, and forms of IN that DataFusion would
-//! refuse. It accepts `x IN (SELECT …)` but not `x IN (VALUES …)`, and `(a, b)` only if the first
-//! value is a column or a literal. In `(a, b) = (SELECT c, d …)`, each column gets a subquery of
-//! its own.
+//! Rewrites `x = ANY (SELECT …)` as `x IN (SELECT …)`, and rewrites forms of IN that DataFusion
+//! would refuse. DataFusion accepts `x IN (SELECT …)` but not `x IN (VALUES …)`, and `(a, b)` only
+//! if the first value is a column or a literal. In `(a, b) = (SELECT c, d …)`, each column gets a
+//! subquery of its own.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -75,12 +75,13 @@ pub fn member(left: &Expr, subquery: &Query, negated: bool) -> Option<Expr> {
         let is_row = matches!(left, Expr::Tuple(_));
         return (!is_row).then(|| is_in(Expr::Tuple(values), subquery.clone(), negated));
     }
-    // Subqueries in FROM cannot use the columns of outer queries, so avoid that if possible.
+    // Subqueries in FROM cannot use the columns of outer queries, so wrap the subquery only if
+    // necessary.
     let is_plain = matches!(*subquery.body, SetExpr::Select(_))
         && subquery.limit_clause.is_none()
         && subquery.fetch.is_none();
     let mut subquery = match is_plain {
-        // The order of the rows has no effect, and its numbers would name other columns.
+        // Drop ORDER BY, because the column added below would shift positions such as `ORDER BY 1`.
         true => Query {
             order_by: None,
             ..subquery.clone()

@@ -9,8 +9,8 @@ use types::value::Value as Cell;
 use crate::query::values::cast;
 use crate::query::values::interval::{self, LastField};
 
-/// Removes the quotes of a field, as in `EXTRACT('year' FROM day)`. DataFusion would take them for
-/// a part of its name.
+/// Removes the quotes of a field, as in `EXTRACT('year' FROM day)`. DataFusion would treat them as
+/// part of the field's name.
 pub fn unquote_field(expr: &mut Expr) {
     if let Expr::Extract {
         field: DateTimeField::Custom(name),

@@ -1,5 +1,5 @@
-//! Finds whole rows of tables that are values, such as `t` in `SELECT t FROM t`, and `b.*` in
-//! `b.* IS DISTINCT FROM a.*`. They become calls of [`ROW_OF`], which `rewrite::table_rows`
+//! Finds whole rows of tables that are used as values, such as `t` in `SELECT t FROM t`, and `b.*`
+//! in `b.* IS DISTINCT FROM a.*`. They become calls of [`ROW_OF`], which `rewrite::table_rows`
 //! replaces with the columns.
 
 use std::collections::BTreeSet;

@@ -79,7 +79,7 @@ impl StoredTable {
         }
     }
 
-    /// Tells DataFusion the primary key of the table.
+    /// Sets the primary key that DataFusion sees. `None` hides it.
     pub fn with_constraints(mut self, constraints: Option<Constraints>) -> StoredTable {
         self.constraints = constraints;
         self

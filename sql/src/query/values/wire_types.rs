@@ -99,8 +99,8 @@ pub fn of(field: &Field) -> Option<u32> {
     }
 }
 
-/// Returns the field of an array whose elements have the type of `value`. `array` is the field
-/// without this type.
+/// Marks `array` as `name[]` or `oid[]` if its element `value` is a `name` or an `oid`. Otherwise
+/// returns `array` unchanged.
 pub fn array_field(value: &Field, array: FieldRef) -> FieldRef {
     let tag = match of(value) {
         Some(NAME) => "_name",

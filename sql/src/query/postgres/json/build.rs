@@ -265,8 +265,8 @@ fn field(args: &[Value], found: fn(&Json<'_>) -> Result<Value>) -> Result<Value>
     }
 }
 
-/// Returns the elements of a JSON array as the literal of an SQL array: `{1,2}` for `[1, 2]`. Its
-/// depth is that of the JSON text, which is limited.
+/// Returns the elements of a JSON array as the literal of an SQL array: `{1,2}` for `[1, 2]`. The
+/// recursion is bounded by the depth limit of JSON.
 fn array_literal(elements: &[Json<'_>]) -> Result<String> {
     if elements
         .iter()

@@ -41,7 +41,7 @@ pub const SQL_DEPTH_MAX: usize = 64;
 pub const SQL_CHAIN_MAX: usize = 1_000;
 /// Maximum number of joins and set operations (UNION, …) per statement. Beyond: 400 `INVALID_SQL`.
 pub const SQL_SET_OPERATIONS_MAX: usize = 256;
-/// Maximum number of queries in one statement, including subqueries. Each takes the planner about
+/// Maximum number of SELECTs in one statement, including subqueries. Each takes the planner about
 /// 50 KB of memory. Beyond: 400 `INVALID_SQL`.
 pub const SQL_QUERIES_MAX: usize = 2_000;
 /// Maximum number of tables that the `*` and `t.*` in one SELECT stand for. A table counts once for
@@ -81,7 +81,7 @@ pub const PG_SETTING_MAX_BYTES: usize = KIB;
 /// Maximum number of topics that one connection of a PostgreSQL client can LISTEN to. Beyond:
 /// SQLSTATE 54000. Each of them counts as an open stream.
 pub const PG_LISTEN_MAX: usize = 100;
-/// Maximum number of rows that COPY inserts with one statement of its transaction.
+/// Maximum number of rows that COPY inserts at once. Further rows follow in the same transaction.
 pub const PG_COPY_INSERT_ROWS: usize = 2_000;
 /// Size of the values after which COPY inserts them, even if there are fewer than
 /// [`PG_COPY_INSERT_ROWS`] rows.
@@ -239,7 +239,7 @@ pub const JOB_LOOK_INTERVAL_MS: u64 = 1_000;
 pub const JOB_WAIT_INTERVAL_MS: u64 = 20;
 /// Longest TTL of rows: 100 years. Beyond: 400 `INVALID_SQL`.
 pub const TTL_MAX_SECONDS: u64 = 100 * 366 * 24 * 3_600;
-/// Maximum number of expired rows that one log entry removes. Others need further entries.
+/// Maximum number of expired rows that one log entry removes. Further entries remove the rest.
 pub const EXPIRED_ROWS_AT_ONCE_MAX: usize = 1_000;
 /// Maximum size of the expired rows that one log entry removes. Each entry removes at least one
 /// row. Beyond: further entries remove the others.
@@ -700,6 +700,9 @@ pub const STORAGE_INFO_LOG_BYTES: usize = 16 * MIB;
 /// Maximum number of times that the leader plans a statement again after apply has rejected it.
 /// Beyond: 409 `WRITE_CONFLICT`.
 pub const REPLAN_MAX: u32 = 64;
+/// Longest time for which writers of a contended row wait for one other writer. Beyond: they
+/// continue without a turn, and the first commit wins.
+pub const CONTENDED_TURN_MAX_MS: u64 = 1_000;
 /// Maximum number of requests that one node has forwarded to the leader and that wait for its
 /// response. Beyond: 503 `OVERLOADED`.
 pub const FORWARD_IN_FLIGHT_MAX: usize = 8_192;

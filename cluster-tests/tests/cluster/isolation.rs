@@ -274,3 +274,25 @@ async fn a_client_can_ask_for_the_outcome_of_an_unanswered_commit() {
     // transaction.
     assert!(maybe_applied || unanswered.body["error"]["retryable"] == true);
 }
+
+#[tokio::test]
+async fn writers_of_one_row_take_turns() {
+    const CLIENTS: u64 = 16;
+    const UPDATES: u64 = CLIENTS * 20;
+    let cluster = Cluster::start(3).await;
+    let admin = cluster.root().await;
+    let table = "CREATE NAMESPACE n; CREATE TABLE n.t (id INT PRIMARY KEY, v INT); \
+                 INSERT INTO n.t VALUES (1, 0)";
+    admin.ok(table).await;
+    let before = admin.sql("SELECT 1").await.index();
+    let client = async || {
+        for _ in 0..UPDATES / CLIENTS {
+            admin.ok("UPDATE n.t SET v = v + 1 WHERE id = 1").await;
+        }
+    };
+    futures::future::join_all((0..CLIENTS).map(|_| client())).await;
+    assert_eq!(admin.cells("SELECT v FROM n.t").await, json!([[UPDATES]]));
+    // Writers that reject each other need about two log entries for each update.
+    let entries = admin.sql("SELECT 1").await.index() - before;
+    assert!(entries < UPDATES * 5 / 4, "{entries} log entries");
+}

@@ -3,11 +3,11 @@
 use std::time::Instant;
 
 use sql::Statement;
-use tokio::sync::MutexGuard;
 use types::Result;
 use types::ids::{JobId, LogIndex, WallTimeUs};
 
 use super::batch::StatementBatch;
+use super::contention::Turn;
 use super::render;
 use super::write::{Planned, Unit, Unplanned};
 use crate::consensus::View;
@@ -20,7 +20,7 @@ impl StatementBatch<'_> {
         unit: &Unit<'_>,
         (view, planned): (&View, &Result<Planned, Unplanned>),
         last: usize,
-        turn: &mut Option<MutexGuard<'_, ()>>,
+        turn: &mut Option<Turn<'_>>,
     ) -> Result<bool> {
         let jobs = &self.service.jobs;
         let starts_job = |statement: &Statement| {

@@ -1,64 +1,206 @@
 //! Queues for contended keys. Writers that conflict on a key run one after another instead of
 //! rejecting each other again and again.
+//!
+//! The queues only save work. Apply checks the expectations of every write, with or without a turn.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::time::Instant;
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use tokio::sync::{Mutex, MutexGuard};
+use bytes::Bytes;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::{Instant, timeout_at};
 use types::Error;
+use types::limits::CONTENDED_TURN_MAX_MS;
 
 use crate::consensus::too_late;
 
-/// Number of queues. Writers of different keys that share a queue wait for each other
-/// unnecessarily.
-const QUEUES: usize = 256;
+const TURN_MAX: Duration = Duration::from_millis(CONTENDED_TURN_MAX_MS);
 
-/// The queues.
-pub struct Contention(Vec<Mutex<()>>);
+/// The queues of all contended keys. A queue exists only while a writer is in it.
+#[derive(Default)]
+pub struct Contention(Mutex<HashMap<Bytes, Queue>>);
 
-impl Default for Contention {
-    fn default() -> Contention {
-        Contention((0..QUEUES).map(|_| Mutex::default()).collect())
-    }
+struct Queue {
+    turn: Arc<tokio::sync::Mutex<()>>,
+    /// Number of writers that have the turn or wait for it.
+    writers: usize,
+    /// Time after which the others no longer wait for the writer that has the turn.
+    turn_ends: Instant,
+}
+
+/// A writer's turn. The next writer continues when it is dropped.
+pub struct Turn<'a> {
+    _guard: OwnedMutexGuard<()>,
+    _place: Place<'a>,
+}
+
+/// A writer's place in a queue.
+struct Place<'a> {
+    contention: &'a Contention,
+    key: Bytes,
 }
 
 impl Contention {
-    /// Waits for the turn of a writer that conflicted on `key`. A caller that holds a turn must not
-    /// wait for a second one.
+    /// Returns the first of `keys` for which writers take turns. A write of this key without a turn
+    /// would be rejected, or cause the rejection of another one.
+    pub fn first_contended<'k>(&self, mut keys: impl Iterator<Item = &'k Bytes>) -> Option<Bytes> {
+        let queues = self.queues();
+        if queues.is_empty() {
+            return None;
+        }
+        let now = Instant::now();
+        let is_moving = |queue: &Queue| now < queue.turn_ends;
+        let found = keys.find(|key| queues.get(*key).is_some_and(is_moving));
+        found.cloned()
+    }
+
+    /// Waits for the turn of a writer of `key`. Returns `None` if another writer keeps its turn for
+    /// longer than [`CONTENDED_TURN_MAX_MS`]. A caller that holds a turn must not wait for a second
+    /// one.
     ///
     /// # Errors
-    /// `DEADLINE_EXCEEDED` at the deadline. The write has changed nothing, because its last attempt
-    /// was rejected.
-    pub async fn turn(&self, key: &[u8], deadline: Instant) -> Result<MutexGuard<'_, ()>, Error> {
-        let mut hasher = DefaultHasher::new();
-        key.hash(&mut hasher);
-        let queue = usize::try_from(hasher.finish() % QUEUES as u64).unwrap_or(0);
-        let turn = self.0[queue].lock();
-        let turn = tokio::time::timeout_at(deadline.into(), turn).await;
-        turn.map_err(|_| too_late("timed out waiting for concurrent writes to the same rows"))
+    /// `DEADLINE_EXCEEDED` at the deadline. The write has changed nothing, because none of its
+    /// attempts is in flight.
+    pub async fn turn(
+        &self,
+        key: Bytes,
+        deadline: std::time::Instant,
+    ) -> Result<Option<Turn<'_>>, Error> {
+        let deadline = Instant::from(deadline);
+        let (place, turn) = self.enter(key);
+        let mut turn = pin!(turn.lock_owned());
+        loop {
+            let turn_ends = place.with_queue(|queue| queue.turn_ends);
+            if let Ok(guard) = timeout_at(turn_ends.min(deadline), &mut turn).await {
+                place.with_queue(|queue| queue.turn_ends = Instant::now() + TURN_MAX);
+                return Ok(Some(Turn {
+                    _guard: guard,
+                    _place: place,
+                }));
+            }
+            if Instant::now() >= deadline {
+                let message = "timed out waiting for concurrent writes to the same rows";
+                return Err(too_late(message));
+            }
+            if place.with_queue(|queue| queue.turn_ends) == turn_ends {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Adds a writer to the queue of `key`, and returns the lock that gives the turns.
+    fn enter(&self, key: Bytes) -> (Place<'_>, Arc<tokio::sync::Mutex<()>>) {
+        let mut queues = self.queues();
+        let queue = queues.entry(key.clone()).or_insert_with(|| Queue {
+            turn: Arc::default(),
+            writers: 0,
+            turn_ends: Instant::now() + TURN_MAX,
+        });
+        queue.writers += 1;
+        let place = Place {
+            contention: self,
+            key,
+        };
+        (place, Arc::clone(&queue.turn))
+    }
+
+    fn queues(&self) -> MutexGuard<'_, HashMap<Bytes, Queue>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Place<'_> {
+    fn with_queue<T>(&self, using: impl FnOnce(&mut Queue) -> T) -> T {
+        let mut queues = self.contention.queues();
+        let queue = queues.get_mut(&self.key);
+        using(queue.expect("a queue exists while it has a writer"))
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        let mut queues = self.contention.queues();
+        if let Some(queue) = queues.get_mut(&self.key) {
+            queue.writers -= 1;
+            if queue.writers == 0 {
+                queues.remove(&self.key);
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
+    use futures::poll;
     use types::ErrorCode;
 
     use super::*;
 
+    static ROW: Bytes = Bytes::from_static(b"row");
+    const SHORT: Duration = Duration::from_millis(10);
+    const LONG: Duration = Duration::from_secs(3_600);
+
+    async fn wait(contention: &Contention, limit: Duration) -> Result<Option<Turn<'_>>, Error> {
+        let deadline = std::time::Instant::now() + limit;
+        contention.turn(ROW.clone(), deadline).await
+    }
+
+    /// Takes the first turn, which ends after `length`.
+    async fn first(contention: &Contention, length: Duration) -> Turn<'_> {
+        let turn = wait(contention, LONG).await.unwrap().unwrap();
+        end_turn_after(contention, length);
+        turn
+    }
+
+    fn end_turn_after(contention: &Contention, length: Duration) {
+        contention.queues().get_mut(&ROW).unwrap().turn_ends = Instant::now() + length;
+    }
+
     #[tokio::test]
     async fn a_waiting_write_fails_at_its_deadline() {
         let contention = Contention::default();
-        let late = Instant::now() + Duration::from_secs(3_600);
-        let first = contention.turn(b"row", late).await.expect("its turn");
-        let soon = Instant::now() + Duration::from_millis(10);
-        let waited = contention.turn(b"row", soon);
-        let waited = tokio::time::timeout(Duration::from_secs(60), waited).await;
-        let error = waited.expect("it ends by itself").expect_err("too late");
+        let turn = first(&contention, LONG).await;
+        let error = wait(&contention, SHORT).await.err().expect("too late");
         assert_eq!(error.code, ErrorCode::DeadlineExceeded);
         assert!(!error.maybe_applied);
-        drop(first);
-        assert!(contention.turn(b"row", late).await.is_ok());
+        drop(turn);
+        assert!(wait(&contention, LONG).await.unwrap().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_key_is_contended_while_its_queue_has_a_writer() {
+        let contention = Contention::default();
+        let keys = [Bytes::from_static(b"other"), ROW.clone()];
+        assert_eq!(contention.first_contended(keys.iter()), None);
+        let turn = first(&contention, LONG).await;
+        let mut second = Box::pin(wait(&contention, LONG));
+        assert!(poll!(&mut second).is_pending());
+        drop(turn);
+        assert_eq!(contention.first_contended(keys.iter()), Some(ROW.clone()));
+        // The client of the second writer disconnects.
+        drop(second);
+        assert!(contention.queues().is_empty());
+    }
+
+    #[tokio::test]
+    async fn nobody_waits_long_for_a_slow_writer() {
+        let contention = Contention::default();
+        let _slow = first(&contention, SHORT).await;
+        assert!(wait(&contention, LONG).await.unwrap().is_none());
+        assert_eq!(contention.first_contended([&ROW].into_iter()), None);
+    }
+
+    #[tokio::test]
+    async fn a_writer_stays_in_a_queue_that_moves() {
+        let contention = Contention::default();
+        let _turn = first(&contention, SHORT).await;
+        let mut waiting = Box::pin(wait(&contention, 4 * SHORT));
+        assert!(poll!(&mut waiting).is_pending());
+        // This is the effect of a new turn.
+        end_turn_after(&contention, LONG);
+        let error = waiting.await.err().expect("it waits until its deadline");
+        assert_eq!(error.code, ErrorCode::DeadlineExceeded);
     }
 }

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use sql::catalog::PROVISIONAL_INDEX;
 use sql::{IfLocked, OtherLocks, RowLock, RowLocks};
 use storage::{Read, Snapshot};
-use tokio::sync::MutexGuard;
 use types::ids::Version;
 use types::{Error, ErrorCode, Result};
 
 use super::SqlService;
 use super::batch::StatementBatch;
+use super::contention::Turn;
 use super::locks::{Client, LockKey, Locks, OwnedLocks, Wanted};
 use super::write::{Planned, Unplanned};
 use crate::consensus::{View, too_late};
@@ -141,7 +141,7 @@ impl StatementBatch<'_> {
     pub(super) async fn wait_for_rows(
         &self,
         planned: &Result<Planned, Unplanned>,
-        turn: &mut Option<MutexGuard<'_, ()>>,
+        turn: &mut Option<Turn<'_>>,
     ) -> Result<bool> {
         let service = self.service;
         let Ok(Planned { locked: rows, .. }) = planned else {

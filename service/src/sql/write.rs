@@ -8,14 +8,14 @@ use raft::apply::idempotency;
 use sha2::{Digest, Sha256};
 use sql::{Answer, RowLock, Statement};
 use storage::Batch;
-use tokio::sync::MutexGuard;
-use types::command::{Command, Envelope, Expectation, Idempotency};
+use types::command::{Command, CommandKind, Envelope, Expectation, Idempotency};
 use types::ids::{JobId, LogIndex, Term};
 use types::limits::{ENVELOPE_MAX_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES, REPLAN_MAX};
 use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection, Replayed};
 use types::{Error, ErrorCode, Result};
 
 use super::batch::StatementBatch;
+use super::contention::Turn;
 use super::evaluate::{Evaluated, Evaluation};
 use super::render::{self, ReceiptRange};
 use super::{Fragment, SqlService};
@@ -79,6 +79,18 @@ impl Planned {
     fn statement_of(&self, command: usize) -> usize {
         self.commands_upto.partition_point(|upto| *upto <= command)
     }
+
+    /// Returns the keys that the unit writes or deletes.
+    fn changed_keys(&self) -> impl Iterator<Item = &Bytes> {
+        let changes = self
+            .commands
+            .iter()
+            .flat_map(|command| match &command.kind {
+                Some(CommandKind::Write(write)) => write.changes.as_slice(),
+                _ => &[],
+            });
+        changes.map(|change| &change.key)
+    }
 }
 
 /// The result of planning and proposing a unit once.
@@ -86,10 +98,12 @@ enum Attempt {
     /// The unit is done: this attempt or an earlier request has committed it, or there was nothing
     /// to commit.
     Done(Vec<Fragment>),
-    /// Nothing was proposed. The unit must be planned again on a later state.
+    /// The unit has had no effect yet, and must be planned again on a later state.
     Outdated,
     /// Another write has changed this key after the unit was planned, so nothing was committed.
     Conflict { key: Bytes },
+    /// Nothing was proposed, because other writers take turns to change this key.
+    Contended { key: Bytes },
 }
 
 /// Separates the stored results of a unit. JSON text never contains it.
@@ -98,8 +112,8 @@ const SEPARATOR: char = '\u{1e}';
 impl StatementBatch<'_> {
     /// Commits a unit. The receipt is in its last result. An error names its statement.
     ///
-    /// If another write changes what the plan relies on, the unit is planned again. From the second
-    /// attempt on, writers that conflicted on the same key take turns.
+    /// If another write changes what the plan relies on, the unit is planned again. Writers that
+    /// conflicted on the same key take turns, and new writers of this key queue up behind them.
     pub(super) async fn commit(
         &mut self,
         unit: &Unit<'_>,
@@ -111,15 +125,18 @@ impl StatementBatch<'_> {
             let key = match self.attempt(unit, &mut turn).await? {
                 Attempt::Done(fragments) => return Ok(fragments),
                 Attempt::Outdated => continue,
-                Attempt::Conflict { key } => key,
+                Attempt::Contended { key } => key,
+                Attempt::Conflict { key } => {
+                    conflicts += 1;
+                    key
+                }
             };
-            conflicts += 1;
             if conflicts > REPLAN_MAX {
                 return Err((unit.last(), conflict().into()));
             }
             if turn.is_none() {
-                let next = service.contention.turn(&key, self.call.deadline).await;
-                turn = Some(next.map_err(|error| (unit.last(), error.into()))?);
+                let next = service.contention.turn(key, self.call.deadline).await;
+                turn = next.map_err(|error| (unit.last(), error.into()))?;
             }
         }
     }
@@ -129,7 +146,7 @@ impl StatementBatch<'_> {
     async fn attempt(
         &mut self,
         unit: &Unit<'_>,
-        turn: &mut Option<MutexGuard<'_, ()>>,
+        turn: &mut Option<Turn<'_>>,
     ) -> Result<Attempt, (usize, CallFailure)> {
         let last = unit.last();
         let at_end = |failure: CallFailure| (last, failure);
@@ -164,6 +181,11 @@ impl StatementBatch<'_> {
             };
             let fragments = planned.results.into_iter().map(fragment).collect();
             return Ok(Attempt::Done(fragments));
+        }
+        if turn.is_none()
+            && let Some(key) = service.contention.first_contended(planned.changed_keys())
+        {
+            return Ok(Attempt::Contended { key });
         }
         let envelope = self.envelope(&mut planned, term, last);
         let envelope = envelope.map_err(|e| at_end(e.into()))?;

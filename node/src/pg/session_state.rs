@@ -64,7 +64,8 @@ pub struct Chosen {
     pub time_zone: TimeZone,
     /// The values of custom settings, whose names contain a dot, such as `app.user`. Only the
     /// client's own queries use them.
-    pub custom: BTreeMap<String, String>,
+    /// Savepoints share the texts, so that many of them need little memory.
+    pub custom: BTreeMap<Arc<str>, Arc<str>>,
 }
 
 impl Chosen {
@@ -265,20 +266,24 @@ impl SessionState {
     /// VALUE_TOO_LARGE if the session would have too many custom settings, or if this one is too
     /// long.
     fn set_custom(&mut self, name: &str, value: Option<String>, is_local: bool) -> Result<()> {
-        let value = value.unwrap_or_default();
-        let others = self.chosen.custom.keys().filter(|known| *known != name);
-        check_size(name, &value, others.count())?;
+        let name: Arc<str> = name.into();
+        let value: Arc<str> = value.unwrap_or_default().into();
+        // RESET ALL in a transaction does not remove the names that a rollback restores.
+        let transaction = self.transaction.as_ref();
+        let known = transaction.map_or(&self.chosen, |open| &open.after_rollback);
+        let others = known.custom.keys().filter(|known| **known != name);
+        check_size(&name, &value, others.count())?;
         // As in PostgreSQL, the setting still exists after the transaction, even after a rollback.
         if let Some(transaction) = &mut self.transaction {
             for chosen in [
                 &mut transaction.after_commit,
                 &mut transaction.after_rollback,
             ] {
-                chosen.custom.entry(name.to_owned()).or_default();
+                chosen.custom.entry(Arc::clone(&name)).or_default();
             }
         }
         let change = |chosen: &mut Chosen| {
-            chosen.custom.insert(name.to_owned(), value.clone());
+            chosen.custom.insert(Arc::clone(&name), Arc::clone(&value));
         };
         self.choose(change, is_local);
         Ok(())
@@ -291,7 +296,7 @@ impl SessionState {
             changed.insert("search_path".to_owned(), self.chosen.search_path());
         }
         let custom = self.chosen.custom.iter();
-        changed.extend(custom.map(|(name, value)| (name.clone(), value.clone())));
+        changed.extend(custom.map(|(name, value)| (name.to_string(), value.to_string())));
         changed
     }
 
@@ -316,18 +321,19 @@ impl SessionState {
             shown.push(match column.is_change && has_row {
                 true => {
                     let name = first.unwrap_or_default().to_ascii_lowercase();
-                    let value = next().unwrap_or_default();
+                    let value = next();
                     let is_local = next().as_deref() == Some("true");
-                    let shown = match name.as_str() {
-                        "timezone" => TimeZone::parse(&value)?.name().to_owned(),
+                    let shown = match (name.as_str(), &value) {
+                        ("timezone", Some(zone)) => Some(TimeZone::parse(zone)?.name().to_owned()),
                         _ => value.clone(),
                     };
                     self.command(Command::Set {
-                        name,
-                        value: Some(value),
+                        name: name.clone(),
+                        value,
                         is_local,
                     })?;
-                    Value::Text(shown)
+                    // NULL resets the setting, so the result is its default.
+                    Value::Text(shown.map_or_else(|| self.setting(&name), Ok)?)
                 }
                 false => first.map_or(Value::Null, Value::Text),
             });
@@ -449,7 +455,7 @@ impl SessionState {
             "transaction_read_only" if self.is_read_only() => "on".to_owned(),
             "transaction_deferrable" if self.modes().deferrable == Some(true) => "on".to_owned(),
             _ => match self.chosen.custom.get(name) {
-                Some(value) => value.clone(),
+                Some(value) => value.to_string(),
                 None => self.settings.get(name)?,
             },
         })
@@ -579,5 +585,23 @@ mod tests {
         assert_eq!(show(ALL), (names().len(), Ok(first)));
         let path = vec![Some("\"App\", public".to_owned())];
         assert_eq!(show("search_path"), (1, Ok(path)));
+    }
+
+    #[test]
+    fn settings_that_a_rollback_restores_count_towards_the_limit() {
+        let chosen = Chosen {
+            schemas: Vec::new(),
+            time_zone: TimeZone::UTC,
+            custom: BTreeMap::new(),
+        };
+        let mut state = SessionState::new(Settings::default(), chosen, 0);
+        state.begin("id".to_owned(), false);
+        for number in 0..types::limits::PG_SETTINGS_MAX {
+            let name = format!("app.{number}");
+            state.set_custom(&name, None, false).unwrap();
+            assert!(state.command(Command::ResetAll).is_ok());
+        }
+        let error = state.set_custom("app.more", None, false).unwrap_err();
+        assert_eq!(error.code, ErrorCode::ValueTooLarge);
     }
 }

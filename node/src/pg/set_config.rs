@@ -2,7 +2,7 @@
 //! changes its settings itself, so the SQL service only calculates the arguments. Drivers also
 //! select the old value, as in `SELECT current_setting('jit'), set_config('jit', 'off', false)`.
 
-use super::words::identifier;
+use super::words::{identifier, mentions};
 
 /// A query that consists only of calls of `set_config` and `current_setting`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,10 +42,16 @@ impl SetConfig {
             };
             let is_change = function == "set_config";
             let (arguments, after) = split_arguments(call.trim_start().strip_prefix('(')?)?;
+            let reads = !is_change
+                || arguments
+                    .iter()
+                    .any(|text| mentions(text, "current_setting"));
             match is_change {
+                // The query runs before any change, so this call would use the old value.
+                _ if reads && columns.iter().any(|column: &Column| column.is_change) => {
+                    return None;
+                }
                 true if arguments.len() != ARGUMENTS.len() => return None,
-                // The query runs before any change, so this call would return the old value.
-                false if columns.iter().any(|column: &Column| column.is_change) => return None,
                 true => {
                     let arguments = arguments.iter().zip(ARGUMENTS);
                     texts.extend(arguments.map(|(text, cast)| format!("({text}){cast}")));

@@ -95,9 +95,13 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<()> {
                         );
                         return Err(invalid(&message, at));
                     }
-                    queries += usize::from(word.keyword == Keyword::SELECT);
+                    queries +=
+                        usize::from(matches!(word.keyword, Keyword::SELECT | Keyword::VALUES));
                     if queries > SQL_QUERIES_MAX {
-                        let message = format!("statement has more than {SQL_QUERIES_MAX} queries");
+                        let message = format!(
+                            "statement has more than {SQL_QUERIES_MAX} queries; split it into \
+                             smaller ones"
+                        );
                         return Err(invalid(&message, at));
                     }
                     let level = last(&mut levels);

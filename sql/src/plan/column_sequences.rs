@@ -364,7 +364,7 @@ pub(super) fn new_of_column(
         let schema = name.namespace.as_ref();
         if schema.is_some_and(|schema| *schema != namespace.name) {
             return Err(
-                invalid("not supported: a sequence in another schema than its table").into(),
+                invalid("not supported: a sequence in a different schema from its table").into(),
             );
         }
         let name = name.name.clone();

@@ -81,4 +81,8 @@ impl Read for CurrentGrants {
         let pairs: Vec<_> = self.grants().state.scan(range, direction).collect();
         Box::new(pairs.into_iter())
     }
+
+    fn file_bytes(&self, range: &KeyRange) -> storage::Result<u64> {
+        self.base.file_bytes(range)
+    }
 }

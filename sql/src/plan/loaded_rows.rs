@@ -76,6 +76,10 @@ impl Read for LoadedRows {
             None => self.base.scan(range, direction),
         }
     }
+
+    fn file_bytes(&self, range: &KeyRange) -> storage::Result<u64> {
+        self.base.file_bytes(range)
+    }
 }
 
 /// A scan that owns its state. It copies some pairs at a time.

@@ -200,6 +200,10 @@ impl Read for ReadSet {
         })
     }
 
+    fn file_bytes(&self, range: &KeyRange) -> storage::Result<u64> {
+        self.base.file_bytes(range)
+    }
+
     fn unrecorded(&self) -> Option<&dyn Snapshot> {
         Some(&*self.base)
     }

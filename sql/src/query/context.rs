@@ -28,7 +28,7 @@ use types::schema::{Table, View, ViewSource};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
-use super::failure::boxed;
+use super::failure::{boxed, storage_error};
 use super::functions::average::average;
 use super::functions::percentile::percentile;
 use super::functions::sum::checked_sum;
@@ -385,10 +385,6 @@ impl Source<'_> {
         let before = self.catalog.table_version(read, id, meant.schema_version)?;
         Ok(before.map(|before| Arc::new(views::as_it_was(&table, &before.record))))
     }
-}
-
-fn storage_error(error: storage::Error) -> DataFusionError {
-    DataFusionError::External(Box::new(error))
 }
 
 fn external(code: ErrorCode, message: impl Into<String>) -> DataFusionError {

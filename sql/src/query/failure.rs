@@ -12,6 +12,11 @@ use super::syntax::result_names;
 use crate::failure::Failure;
 use crate::names::SYSTEM_COLUMNS;
 
+/// Converts an error of the storage to one of DataFusion. [`failure`] converts it back.
+pub fn storage_error(error: storage::Error) -> DataFusionError {
+    DataFusionError::External(Box::new(error))
+}
+
 /// The phase in which an error occurred, which determines its code. While planning, the statement
 /// is at fault. Later, it is the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -130,6 +130,8 @@ fn the_queries_of_one_statement_are_limited() {
     };
     assert!(parses_quickly(&with(SQL_QUERIES_MAX)));
     assert!(!parses_quickly(&with(SQL_QUERIES_MAX + 1)));
+    let lists = with(SQL_QUERIES_MAX + 1).replace("SELECT 1", "VALUES (1)");
+    assert!(!parses_quickly(&lists));
     // Each statement counts on its own.
     let both = format!("{0}; {0}", with(SQL_QUERIES_MAX));
     assert!(parses_quickly(&both));

@@ -40,7 +40,7 @@ pub fn index_first(context: &Context<'_>, table: &Table, alter: &AlterTable) -> 
         _ => {
             let message = format!(
                 "the table has more than {ROWS_AT_ONCE_MAX} rows and no index of the foreign key's \
-                 columns; add the foreign key with a statement of its own"
+                 columns; run CREATE INDEX on them first"
             );
             return Err(invalid(message).into());
         }

@@ -18,8 +18,13 @@ impl Edit<'_> {
     /// All rows are copied, because the keys under which they are stored contain the primary key.
     /// Returns the constraint's name.
     pub fn add_primary_key(&mut self, constraint: &UniqueConstraint) -> Result<String> {
+        let replaces = std::mem::take(&mut self.replaces_key);
+        if replaces {
+            // A foreign key that was added after DROP CONSTRAINT may use the old primary key.
+            self.check_key_unused()?;
+        }
         let table = &self.table;
-        if table.has_primary_key() && !self.replaces_key {
+        if table.has_primary_key() && !replaces {
             let name = &table.name;
             let message = format!("multiple primary keys for table \"{name}\" are not allowed");
             return Err(Error::new(ErrorCode::InvalidSql, message).into());
@@ -45,33 +50,8 @@ impl Edit<'_> {
     /// # Errors
     /// `SQL_EXECUTION_ERROR` if a foreign key or a topic needs the primary key.
     pub fn drop_primary_key(&mut self) -> Result<bool> {
+        self.check_key_unused()?;
         let table = &self.table;
-        let refused = |what: &str| {
-            let message = format!(
-                "cannot drop constraint {} on table {} because other objects depend on it: {what}",
-                table.key_name(),
-                table.name
-            );
-            Err(failed(message).into())
-        };
-        let mut users = foreign_keys::referencing(self.context, table)?.into_iter();
-        let references = |key: &ForeignKey| key.parent == table.id && key.parent_index.is_none();
-        if let Some(user) = users.find(|child| child.record.foreign_keys.iter().any(references)) {
-            return refused(&format!(
-                "a foreign key of table {} needs it; drop the foreign key first",
-                user.record.name
-            ));
-        }
-        if let Some(key) = table.foreign_keys.iter().find(|key| key.index.is_none()) {
-            let name = &key.name;
-            return refused(&format!(
-                "foreign key {name} uses it to find rows; drop the foreign key first"
-            ));
-        }
-        let mut routes = table.routes.iter();
-        if routes.any(|route| route.payload == PayloadMode::Key) {
-            return refused("the messages of a topic contain it; drop the topic's source first");
-        }
         if self.adds_key {
             self.replaces_key = true;
             return Ok(true);
@@ -88,5 +68,40 @@ impl Edit<'_> {
         let retyping = Retyping::of_key(self.context, table, none)?;
         self.copy_rows(retyping, "DROP CONSTRAINT")?;
         Ok(true)
+    }
+
+    /// Returns `SQL_EXECUTION_ERROR` if a foreign key or a topic needs the primary key.
+    fn check_key_unused(&self) -> Result<()> {
+        let table = &self.table;
+        let refused = |what: &str| {
+            let message = format!(
+                "cannot drop constraint {} on table {} because other objects depend on it: {what}",
+                table.key_name(),
+                table.name
+            );
+            Err(failed(message).into())
+        };
+        let children = foreign_keys::referencing(self.context, table)?;
+        // The statement may have changed the table's own foreign keys.
+        let others = children.iter().map(|child| &*child.record);
+        let mut users = others.filter(|child| child.id != table.id).chain([table]);
+        let references = |key: &ForeignKey| key.parent == table.id && key.parent_index.is_none();
+        if let Some(user) = users.find(|child| child.foreign_keys.iter().any(references)) {
+            return refused(&format!(
+                "a foreign key of table {} needs it; drop the foreign key first",
+                user.name
+            ));
+        }
+        if let Some(key) = table.foreign_keys.iter().find(|key| key.index.is_none()) {
+            let name = &key.name;
+            return refused(&format!(
+                "foreign key {name} uses it to find rows; drop the foreign key first"
+            ));
+        }
+        let mut routes = table.routes.iter();
+        if routes.any(|route| route.payload == PayloadMode::Key) {
+            return refused("the messages of a topic contain it; drop the topic's source first");
+        }
+        Ok(())
     }
 }

@@ -433,7 +433,7 @@ fn a_job_checks_the_references_of_a_large_table() {
     assert_error(
         &error,
         ErrorCode::InvalidInput,
-        "with a statement of its own",
+        "run CREATE INDEX on them first",
     );
     database.ok("root", "CREATE INDEX by_x ON c (x)");
     let plan = database.plan("root", add).unwrap();

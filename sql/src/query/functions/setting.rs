@@ -95,7 +95,8 @@ impl ScalarUDFImpl for CurrentSetting {
         let lenient = arrays.get(1).map(|array| as_boolean_array(array));
         let lenient = lenient.transpose()?;
         let values = names.iter().enumerate().map(|(row, name)| {
-            let is_lenient = lenient.is_some_and(|of| of.is_valid(row) && of.value(row));
+            let name = name.filter(|_| lenient.is_none_or(|of| of.is_valid(row)));
+            let is_lenient = lenient.is_some_and(|of| of.value(row));
             name.map_or(Ok(None), |name| self.value(name, is_lenient))
         });
         let values: ArrayRef = Arc::new(values.collect::<Result<StringArray>>()?);

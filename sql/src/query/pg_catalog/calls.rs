@@ -1,6 +1,6 @@
 //! The functions of the catalog: their arguments, and the calculation of their results.
 
-use datafusion::common::{DataFusionError, Result, internal_err};
+use datafusion::common::{Result, internal_err};
 use types::schema::{AccessLevel, Role, Table, TableKind};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
@@ -10,6 +10,7 @@ use super::objects::{PgCatalog, Relation, RelationKind, identifiers, qualified};
 use super::signatures::{Call, CatalogFunction, Returns};
 use super::sizes::{self, Part};
 use super::{oids, pg_types, shown, user_types};
+use crate::query::failure::storage_error;
 use crate::query::postgres::{external, quote_ident};
 use crate::query::values::{cast, enums};
 
@@ -416,10 +417,6 @@ fn user_name(catalog: &PgCatalog, oid: Option<i64>) -> Result<Option<String>> {
     let mut users = objects.users.iter();
     let found = users.find(|(known, _)| Some(i64::from(*known)) == oid);
     Ok(found.map(|(_, user)| user.name.clone()))
-}
-
-fn storage_error(error: storage::Error) -> DataFusionError {
-    DataFusionError::External(Box::new(error))
 }
 
 fn missing(code: ErrorCode, what: &str, name: &str) -> Result<Value> {

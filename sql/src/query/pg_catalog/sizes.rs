@@ -4,13 +4,14 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::common::{DataFusionError, Result};
+use datafusion::common::Result;
 use storage::keys::{Kind, rows};
 use storage::{Direction, KeyRange};
 use types::schema::{Index, Role, Table};
 use types::value::Value;
 
 use super::objects::{PgCatalog, Relation, RelationKind};
+use crate::query::failure::storage_error;
 use crate::query::postgres::external;
 use crate::work;
 
@@ -95,10 +96,6 @@ fn sum(catalog: &PgCatalog, ranges: Vec<KeyRange>) -> Result<Value> {
         total += bytes(catalog, range).map_err(storage_error)?;
     }
     Ok(Value::BigInt(i64::try_from(total).unwrap_or(i64::MAX)))
-}
-
-fn storage_error(error: storage::Error) -> DataFusionError {
-    DataFusionError::External(Box::new(error))
 }
 
 fn bytes(catalog: &PgCatalog, range: &KeyRange) -> storage::Result<u64> {

@@ -67,11 +67,11 @@ fn number(keyword: &str, of: Interval) -> Option<(i64, usize)> {
         "YY" => (years % 100, 2),
         "Y" => (years % 10, 1),
         "MM" => (months, 2),
-        "DDD" => (i64::from(of.months) * 30 + i64::from(of.days), 3),
-        "DD" => (i64::from(of.days), 2),
+        "DDD" => return Some((i64::from(of.months) * 30 + i64::from(of.days), 3)),
+        "DD" => return Some((i64::from(of.days), 2)),
         _ => return fraction(keyword, micros),
     };
-    // The minus sign does not count as a digit.
+    // The minus sign does not count as a digit, except for days and fractions.
     Some((number, width + usize::from(number < 0)))
 }
 

@@ -238,7 +238,8 @@ pub fn format(
             } => {
                 let shown = match number(keyword) {
                     Some((number, width)) => {
-                        let is_fraction = keyword.starts_with("FF") || keyword.ends_with("S");
+                        let is_fraction =
+                            keyword.starts_with("FF") || matches!(keyword, "MS" | "US");
                         let mut shown = match is_padded || (is_fraction && width > 2) {
                             true => format!("{number:0width$}"),
                             false => number.to_string(),

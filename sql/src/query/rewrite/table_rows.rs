@@ -31,16 +31,17 @@ const RECORD: &str = "$record";
 /// # Errors
 /// If there is no such table, or if the columns exceed the memory of the statement.
 pub fn plan_call(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
-    let [row] = args else {
-        return internal_err!("a row has exactly one table");
-    };
-    let name = match row {
-        Expr::Column(Column {
-            relation: None,
-            name,
-            ..
-        }) if schema.fields_with_unqualified_name(name).is_empty() => name,
-        value => return Ok(value.clone()),
+    let name = match args {
+        [
+            Expr::Column(Column {
+                relation: None,
+                name,
+                ..
+            }),
+        ] if schema.fields_with_unqualified_name(name).is_empty() => name.as_str(),
+        [value] => return Ok(value.clone()),
+        [_, Expr::Literal(name, _)] => name.try_as_str().flatten().unwrap_or_default(),
+        _ => return plan_err!("a row has exactly one table"),
     };
     let columns = columns_of(name, schema);
     if columns.is_empty() {

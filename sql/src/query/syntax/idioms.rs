@@ -108,7 +108,9 @@ fn repeated(expr: &Expr) -> usize {
             op: BinaryOperator::Eq | BinaryOperator::NotEq,
             right,
         } if matches!(&**right, Expr::Subquery(_)) => {
-            row(left).map_or(0, |left| count_copied(right).saturating_mul(left.len()))
+            // Each value gets a copy of the query, and of the names of its columns.
+            let values = row(left).map_or(0, |left| left.len());
+            (count_copied(right) + values).saturating_mul(values)
         }
         Expr::Like {
             any, expr, pattern, ..
@@ -123,10 +125,7 @@ fn repeated(expr: &Expr) -> usize {
             let name = function.name.0.last().and_then(|name| name.as_ident());
             let is_aggregate = name.is_some_and(|name| names::fold(name).ends_with("_agg"));
             match is_aggregate || !function.within_group.is_empty() {
-                true => {
-                    let calls = ordered_sets::fractions(function).map_or(1, <[Expr]>::len);
-                    count_copied(expr).saturating_mul(calls)
-                }
+                true => count_copied(expr).saturating_mul(ordered_sets::count_calls(function)),
                 false => 0,
             }
         }

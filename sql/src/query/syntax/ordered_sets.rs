@@ -45,21 +45,33 @@ pub fn translated(function: &Function) -> Option<Expr> {
 }
 
 /// Returns the fractions in `percentile_cont(ARRAY[0.25, 0.75])`, or `None` if there is no array.
-pub fn fractions(function: &Function) -> Option<&[Expr]> {
+fn fractions(function: &Function) -> Option<&[Expr]> {
     let FunctionArguments::List(list) = &function.args else {
         return None;
     };
     let [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))] = list.args.as_slice() else {
         return None;
     };
-    let mut array = argument;
-    while let Expr::Nested(inner) | Expr::Cast { expr: inner, .. } = array {
-        array = inner;
-    }
-    match array {
-        Expr::Array(array) if !function.within_group.is_empty() => Some(&array.elem),
+    elements(argument).filter(|_| !function.within_group.is_empty())
+}
+
+/// Returns the elements of `ARRAY[…]`, or `None` for other expressions.
+fn elements(expr: &Expr) -> Option<&[Expr]> {
+    match expr {
+        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => elements(inner),
+        Expr::Array(array) => Some(&array.elem),
         _ => None,
     }
+}
+
+/// Returns the number of copies that [`translated`] makes of a call: one for each fraction, and one
+/// for each inner array of fractions.
+pub fn count_calls(function: &Function) -> usize {
+    fn count(fractions: &[Expr]) -> usize {
+        let inner = fractions.iter().filter_map(elements).map(count);
+        fractions.len() + inner.sum::<usize>()
+    }
+    fractions(function).map_or(1, count)
 }
 
 /// Returns the array of the percentiles for all fractions. It is NULL if there are no values.

@@ -17,6 +17,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::result_names;
+use super::row_subqueries::ALL_COLUMNS;
 use crate::visitors::visit_mut;
 use crate::{names, parse};
 
@@ -59,11 +60,16 @@ impl RelationPlanner for RepeatedColumns {
 /// DataFusion needs all of them.
 ///
 /// # Errors
-/// PostgreSQL's if the alias names more columns than there are.
+/// PostgreSQL's if the alias names more columns than there are, or if the alias is
+/// [`ALL_COLUMNS`] and names fewer.
 fn complete(alias: &mut TableAlias, plan: &LogicalPlan) -> Result<()> {
     let (available, specified) = (plan.schema().fields().len(), alias.columns.len());
     if specified == 0 {
         return Ok(());
+    }
+    if alias.name.value == ALL_COLUMNS && specified != available {
+        let amount = if specified < available { "many" } else { "few" };
+        return plan_err!("subquery has too {amount} columns");
     }
     if specified > available {
         return plan_err!(

@@ -133,8 +133,8 @@ impl VisitorMut for Namer {
             }
             None => {
                 let message = format!(
-                    "ORDER BY uses \"{first}\", which is also the name of a result column; rename the \
-                     result column"
+                    "ORDER BY uses \"{first}\", which is also the name of a result column; rename \
+                     the result column"
                 );
                 ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message))
             }

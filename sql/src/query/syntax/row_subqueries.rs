@@ -7,14 +7,17 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Query,
-    SelectItem, SetExpr, TableAliasColumnDef, TableFactor, Value,
+    BinaryOperator, Distinct, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
+    Ident, Query, SelectItem, SetExpr, TableAliasColumnDef, TableFactor, Value,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 
 use crate::names;
 use crate::visitors::visit_expressions;
+
+/// The alias of a subquery that must have exactly as many columns as the alias names.
+pub const ALL_COLUMNS: &str = "$columns";
 
 /// Returns the values in `(a, b)` or `ROW(a, b)`.
 pub fn row(expr: &Expr) -> Option<Cow<'_, [Expr]>> {
@@ -77,10 +80,7 @@ pub fn member(left: &Expr, subquery: &Query, negated: bool) -> Option<Expr> {
     }
     // Subqueries in FROM cannot use the columns of outer queries, so wrap the subquery only if
     // necessary.
-    let is_plain = matches!(*subquery.body, SetExpr::Select(_))
-        && subquery.limit_clause.is_none()
-        && subquery.fetch.is_none();
-    let mut subquery = match is_plain {
+    let mut subquery = match accepts_column(subquery) {
         // Drop ORDER BY, because the column added below would shift positions such as `ORDER BY 1`.
         true => Query {
             order_by: None,
@@ -102,6 +102,24 @@ pub fn member(left: &Expr, subquery: &Query, negated: bool) -> Option<Expr> {
         select.projection.insert(0, item);
     }
     Some(is_in(Expr::Tuple(values), subquery, negated))
+}
+
+/// Returns true if a query finds the same rows without its ORDER BY and with a new first column.
+fn accepts_column(query: &Query) -> bool {
+    let SetExpr::Select(select) = &*query.body else {
+        return false;
+    };
+    // A number, as in `GROUP BY 1`, can be the position of a column.
+    let numbers = visit_expressions(&select.group_by, |part| match part {
+        Expr::Value(literal) if matches!(literal.value, Value::Number(..)) => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    numbers.is_continue()
+        && !matches!(select.distinct, Some(Distinct::On(_)))
+        && query.limit_clause.is_none()
+        && query.fetch.is_none()
 }
 
 /// Returns a subquery for each of the `count` columns of `(SELECT a, b …)`. All of them find the
@@ -138,7 +156,9 @@ pub fn columns_of(query: &Query, count: usize) -> Option<Vec<Expr>> {
                 name: name.clone(),
                 data_type: None,
             });
-            alias.as_mut()?.columns = columns.collect();
+            let alias = alias.as_mut()?;
+            alias.name = Ident::with_quote('"', ALL_COLUMNS);
+            alias.columns = columns.collect();
         }
         Some(Expr::Subquery(Box::new(outer)))
     };

@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Query,
-    TableFactor, Visitor, VisitorMut,
+    TableFactor, Value, Visitor, VisitorMut,
 };
 
 use super::set_functions::{call, unnamed};
@@ -17,6 +17,7 @@ use crate::names;
 use crate::visitors::{visit, visit_mut};
 
 /// The function whose argument is the name of a table in FROM, and whose result is the row.
+/// `$row_of(t)` is the column `t` if there is one. `$row_of(NULL, 't')` is always the row.
 pub const ROW_OF: &str = "$row_of";
 
 /// Returns the row for `t.*` in an expression. Returns `None` for other expressions.
@@ -43,7 +44,9 @@ pub fn replace_arguments(function: &mut Function) {
 
 fn row_of(table: &ObjectName) -> Option<Expr> {
     let name = table.0.last()?.as_ident()?;
-    Some(call(ROW_OF, vec![unnamed(Expr::Identifier(name.clone()))]))
+    let args = [Value::Null, Value::SingleQuotedString(names::fold(name))];
+    let args = args.map(|arg| unnamed(Expr::Value(arg.into())));
+    Some(call(ROW_OF, args.into()))
 }
 
 /// Replaces the names of tables that stand for rows, if the error says that there is no column with

@@ -250,6 +250,20 @@ fn comparisons_with_many_elements() {
 }
 
 #[test]
+fn long_rows_and_nested_fractions_are_refused_before_they_are_copied() {
+    let values = vec!["1"; 3_000].join(", ");
+    for sql in [
+        format!("SELECT ({values}) = (SELECT 1)"),
+        format!(
+            "SELECT percentile_cont(ARRAY[ARRAY[{values}]]) WITHIN GROUP (ORDER BY id) FROM docs"
+        ),
+    ] {
+        let error = run(&sql, &[]).expect_err("too many copies");
+        assert!(error.message.contains("would be rewritten"), "{error:?}");
+    }
+}
+
+#[test]
 fn correlated_subqueries_that_are_joined() {
     let exists = "EXISTS (SELECT count(*) FROM docs b WHERE b.id = a.id)";
     let beside = vec![exists; 20].join(" AND ");

@@ -74,3 +74,4 @@ mod tls;
 mod topic_streams;
 mod topics;
 mod upgrade;
+mod user_rows;

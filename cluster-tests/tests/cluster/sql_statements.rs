@@ -491,7 +491,7 @@ async fn system_tables_list_all_objects() {
         .map(|route| route["op"].as_str().unwrap())
         .collect();
     ops.sort_unstable();
-    assert!(ops[0].eq_ignore_ascii_case("insert") && ops[1].eq_ignore_ascii_case("update"));
+    assert_eq!(ops, ["insert", "update"]);
     let cluster = "SELECT node_id, role, is_leader, is_self FROM system.cluster";
     for url in own.cluster.urls() {
         let rows = own.root.sql_on(&url, cluster, &[]).await.rows();

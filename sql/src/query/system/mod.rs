@@ -367,7 +367,7 @@ fn topics(read: &dyn Read, catalog: &Catalog, session: &Session<'_>) -> storage:
             .map(|(table, route)| {
                 serde_json::json!({
                     "table_id": table.qualified_name(),
-                    "op": route.op.as_str(),
+                    "op": route.op.as_str().to_ascii_lowercase(),
                     "payload_mode": route.payload.as_str(),
                     "filter_expr": route.filter,
                 })

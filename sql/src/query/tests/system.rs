@@ -86,7 +86,7 @@ fn the_catalog_is_readable() {
     let routes: serde_json::Value = serde_json::from_str(routes).expect("JSON");
     let route = serde_json::json!([{
         "table_id": "demo.messages",
-        "op": "Insert",
+        "op": "insert",
         "payload_mode": "full",
         "filter_expr": "author = 'ann'",
     }]);

@@ -13,7 +13,7 @@ use types::{Error, ErrorCode, Result};
 use super::call::{Call, Caller, key_reused};
 use super::consensus::{Consensus, View};
 use super::operation::Access;
-use crate::auth::tokens::{self, invalid};
+use crate::auth::tokens;
 
 /// Looks up the accounts of callers. Clones are cheap.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ impl Accounts {
     /// a role.
     ///
     /// # Errors
-    /// FORBIDDEN, INVALID_CREDENTIALS, TOKEN_EXPIRED.
+    /// FORBIDDEN, TOKEN_EXPIRED, and the errors of [`Call::caller`].
     pub async fn check(&self, call: &Call) -> Result<Option<Arc<User>>> {
         match call.operation.access {
             Access::Anyone => Ok(None),
@@ -48,21 +48,21 @@ impl Accounts {
         }
     }
 
-    /// Returns the caller's account in this state. Returns INVALID_CREDENTIALS if there is none.
-    /// Returns TOKEN_EXPIRED if the password or the role has changed since the token was issued;
-    /// clients then log in again.
+    /// Returns the caller's account in this state. Returns TOKEN_EXPIRED if there is none, or if
+    /// the password or the role has changed since the token was issued; clients then log in again.
     pub fn account(&self, state: &dyn Read, caller: &Caller) -> Result<Result<Arc<User>>> {
         let found = self
             .consensus
             .stored(self.catalog.user(state, &caller.user))?;
         let Some(found) = found else {
-            return Ok(Err(invalid("the user of this token does not exist")));
+            let message = "the user of this token does not exist";
+            return Ok(Err(Error::new(ErrorCode::TokenExpired, message)));
         };
         let user = found.record;
-        let valid = match caller.credentials {
-            Some(credentials) => credentials == tokens::credentials(&user),
-            None => caller.issued_at >= user.tokens_valid_from,
-        };
+        // The credentials alone would become valid again if the user got the former role back.
+        let is_current = |credentials| credentials == tokens::credentials(&user);
+        let valid =
+            caller.issued_at >= user.tokens_valid_from && caller.credentials.is_none_or(is_current);
         Ok(valid.then_some(user).ok_or_else(|| {
             let message =
                 "the password or role has changed since the token was issued; log in again";

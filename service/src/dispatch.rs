@@ -465,7 +465,7 @@ mod tests {
         };
         let opened = node.dispatcher.open(call, BackupRequest { after: None });
         let refused = opened.await.err().map(|error| error.code);
-        assert_eq!(refused, Some(ErrorCode::InvalidCredentials));
+        assert_eq!(refused, Some(ErrorCode::TokenExpired));
         node.raft.shutdown().await;
     }
 

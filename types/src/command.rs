@@ -34,7 +34,8 @@ use crate::schema::{PayloadMode, RowOp};
 ///   can also read NULLS NOT DISTINCT, GIN indexes, `ON DELETE SET NULL (columns)`, arrays with
 ///   several dimensions, and the column types in [`crate::opaque`].
 /// - 10 adds no command. Builds that support it can complete a job that changes the type of a
-///   column which foreign keys use.
+///   column which foreign keys use. They also normalize the values of JSONB columns, and their
+///   EXTRACT returns a NUMERIC in indexes.
 pub const APPLY_VERSION: u32 = 10;
 
 /// One entry of the log.

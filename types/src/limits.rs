@@ -264,6 +264,9 @@ pub const ENUM_LABEL_MAX_BYTES: usize = 63;
 pub const ARRAY_ELEMENTS_MAX: usize = 100_000;
 /// Maximum number of dimensions of an array, as in PostgreSQL. Beyond: 400 `SQL_EXECUTION_ERROR`.
 pub const ARRAY_DIMENSIONS_MAX: usize = 6;
+/// Maximum number of subscripts in the assignments to one column, as in `SET a[1] = 5, a[2] = 6`.
+/// Beyond: 400 `INVALID_SQL`.
+pub const ASSIGNED_SUBSCRIPTS_MAX: usize = 32;
 /// Longest query of a view. Beyond: 400 `INVALID_INPUT`.
 pub const VIEW_MAX_BYTES: usize = 64 * KIB;
 /// Deepest nesting of views that read other views. Beyond: 400 `SQL_EXECUTION_ERROR`.

@@ -17,7 +17,7 @@ pub struct Intended {
 /// All intended differences.
 pub const INTENDED: &[Intended] = &[
     Intended {
-        reason: "averages of integers and EXTRACT are DOUBLE, which clients read as a number",
+        reason: "averages of integers are DOUBLE, which clients read as a number",
         fault: Fault::Type,
         says: &["is Double, in PostgreSQL Decimal"],
     },

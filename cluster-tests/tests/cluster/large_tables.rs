@@ -184,7 +184,7 @@ async fn assert_index_holds_what_a_scan_finds(root: &User) {
         .ok("EXPLAIN SELECT id FROM shop.items WHERE tag = 5")
         .await;
     assert!(
-        !explained.to_string().contains("key_ranges=1 "),
+        explained.to_string().contains("index="),
         "the query does not use the index: {explained}"
     );
     // Check only some of the tags. Each of them has rows in all parts of the table.

@@ -315,9 +315,16 @@ async fn a_token_expires_when_the_password_or_role_changes() {
             .await;
         assert_eq!(bob.sql("SELECT 1").await.status, 200, "{change}");
     }
-    own.root
-        .ok(&format!("ALTER USER {name} SET ROLE 'service'"))
-        .await;
+    // The token stays revoked when the user gets the former role back.
+    for role in ["service", "user"] {
+        own.root
+            .ok(&format!("ALTER USER {name} SET ROLE '{role}'"))
+            .await;
+        bob.sql("SELECT 1").await.refused(401, "TOKEN_EXPIRED");
+    }
+    let bob = User::login(own.cluster.api(), name, password).await;
+    bob.ok("SELECT 1").await;
+    own.root.ok(&format!("DROP USER {name}")).await;
     bob.sql("SELECT 1").await.refused(401, "TOKEN_EXPIRED");
 }
 

@@ -392,6 +392,7 @@ mod tests {
             name: "attachment".into(),
             data_type: DataType::File,
             is_float: false,
+            is_jsonb: false,
             length: None,
             second_digits: None,
             enum_type: None,

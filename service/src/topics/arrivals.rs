@@ -79,7 +79,7 @@ impl TopicService {
 
 impl Arrivals {
     /// Waits for messages that were appended to the topic since this function last returned.
-    /// Returns NOT_FOUND if the topic was dropped, and FORBIDDEN or INVALID_CREDENTIALS if the user
+    /// Returns NOT_FOUND if the topic was dropped, and FORBIDDEN or TOKEN_EXPIRED if the user
     /// has lost access.
     pub async fn next(&mut self) -> Result<()> {
         loop {

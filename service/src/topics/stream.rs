@@ -185,7 +185,7 @@ impl MessageStream {
     }
 
     /// Waits for the next message. Returns NOT_FOUND if the topic was dropped, OFFSET_OUT_OF_RANGE
-    /// if retention deleted the next message, and FORBIDDEN or INVALID_CREDENTIALS if the user has
+    /// if retention deleted the next message, and FORBIDDEN or TOKEN_EXPIRED if the user has
     /// lost access.
     pub async fn next(&mut self) -> Result<Message> {
         loop {

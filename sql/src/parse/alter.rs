@@ -74,8 +74,11 @@ fn change(tokens: &mut Tokens<'_>) -> Result<TableChange> {
     if tokens.take_words(&["DROP", "CONSTRAINT"]) {
         let if_exists = if_exists(tokens)?;
         let name = tokens.name("a constraint")?;
-        let _either = tokens.take_words(&["RESTRICT"]) || tokens.take_words(&["CASCADE"]);
-        return Ok(TableChange::DropConstraint { name, if_exists });
+        return Ok(TableChange::DropConstraint {
+            name,
+            if_exists,
+            cascade: cascade(tokens),
+        });
     }
     if tokens.take_words(&["DROP"]) {
         let _optional = tokens.take_words(&["COLUMN"]);
@@ -153,6 +156,7 @@ fn column_change(tokens: &mut Tokens<'_>) -> Result<TableChange> {
             column,
             data_type: declared.data_type,
             is_float: declared.is_float,
+            is_jsonb: declared.is_jsonb,
             length: declared.length,
             second_digits: declared.second_digits,
             type_name: declared.type_name,

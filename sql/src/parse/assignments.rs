@@ -1,47 +1,102 @@
 //! Parses the assignments of SET, in UPDATE, ON CONFLICT DO UPDATE and MERGE.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use datafusion::sql::sqlparser::ast::{Expr, Ident};
 use datafusion::sql::sqlparser::tokenizer::Token;
 use types::Result;
-use types::limits::SQL_MAX_BYTES;
+use types::limits::{ASSIGNED_SUBSCRIPTS_MAX, SQL_MAX_BYTES};
 
 use super::column_sequences::calls;
 use super::dialect::size;
 use super::dml::{query, value};
 use super::tokens::{Tokens, invalid};
 use crate::names::CHANGING_FUNCTIONS;
-use crate::query::row_subqueries;
+use crate::query::{row_subqueries, with_element};
 use crate::statement::{Assignment, InsertValue};
 use crate::visitors::text_length;
 
 /// Maximum length of all copies of a subquery for several columns.
 const COPIED_MAX_BYTES: usize = 16 * SQL_MAX_BYTES;
 
-pub(super) fn assignments(tokens: &mut Tokens<'_>) -> Result<Vec<Assignment>> {
+/// Parses the assignments. `table` is the name or the alias of the changed table.
+pub(super) fn assignments(tokens: &mut Tokens<'_>, table: &str) -> Result<Vec<Assignment>> {
     let (mut assignments, mut columns) = (Vec::new(), BTreeSet::new());
+    let mut parts = Parts::new();
     loop {
         let at = tokens.location();
         let new = match tokens.at(&Token::LParen) {
             true => several(tokens)?,
             false => {
                 let column = tokens.name("a column")?;
-                tokens.expect(&Token::Eq)?;
-                let value = value(tokens)?;
-                vec![Assignment { column, value }]
+                if tokens.at(&Token::LBracket) && !columns.contains(&column) {
+                    element(tokens, table, column, &mut parts)?;
+                    Vec::new()
+                } else if tokens.at(&Token::LBracket) {
+                    return Err(invalid(&repeated(&column), at));
+                } else {
+                    tokens.expect(&Token::Eq)?;
+                    let value = value(tokens)?;
+                    vec![Assignment { column, value }]
+                }
             }
         };
         for Assignment { column, .. } in &new {
-            if !columns.insert(column.clone()) {
-                let message = format!("multiple assignments to same column \"{column}\"");
-                return Err(invalid(&message, at));
+            if parts.contains_key(column) || !columns.insert(column.clone()) {
+                return Err(invalid(&repeated(column), at));
             }
         }
         assignments.extend(new);
         if !tokens.take(&Token::Comma) {
-            return Ok(assignments);
+            break;
         }
     }
+    assignments.extend(parts.into_iter().map(|(column, (_, value))| Assignment {
+        column,
+        value: InsertValue::Expr(value),
+    }));
+    Ok(assignments)
+}
+
+fn repeated(column: &str) -> String {
+    format!("multiple assignments to same column \"{column}\"")
+}
+
+/// The columns whose elements are assigned, each with the number of subscripts so far and its new
+/// value.
+type Parts = BTreeMap<String, (usize, Expr)>;
+
+/// Parses `[1] = x` after a column, and adds the change to the new value of the column.
+fn element(tokens: &mut Tokens<'_>, table: &str, column: String, parts: &mut Parts) -> Result<()> {
+    let (count, before) = parts.remove(&column).unwrap_or_else(|| {
+        let names = [table, &column].map(|name| Ident::with_quote('"', name));
+        (0, Expr::CompoundIdentifier(names.into()))
+    });
+    let mut subscripts = Vec::new();
+    while tokens.take(&Token::LBracket) {
+        if count + subscripts.len() == ASSIGNED_SUBSCRIPTS_MAX {
+            return Err(tokens.error(&format!(
+                "the assignments to a column can have at most {ASSIGNED_SUBSCRIPTS_MAX} \
+                 subscripts; assign the whole value"
+            )));
+        }
+        if !tokens.at(&Token::Colon) {
+            subscripts.push(tokens.expr()?);
+        }
+        if tokens.at(&Token::Colon) || matches!(subscripts.last(), Some(Expr::JsonAccess { .. })) {
+            let message = "not supported: assignments to slices; assign the whole array";
+            return Err(tokens.error(message));
+        }
+        tokens.expect(&Token::RBracket)?;
+    }
+    tokens.expect(&Token::Eq)?;
+    if tokens.peek_words(&["DEFAULT"]) {
+        return Err(tokens.error("cannot set an array element to DEFAULT"));
+    }
+    let count = count + subscripts.len();
+    let value = with_element(before, tokens.expr()?, subscripts);
+    parts.insert(column, (count, value));
+    Ok(())
 }
 
 /// Parses `(a, b) = (x, y)` or `(a, b) = (SELECT …)`.

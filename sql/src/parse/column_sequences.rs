@@ -244,7 +244,10 @@ pub(super) fn next_call(expr: &Expr) -> Option<String> {
     };
     match name {
         Expr::Value(literal) if is_named(function, &["nextval"]) => match &literal.value {
-            Value::SingleQuotedString(name) => Some(name.clone()),
+            // A stored expression can have escapes in all its strings; see `expression_text`.
+            Value::SingleQuotedString(name) | Value::EscapedStringLiteral(name) => {
+                Some(name.clone())
+            }
             _ => None,
         },
         _ => None,
@@ -266,7 +269,7 @@ pub(super) fn calls(tree: &impl Visit, names: &[&str]) -> bool {
     found.is_break()
 }
 
-fn is_named(function: &Function, names: &[&str]) -> bool {
+pub(super) fn is_named(function: &Function, names: &[&str]) -> bool {
     let name = function.name.0.last().and_then(|part| part.as_ident());
     name.is_some_and(|name| names.contains(&fold(name).as_str()))
 }

@@ -34,6 +34,8 @@ pub(super) struct ColumnType {
     pub data_type: DataType,
     /// True for a DOUBLE that was declared as FLOAT.
     pub is_float: bool,
+    /// True for JSONB and for arrays of it.
+    pub is_jsonb: bool,
     /// The length of a VARCHAR(n) or CHAR(n).
     pub length: Option<TextLength>,
     /// The precision of a TIMESTAMP(n), TIMESTAMPTZ(n), TIME(n) or INTERVAL(n).
@@ -47,6 +49,7 @@ impl From<DataType> for ColumnType {
         ColumnType {
             data_type,
             is_float: false,
+            is_jsonb: false,
             length: None,
             second_digits: None,
             type_name: None,
@@ -97,6 +100,7 @@ pub(super) fn column_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     let of = of.map_err(|error| invalid(&error.to_string(), at))?;
     Ok(ColumnType {
         length: element.length,
+        is_jsonb: element.is_jsonb,
         ..DataType::Array(of.with_dimensions(dimensions)).into()
     })
 }
@@ -171,7 +175,10 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
             "{word}(n) is not supported, because the length would not be checked; write {word}"
         )));
     }
-    Ok(data_type.into())
+    Ok(ColumnType {
+        is_jsonb: word == "JSONB",
+        ..data_type.into()
+    })
 }
 
 /// Parses the name of a type that CREATE TYPE has created. The planner looks it up.

@@ -3,7 +3,8 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Fetch, Query, SelectItem, SetExpr, TableWithJoins, Visitor,
+    Expr, Fetch, Query, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableWithJoins,
+    Visitor, WildcardAdditionalOptions,
 };
 use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use types::Result;
@@ -128,7 +129,7 @@ pub(super) fn insert(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if let InsertSource::Values(rows) = &source {
         same_length(rows, columns.as_deref(), at)?;
     }
-    let on_conflict = on_conflict(tokens)?;
+    let on_conflict = on_conflict(tokens, alias.as_ref().unwrap_or(&table.name))?;
     let returning = returning(tokens)?;
     Ok(Statement::Insert(Box::new(Insert {
         table,
@@ -230,7 +231,7 @@ pub(super) fn same_length(
     }
 }
 
-fn on_conflict(tokens: &mut Tokens<'_>) -> Result<Option<OnConflict>> {
+fn on_conflict(tokens: &mut Tokens<'_>, table: &str) -> Result<Option<OnConflict>> {
     if !tokens.take_words(&["ON"]) {
         return Ok(None);
     }
@@ -251,7 +252,7 @@ fn on_conflict(tokens: &mut Tokens<'_>) -> Result<Option<OnConflict>> {
             at,
         ));
     }
-    let assignments = assignments(tokens)?;
+    let assignments = assignments(tokens, table)?;
     let selection = selection(tokens)?;
     Ok(Some(OnConflict {
         target,
@@ -268,7 +269,7 @@ pub(super) fn update(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let table = table_name(tokens)?;
     let alias = tokens.alias(&["SET"])?;
     tokens.expect_words(&["SET"])?;
-    let assignments = assignments(tokens)?;
+    let assignments = assignments(tokens, alias.as_ref().unwrap_or(&table.name))?;
     let from = relations(tokens, "FROM")?;
     let selection = selection(tokens)?;
     let returning = returning(tokens)?;
@@ -318,7 +319,19 @@ fn returning(tokens: &mut Tokens<'_>) -> Result<Option<Vec<SelectItem>>> {
     if !tokens.take_words(&["RETURNING"]) {
         return Ok(None);
     }
-    tokens.list(Tokens::select_item).map(Some)
+    let items = tokens.list(Tokens::select_item)?;
+    Ok(Some(items.into_iter().map(unnested_wildcard).collect()))
+}
+
+/// Replaces `(t.*)` with `t.*`. Both stand for the columns, and not for one value with the row.
+fn unnested_wildcard(item: SelectItem) -> SelectItem {
+    if let SelectItem::UnnamedExpr(Expr::Nested(inner)) = &item
+        && let Expr::QualifiedWildcard(table, _) = &**inner
+    {
+        let table = SelectItemQualifiedWildcardKind::ObjectName(table.clone());
+        return SelectItem::QualifiedWildcard(table, WildcardAdditionalOptions::default());
+    }
+    item
 }
 
 // ---- EXECUTE AS USER -------------------------------------------------------------------------

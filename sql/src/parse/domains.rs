@@ -60,6 +60,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
         name: VALUE.to_owned(),
         data_type: declared.data_type,
         is_float: declared.is_float,
+        is_jsonb: declared.is_jsonb,
         length: declared.length,
         second_digits: declared.second_digits,
         type_name: declared.type_name,

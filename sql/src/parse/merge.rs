@@ -23,7 +23,7 @@ pub(super) fn merge(tokens: &mut Tokens<'_>) -> Result<Statement> {
         if !tokens.take_words(&["WHEN"]) {
             break;
         }
-        let clause = clause(tokens)?;
+        let clause = clause(tokens, alias.as_ref().unwrap_or(&table.name))?;
         let decides_all = |other: &MergeClause| {
             other.is_matched == clause.is_matched && other.condition.is_none()
         };
@@ -35,6 +35,9 @@ pub(super) fn merge(tokens: &mut Tokens<'_>) -> Result<Statement> {
     }
     if clauses.is_empty() {
         return Err(tokens.expected("WHEN"));
+    }
+    if tokens.peek_words(&["RETURNING"]) {
+        return Err(tokens.error("not supported: RETURNING in MERGE"));
     }
     Ok(Statement::Merge(Box::new(Merge {
         table,
@@ -57,11 +60,11 @@ fn source(tokens: &mut Tokens<'_>) -> Result<TableFactor> {
     })
 }
 
-fn clause(tokens: &mut Tokens<'_>) -> Result<MergeClause> {
+fn clause(tokens: &mut Tokens<'_>, table: &str) -> Result<MergeClause> {
     let is_matched = !tokens.take_words(&["NOT"]);
     tokens.expect_words(&["MATCHED"])?;
     if tokens.peek_words(&["BY"]) {
-        return Err(tokens.error("WHEN NOT MATCHED BY is not supported"));
+        return Err(tokens.error("not supported: WHEN NOT MATCHED BY in MERGE"));
     }
     let condition = match tokens.take_words(&["AND"]) {
         true => Some(tokens.expr()?),
@@ -73,7 +76,7 @@ fn clause(tokens: &mut Tokens<'_>) -> Result<MergeClause> {
         MergeAction::Nothing
     } else if is_matched && tokens.take_words(&["UPDATE"]) {
         tokens.expect_words(&["SET"])?;
-        MergeAction::Update(assignments(tokens)?)
+        MergeAction::Update(assignments(tokens, table)?)
     } else if is_matched && tokens.take_words(&["DELETE"]) {
         MergeAction::Delete
     } else if !is_matched && tokens.take_words(&["INSERT"]) {

@@ -285,6 +285,7 @@ fn column(tokens: &mut Tokens<'_>, elements: &mut Elements) -> Result<()> {
         name,
         data_type: declared.data_type,
         is_float: declared.is_float,
+        is_jsonb: declared.is_jsonb,
         length: declared.length,
         second_digits: declared.second_digits,
         type_name: declared.type_name,
@@ -340,11 +341,15 @@ pub(super) fn default_value(tokens: &mut Tokens<'_>) -> Result<Option<DefaultExp
 /// Returns the reason why an expression cannot be a default, or `None` if its syntax is valid for a
 /// default.
 fn default_problem(expr: &Expr) -> Option<String> {
-    if column_sequences::changes_sequences(expr) {
-        let problem = "a DEFAULT expression cannot contain nextval or setval; use nextval alone";
-        return Some(problem.to_owned());
-    }
     let found = visit_expressions(expr, |expr| match expr {
+        // The planner must know the sequences, to check the right to use them.
+        Expr::Function(function)
+            if column_sequences::is_named(function, &["nextval", "setval"])
+                && column_sequences::next_call(expr).is_none() =>
+        {
+            let problem = "not supported: setval, or nextval with a computed name, in DEFAULT";
+            ControlFlow::Break(problem.to_owned())
+        }
         Expr::Value(value) => match &value.value {
             Value::Placeholder(name) => ControlFlow::Break(format!("there is no parameter {name}")),
             _ => ControlFlow::Continue(()),

@@ -100,8 +100,10 @@ pub(super) fn role(tokens: &mut Tokens<'_>) -> Result<Role> {
     let at = tokens.location();
     let text = tokens.name_or_string_any("a role")?;
     Role::parse(&text).ok_or_else(|| {
-        let message =
-            format!("role \"{text}\" does not exist; roles are user, service, dba and system");
+        let message = format!(
+            "role \"{text}\" does not exist; roles are user, service, dba and system, and CREATE \
+             ROLE creates a user"
+        );
         super::tokens::invalid(&message, at)
     })
 }

@@ -1,9 +1,11 @@
 //! Plans ALTER TABLE. Most changes do not rewrite rows, because each row stores the version of the
 //! definition with which it was written, and the ids of columns are never reused.
 
+mod cascade;
 mod constraints;
 mod generated;
 mod identity;
+mod literals;
 mod names;
 mod new_values;
 mod primary_key;
@@ -32,6 +34,8 @@ use super::dependents::drop_readers_of_column;
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::expressions::compile_filter;
 use super::prepared::first_violation;
+use super::references::Enforcer;
+use super::whole::{self, Large};
 use super::{column_sequences, foreign_keys, indexes, jobs, sequences, temporary, type_users};
 use crate::answer::Answer;
 use crate::catalog::Found;
@@ -45,6 +49,7 @@ use crate::statement::{
 };
 use crate::time_zone;
 use crate::visitors::visit_expressions_mut;
+use crate::work;
 
 pub(super) fn plan(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
     if let Some(plan) = sequences::alter_as_relation(context, alter)? {
@@ -69,41 +74,103 @@ pub(super) fn plan(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
     if let Some(plan) = foreign_keys::wait_for_parents(context, name, new_references(alter))? {
         return Ok(plan);
     }
+    plan_changes(context, alter, &found.record).map_err(whole::with_advice)
+}
+
+/// Plans the changes in parts. A part ends after a change that copies all rows, because only a plan
+/// on the state after it can read the new rows. Most statements have one part.
+fn plan_changes(context: &Context<'_>, alter: &AlterTable, table: &Table) -> Result<Plan> {
+    let implied = cascade::dropped_key(table, &alter.changes);
+    let mut changes: Vec<&TableChange> = implied.iter().chain(&alter.changes).collect();
+    changes.sort_by_key(|change| pass(change));
+    let is_type = |change: &TableChange| matches!(change, TableChange::Type(_));
+    let steps: Vec<_> = changes.chunk_by(|a, b| is_type(a) && is_type(b)).collect();
+    let references = cascade::drop_references(context, table, &alter.changes)?;
+    let drops_key_column = cascade::drops_key_column(table, &alter.changes);
+    let mut progress = Progress {
+        large: match (steps.len(), &references) {
+            (1, None) => Large::of(context),
+            _ => Large::AtOnce,
+        },
+        steps: &steps,
+        is_done: false,
+        adds_key: alter.changes.iter().any(adds_key) && !drops_key_column,
+        replaces_key: false,
+    };
+    let first = match references {
+        Some(plan) => plan,
+        None => match plan_part(context, alter, &mut progress)? {
+            plan if plan.job.is_some() || progress.steps.is_empty() => return Ok(plan),
+            plan => plan,
+        },
+    };
+    let answer = Answer::done(format!("Table {} altered", table.qualified_name()));
+    let mut parts = Enforcer::new(context);
+    parts.add(first, None)?;
+    while !progress.steps.is_empty() {
+        let after = Context {
+            planner: context.planner,
+            read: parts.state(),
+            session: context.session,
+            params: context.params,
+            in_transaction: context.in_transaction,
+        };
+        let plan = plan_part(&after, alter, &mut progress)?;
+        // Drop the context first, because it shares the state to which `parts` adds the plan.
+        drop(after);
+        if plan.job.is_some() {
+            return Ok(plan);
+        }
+        parts.add(plan, None)?;
+    }
+    parts.finish(answer)
+}
+
+/// The state of a statement between its parts.
+struct Progress<'a> {
+    /// The changes that are left. Each step is one change, or several ALTER COLUMN … TYPE.
+    steps: &'a [&'a [&'a TableChange]],
+    /// A job is possible only for a single change. If it failed, it could not undo the others.
+    large: Large,
+    /// True if a step has changed something.
+    is_done: bool,
+    /// See [`Edit::adds_key`].
+    adds_key: bool,
+    /// See [`Edit::replaces_key`].
+    replaces_key: bool,
+}
+
+/// Plans the next steps, up to the first one that copies all rows.
+fn plan_part(context: &Context<'_>, alter: &AlterTable, progress: &mut Progress) -> Result<Plan> {
+    let found = altered(context, alter)?;
     let qualified = found.record.qualified_name();
     let mut edit = Edit {
         context,
+        changes: &alter.changes,
         table: Table::clone(&found.record),
         draft: Draft::default(),
+        large: progress.large,
         waits_for: None,
         needs_index: false,
         rows: None,
         has_new_rows: false,
-        required: required(alter),
-        adds_key: alter.changes.iter().any(adds_key),
-        replaces_key: false,
+        adds_key: progress.adds_key,
+        replaces_key: progress.replaces_key,
     };
     edit.draft.expect_unchanged(&found);
-    let mut changes: Vec<&TableChange> = alter.changes.iter().collect();
-    changes.sort_by_key(|change| pass(change));
-    let is_type = |change: &TableChange| matches!(change, TableChange::Type(_));
-    let steps: Vec<_> = changes.chunk_by(|a, b| is_type(a) && is_type(b)).collect();
-    let mut is_done = false;
-    for step in &steps {
-        is_done |= edit.apply(step)?;
-        if edit.waits_for.is_some() {
-            break;
-        }
+    while let Some((step, rest)) = progress.steps.split_first()
+        && edit.waits_for.is_none()
+        && !edit.has_new_rows
+    {
+        progress.steps = rest;
+        progress.is_done |= edit.apply(step)?;
         if edit.needs_index {
             return constraints::index_first(context, &found.record, alter);
         }
     }
+    progress.replaces_key = edit.replaces_key;
     let answer = Answer::done(format!("Table {qualified} altered"));
-    if edit.draft.starts_job() && steps.len() > 1 {
-        let message = "the table is large, so one of the changes runs in the background; it must \
-                       be the only change of the statement";
-        return Err(failed(message).into());
-    }
-    if edit.waits_for.is_some() || !is_done {
+    if edit.waits_for.is_some() || !progress.is_done {
         return Ok(Plan {
             job: edit.waits_for,
             ..Plan::nothing(answer)
@@ -117,11 +184,9 @@ pub(super) fn plan(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
     require_defaults(context, &mut draft, &table)?;
     type_users::register(context, &mut draft, &table)?;
     draft.put(found.key, json(&table));
-    let details: Vec<String> = alter.changes.iter().map(details).collect();
-    draft.audit_relation(
-        &context.session,
-        table.namespace_id,
-        AuditEntry {
+    if progress.steps.is_empty() {
+        let details: Vec<String> = alter.changes.iter().map(details).collect();
+        let entry = AuditEntry {
             action: match alter.kind {
                 RelationKind::View => "ALTER VIEW",
                 _ => "ALTER TABLE",
@@ -129,8 +194,9 @@ pub(super) fn plan(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
             target: &qualified,
             details: &details.join(", "),
             subject: None,
-        },
-    );
+        };
+        draft.audit_relation(&context.session, table.namespace_id, entry);
+    }
     Ok(draft.into_plan(answer)?)
 }
 
@@ -189,27 +255,6 @@ fn pass(change: &TableChange) -> u8 {
     }
 }
 
-/// Returns true if the change must read the existing rows.
-fn reads_rows(change: &TableChange) -> bool {
-    match change {
-        TableChange::Add {
-            column,
-            constraints,
-            ..
-        } => {
-            let is_required = !column.nullable && column.default.is_none();
-            is_required || column.generated.is_some() || !constraints.is_empty()
-        }
-        TableChange::AddConstraint(_)
-        | TableChange::Type(_)
-        | TableChange::Validate(_)
-        | TableChange::Nullable {
-            nullable: false, ..
-        } => true,
-        _ => false,
-    }
-}
-
 /// Returns the text of a change for the audit log.
 fn details(change: &TableChange) -> String {
     match change {
@@ -260,18 +305,6 @@ fn details(change: &TableChange) -> String {
     }
 }
 
-/// Returns the columns that the statement sets to NOT NULL.
-fn required(alter: &AlterTable) -> Vec<&str> {
-    let changes = alter.changes.iter().filter_map(|change| match change {
-        TableChange::Nullable {
-            column,
-            nullable: false,
-        } => Some(column.as_str()),
-        _ => None,
-    });
-    changes.collect()
-}
-
 /// Returns the foreign keys that the statement adds.
 fn new_references(alter: &AlterTable) -> impl Iterator<Item = &ForeignKeyConstraint> {
     let constraints = alter.changes.iter().flat_map(|change| match change {
@@ -300,8 +333,11 @@ fn set_or_drop(is_set: bool) -> &'static str {
 /// The new definition of the table. Each method returns false if there is nothing to change.
 struct Edit<'a> {
     context: &'a Context<'a>,
+    /// All changes of the statement.
+    changes: &'a [TableChange],
     table: Table,
     draft: Draft,
+    large: Large,
     /// The background job that the statement must wait for. It either makes the same change
     /// already, or must end before the change is possible.
     waits_for: Option<JobId>,
@@ -310,13 +346,10 @@ struct Edit<'a> {
     /// All rows, if the statement has computed new values for them. The statement writes the rows
     /// at its end.
     rows: Option<Vec<StoredRow>>,
-    /// True if the statement copies all rows, or changes the foreign keys of other tables. Its
-    /// later changes cannot read the results.
+    /// True if a change has copied all rows, or changed the foreign keys of other tables. Later
+    /// changes must be in another part of the statement to read the results.
     has_new_rows: bool,
-    /// The columns that the statement sets to NOT NULL. If it also changes the type of such a
-    /// column, the rewritten rows must not contain NULL there.
-    required: Vec<&'a str>,
-    /// True if the statement adds a primary key.
+    /// True if the statement adds a primary key, and the old one can stay until then.
     adds_key: bool,
     /// True if the statement has dropped the primary key, and the new one has to replace it.
     replaces_key: bool,
@@ -329,9 +362,6 @@ impl Edit<'_> {
         let Some(change) = changes.first() else {
             return Ok(false);
         };
-        if self.has_new_rows && reads_rows(change) && !self.is_made(change) {
-            return Err(combined(&details(change)).into());
-        }
         match change {
             TableChange::Add {
                 column,
@@ -345,9 +375,9 @@ impl Edit<'_> {
             TableChange::AlterConstraint { name, deferrable } => {
                 self.alter_constraint(name, *deferrable)
             }
-            TableChange::DropConstraint { name, if_exists } => {
-                self.drop_constraint(name, *if_exists)
-            }
+            TableChange::DropConstraint {
+                name, if_exists, ..
+            } => self.drop_constraint(name, *if_exists),
             TableChange::Drop {
                 column,
                 if_exists,
@@ -397,12 +427,16 @@ impl Edit<'_> {
         let (id, namespace) = (self.table.next_column_id, &self.table.namespace);
         let mut column = new_column(self.context, definition, id, namespace)?;
         column.nullable &= !constraints.iter().any(is_key);
+        if let Some(default) = &mut column.default {
+            let namespace = self.table.namespace_id;
+            column_sequences::resolve(self.context, &mut self.draft, default, namespace)?;
+        }
         let declared = definition.sequence.as_ref();
         let sequence = declared.map(|declared| self.new_sequence(&mut column, declared));
         let sequence = sequence.transpose()?;
         let common = self.value_of_old_rows(&column)?;
         let has_own_values = common.is_none();
-        let value = common.unwrap_or(Value::Null);
+        let value = common.clone().unwrap_or(Value::Null);
         let values = [std::slice::from_ref(&value)];
         if !has_own_values && let Some(problem) = self.problem_with(&column, &values)? {
             self.expect_no_rows(problem)?;
@@ -411,6 +445,7 @@ impl Edit<'_> {
             column.missing = Some(row::encode_field(column.id, &value));
         }
         for row in self.rows.iter_mut().flatten() {
+            work::step(1)?;
             row.values.push(value.clone());
         }
         self.table.columns.push(column);
@@ -421,35 +456,8 @@ impl Edit<'_> {
         }
         match self.waits_for {
             Some(_) => Ok(true),
-            None => self.add_constraints(constraints, &value),
+            None => self.add_constraints(constraints, common.as_ref()),
         }
-    }
-
-    /// Adds the constraints of a new column. `value` is the value of the column in existing rows.
-    fn add_constraints(&mut self, constraints: &[TableConstraint], value: &Value) -> Result<bool> {
-        for constraint in constraints {
-            if self.has_new_rows {
-                let message = "a new column with PRIMARY KEY cannot have other constraints if the \
-                               table has rows; add the column first, and then run ADD CONSTRAINT";
-                return Err(invalid(message).into());
-            }
-            self.add_constraint(constraint)?;
-            // If the job of a constraint fails, the column stays. So refuse jobs that must fail.
-            let is_violated = match constraint {
-                TableConstraint::Unique(unique) => unique.nulls_not_distinct || !value.is_null(),
-                constraint => is_key(constraint) && !value.is_null(),
-            };
-            if self.draft.starts_job() && is_violated {
-                let message = "could not create unique index, because all rows have the same value";
-                return Err(Error::new(ErrorCode::UniqueViolation, message).into());
-            }
-        }
-        if self.draft.starts_job() && constraints.len() > 1 {
-            let message = "the table is large, so a new column can have only one constraint; run \
-                           ADD CONSTRAINT for others";
-            return Err(invalid(message).into());
-        }
-        Ok(true)
     }
 
     /// Returns the value that a new column has in all existing rows. It is the default of the
@@ -467,7 +475,9 @@ impl Edit<'_> {
             )
         );
         let compiled = compile_default(self.context, column)?;
-        let is_volatile = compiled.is_some_and(|compiled| compiled.is_volatile());
+        // The compiled expression lacks calls of nextval in a branch of CASE that is not taken now.
+        let is_volatile = compiled.is_some_and(|compiled| compiled.is_volatile())
+            || !parse::default_sequences(column.default.as_ref())?.is_empty();
         match gives_ids || is_volatile || column.generated.is_some() {
             true => Ok(None),
             false => Ok(Some(default_value(self.context, column)?)),
@@ -498,9 +508,6 @@ impl Edit<'_> {
 
     /// Returns `problem` if the table has rows.
     fn expect_no_rows(&mut self, problem: Error) -> Result<()> {
-        if self.has_new_rows {
-            return Err(combined("ADD COLUMN").into());
-        }
         let prefix = row_keys::table_prefix(self.table.storage_id());
         let range = storage::KeyRange::prefix(&prefix);
         let first = self
@@ -545,7 +552,7 @@ impl Edit<'_> {
                 continue;
             }
             foreign_keys::check_unused(self.context, &self.table, &index)?;
-            self.remove_index(&index)?;
+            indexes::remove(&mut self.draft, &self.table, &index);
         }
         let sequences = column_sequences::owned(self.context, &self.table, Some(id))?;
         self.table.columns.retain(|column| column.id != id);
@@ -559,19 +566,6 @@ impl Edit<'_> {
             )
         })?;
         Ok(true)
-    }
-
-    /// Deletes the entries of an index that is no longer in the table's definition.
-    ///
-    /// # Errors
-    /// `SQL_EXECUTION_ERROR` if the statement has already copied the rows. The copy has created new
-    /// index entries, which would not be deleted.
-    fn remove_index(&mut self, index: &Index) -> Result<()> {
-        if self.has_new_rows {
-            return Err(combined("dropping an index").into());
-        }
-        indexes::remove(&mut self.draft, &self.table, index);
-        Ok(())
     }
 
     fn rename(&mut self, name: &str, to: &str) -> Result<bool> {
@@ -662,7 +656,7 @@ impl Edit<'_> {
             }
             return Ok(true);
         }
-        match self.all_rows("SET NOT NULL")? {
+        match self.all_rows()? {
             Some(rows) if rows.iter().any(|row| row.values[at].is_null()) => {
                 return Err(contains_null_error(&self.table, name).into());
             }
@@ -679,16 +673,6 @@ impl Edit<'_> {
             }
         }
         Ok(true)
-    }
-
-    /// Returns true if the statement has already set the column to NOT NULL when it changed the
-    /// column's type.
-    fn is_made(&self, change: &TableChange) -> bool {
-        let TableChange::Nullable { column, .. } = change else {
-            return false;
-        };
-        let column = self.table.column_named(column);
-        column.is_some_and(|column| !column.takes_null())
     }
 
     /// Stores the definition as a new version. Rows and messages refer to the version with which
@@ -720,14 +704,6 @@ impl Edit<'_> {
             "column \"{name}\" of relation \"{table}\" already exists"
         ))
     }
-}
-
-/// Returns the error for a change that reads the existing rows, if an earlier change of the same
-/// statement has written new ones.
-fn combined(change: &str) -> Error {
-    failed(format!(
-        "{change} cannot be combined with a change that writes all rows; use separate statements"
-    ))
 }
 
 /// Returns an expression of the table's definition with a column renamed.

@@ -1,5 +1,7 @@
 //! The records of sequences, and the sequences of columns.
 
+use std::collections::BTreeMap;
+
 use storage::keys::catalog as keys;
 use types::command::{AdvanceSequence, CommandKind, Expectation};
 use types::ids::{ColumnId, JobId, NamespaceId, TableId};
@@ -14,6 +16,7 @@ use super::draft::{Draft, json};
 use crate::catalog::{Found, sequence_position, versioned};
 use crate::failure::Result;
 use crate::names::{QualifiedName, check_new, full_name, generated};
+use crate::parse::{default_sequences, rename_sequences};
 use crate::sequences::split_name;
 use crate::statement::{CreateTable, SequenceKind, SequenceOptions};
 
@@ -235,16 +238,12 @@ pub(super) struct Renamed {
 
 impl Renamed {
     /// Changes the defaults of a table that take numbers from the sequence.
-    fn apply(&self, table: &mut Table) {
+    fn apply(&self, table: &mut Table) -> types::Result<()> {
         let defaults = table.columns.iter_mut().map(|column| &mut column.default);
-        for default in defaults.flatten() {
-            if let DefaultExpr::NextVal(name) | DefaultExpr::Identity { sequence: name, .. } =
-                default
-                && *name == self.before
-            {
-                name.clone_from(&self.after);
-            }
-        }
+        let new_name = |name: &str| (name == self.before).then(|| self.after.clone());
+        defaults
+            .flatten()
+            .try_for_each(|default| rename_sequences(default, new_name))
     }
 }
 
@@ -289,11 +288,11 @@ pub(super) fn follow_names(
         if let Some(altered) = &mut altered
             && altered.id == found.record.id
         {
-            renamed.iter().for_each(|renamed| renamed.apply(altered));
+            renamed.iter().try_for_each(|one| one.apply(altered))?;
             continue;
         }
         let mut table = Table::clone(&found.record);
-        renamed.iter().for_each(|renamed| renamed.apply(&mut table));
+        renamed.iter().try_for_each(|one| one.apply(&mut table))?;
         if table == *found.record {
             continue;
         }
@@ -399,18 +398,32 @@ pub(super) fn default_of(sequence: &Sequence, kind: SequenceKind) -> DefaultExpr
     }
 }
 
-/// Adds the namespace to the name in `DEFAULT nextval('…')`, and checks that the sequence exists.
-/// Writes its record again without changes, so that a concurrent DROP SEQUENCE fails to apply and
-/// is planned again. `of_table` is the namespace of the table.
+/// Adds the namespaces to the names in a default's calls of `nextval('…')`, and checks that the
+/// session may use these sequences. `of_table` is the namespace of the table.
 pub(super) fn resolve(
     context: &Context<'_>,
     draft: &mut Draft,
     default: &mut DefaultExpr,
     of_table: NamespaceId,
 ) -> Result<()> {
-    let DefaultExpr::NextVal(text) = default else {
-        return Ok(());
-    };
+    let mut full_names = BTreeMap::new();
+    for name in default_sequences(Some(default))? {
+        let full = resolve_name(context, draft, &name, of_table)?;
+        full_names.insert(name, full);
+    }
+    Ok(rename_sequences(default, |name| {
+        full_names.get(name).cloned()
+    })?)
+}
+
+/// Returns the name of a sequence in a default with its namespace. Writes its record again without
+/// changes, so that a concurrent DROP SEQUENCE fails to apply and is planned again.
+fn resolve_name(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    text: &str,
+    of_table: NamespaceId,
+) -> Result<String> {
     let invalid_name = || {
         let message = format!("invalid name syntax: \"{text}\"");
         Error::new(ErrorCode::InvalidSql, message)
@@ -437,8 +450,7 @@ pub(super) fn resolve(
         keep_position(context, draft, &found)?;
         draft.put(found.key, json(&*found.record));
     }
-    *text = full_name(&found.record.namespace, &found.record.name);
-    Ok(())
+    Ok(full_name(&found.record.namespace, &found.record.name))
 }
 
 /// Returns the sequences that are dropped with a table, or with one of its columns.

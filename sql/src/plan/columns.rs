@@ -3,7 +3,7 @@
 use datafusion::sql::sqlparser::ast::Expr;
 use types::ids::ColumnId;
 use types::limits::TABLE_EXPRESSION_MAX_BYTES;
-use types::schema::{Column, DefaultExpr, Table};
+use types::schema::{Column, DefaultExpr, Role, Table};
 use types::value::{DataType, Value};
 
 use super::context::{Context, invalid, no_column};
@@ -15,7 +15,8 @@ use super::type_users::{set_type, with_namespaces};
 use crate::failure::Result;
 use crate::names::{SYSTEM_COLUMNS, check_new};
 use crate::parse;
-use crate::query::{CompiledExpr, cast, enums, has_subquery};
+use crate::query::{CompiledExpr, assign, enums, has_subquery};
+use crate::session::Session;
 use crate::statement::ColumnDefinition;
 use crate::time_zone;
 
@@ -54,6 +55,7 @@ pub(super) fn new_column(
         name: definition.name.clone(),
         data_type: definition.data_type,
         is_float: definition.is_float,
+        is_jsonb: definition.is_jsonb,
         length: definition.length,
         second_digits: definition.second_digits,
         enum_type: None,
@@ -148,7 +150,7 @@ fn check_default(context: &Context<'_>, column: &Column) -> types::Result<()> {
     let default = column.effective_default();
     if let Some(DefaultExpr::NextVal(_) | DefaultExpr::Identity { .. }) = default {
         // Check the type with an arbitrary number, because the sequence may not exist yet.
-        return cast::assign(Value::BigInt(1), column)
+        return assign(Value::BigInt(1), column)
             .map(|_| ())
             .map_err(|error| in_default(error, column));
     }
@@ -189,8 +191,14 @@ pub(super) fn compile_default(
         return Ok(None);
     };
     let (engine, expr) = (&context.planner.engine, parse::expression(text)?);
+    // Every user can take numbers through a default. `column_sequences::resolve` has checked that
+    // the author of the default may use its sequences.
+    let session = Session {
+        role: context.session.role.max(Role::Service),
+        ..context.session
+    };
     time_zone::begin_definition();
-    let compiled = engine.compile_constant(&expr, &context.session)?;
+    let compiled = engine.compile_constant(&expr, &session)?;
     time_zone::end_definition()?;
     if is_assignable(compiled.data_type(), column.data_type) {
         return Ok(Some(compiled));
@@ -260,7 +268,7 @@ fn literal(context: &Context<'_>, column: &Column) -> types::Result<Option<Value
         .planner
         .engine
         .constant(&expr, &context.session, &[])?;
-    cast::assign(value, column)
+    assign(value, column)
         .map(Some)
         .map_err(|error| in_default(error, column))
 }
@@ -321,7 +329,7 @@ fn computed_default(
             Value::BigInt(sequences.next(sequence, &[])?)
         }
     };
-    cast::assign(value, column)
+    assign(value, column)
 }
 
 fn in_default(mut error: types::Error, column: &Column) -> types::Error {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use storage::keys::catalog as keys;
 use storage::{Batch, Snapshot};
 use types::limits::ROWS_PER_STATEMENT_MAX;
-use types::schema::TextLength;
 use types::{Error, ErrorCode};
 
 use super::changes::{RowChange, too_many_rows};
@@ -18,6 +17,7 @@ use super::{tables, temporary};
 use crate::answer::{Answer, ResultColumn, Rows};
 use crate::failure::Result;
 use crate::names::QualifiedName;
+use crate::query::Declared;
 use crate::statement::{ColumnDefinition, CreateTable, CreateTableAs};
 
 pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Result<Plan> {
@@ -34,7 +34,7 @@ pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Resul
     let engine = &context.planner.engine;
     let (read, query) = (Arc::clone(&context.read), &create.query);
     let rows = engine.rows_for_table(read, query, &context.session, context.params);
-    let Rows { columns, rows } = rows.await?;
+    let (Rows { columns, rows }, declared) = rows.await?;
     let rows = match create.with_data {
         true => rows,
         false => Vec::new(),
@@ -47,7 +47,7 @@ pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Resul
         name: name.name.clone(),
     };
     let table = CreateTable {
-        columns: definitions(columns, &create.columns)?,
+        columns: definitions(columns, &declared, &create.columns)?,
         ..create.table.clone()
     };
     let created = tables::create_in(context, &table, namespace)?;
@@ -98,6 +98,7 @@ pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Resul
 /// the first columns.
 fn definitions(
     result: Vec<ResultColumn>,
+    declared: &[Declared],
     names: &[String],
 ) -> types::Result<Vec<ColumnDefinition>> {
     if names.len() > result.len() {
@@ -115,8 +116,9 @@ fn definitions(
             name,
             data_type: column.data_type,
             is_float: column.is_float,
-            length: column.char_length.map(TextLength::Char),
-            second_digits: None,
+            is_jsonb: false,
+            length: declared[at].length,
+            second_digits: declared[at].second_digits,
             type_name: column.enum_type.map(|of| QualifiedName {
                 namespace: Some(of.namespace.clone()),
                 name: of.name.clone(),

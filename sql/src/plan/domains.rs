@@ -105,10 +105,10 @@ fn has_check(domain: &Domain, name: &str) -> bool {
 /// domains and sequences in the expressions, because a later change of them would have to change
 /// the domain too.
 fn check_expressions(context: &Context<'_>, domain: &Domain) -> types::Result<()> {
+    if !parse::default_sequences(domain.value.default.as_ref())?.is_empty() {
+        return Err(unsupported("a domain with DEFAULT nextval('…')"));
+    }
     let default = match &domain.value.default {
-        Some(DefaultExpr::NextVal(_)) => {
-            return Err(unsupported("a domain with DEFAULT nextval('…')"));
-        }
         Some(DefaultExpr::Literal(text) | DefaultExpr::Expression(text)) => Some(text),
         _ => None,
     };
@@ -312,7 +312,7 @@ fn check_rows(
     new: &[Constraint],
 ) -> Result<()> {
     let name = &table.name;
-    let Some(rows) = whole::all_rows(context, draft, table, "ALTER DOMAIN")? else {
+    let Some(rows) = whole::few_rows(context, draft, table)? else {
         let message = format!(
             "ALTER DOMAIN cannot check table \"{name}\", because it has more than \
              {ROWS_AT_ONCE_MAX} rows; create another domain with the constraint, and change the \

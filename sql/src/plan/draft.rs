@@ -217,11 +217,6 @@ impl Draft {
         self.commands.push(command.into());
     }
 
-    /// Returns true if the commands start a background job.
-    pub fn starts_job(&self) -> bool {
-        self.job.is_some()
-    }
-
     /// Adds the command that creates a background job.
     pub fn start_job(&mut self, job: &Job) {
         self.job = Some(job.id);
@@ -302,10 +297,15 @@ pub(super) fn within_envelope(bytes: usize) -> types::Result<()> {
     if bytes + ENVELOPE_OVERHEAD_BYTES <= ENVELOPE_MAX_BYTES {
         return Ok(());
     }
+    Err(exceeds_envelope())
+}
+
+/// Returns the error of [`within_envelope`].
+pub(super) fn exceeds_envelope() -> Error {
     let message = format!(
         "the transaction changes more than {ENVELOPE_MAX_BYTES} bytes; split it into smaller ones"
     );
-    Err(Error::new(ErrorCode::ValueTooLarge, message))
+    Error::new(ErrorCode::ValueTooLarge, message)
 }
 
 /// The fields of an audit record that do not come from the session.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use storage::keys::{Kind, catalog as keys, rows, topics as topic_keys};
 use types::grant::GrantObject;
 use types::ids::{JobId, TableId, TopicId};
-use types::schema::{Column, DefaultExpr, Table, Topic};
+use types::schema::{Column, Table, Topic};
 use types::sequence::Sequence;
 
 use super::context::{Context, failed};
@@ -17,6 +17,7 @@ use super::{column_sequences, jobs};
 use crate::catalog::Found;
 use crate::failure::Result;
 use crate::names::full_name;
+use crate::parse::default_sequences;
 
 /// A record and its new value. If `after` is `None`, the record is dropped.
 struct Edit<T> {
@@ -97,12 +98,16 @@ impl Edits {
         if names.is_empty() {
             return Ok(());
         }
-        let is_concerned = |column: &Column| match &column.default {
-            Some(DefaultExpr::NextVal(name)) => names.contains(name),
-            _ => false,
+        let is_concerned = |column: &Column| -> types::Result<bool> {
+            let used = default_sequences(column.default.as_ref())?;
+            Ok(used.iter().any(|name| names.contains(name)))
         };
         for found in context.catalog().all_tables(context.snapshot())? {
-            if !found.record.columns.iter().any(is_concerned) {
+            let concerned = found.record.columns.iter().map(is_concerned);
+            if !concerned
+                .collect::<types::Result<Vec<_>>>()?
+                .contains(&true)
+            {
                 continue;
             }
             let table = match &mut altered {
@@ -114,7 +119,7 @@ impl Edits {
                 },
             };
             for column in &mut table.columns {
-                if !is_concerned(column) {
+                if !is_concerned(column)? {
                     continue;
                 }
                 if !cascade {

@@ -91,7 +91,7 @@ pub(super) fn columns_in(table: &Table, text: &str) -> types::Result<BTreeSet<Co
 
 /// Returns true if an expression from the definition of a table uses the whole row, which has the
 /// name of the table.
-fn uses_row(table: &Table, text: &str) -> types::Result<bool> {
+pub(super) fn uses_row(table: &Table, text: &str) -> types::Result<bool> {
     let is_column = table.column_named(&table.name).is_some();
     let found = visit_expressions(&parse::expression(text)?, |expr| match expr {
         Expr::Identifier(name) if !is_column && fold(name) == table.name => ControlFlow::Break(()),

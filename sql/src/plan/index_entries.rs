@@ -73,6 +73,9 @@ impl PreparedIndex {
                 false => Ok(compiled),
             }
         };
+        if index.has_outdated_extract() {
+            return Err(outdated("EXTRACT", DataType::Numeric(None)));
+        }
         let mut prepared = PreparedIndex {
             values: Vec::with_capacity(index.columns.len()),
             expressions: Vec::new(),

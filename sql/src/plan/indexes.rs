@@ -6,23 +6,25 @@ use datafusion::sql::sqlparser::ast::Expr;
 use storage::keys::{Kind, catalog as keys, rows as row_keys};
 use types::ids::{ColumnId, IndexId, JobId, TableId};
 use types::job::JobWork;
-use types::limits::INDEXES_MAX;
+use types::limits::{INDEXES_MAX, ROWS_AT_ONCE_MAX};
 use types::schema::{INDEXED_EXPRESSION, Index, Indexed, KeyOrder, Table};
 use types::value::DataType;
 use types::{Error, ErrorCode};
 
 use super::constraints::free_index_name;
 use super::context::{Context, failed, invalid, no_namespace, skipping};
-use super::draft::{AuditEntry, Draft, Plan, json};
+use super::draft::{AuditEntry, Draft, Plan, json, within_envelope};
 use super::expressions::{columns_in, compile, text_in};
 use super::index_entries::{IndexedRow, PreparedIndex, owner_and_row};
-use super::{foreign_keys, jobs, temporary, type_users, whole};
+use super::whole::{self, Large};
+use super::{foreign_keys, jobs, temporary, type_users};
 use crate::answer::Answer;
 use crate::catalog::versioned;
 use crate::failure::{Failure, Result};
 use crate::names::{QualifiedName, check_new, fold, generated};
 use crate::query::{StoredRow, is_internal_index};
 use crate::statement::{CreateIndex, DropObject, IndexedValue};
+use crate::work;
 
 /// The name of an indexed expression in error messages.
 const EXPRESSION: &str = "index expression";
@@ -36,6 +38,10 @@ const ASCENDING: KeyOrder = KeyOrder {
 };
 
 pub(super) fn create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
+    plan_create(context, create).map_err(whole::with_advice)
+}
+
+fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
     temporary::require(context, &create.table, keys::table_name, "CREATE INDEX")?;
     if let Some(name) = &create.name {
         check_new("index name", name)?;
@@ -49,11 +55,13 @@ pub(super) fn create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan
         None => new_name(context, &found.record, create)?,
     };
     let name_key = keys::index_name(found.record.namespace_id, &name);
-    if let Some(stored) = context.snapshot().get(&name_key)? {
+    let stored = context.snapshot().get(&name_key)?;
+    if stored.is_some() || (found.record.has_primary_key() && found.record.key_name() == name) {
         let message = format!("relation \"{name}\" already exists");
         if create.if_not_exists {
+            let job = stored.map(|stored| built_by(context, &name_key, &stored));
             return Ok(Plan {
-                job: built_by(context, &name_key, &stored)?,
+                job: job.transpose()?.flatten(),
                 ..Plan::nothing(Answer::done(skipping(&message)))
             });
         }
@@ -118,7 +126,14 @@ fn add_standalone(
     table: &mut Table,
     (name, create): (&str, &CreateIndex),
 ) -> Result<()> {
-    add(context, draft, table, (name, create), None)?;
+    add(
+        context,
+        draft,
+        table,
+        (name, create),
+        None,
+        Large::of(context),
+    )?;
     if let Some(index) = table.indexes.last_mut() {
         index.standalone = create.unique;
     }
@@ -133,6 +148,7 @@ pub(super) fn add(
     table: &mut Table,
     (name, create): (&str, &CreateIndex),
     rows: Option<Vec<StoredRow>>,
+    large: Large,
 ) -> Result<()> {
     if table.indexes.len() >= INDEXES_MAX {
         return Err(invalid(format!("a table can have at most {INDEXES_MAX} indexes")).into());
@@ -155,7 +171,7 @@ pub(super) fn add(
     let rows = match rows {
         Some(rows) => Some(rows),
         None if table.indexes[number].is_gin() => Some(Vec::new()),
-        None => whole::all_rows(context, draft, table, "CREATE INDEX")?,
+        None => whole::all_rows(context, draft, table, large)?,
     };
     match rows {
         Some(rows) => build(draft, &builder, &rows)?,
@@ -207,6 +223,7 @@ fn definition(
     // whether this is true.
     index.has_numeric = !index.expressions.is_empty();
     index.has_interval = index.has_numeric;
+    index.has_exact_extract = index.uses_extract();
     // Leave `order` empty where possible, because members that run an older version can maintain
     // only indexes of columns in the default order.
     if index.has_texts() || create.keys.iter().any(|key| key.order.is_some()) {
@@ -341,15 +358,20 @@ pub(super) fn build(
     builder: &IndexBuilder<'_>,
     rows: &[StoredRow],
 ) -> Result<()> {
-    let mut taken = BTreeSet::new();
-    for (row, entry) in rows.iter().zip(builder.entries(rows)?) {
-        let Some(entry) = entry else {
-            continue;
-        };
-        if entry.is_unique && !taken.insert(entry.key.clone()) {
-            return Err(builder.violation(row).into());
+    let (mut taken, mut bytes) = (BTreeSet::new(), 0);
+    for rows in rows.chunks(ROWS_AT_ONCE_MAX) {
+        work::step(rows.len())?;
+        for (row, entry) in rows.iter().zip(builder.entries(rows)?) {
+            let Some(entry) = entry else {
+                continue;
+            };
+            if entry.is_unique && !taken.insert(entry.key.clone()) {
+                return Err(builder.violation(row).into());
+            }
+            bytes += entry.key.len() + entry.primary_key.len();
+            within_envelope(bytes)?;
+            draft.put(entry.key, entry.primary_key);
         }
-        draft.put(entry.key, entry.primary_key);
     }
     Ok(())
 }

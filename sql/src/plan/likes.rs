@@ -103,6 +103,7 @@ fn copied(
         name: column.name.clone(),
         data_type: column.data_type,
         is_float: column.is_float,
+        is_jsonb: column.is_jsonb,
         length: column.length,
         second_digits: column.second_digits,
         type_name: column.user_type().map(|of| QualifiedName {

@@ -37,6 +37,7 @@ mod files;
 mod foreign_keys;
 mod grants;
 mod groups;
+mod hidden_rows;
 mod holders;
 mod index_entries;
 mod indexes;

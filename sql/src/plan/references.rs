@@ -27,13 +27,14 @@ use super::context::{Context, Planner};
 use super::deferred::DeferredReference;
 use super::draft::{Plan, check_size};
 use super::foreign_keys::referencing;
+use super::hidden_rows::{may_read, without_values};
 use super::jobs;
 use super::rows::RowWriter;
 use super::transaction::{Transaction, overlay};
 use crate::answer::Answer;
 use crate::catalog::{Found, versioned};
 use crate::expiry::Expiry;
-use crate::failure::Result;
+use crate::failure::{Failure, Result};
 use crate::query::{StoredRow, cast, corrupt};
 use crate::session::Session;
 use crate::work;
@@ -227,7 +228,8 @@ impl<'a> Enforcer<'a> {
             ) {
                 let parent = reference.parent_key(step.owner.as_deref(), &key.old);
                 if action == ReferenceAction::Restrict {
-                    return Err(reference.still_referenced(&key.old).into());
+                    let owner = step.owner.as_deref();
+                    return Err(reference.violation(self.context, owner, &key.old, true));
                 }
                 // The statement may have given the key to another row, so that the reference is
                 // still valid.
@@ -243,7 +245,14 @@ impl<'a> Enforcer<'a> {
             }
         }
         for (owner, rows) in affected {
-            self.change(child, reference, owner, rows)?;
+            match self.change(child, reference, owner.clone(), rows) {
+                Err(Failure::Refused(error))
+                    if !may_read(self.context, &child.record, owner.as_deref())? =>
+                {
+                    return Err(without_values(error, &child.record).into());
+                }
+                changed => changed?,
+            }
         }
         Ok(None)
     }
@@ -342,7 +351,8 @@ impl<'a> Enforcer<'a> {
             if new.is_some() && new == reference.referenced(&before.values) {
                 let parent = reference.parent_key(owner.as_deref(), &key.old);
                 if self.state.get(&parent)?.is_none() {
-                    return Err(reference.still_referenced(&key.old).into());
+                    let owner = owner.as_deref();
+                    return Err(reference.violation(self.context, owner, &key.old, true));
                 }
             }
             changes.push(RowChange::Update { before, values });
@@ -469,7 +479,7 @@ impl Enforcer<'_> {
         is_lost: bool,
     ) -> Result<()> {
         let Some(initially) = reference.key.deferrable else {
-            return Err(reference.violation(values, is_lost).into());
+            return Err(reference.violation(self.context, owner, values, is_lost));
         };
         self.deferred.push(DeferredReference {
             id: (reference.child.id, reference.key.columns.clone()),
@@ -520,7 +530,7 @@ impl Enforcer<'_> {
                     if parent.is_none()
                         && !self.referencing_rows(&reference, owner, values)?.is_empty()
                     {
-                        return Err(reference.violation(values, *is_lost).into());
+                        return Err(reference.violation(context, owner, values, *is_lost));
                     }
                 }
             }
@@ -650,28 +660,41 @@ impl<'a> Reference<'a> {
         (prefix, index)
     }
 
-    /// Returns the error for a reference without a parent row, see [`Enforcer::defer`].
-    fn violation(&self, values: &[Value], is_lost: bool) -> Error {
+    /// Returns the error for a reference without a parent row, see [`Enforcer::defer`]. It shows
+    /// the values only if the caller may read the changed row, which belongs to `owner`.
+    fn violation(
+        &self,
+        context: &Context<'_>,
+        owner: Option<&str>,
+        values: &[Value],
+        is_lost: bool,
+    ) -> Failure {
+        let (table, columns) = match is_lost {
+            true => (self.parent, &self.parent_columns),
+            false => (self.child, &self.child_columns),
+        };
+        let key = match may_read(context, table, owner) {
+            Ok(true) => detail(table, columns, values),
+            Ok(false) => "Key".to_owned(),
+            Err(failure) => return failure,
+        };
         match is_lost {
-            true => self.still_referenced(values),
-            false => self.missing_parent(values),
+            true => self.still_referenced(&key).into(),
+            false => self.missing_parent(&key).into(),
         }
     }
 
-    fn still_referenced(&self, values: &[Value]) -> Error {
+    fn still_referenced(&self, key: &str) -> Error {
         let child = &self.child.name;
         let message = format!(
             "update or delete on table \"{}\" violates foreign key constraint \"{}\" on table \
-             \"{child}\": {} is still referenced from table \"{child}\"",
-            self.parent.name,
-            self.key.name,
-            detail(self.parent, &self.parent_columns, values),
+             \"{child}\": {key} is still referenced from table \"{child}\"",
+            self.parent.name, self.key.name,
         );
         Error::new(ErrorCode::ForeignKeyViolation, message)
     }
 
-    fn missing_parent(&self, values: &[Value]) -> Error {
-        let key = detail(self.child, &self.child_columns, values);
+    fn missing_parent(&self, key: &str) -> Error {
         let parent = &self.parent.name;
         self.invalid_row(&format!("{key} is not present in table \"{parent}\""))
     }
@@ -753,7 +776,8 @@ pub(super) fn check_rows(
         let (_, owner, _) = keys::split_row(&row.key).map_err(|_| corrupt(table, &row.key))?;
         let parent_key = reference.parent_key(owner.as_deref(), &values);
         if !parents.contains(&parent_key) && context.snapshot().get(&parent_key)?.is_none() {
-            return Err(reference.missing_parent(&values).into());
+            let key = detail(table, &reference.child_columns, &values);
+            return Err(reference.missing_parent(&key).into());
         }
         parents.insert(parent_key);
     }

@@ -53,6 +53,7 @@ impl Returning {
             items: Vec::new(),
             subqueries: Subqueries::default(),
         };
+        let called = (table, alias);
         let relations = || vec![relation_of(table, alias.unwrap_or(&table.name))];
         for item in items.iter() {
             match item {
@@ -68,9 +69,9 @@ impl Returning {
                         returning.items.push(Item::Column(at));
                     }
                 }
-                SelectItem::UnnamedExpr(expr) => returning.add(context, table, expr, None)?,
+                SelectItem::UnnamedExpr(expr) => returning.add(context, called, expr, None)?,
                 SelectItem::ExprWithAlias { expr, alias } => {
-                    returning.add(context, table, expr, Some(fold(alias)))?;
+                    returning.add(context, called, expr, Some(fold(alias)))?;
                 }
                 _ => return Err(unsupported().into()),
             }
@@ -140,7 +141,7 @@ impl Returning {
     fn add(
         &mut self,
         context: &Context<'_>,
-        table: &Table,
+        called @ (table, _): (&Table, Option<&str>),
         expr: &Expr,
         alias: Option<String>,
     ) -> Result<()> {
@@ -156,7 +157,7 @@ impl Returning {
             return Ok(());
         }
         let engine = &context.planner.engine;
-        let compiled = engine.compile(table, expr, &context.session, context.params)?;
+        let compiled = engine.compile_returned(called, expr, &context.session, context.params)?;
         let name = alias.unwrap_or_else(|| compiled.name().to_owned());
         self.columns.push(result_of(name, &compiled));
         self.items.push(Item::Expr(compiled));

@@ -42,7 +42,6 @@ pub(super) struct Retyping {
 
 impl Retyping {
     /// Plans a change of column types. Returns `None` if the columns already have these types.
-    /// Columns in `required` become NOT NULL.
     ///
     /// # Errors
     /// `SQL_EXECUTION_ERROR` if the conversion needs USING, or if a view or a constraint depends on
@@ -51,12 +50,11 @@ impl Retyping {
         context: &Context<'_>,
         table: &Table,
         changes: &[&TypeChange],
-        required: &[&str],
     ) -> Result<Option<Retyping>> {
         let type_of = |column: &Column| {
             let built_in = (column.data_type, column.is_float, column.length);
             let of = column.user_type().map(|of| of.id());
-            (built_in, column.second_digits, of)
+            (built_in, column.is_jsonb, column.second_digits, of)
         };
         let mut columns: Vec<(ColumnId, Column)> = Vec::new();
         let mut set = Vec::new();
@@ -72,11 +70,11 @@ impl Retyping {
                 id,
                 data_type: change.data_type,
                 is_float: change.is_float,
+                is_jsonb: change.is_jsonb,
                 length: change.length,
                 second_digits: change.second_digits,
                 enum_type: None,
                 domain: None,
-                nullable: column.nullable && !required.contains(&name.as_str()),
                 missing: None,
                 ..column.clone()
             };

@@ -376,6 +376,7 @@ fn with_new_types(table: &Table, columns: &[(ColumnId, Column)]) -> Table {
         for index in &mut after.indexes {
             index.has_numeric |= !index.expressions.is_empty();
             index.has_interval |= !index.expressions.is_empty();
+            index.has_exact_extract = index.uses_extract();
         }
     }
     after

@@ -29,7 +29,7 @@ use super::prepared::Prepared;
 use crate::catalog::{Found, unchanged, versioned};
 use crate::expiry::Expiry;
 use crate::failure::Result;
-use crate::query::{CompiledExpr, StoredRow, cast, datetime, owner};
+use crate::query::{CompiledExpr, StoredRow, assign, datetime, owner};
 use crate::time_zone::TimeZone;
 use crate::work;
 
@@ -207,7 +207,7 @@ impl<'a> RowWriter<'a> {
     pub fn converted(&self, value: Value, at: usize) -> types::Result<Value> {
         let column = &self.prepared.table.columns[at];
         let value = datetime::resolved(value, column.data_type, self.context.session.now);
-        cast::assign(value, column).map_err(|mut error| {
+        assign(value, column).map_err(|mut error| {
             error.message = format!("{} (column \"{}\")", error.message, column.name);
             error
         })
@@ -259,7 +259,7 @@ impl<'a> RowWriter<'a> {
             }
         };
         match &compiled[at] {
-            Some(compiled) => cast::assign(compiled.eval_row(&[])?, column),
+            Some(compiled) => assign(compiled.eval_row(&[])?, column),
             None => Ok(Value::Null),
         }
     }

@@ -17,6 +17,7 @@ use super::{column_sequences, jobs, temporary};
 use crate::answer::Answer;
 use crate::failure::Result;
 use crate::names::{QualifiedName, check_new, full_name};
+use crate::parse::default_sequences;
 use crate::sequences::SequenceUse;
 use crate::statement::{
     AlterSequence, AlterTable, CreateSequence, DropObject, RelationKind, TableChange,
@@ -225,7 +226,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
                     ))
                     .into());
                 }
-                Some(DefaultExpr::NextVal(sequence)) if *sequence == text => {
+                default if default_sequences(default.as_ref())?.contains(&text) => {
                     if !drop.cascade {
                         return Err(failed(format!(
                             "cannot drop sequence {} because other objects depend on it: default \

@@ -193,6 +193,7 @@ pub(super) fn set_type(
         UserType::Domain(of) => {
             column.data_type = of.value.data_type;
             column.is_float = of.value.is_float;
+            column.is_jsonb = of.value.is_jsonb;
             column.length = of.value.length;
             column.second_digits = of.value.second_digits;
             column.domain = Some(Arc::clone(of));

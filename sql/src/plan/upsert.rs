@@ -85,7 +85,7 @@ impl Upsert {
                         return Ok(CompiledExpr::stored_at(at));
                     }
                     let engine = &context.planner.engine;
-                    engine.compile_upsert(table, expr, &context.session, context.params)
+                    engine.compile_upsert((table, alias), expr, &context.session, context.params)
                 };
                 let selection = selection.as_ref().map(compile).transpose()?;
                 if let Some(condition) = &selection {

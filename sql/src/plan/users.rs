@@ -87,7 +87,7 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterUser) -> Result<Plan> {
             // invalidate the user's tokens.
             if !passwords.verify(password, &user.password_hash)? {
                 user.password_hash = passwords.hash(password)?;
-                user.tokens_valid_from = next_second(now);
+                user.tokens_valid_from = next_second(now).max(user.tokens_valid_from);
             }
             // Do this for an unchanged password too. A version without SCRAM may have stored it, or
             // SCRAM may have been turned on or off since.
@@ -101,8 +101,8 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterUser) -> Result<Plan> {
             }
             if user.role != *role {
                 user.role = *role;
-                // Tokens contain the role for which they were issued.
-                user.tokens_valid_from = next_second(now);
+                // A token from the same second as the last change has that change's time of issue.
+                user.tokens_valid_from = next_second(now).max(user.tokens_valid_from + 1);
             }
             "ROLE"
         }

@@ -14,7 +14,7 @@ use datafusion::sql::sqlparser::ast::{
 use storage::keys::catalog as keys;
 use types::ids::TableId;
 use types::limits::{COLUMNS_MAX, VIEW_DEPTH_MAX, VIEW_MAX_BYTES};
-use types::schema::{AccessLevel, Column, Role, Table, TableKind, TextLength, View, ViewSource};
+use types::schema::{AccessLevel, Column, Role, Table, TableKind, View, ViewSource};
 use types::{Error, ErrorCode};
 
 use super::context::{Context, failed, invalid, skipping};
@@ -28,8 +28,8 @@ use crate::catalog::Found;
 use crate::failure::Result;
 use crate::names::{QualifiedName, SYSTEM_NAMESPACE, check_new, check_new_dotted, fold};
 use crate::query::{
-    enums, has_pg_table, is_pg_schema, is_pg_table, join_constraint, params, table_columns,
-    uses_ctid,
+    Declared, enums, has_pg_table, is_pg_schema, is_pg_table, join_constraint, params,
+    table_columns, uses_ctid,
 };
 use crate::recreate::{self, FullName, Relation};
 use crate::session::Session;
@@ -68,7 +68,7 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result
     let engine = &context.planner.engine;
     let read = std::sync::Arc::clone(&context.read);
     time_zone::begin_definition();
-    let result = engine.columns(read, &create.query, &context.session, &[]);
+    let result = engine.columns_for_view(read, &create.query, &context.session);
     let columns = columns(create, result.await?)?;
     time_zone::end_definition()?;
     let mut draft = Draft::default();
@@ -143,7 +143,10 @@ fn check_text(create: &CreateView) -> types::Result<()> {
 }
 
 /// Returns the columns of a view whose query has this result.
-fn columns(create: &CreateView, result: Vec<ResultColumn>) -> types::Result<Vec<Column>> {
+fn columns(
+    create: &CreateView,
+    result: Vec<(ResultColumn, Declared)>,
+) -> types::Result<Vec<Column>> {
     let wrong = |message: String| Err(Error::new(ErrorCode::InvalidSql, message));
     if create.columns.len() > result.len() {
         return wrong("CREATE VIEW specifies more column names than columns".to_owned());
@@ -154,7 +157,7 @@ fn columns(create: &CreateView, result: Vec<ResultColumn>) -> types::Result<Vec<
         )));
     }
     let mut columns: Vec<Column> = Vec::with_capacity(result.len());
-    for (at, (result, id)) in result.into_iter().zip(1..).enumerate() {
+    for (at, ((result, declared), id)) in result.into_iter().zip(1..).enumerate() {
         let name = create.columns.get(at).cloned().unwrap_or(result.name);
         check_new("column name", &name)?;
         if columns.iter().any(|column| column.name == name) {
@@ -165,8 +168,9 @@ fn columns(create: &CreateView, result: Vec<ResultColumn>) -> types::Result<Vec<
             name,
             data_type: result.data_type,
             is_float: result.is_float,
-            length: result.char_length.map(TextLength::Char),
-            second_digits: None,
+            is_jsonb: false,
+            length: declared.length,
+            second_digits: declared.second_digits,
             enum_type: result.enum_type,
             domain: None,
             nullable: true,

@@ -1,61 +1,148 @@
-//! Reads all rows of a table, of all owners, to build an index or to check NOT NULL.
+//! Reads all rows of a table, of all owners, for a statement that changes its definition.
 
 use storage::keys::rows as keys;
 use types::ErrorCode;
 use types::command::Expectation;
-use types::limits::{ROWS_AT_ONCE_MAX, ROWS_AT_ONCE_MAX_BYTES};
+use types::limits::{
+    ENVELOPE_MAX_BYTES, ROWS_AT_ONCE_MAX, ROWS_AT_ONCE_MAX_BYTES, ROWS_PER_STATEMENT_MAX,
+    ROWS_PER_STATEMENT_MAX_BYTES,
+};
 use types::schema::Table;
 
 use super::context::{Context, invalid};
-use super::draft::Draft;
+use super::draft::{Draft, exceeds_envelope};
 use super::transaction::prefix_unchanged;
 use crate::failure::{Failure, Result};
 use crate::query::{ChunkSize, StoredRow, rows_from};
 use crate::work;
 
+/// The size of a table that needs no background job.
+const SMALL: ChunkSize = ChunkSize {
+    rows: ROWS_AT_ONCE_MAX,
+    bytes: ROWS_AT_ONCE_MAX_BYTES,
+};
+
+/// What a statement does with a table that is not small.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Large {
+    /// It starts a background job.
+    Job,
+    /// It processes the rows in its own log entry, because it cannot start a job.
+    AtOnce,
+}
+
+impl Large {
+    /// Returns the choice for a statement with one change. A transaction cannot start a job.
+    pub fn of(context: &Context<'_>) -> Large {
+        match context.in_transaction {
+            true => Large::AtOnce,
+            false => Large::Job,
+        }
+    }
+}
+
 /// Returns all rows in the order of their keys, and expects them to be unchanged. Returns `None` if
-/// there are too many for one log entry. A background job must process them then.
+/// a background job must process them.
 ///
 /// # Errors
-/// `INVALID_INPUT` if there are too many in a transaction, which cannot start a background job.
+/// Those of [`rows_at_once`].
 pub(super) fn all_rows(
     context: &Context<'_>,
     draft: &mut Draft,
     table: &Table,
-    what: &str,
+    large: Large,
 ) -> Result<Option<Vec<StoredRow>>> {
-    let size = ChunkSize {
-        rows: ROWS_AT_ONCE_MAX,
-        bytes: ROWS_AT_ONCE_MAX_BYTES,
-    };
-    let first = rows_from(&context.read, table, &[], size)?;
-    work::step(first.rows.len())?;
-    if first.next.is_some() {
-        if context.in_transaction {
-            let message = format!(
-                "{what} cannot run inside a transaction block on a table with more than \
-                 {ROWS_AT_ONCE_MAX} rows"
-            );
-            return Err(invalid(message).into());
-        }
-        return Ok(None);
+    match large {
+        Large::Job => few_rows(context, draft, table),
+        Large::AtOnce => rows_at_once(context, draft, table).map(Some),
     }
-    let rows = first.rows;
+}
+
+/// Same as [`all_rows`], but returns `None` for every table that is not small.
+pub(super) fn few_rows(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &Table,
+) -> Result<Option<Vec<StoredRow>>> {
+    let first = rows_from(&context.read, table, &[], SMALL)?;
+    work::step(first.rows.len())?;
+    let is_all = first.next.is_none() && expect_unchanged(context, draft, table, &first.rows)?;
+    Ok(is_all.then_some(first.rows))
+}
+
+/// Same as [`all_rows`], for a statement that cannot start a job.
+///
+/// # Errors
+/// `INVALID_INPUT` if there are more rows than one statement can change.
+pub(super) fn rows_at_once(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &Table,
+) -> Result<Vec<StoredRow>> {
+    let too_many = || {
+        too_large(&format!(
+            "table \"{}\" has more than {ROWS_PER_STATEMENT_MAX} rows or \
+             {ROWS_PER_STATEMENT_MAX_BYTES} bytes",
+            table.name
+        ))
+    };
+    let (mut rows, mut bytes, mut next) = (Vec::new(), 0, Some(Vec::new()));
+    // Read the rows in parts, so that the statement stops soon if it holds too much memory.
+    while let Some(start) = next {
+        let chunk = rows_from(&context.read, table, &start, SMALL)?;
+        work::step(chunk.rows.len().max(1))?;
+        bytes += chunk.rows.iter().map(|row| row.row.len()).sum::<usize>();
+        rows.extend(chunk.rows);
+        if rows.len() > ROWS_PER_STATEMENT_MAX || bytes > ROWS_PER_STATEMENT_MAX_BYTES {
+            return Err(too_many());
+        }
+        next = chunk.next;
+    }
+    match expect_unchanged(context, draft, table, &rows)? {
+        true => Ok(rows),
+        false => Err(too_many()),
+    }
+}
+
+/// Expects that the table still has exactly these rows. Returns false if they are too many
+/// together with the rows that have expired.
+fn expect_unchanged(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &Table,
+    rows: &[StoredRow],
+) -> Result<bool> {
     let newest = rows.iter().map(|row| row.version.index).max().unwrap_or(0);
     let prefix = keys::table_prefix(table.storage_id());
     let unchanged = match table.ttl_seconds {
         // `rows` does not contain the rows that have expired, so count all stored rows.
         Some(_) => match prefix_unchanged(context.snapshot(), &prefix) {
-            // Together with the expired rows, there are too many rows.
-            Err(Failure::Refused(error))
-                if error.code == ErrorCode::ValueTooLarge && !context.in_transaction =>
-            {
-                return Ok(None);
+            Err(Failure::Refused(error)) if error.code == ErrorCode::ValueTooLarge => {
+                return Ok(false);
             }
             unchanged => unchanged?,
         },
         None => Expectation::prefix_unchanged(prefix, newest, rows.len() as u64),
     };
     draft.expect([unchanged]);
-    Ok(Some(rows))
+    Ok(true)
+}
+
+/// Replaces the error of a statement whose changes of all rows do not fit into one log entry with
+/// one that says how to run it. Other errors stay the same.
+pub(super) fn with_advice(failure: Failure) -> Failure {
+    match failure {
+        Failure::Refused(error) if error == exceeds_envelope() => too_large(&format!(
+            "the statement changes more than {ENVELOPE_MAX_BYTES} bytes"
+        )),
+        other => other,
+    }
+}
+
+fn too_large(problem: &str) -> Failure {
+    let message = format!(
+        "{problem}, so a background job is needed: run the statement outside a transaction block, \
+         with one change at a time, and add a column before its constraints and computed values"
+    );
+    invalid(message).into()
 }

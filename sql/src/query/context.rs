@@ -291,10 +291,16 @@ impl<'a> QueryContext<'a> {
             return pg_catalog::table(namespace, name.table(), catalog);
         }
         let found = source.table(namespace, name.table());
-        match found.map_err(storage_error)? {
-            Some(table) => self.stored(source, name, table).map(Some),
-            None => Ok(None),
+        if let Some(table) = found.map_err(storage_error)? {
+            return self.stored(source, name, table).map(Some);
         }
+        let read = source.read.as_ref();
+        let sequence = source.catalog.sequence(read, namespace, name.table());
+        if sequence.map_err(storage_error)?.is_some() {
+            let message = "not supported: reading a sequence as a table; use pg_sequences";
+            return Err(external(ErrorCode::InvalidSql, message));
+        }
+        Ok(None)
     }
 
     /// Returns a provider for the rows of a stored table or view. `name` is its name in the

@@ -25,6 +25,7 @@ use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::failure::{Phase, failure};
+use super::join_lookups::LookUpJoins;
 use super::limits::disk::QueryDisk;
 use super::limits::memory::QueryMemory;
 use super::limits::sorted_joins::SortJoins;
@@ -222,7 +223,8 @@ impl QueryEngine {
 }
 
 /// Returns the configuration of DataFusion. `rules` optimize physical plans.
-fn session_state(rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>) -> SessionState {
+fn session_state(mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>) -> SessionState {
+    rules.push(Arc::new(LookUpJoins));
     let no_disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
     let runtime = RuntimeEnvBuilder::new()
         .with_disk_manager_builder(no_disk)

@@ -24,6 +24,7 @@ use super::failure::{Phase, refusal};
 use super::functions::arithmetic;
 use super::limits::constants;
 use super::rewrite::whole_literals;
+use super::syntax::whole_rows::{self, EXCLUDED};
 use super::syntax::{literal, result_names};
 use super::values::{convert, domains, lists, wire_types};
 use crate::session::{Param, Session};
@@ -271,12 +272,45 @@ impl QueryEngine {
         }
     }
 
+    /// Compiles an expression of RETURNING, like [`QueryEngine::compile`]. The table's name, or its
+    /// alias, stands for the whole row.
+    pub fn compile_returned(
+        &self,
+        (table, alias): (&Table, Option<&str>),
+        expr: &ast::Expr,
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> Result<CompiledExpr> {
+        if let Some(compiled) = compile_simple(table, expr, params)? {
+            return Ok(compiled);
+        }
+        let scope = Scope::aliased(table, alias)?;
+        self.compile_with_rows(&scope, None, expr, session, params)
+    }
+
+    /// Same as [`QueryEngine::compile_in`], but the names of the tables and `other_row` stand for
+    /// whole rows.
+    pub(super) fn compile_with_rows(
+        &self,
+        scope: &Scope,
+        other_row: Option<&str>,
+        expr: &ast::Expr,
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> Result<CompiledExpr> {
+        let mut replaced = expr.clone();
+        whole_rows::replace_names_in(&mut replaced, &scope.schema, other_row);
+        let mut compiled = self.compile_in(scope, &replaced, session, params)?;
+        compiled.name = result_names::of_expr(expr);
+        Ok(compiled)
+    }
+
     /// Compiles an expression of ON CONFLICT DO UPDATE, like [`QueryEngine::compile`]. Its rows
     /// have the values of the stored row, followed by those of the row proposed for insertion,
     /// which SQL calls `excluded`.
     pub fn compile_upsert(
         &self,
-        table: &Table,
+        (table, alias): (&Table, Option<&str>),
         expr: &ast::Expr,
         session: &Session<'_>,
         params: &[Param],
@@ -286,7 +320,10 @@ impl QueryEngine {
         rename_excluded(&mut renamed);
         match compile_simple(table, &renamed, params)? {
             Some(compiled) => Ok(compiled),
-            None => self.compile_in(&Scope::upsert(table)?, &renamed, session, params),
+            None => {
+                let scope = Scope::upsert(table, alias)?;
+                self.compile_with_rows(&scope, Some(EXCLUDED), &renamed, session, params)
+            }
         }
     }
 

@@ -25,15 +25,13 @@ use super::limits::{expansion, results};
 use super::relations::sql_planner;
 use super::rewrite::domains::Constraint;
 use super::rewrite::{self, conversion, guard, implicit_times, records, relative_times};
+use super::syntax::whole_rows::EXCLUDED;
 use super::syntax::{copies, idioms, params};
 use super::tables::stored_rows;
 use super::values::{convert, domains};
 use crate::session::{Entropy, Param, Session};
 use crate::visitors::visit_expressions_mut;
 use crate::{names, parse, time_zone, work};
-
-/// The name of the row proposed for insertion in ON CONFLICT DO UPDATE.
-const EXCLUDED: &str = "excluded";
 
 /// Plans the expressions of a statement.
 #[derive(Clone, Copy)]
@@ -158,13 +156,18 @@ impl Scope {
 
     /// Returns a scope with the columns of a table.
     pub fn table(table: &Table) -> Result<Scope> {
-        Scope::new(table, table_fields(table))
+        Scope::aliased(table, None)
+    }
+
+    /// Returns a scope with the columns of a table that may have an alias.
+    pub fn aliased(table: &Table, alias: Option<&str>) -> Result<Scope> {
+        Scope::new(table, table_fields(table, alias))
     }
 
     /// Returns a scope with the columns of the stored row, followed by those of the row proposed
     /// for insertion.
-    pub fn upsert(table: &Table) -> Result<Scope> {
-        let mut fields = table_fields(table);
+    pub fn upsert(table: &Table, alias: Option<&str>) -> Result<Scope> {
+        let mut fields = table_fields(table, alias);
         for column in &table.columns {
             // Give these columns special names without a qualifier. A name without a qualifier in
             // the statement then refers to the stored row, as in SQLite. PostgreSQL refuses it.
@@ -205,8 +208,11 @@ impl Scope {
     }
 }
 
-fn table_fields(table: &Table) -> Vec<(Option<TableReference>, FieldRef)> {
-    let qualifier = TableReference::partial(table.namespace.as_str(), table.name.as_str());
+fn table_fields(table: &Table, alias: Option<&str>) -> Vec<(Option<TableReference>, FieldRef)> {
+    let qualifier = match alias {
+        Some(alias) => TableReference::bare(alias),
+        None => TableReference::partial(table.namespace.as_str(), table.name.as_str()),
+    };
     let schema = stored_rows::schema_of(table);
     schema
         .fields()

@@ -289,7 +289,7 @@ impl QueryEngine {
         session: &Session<'_>,
         params: &[Param],
     ) -> types::Result<CompiledExpr> {
-        self.compile_in(&columns.scope, expr, session, params)
+        self.compile_with_rows(&columns.scope, None, expr, session, params)
     }
 }
 

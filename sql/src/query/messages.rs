@@ -45,6 +45,26 @@ const STARTS: &[(&str, &str)] = &[
         "not supported: a subquery or row in this position",
     ),
     (
+        "There is only support Literal types for field",
+        "not supported: this argument of a window function, unless it is a constant",
+    ),
+    (
+        "Unsupported LIMIT expression",
+        "not supported: a LIMIT that is not a constant or a parameter",
+    ),
+    (
+        "Unsupported OFFSET expression",
+        "not supported: an OFFSET that is not a constant or a parameter",
+    ),
+    (
+        "Correlated scalar subquery ",
+        "not supported: this form of a subquery that uses columns of an outer query",
+    ),
+    (
+        "In/Exist/SetComparison subquery can only be used",
+        "not supported: IN, EXISTS, ANY or ALL with a subquery in this position",
+    ),
+    (
         "Unnest should be rewritten",
         "not supported: a set-returning function in this position",
     ),

@@ -25,6 +25,7 @@
 //! - [`context`] resolves names for DataFusion's planner, [`relations`] calls the planner,
 //!   [`views`] plans the queries of views, and [`planned_keys`] plans the keys of tables.
 //!   [`grouped_keys`] plans queries that group rows by a primary key.
+//! - [`join_lookups`] lets joins find rows by their keys.
 //! - [`explained`] shows the plans of queries.
 //! - [`running`] runs queries, and [`streamed`] returns their rows piece by piece. [`new_tables`]
 //!   runs those whose results become tables.
@@ -32,6 +33,7 @@
 //! - [`pg_typeof`] names the types of expressions.
 //! - [`with_tables`] contains the rows of a statement's WITH queries that have already run.
 
+mod assignment;
 mod conditions;
 mod context;
 mod describe;
@@ -43,6 +45,7 @@ mod expressions;
 mod failure;
 mod functions;
 mod grouped_keys;
+mod join_lookups;
 mod joined;
 mod limits;
 mod locked_tables;
@@ -71,12 +74,14 @@ mod values;
 mod views;
 mod with_tables;
 
+pub(crate) use assignment::assign;
 pub use engine::QueryEngine;
 pub use eval::CompiledExpr;
 pub(crate) use explained::plan_as_rows;
 pub use joined::{Joined, JoinedColumns, JoinedRow, has_window};
 pub use limits::disk::QueryDisk;
 pub use locked_tables::LockedTable;
+pub use new_tables::Declared;
 pub use over_rows::Relation;
 pub use parquet_reader::ParquetReader;
 pub use parquet_writer::ParquetWriter;
@@ -90,6 +95,7 @@ pub(crate) use postgres::quote_ident;
 pub(crate) use scan::has_subquery;
 pub use scan::{Chunk, ChunkSize, Keep, StoredRow, TargetRows, found_key, rows_from};
 pub use streamed::{ArrowWriter, Portion, RowStream};
+pub(crate) use syntax::arrays::with_element;
 pub(crate) use syntax::ctid::is_used as uses_ctid;
 pub(crate) use syntax::result_names::item as result_item;
 pub(crate) use syntax::using::constraint as join_constraint;

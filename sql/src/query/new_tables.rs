@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::Field;
 use datafusion::common::Column;
+use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast;
 use storage::Snapshot;
+use types::schema::TextLength;
 use types::value::DataType;
 use types::{Error, ErrorCode};
 
@@ -14,14 +16,41 @@ use super::engine::{QueryEngine, result_columns};
 use super::postgres::RECORD;
 use super::rewrite::conversion::is_conversion;
 use super::syntax::params;
+use super::tables::provider::StoredTable;
 use super::values::convert::{self, TYPE_KEY};
 use super::values::lists;
-use crate::answer::Rows;
+use crate::answer::{ResultColumn, Rows};
 use crate::failure::Result;
 use crate::session::{Param, Session};
 use crate::work;
 
+/// The length and the precision of a column in a new table or view.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Declared {
+    /// The length of a VARCHAR(n) or CHAR(n).
+    pub length: Option<TextLength>,
+    /// The precision of a type such as TIMESTAMP(n).
+    pub second_digits: Option<u8>,
+}
+
 impl QueryEngine {
+    /// Returns the columns of a new view with this query.
+    ///
+    /// # Errors
+    /// Those of [`QueryEngine::columns`].
+    pub async fn columns_for_view(
+        &self,
+        read: Arc<dyn Snapshot>,
+        query: &ast::Query,
+        session: &Session<'_>,
+    ) -> Result<Vec<(ResultColumn, Declared)>> {
+        work::long()?;
+        let planned = self.plan_query(&read, query, session, &[]).await?;
+        let columns = result_columns(&planned.logical, query);
+        let declared = all_declared(&planned.logical, &columns);
+        Ok(columns.into_iter().zip(declared).collect())
+    }
+
     /// Returns the rows of a query for a new table, which gets the columns of the result. Runs the
     /// query as [`QueryEngine::select`] does.
     ///
@@ -34,7 +63,7 @@ impl QueryEngine {
         query: &ast::Query,
         session: &Session<'_>,
         params: &[Param],
-    ) -> Result<Rows> {
+    ) -> Result<(Rows, Vec<Declared>)> {
         work::long()?;
         params::check_count(params::highest(query)?, params)?;
         let planned = self.plan_query(&read, query, session, params).await?;
@@ -54,14 +83,65 @@ impl QueryEngine {
                 && !has_declared_digits(&planned.logical, *at)
         };
         let calculated: Vec<usize> = (0..columns.len()).filter(is_calculated).collect();
+        let declared = all_declared(&planned.logical, &columns);
         let running = self.run(planned.logical, planned.physical, columns, session.user);
         let mut rows = running.await?;
         // Rows that are inserted later can have other digits, as in PostgreSQL.
         for at in calculated {
             rows.columns[at].data_type = DataType::Numeric(None);
         }
-        Ok(rows)
+        Ok((rows, declared))
     }
+}
+
+fn all_declared(plan: &LogicalPlan, columns: &[ResultColumn]) -> Vec<Declared> {
+    let of_column = |(at, column): (usize, &ResultColumn)| {
+        let declared = declared(plan, at, column.data_type).unwrap_or_default();
+        let length = declared.length;
+        let varchar = length.filter(|length| matches!(length, TextLength::Varchar(_)));
+        Declared {
+            length: column.char_length.map(TextLength::Char).or(varchar),
+            ..declared
+        }
+    };
+    columns.iter().enumerate().map(of_column).collect()
+}
+
+/// Returns the length and the precision of the table's column from which the values of a result
+/// column with this type come unchanged. Returns `None` if there is no such column.
+fn declared(plan: &LogicalPlan, at: usize, of: DataType) -> Option<Declared> {
+    let column = match plan {
+        LogicalPlan::TableScan(scan) => {
+            let provider = source_as_provider(&scan.source).ok()?;
+            let table = provider.downcast_ref::<StoredTable>()?.definition();
+            let column = table.column_named(plan.schema().field(at).name())?;
+            // The plan does not show casts of these types that only remove the length or precision.
+            let may_be_cast = matches!(of, DataType::Array(_) | DataType::Interval);
+            return (column.data_type == of && !may_be_cast).then_some(Declared {
+                length: column.length,
+                second_digits: column.second_digits,
+            });
+        }
+        LogicalPlan::SubqueryAlias(alias) => return declared(&alias.input, at, of),
+        LogicalPlan::Union(union) => {
+            let mut inputs = union.inputs.iter().map(|input| declared(input, at, of));
+            let first = inputs.next()?;
+            return first.filter(|_| inputs.all(|other| other == first));
+        }
+        LogicalPlan::RecursiveQuery(_) => return None,
+        LogicalPlan::Projection(projection) => {
+            let mut expr = &projection.expr[at];
+            while let Expr::Alias(alias) = expr {
+                expr = &alias.expr;
+            }
+            expr.try_as_col()?.clone()
+        }
+        _ => Column::from(plan.schema().qualified_field(at)),
+    };
+    plan.inputs().into_iter().find_map(|input| {
+        let at = input.schema().maybe_index_of_column(&column)?;
+        declared(input, at, of)
+    })
 }
 
 /// Returns true if the values of a column come unchanged from the column of a table, or from a

@@ -16,7 +16,8 @@ use super::failure::{Phase, failure};
 use super::limits::{expansion, recursion, results, tables, windows};
 use super::rewrite::correlated::{self, Subqueries};
 use super::rewrite::{
-    self, expanded_rows, guard, implicit_times, json_groups, multisets, records, volatile,
+    self, expanded_rows, grouping_id, guard, implicit_times, json_groups, multisets, records,
+    subquery_columns, volatile,
 };
 use super::syntax::{ctid, params, result_names, set_functions};
 use super::tables::index_order;
@@ -132,6 +133,7 @@ impl QueryEngine {
             None => plan,
         };
         let plan = expanded_rows::plan(set_functions::plan(multisets::plan(plan)?)?)?;
+        let plan = subquery_columns::plan(grouping_id::hide(plan)?)?;
         let plan = correlated::plan(plan, subqueries)?;
         // The analyzer determines the final types of columns, because those of a UNION or CASE
         // depend on all branches. So `pg_typeof` is evaluated last.

@@ -12,9 +12,9 @@ use super::grouped_keys::{self, KeyContext};
 use super::limits::{expansion, grouping_sets, recursion, repeated_queries, tables, with_queries};
 use super::rewrite::{outer_aggregates, outer_rows};
 use super::syntax::{
-    calls, cast_names, group_by, hidden_names, idioms, outer_names, recursive_queries,
-    repeated_columns, result_names, set_functions, table_names, using, value_lists, whole_rows,
-    with_ties,
+    calls, cast_names, distinct_on, group_by, hidden_names, idioms, lag_defaults, outer_names,
+    recursive_queries, repeated_columns, result_names, set_functions, table_names, using,
+    value_lists, whole_rows, with_ties,
 };
 use crate::work;
 
@@ -27,6 +27,8 @@ pub fn plan(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalP
     with_queries::check(&bound)?;
     hidden_names::rename(&mut bound);
     with_ties::translate(&mut bound).map_err(refused)?;
+    distinct_on::translate(&mut bound).map_err(refused)?;
+    lag_defaults::translate(&mut bound).map_err(refused)?;
     group_by::expand(&mut bound).map_err(refused)?;
     grouping_sets::check(&bound)?;
     group_by::replace_numbers(&mut bound).map_err(refused)?;

@@ -14,6 +14,7 @@ use super::texts::{self, TypeNames};
 use crate::catalog::Catalog;
 use crate::failure::Result;
 use crate::names::full_name;
+use crate::parse::default_sequences;
 use crate::sequences::split_name;
 
 /// The tables to create again, and their new name.
@@ -235,10 +236,12 @@ impl<'a> Objects<'a> {
     /// independently.
     fn select_default_sequences(&mut self) -> Result<()> {
         for table in &self.tables {
+            let mut used = Vec::new();
             for column in &table.original.columns {
-                let Some(DefaultExpr::NextVal(text)) = &column.default else {
-                    continue;
-                };
+                let names = default_sequences(column.default.as_ref())?;
+                used.extend(names.into_iter().map(|name| (column, name)));
+            }
+            for (column, text) in &used {
                 if self.sequences.contains_key(text) {
                     continue;
                 }

@@ -10,6 +10,7 @@ use super::names::{FullName, identifier, identifiers, literal, missing};
 use super::objects::{NewTable, Objects};
 use crate::catalog::sequence_position;
 use crate::failure::Result;
+use crate::parse::rename_sequences;
 use crate::query::cast::column_type;
 use crate::query::{access_level, column_default, index_keys};
 
@@ -140,6 +141,15 @@ impl Objects<'_> {
                 let new = self.sequences.get(text);
                 let new = new.ok_or_else(|| missing("sequence", text))?;
                 format!("DEFAULT nextval({})", literal(&new.name.text()))
+            }
+            Some(expression @ DefaultExpr::Expression(_)) => {
+                let mut expression = expression.clone();
+                let new_name = |text: &str| self.sequences.get(text).map(|new| new.name.text());
+                rename_sequences(&mut expression, new_name)?;
+                match expression {
+                    DefaultExpr::Expression(renamed) => format!("DEFAULT {renamed}"),
+                    _ => format!("DEFAULT {default}"),
+                }
             }
             _ => format!("DEFAULT {default}"),
         };

@@ -125,6 +125,8 @@ pub struct ColumnDefinition {
     pub data_type: DataType,
     /// True if the column was declared as FLOAT, which is stored as a DOUBLE.
     pub is_float: bool,
+    /// True if the type is JSONB or an array of it.
+    pub is_jsonb: bool,
     /// The length of a VARCHAR(n) or CHAR(n).
     pub length: Option<TextLength>,
     /// The precision of a TIMESTAMP(n), TIMESTAMPTZ(n) or TIME(n).
@@ -273,6 +275,8 @@ pub enum TableChange {
         name: String,
         /// True for IF EXISTS: a missing object is not an error.
         if_exists: bool,
+        /// CASCADE. Also drops the foreign keys that reference the constraint.
+        cascade: bool,
     },
     /// DROP COLUMN. Also drops the indexes and constraints that contain the column.
     Drop {
@@ -280,7 +284,7 @@ pub enum TableChange {
         column: String,
         /// True for IF EXISTS: a missing object is not an error.
         if_exists: bool,
-        /// CASCADE. Also drops the generated columns and views that use the column.
+        /// CASCADE. Also drops the generated columns, views and foreign keys that use the column.
         cascade: bool,
     },
     /// RENAME COLUMN.
@@ -384,6 +388,8 @@ pub struct TypeChange {
     pub data_type: DataType,
     /// True if the new type is FLOAT, which is stored as a DOUBLE.
     pub is_float: bool,
+    /// True if the type is JSONB or an array of it.
+    pub is_jsonb: bool,
     /// The length of a VARCHAR(n) or CHAR(n).
     pub length: Option<TextLength>,
     /// The precision of a TIMESTAMP(n), TIMESTAMPTZ(n) or TIME(n).

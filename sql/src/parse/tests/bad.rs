@@ -145,9 +145,9 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
         "there is no parameter $1",
     ),
     (
-        "CREATE TABLE t (a TEXT DEFAULT 'a' || nextval('s'))",
+        "CREATE TABLE t (a TEXT DEFAULT nextval('a' || 's'))",
         (1, 32),
-        "use nextval alone",
+        "nextval with a computed name",
     ),
     (
         "CREATE TABLE t (a INT DEFAULT 1 GENERATED ALWAYS AS (2) STORED)",

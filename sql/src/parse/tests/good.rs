@@ -664,6 +664,7 @@ fn tables_are_altered_and_indexed() {
                 name: column(),
                 data_type: DataType::Int,
                 is_float: false,
+                is_jsonb: false,
                 length: None,
                 second_digits: None,
                 type_name: None,

@@ -4,6 +4,7 @@ use types::ids::{ColumnId, JobId};
 use types::job::JobWork;
 use types::limits::ROWS_AT_ONCE_MAX;
 use types::schema::{Check, CheckTime, Index, Table};
+use types::value::Value;
 
 use super::Edit;
 use crate::failure::Result;
@@ -12,24 +13,24 @@ use crate::plan::constraints::{add_check, has_constraint, index_name, violated_b
 use crate::plan::context::{Context, failed, invalid};
 use crate::plan::draft::Plan;
 use crate::plan::edits::Edits;
-use crate::plan::expressions::{columns_in, compile_check};
+use crate::plan::expressions::{columns_in, compile_check, uses_row};
 use crate::plan::foreign_keys::{add_foreign_key, check_unused};
 use crate::plan::indexes::IndexBuilder;
 use crate::plan::prepared::first_violation;
 use crate::plan::references::check_rows;
+use crate::plan::whole::Large;
 use crate::plan::{indexes, jobs};
 use crate::statement::{
     AlterTable, CheckConstraint, CreateIndex, ForeignKeyConstraint, IndexKey, IndexedValue,
     TableChange, TableConstraint, UniqueConstraint,
 };
-use crate::time_zone;
+use crate::{time_zone, work};
 
 /// Returns the plan that creates the index for a new foreign key of a large table. A background job
 /// builds it. The statement has to be planned again after that.
 ///
 /// # Errors
-/// `INVALID_INPUT` if the statement has other changes, or if each user has their own rows in the
-/// table.
+/// `INVALID_INPUT` if each user has their own rows in the table.
 pub fn index_first(context: &Context<'_>, table: &Table, alter: &AlterTable) -> Result<Plan> {
     let key = match alter.changes.as_slice() {
         [TableChange::AddConstraint(TableConstraint::ForeignKey(key))]
@@ -82,6 +83,63 @@ impl Edit<'_> {
         }
     }
 
+    /// Adds the constraints of the last column, which is new. `common` is its value if all existing
+    /// rows have the same one.
+    pub fn add_constraints(
+        &mut self,
+        constraints: &[TableConstraint],
+        common: Option<&Value>,
+    ) -> Result<bool> {
+        // If a job failed, the column would stay without its constraint. So use one only for an
+        // index of NULLs, which cannot fail.
+        let cannot_fail = matches!(
+            (constraints, common),
+            ([TableConstraint::Unique(unique)], Some(Value::Null)) if !unique.nulls_not_distinct
+        );
+        if !cannot_fail {
+            self.large = Large::AtOnce;
+        }
+        for constraint in constraints {
+            if self.has_new_rows {
+                let message = "a new column with PRIMARY KEY cannot have other constraints if the \
+                               table has rows; add the column first, and then run ADD CONSTRAINT";
+                return Err(invalid(message).into());
+            }
+            match (constraint, common) {
+                (TableConstraint::Check(check), Some(value)) => {
+                    self.add_column_check(check, value)?;
+                }
+                _ => {
+                    self.add_constraint(constraint)?;
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds a CHECK constraint of the last column, in which all existing rows have this value. If
+    /// the condition uses no other column, one row stands for all, so the table can have any size.
+    fn add_column_check(&mut self, constraint: &CheckConstraint, value: &Value) -> Result<()> {
+        add_check(self.context, &mut self.table, constraint)?;
+        let (table, at) = (&self.table, self.table.checks.len() - 1);
+        let check = &table.checks[at];
+        let new = table.columns.last().map(|column| column.id);
+        let uses_only_new = columns_in(table, &check.condition)?.into_iter().eq(new)
+            && !uses_row(table, &check.condition)?;
+        if uses_only_new {
+            let mut row = vec![Value::Null; table.columns.len() - 1];
+            row.push(value.clone());
+            let compile = || compile_check(self.context, table, &check.condition);
+            match first_violation(&time_zone::in_utc(compile)?, &[&row]) {
+                Ok(None) => return Ok(()),
+                Ok(Some(_)) => return self.expect_no_rows(violated_by_rows(table, &check.name)),
+                // The condition fails for the value, which is an error only if there are rows.
+                Err(_) => {}
+            }
+        }
+        self.check_rows(at, ("ADD COLUMN", ""))
+    }
+
     /// Adds a constraint, and checks the existing rows unless it is NOT VALID. Returns its name.
     fn add_check(&mut self, constraint: &CheckConstraint) -> Result<String> {
         add_check(self.context, &mut self.table, constraint)?;
@@ -106,7 +164,7 @@ impl Edit<'_> {
         edits.write(&mut self.draft);
         let columns = constraint.columns.join(", ");
         if let Some(index) = index {
-            let rows = self.all_rows(ADD)?;
+            let rows = self.all_rows()?;
             let Some(rows) = rows else {
                 let is_alike = |other: &&Index| {
                     other.columns == index.columns && other.is_plain() && !other.all_owners
@@ -134,7 +192,7 @@ impl Edit<'_> {
     /// starts a background job that does so. `change` is the change of ALTER TABLE in two parts:
     /// its keywords and the rest.
     fn check_rows(&mut self, at: usize, change: (&str, &str)) -> Result<()> {
-        let rows = self.all_rows(change.0)?;
+        let rows = self.all_rows()?;
         let Some(rows) = rows else {
             self.table.checks[at].checked_by = Some(self.start_check(change)?);
             return Ok(());
@@ -143,8 +201,11 @@ impl Edit<'_> {
         let compile = || compile_check(self.context, &self.table, &check.condition);
         let condition = time_zone::in_utc(compile)?;
         let rows: Vec<_> = rows.iter().map(|row| row.values.as_slice()).collect();
-        if first_violation(&condition, &rows)?.is_some() {
-            return Err(violated_by_rows(&self.table, &check.name).into());
+        for rows in rows.chunks(ROWS_AT_ONCE_MAX) {
+            work::step(rows.len())?;
+            if first_violation(&condition, rows)?.is_some() {
+                return Err(violated_by_rows(&self.table, &check.name).into());
+            }
         }
         self.table.checks[at].not_valid = false;
         Ok(())
@@ -152,7 +213,7 @@ impl Edit<'_> {
 
     /// Does the same as [`Edit::check_rows`] for a foreign key.
     fn check_references(&mut self, at: usize, change: (&str, &str)) -> Result<()> {
-        let rows = self.all_rows(change.0)?;
+        let rows = self.all_rows()?;
         let Some(rows) = rows else {
             self.table.foreign_keys[at].checked_by = Some(self.start_check(change)?);
             return Ok(());
@@ -238,7 +299,14 @@ impl Edit<'_> {
             condition: None,
         };
         let (draft, table, rows) = (&mut self.draft, &mut self.table, self.rows.clone());
-        indexes::add(self.context, draft, table, (&name, &create), rows)?;
+        indexes::add(
+            self.context,
+            draft,
+            table,
+            (&name, &create),
+            rows,
+            self.large,
+        )?;
         if let Some(index) = table.indexes.last_mut() {
             index.deferrable = constraint.deferrable;
         }
@@ -298,7 +366,7 @@ impl Edit<'_> {
         if let Some(at) = table.indexes.iter().position(is_unique) {
             let index = table.indexes.remove(at);
             check_unused(self.context, table, &index)?;
-            self.remove_index(&index)?;
+            indexes::remove(&mut self.draft, table, &index);
             return Ok(true);
         }
         if table.has_primary_key() && name == table.key_name() {

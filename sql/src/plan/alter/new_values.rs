@@ -4,34 +4,35 @@ use std::sync::Arc;
 
 use storage::keys::catalog as keys;
 use types::ids::Version;
-use types::limits::ROWS_AT_ONCE_MAX;
 use types::row;
-use types::schema::{Column, DefaultExpr, Table};
+use types::schema::{Column, Table};
 use types::sequence::{Sequence, SequenceOwner};
 use types::value::Value;
 
-use super::{Edit, combined};
+use super::Edit;
 use crate::catalog::{Found, PROVISIONAL_INDEX};
 use crate::failure::Result;
+use crate::parse::default_sequences;
 use crate::plan::column_sequences::{default_of, new_of_column, put_new};
 use crate::plan::context::{invalid, no_namespace};
+use crate::plan::draft::within_envelope;
 use crate::plan::rows::RowWriter;
-use crate::plan::whole;
+use crate::plan::whole::{self, Large};
 use crate::query::{StoredRow, cast};
 use crate::sequences::ended;
-use crate::statement::{ColumnSequence, SequenceOptions};
+use crate::statement::{ColumnSequence, SequenceOptions, TableChange};
 use crate::work;
 
 impl<'a> Edit<'a> {
     /// Returns all rows, with the values that the statement has computed so far. Returns `None` if
-    /// there are too many. `what` is the change that needs them.
-    pub fn all_rows(&mut self, what: &str) -> Result<Option<Vec<StoredRow>>> {
+    /// a background job must process them.
+    pub fn all_rows(&mut self) -> Result<Option<Vec<StoredRow>>> {
         match &self.rows {
             Some(rows) => {
                 work::step(rows.len())?;
                 Ok(Some(rows.clone()))
             }
-            None => whole::all_rows(self.context, &mut self.draft, &self.table, what),
+            None => whole::all_rows(self.context, &mut self.draft, &self.table, self.large),
         }
     }
 
@@ -61,9 +62,6 @@ impl<'a> Edit<'a> {
     /// Computes the values of the last column in all rows. `sequence` is the column's new sequence,
     /// which is stored after that.
     pub fn fill(&mut self, sequence: Option<Sequence>) -> Result<()> {
-        if self.has_new_rows {
-            return Err(combined("ADD COLUMN").into());
-        }
         if let Some(job) = self.table.jobs().next() {
             // Wait for a job that builds an index. The job skips rows that were written after its
             // start, because ordinary writes add the index entries themselves. Rewriting the rows
@@ -73,18 +71,14 @@ impl<'a> Edit<'a> {
         }
         let at = self.table.columns.len() - 1;
         let column = self.table.columns[at].clone();
-        let hint = "add the column without this default, UPDATE the rows, then SET DEFAULT";
-        if sequence.is_none() && matches!(column.default, Some(DefaultExpr::NextVal(_))) {
-            let message = format!("a new column cannot use an existing sequence; {hint}");
-            return Err(invalid(message).into());
+        if sequence.is_none() && !default_sequences(column.default.as_ref())?.is_empty() {
+            self.check_sequences_stay()?;
+            // A statement that starts again on another thread would skip numbers.
+            work::long()?;
         }
-        let Some(mut rows) = self.all_rows("ADD COLUMN")? else {
-            let message = format!(
-                "the table has more than {ROWS_AT_ONCE_MAX} rows, so a new column cannot have a \
-                 different value in each of them; {hint}"
-            );
-            return Err(invalid(message).into());
-        };
+        // No job can compute the values.
+        self.large = Large::AtOnce;
+        let mut rows = self.all_rows()?.unwrap_or_default();
         let writer = self.writer()?;
         if column.generated.is_some() {
             let mut values: Vec<_> = rows.iter().map(|row| row.values.clone()).collect();
@@ -107,6 +101,7 @@ impl<'a> Edit<'a> {
             put_new(&mut self.draft, &sequence);
         } else {
             for row in &mut rows {
+                work::step(1)?;
                 row.values[at] = writer.assign(writer.default(at)?, at)?;
             }
         }
@@ -118,6 +113,20 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
+    /// Returns `INVALID_INPUT` if the statement may change a sequence. A new column would take its
+    /// numbers from the sequence as it was before.
+    fn check_sequences_stay(&self) -> Result<()> {
+        let may_change = |change: &TableChange| {
+            matches!(change, TableChange::Identity { .. } | TableChange::Type(_))
+        };
+        if !self.changes.iter().any(may_change) {
+            return Ok(());
+        }
+        let message = "a new column cannot use an existing sequence if the statement also changes \
+                       a type or an identity; use separate statements";
+        Err(invalid(message).into())
+    }
+
     /// Writes the rows for which the statement has computed values.
     pub fn write_rows(&mut self) -> Result<()> {
         let Some(rows) = self.rows.take() else {
@@ -126,9 +135,12 @@ impl<'a> Edit<'a> {
         let writer = self.writer()?;
         let values = rows.iter().flat_map(|row| &row.values);
         self.draft.require_values(values);
+        let mut bytes = 0;
         for stored in rows {
             let written_at = row::written_at(&stored.row).unwrap_or_default();
             let row = writer.encode(&stored.values, written_at)?;
+            bytes += stored.key.len() + row.len();
+            within_envelope(bytes)?;
             self.draft.put(stored.key, row);
         }
         Ok(())

@@ -39,7 +39,7 @@ impl Edit<'_> {
             return Ok(table.key_name());
         }
         let retyping = Retyping::of_key(self.context, table, key)?;
-        self.copy_rows(retyping, "ADD PRIMARY KEY")?;
+        self.copy_rows(retyping)?;
         Ok(self.table.key_name())
     }
 
@@ -66,7 +66,7 @@ impl Edit<'_> {
             name: None,
         };
         let retyping = Retyping::of_key(self.context, table, none)?;
-        self.copy_rows(retyping, "DROP CONSTRAINT")?;
+        self.copy_rows(retyping)?;
         Ok(true)
     }
 

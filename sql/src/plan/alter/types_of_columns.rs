@@ -7,7 +7,8 @@ use super::Edit;
 use crate::failure::Result;
 use crate::plan::draft::json;
 use crate::plan::retype::Retyping;
-use crate::plan::{type_users, whole};
+use crate::plan::type_users;
+use crate::plan::whole::{self, Large};
 use crate::statement::TypeChange;
 
 impl Edit<'_> {
@@ -26,8 +27,13 @@ impl Edit<'_> {
         }
         if !wider.is_empty() {
             self.next_version();
+            // A job that fails for another column could not undo these changes.
+            self.large = Large::AtOnce;
         }
-        let retyping = Retyping::new(self.context, &self.table, &changes, &self.required)?;
+        for change in &changes {
+            self.keep_types_of_literals(change)?;
+        }
+        let retyping = Retyping::new(self.context, &self.table, &changes)?;
         let Some(retyping) = retyping else {
             return Ok(!wider.is_empty());
         };
@@ -36,13 +42,13 @@ impl Edit<'_> {
             self.waits_for = Some(job);
             return Ok(false);
         }
-        self.copy_rows(retyping, "ALTER COLUMN TYPE")?;
+        self.copy_rows(retyping)?;
         Ok(true)
     }
 
     /// Changes the definition of the table and copies all rows, or starts a background job that
     /// does both. No other job may be working on the table.
-    pub fn copy_rows(&mut self, retyping: Retyping, what: &str) -> Result<()> {
+    pub fn copy_rows(&mut self, retyping: Retyping) -> Result<()> {
         let after = retyping.definition(&self.table);
         // Register the new types now, because a job stores the new definition only at its end.
         type_users::register(self.context, &mut self.draft, &after)?;
@@ -56,13 +62,13 @@ impl Edit<'_> {
         })?;
         let rows = match self.rows.take() {
             Some(rows) => Some(rows),
-            None => whole::all_rows(self.context, &mut self.draft, &before, what)?,
+            None => whole::all_rows(self.context, &mut self.draft, &before, self.large)?,
         };
         self.has_new_rows = rows.as_ref().is_none_or(|rows| !rows.is_empty());
         match rows {
             Some(rows) => {
                 let (draft, after) = (&mut self.draft, &mut self.table);
-                // If this updates the foreign keys of other tables, refuse later changes too. A new
+                // If this updates the foreign keys of other tables, end the part too. A new
                 // foreign key to such a table would overwrite it with its old definition.
                 self.has_new_rows |= retyping.write(self.context, draft, &before, after, rows)?;
                 let key = keys::table_version(self.table.id, self.table.schema_version);

@@ -282,17 +282,16 @@ fn lookups_use_an_index_if_its_first_column_is_given() {
     let ranges = |condition: &str| {
         let sql = format!("EXPLAIN SELECT id FROM t WHERE {condition}");
         let plan = database.texts("root", &sql).join(" ");
-        let (_, rest) = plan
-            .split_once("key_ranges=")
-            .unwrap_or_else(|| panic!("{plan}"));
+        let (_, rest) = plan.split_once("key_ranges=")?;
         let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
-        digits.parse::<usize>().unwrap()
+        Some(digits.parse::<usize>().unwrap())
     };
-    assert_eq!(ranges("a = 'v5' AND b = 5"), 1);
-    assert_eq!(ranges("b = 5"), 5);
-    assert_eq!(ranges("b = 5 AND a LIKE 'v1%'"), 5);
-    assert_eq!(ranges("a IN ('v5', 'v6')"), 2);
-    assert_eq!(ranges("a LIKE 'v1%'"), 1, "all rows");
+    assert_eq!(ranges("a = 'v5' AND b = 5"), Some(1));
+    assert_eq!(ranges("b = 5"), Some(5));
+    assert_eq!(ranges("b = 5 AND a LIKE 'v1%'"), Some(5));
+    assert_eq!(ranges("a IN ('v5', 'v6')"), Some(2));
+    assert_eq!(ranges("a LIKE 'v3%'"), Some(11));
+    assert_eq!(ranges("a LIKE '%1'"), None, "all rows");
     for (condition, ids) in [
         ("a = 'v5' AND b = 5", vec!["5"]),
         ("b = 5", vec!["5", "12", "19", "26", "33"]),
@@ -340,7 +339,7 @@ fn a_primary_key_stays_while_others_need_it() {
             "ALTER TABLE p DROP CONSTRAINT p_pkey",
             "a foreign key of table c needs it",
         ),
-        ("ALTER TABLE p DROP id", "is in the primary key"),
+        ("ALTER TABLE p DROP id", "a foreign key of table c needs it"),
         (
             "ALTER TABLE c DROP CONSTRAINT c_pkey",
             "foreign key c_a_fkey uses it to find rows",
@@ -351,7 +350,7 @@ fn a_primary_key_stays_while_others_need_it() {
         ),
         (
             "ALTER TABLE s DROP id, ADD PRIMARY KEY (v)",
-            "is in the primary key",
+            "the messages of a topic contain it",
         ),
     ] {
         let error = database.refused("root", statement);

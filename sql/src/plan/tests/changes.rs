@@ -182,12 +182,8 @@ fn the_type_of_a_column_can_be_changed() {
         ),
         ("ALTER TABLE t ALTER b TYPE INT, ALTER b TYPE TEXT", "twice"),
         (
-            "ALTER TABLE t ALTER b TYPE INT, ADD CHECK (b > 0)",
-            "cannot be combined",
-        ),
-        (
-            "ALTER TABLE t ALTER b TYPE INT, ADD c UUID NOT NULL DEFAULT gen_random_uuid()",
-            "cannot be combined",
+            "ALTER TABLE t ALTER b TYPE INT, ADD CHECK (b > 1000)",
+            "is violated by some row",
         ),
     ] {
         let error = database.refused("root", statement);
@@ -267,8 +263,8 @@ fn a_job_changes_the_types_of_a_large_table() {
         database.texts("ann", "SELECT a FROM large WHERE id = 5000000000"),
         ["x"]
     );
-    let error = database.refused("root", "ALTER TABLE large ALTER id TYPE TEXT, ADD b INT");
-    assert!(error.message.contains("must be the only change"), "{error}");
+    let several = database.plan("root", "ALTER TABLE large ALTER id TYPE TEXT, ADD b INT");
+    assert_eq!(several.unwrap().job, None);
 }
 
 #[test]

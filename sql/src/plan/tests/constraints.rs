@@ -90,12 +90,25 @@ fn tables_with_constraints_require_that_all_members_enforce_them() {
 
 #[test]
 fn new_kinds_of_indexes_and_keys_require_that_all_members_know_them() {
-    let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, doc JSONB)"]);
+    let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, doc JSON)"]);
     let required = CommandKind::RequireVersion(RequireVersion { apply_version: 9 });
     for sql in [
         "CREATE INDEX ON t USING gin ((doc -> 'tags'))",
         "CREATE TABLE u (id INT UNIQUE NULLS NOT DISTINCT)",
         "CREATE TABLE v (a INT, b INT REFERENCES t ON DELETE SET NULL (b))",
+    ] {
+        database.ok("root", sql);
+        assert!(database.others().contains(&required), "{sql}");
+    }
+}
+
+#[test]
+fn jsonb_and_indexes_with_extract_require_that_all_members_compute_the_same_values() {
+    let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, day DATE)"]);
+    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 10 });
+    for sql in [
+        "CREATE INDEX ON t ((extract(year FROM day)))",
+        "CREATE TABLE u (doc JSONB)",
     ] {
         database.ok("root", sql);
         assert!(database.others().contains(&required), "{sql}");

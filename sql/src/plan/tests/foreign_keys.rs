@@ -550,3 +550,56 @@ fn checks_follow_the_changes_in_their_order() {
         assert_eq!(deleted.is_ok(), is_deleted, "{deleted:?}");
     }
 }
+
+#[test]
+fn errors_of_actions_show_only_rows_that_the_caller_can_read() {
+    let dba = "WITH (ACCESS_LEVEL = 'DBA')";
+    let to_default = "p INT DEFAULT 2 REFERENCES p ON DELETE SET DEFAULT";
+    for (owner, tables, rows, end) in [
+        (
+            "bob",
+            format!("CREATE USER TABLE c (s TEXT, {to_default}, UNIQUE (s, p))"),
+            "INSERT INTO c VALUES ('secret', 1), ('secret', 2)",
+            "unique constraint \"c_s_p_key\"",
+        ),
+        (
+            "root",
+            format!("CREATE TABLE c (s TEXT, {to_default}, CHECK (p = 1 OR s = '')) {dba}"),
+            "INSERT INTO c VALUES ('secret', 1)",
+            "check constraint \"c_check\"",
+        ),
+        (
+            "root",
+            format!(
+                "CREATE TABLE c (s TEXT, {to_default}) {dba};
+                 CREATE INDEX ON c ((s::INT)) WHERE p = 2"
+            ),
+            "INSERT INTO c VALUES ('secret', 1)",
+            "that you cannot read",
+        ),
+        (
+            "root",
+            format!(
+                "CREATE TABLE c (s TEXT PRIMARY KEY, p INT REFERENCES p ON DELETE CASCADE) {dba};
+                 CREATE TABLE d (s TEXT REFERENCES c DEFERRABLE INITIALLY DEFERRED) {dba}"
+            ),
+            "INSERT INTO c VALUES ('secret', 1); INSERT INTO d VALUES ('secret')",
+            "Key is still referenced from table \"d\"",
+        ),
+    ] {
+        let database = Database::new();
+        for text in [
+            "CREATE NAMESPACE demo",
+            "CREATE USER al WITH PASSWORD 'password12345' ROLE 'user'",
+            "CREATE TABLE p (id INT PRIMARY KEY)",
+            "INSERT INTO p VALUES (1), (2)",
+            "GRANT DELETE ON p TO al",
+            &tables,
+        ] {
+            database.ok("root", text);
+        }
+        database.ok(owner, rows);
+        let error = database.refused("al", "DELETE FROM p WHERE id = 1");
+        assert!(error.message.ends_with(end), "{error}");
+    }
+}

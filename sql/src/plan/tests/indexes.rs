@@ -326,12 +326,17 @@ fn the_expressions_of_an_index_depend_on_the_row_alone() {
 }
 
 /// An index that an earlier version has created can have other keys: `x::numeric` was a DECIMAL
-/// then, and intervals were stored as texts.
+/// then, intervals were stored as texts, and EXTRACT returned a DOUBLE.
 #[test]
 fn an_index_with_the_keys_of_another_type_is_not_used() {
     for (expression, equal, flag) in [
         ("id::numeric", "7", "has_numeric"),
         ("id * INTERVAL '1 day'", "'7 days'", "has_interval"),
+        (
+            "extract(day FROM id * INTERVAL '1 day')",
+            "7",
+            "has_exact_extract",
+        ),
     ] {
         let database = filled();
         let create = format!("CREATE UNIQUE INDEX i ON t (({expression}))");

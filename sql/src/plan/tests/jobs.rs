@@ -10,7 +10,7 @@ use types::ErrorCode;
 use types::command::CommandKind;
 use types::ids::JobId;
 use types::job::JobState;
-use types::limits::{JOBS_ENDED_MAX, ROWS_AT_ONCE_MAX};
+use types::limits::{JOBS_ENDED_MAX, ROWS_AT_ONCE_MAX, ROWS_PER_STATEMENT_MAX};
 
 use super::fixture::{Database, assert_error};
 use crate::plan::{JobPlan, StepInput};
@@ -61,14 +61,7 @@ fn entries(database: &Database) -> usize {
 fn uses_index(database: &Database, condition: &str) -> bool {
     let sql = format!("EXPLAIN SELECT id FROM t WHERE {condition}");
     let plan = database.texts("root", &sql).join(" ");
-    let (_, rest) = plan
-        .split_once("key_ranges=")
-        .unwrap_or_else(|| panic!("{plan}"));
-    // A scan of all rows uses one range. An index uses one range per row.
-    rest.chars()
-        .take_while(char::is_ascii_digit)
-        .collect::<String>()
-        != "1"
+    plan.contains("index=")
 }
 
 #[test]
@@ -268,8 +261,8 @@ fn a_large_step_evaluates_expressions_for_few_rows_at_once() {
 #[test]
 fn a_block_does_not_ignore_that_a_statement_needs_a_job() {
     let database = large();
-    let block = "DO $$ BEGIN DELETE FROM t WHERE id = 1; CREATE INDEX by_b ON t (b); \
-                 EXCEPTION WHEN OTHERS THEN NULL; END $$";
+    let block = "DO $$ BEGIN DELETE FROM t WHERE id = 1; \
+                 CREATE INDEX wide ON t (repeat(a, 600)); EXCEPTION WHEN OTHERS THEN NULL; END $$";
     let error = database.refused("root", block);
     assert_error(&error, ErrorCode::InvalidInput, "a transaction block");
 }
@@ -290,16 +283,14 @@ fn a_new_generated_column_waits_until_an_index_is_complete() {
 }
 
 #[test]
-fn a_large_table_gets_no_column_with_different_values() {
+fn a_new_column_that_fails_changes_nothing() {
     let database = large();
+    database.ok("root", "CREATE TABLE p (id INT PRIMARY KEY)");
     for (column, part) in [
-        ("d SERIAL", "a different value in each"),
-        (
-            "d UUID DEFAULT gen_random_uuid()",
-            "a different value in each",
-        ),
-        ("d INT DEFAULT 1 UNIQUE", "all rows have the same value"),
-        ("d INT UNIQUE CHECK (d > 0)", "only one constraint"),
+        ("d INT DEFAULT 0 CHECK (d > 0)", "violated by some row"),
+        ("d INT DEFAULT 5 CHECK (d > b)", "violated by some row"),
+        ("d INT DEFAULT 1 UNIQUE", "duplicate key"),
+        ("d INT DEFAULT 1 REFERENCES p", "is not present"),
         ("d INT PRIMARY KEY", "contains null values"),
     ] {
         let error = database.refused("root", &format!("ALTER TABLE t ADD {column}"));
@@ -455,14 +446,34 @@ fn a_row_cannot_escape_a_check_by_moving() {
 }
 
 #[test]
-fn a_transaction_cannot_start_a_job() {
+fn only_a_job_processes_more_rows_than_a_statement_can_change() {
     let database = large();
-    let error = database.refused("root", "BEGIN; CREATE INDEX by_b ON t (b); COMMIT");
-    assert_error(
-        &error,
-        ErrorCode::InvalidInput,
-        "inside a transaction block",
-    );
+    database.ok("root", "BEGIN; CREATE INDEX by_b ON t (b); COMMIT");
+    assert_eq!(entries(&database), ROWS);
+    database.ok("root", "CREATE TABLE u (a INT)");
+    let half = ROWS_PER_STATEMENT_MAX / 2 + 1;
+    for _ in 0..2 {
+        database.ok(
+            "root",
+            &format!("INSERT INTO u SELECT generate_series(1, {half})"),
+        );
+    }
+    for statement in [
+        "BEGIN; CREATE INDEX ON u (a); COMMIT",
+        "ALTER TABLE u ALTER a SET NOT NULL, ALTER a SET DEFAULT 1",
+        "ALTER TABLE u ADD b SERIAL",
+        "ALTER TABLE u ADD b INT CHECK (b > a)",
+        "ALTER TABLE t ADD d TEXT GENERATED ALWAYS AS (repeat(a, 600)) STORED",
+    ] {
+        let error = database.refused("root", statement);
+        assert_error(
+            &error,
+            ErrorCode::InvalidInput,
+            "outside a transaction block",
+        );
+    }
+    database.ok("root", "ALTER TABLE u ADD b INT DEFAULT 1 CHECK (b > 0)");
+    start(&database, "ALTER TABLE u ADD c INT UNIQUE");
 }
 
 #[test]

@@ -16,6 +16,7 @@ mod grants;
 mod groups;
 mod indexes;
 mod jobs;
+mod join_lookups;
 mod joined;
 mod loads;
 mod locking;

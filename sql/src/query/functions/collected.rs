@@ -13,7 +13,7 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ReversedUDAF, Signature,
 };
 
-use crate::query::values::wire_types;
+use crate::query::values::{lists, wire_types};
 
 /// Returns a version of `array_agg` or `string_agg` that sorts its values. Returns `None` for other
 /// aggregates.
@@ -47,7 +47,10 @@ impl AggregateUDFImpl for Collected {
     fn return_field(&self, args: &[FieldRef]) -> Result<FieldRef> {
         let field = self.inner.return_field(args)?;
         Ok(match args.first() {
-            Some(value) if self.name() == "array_agg" => wire_types::array_field(value, field),
+            Some(value) if self.name() == "array_agg" => match lists::of_named(value) {
+                Some(array) => Arc::new(array.with_name(field.name())),
+                None => wire_types::array_field(value, field),
+            },
             _ => field,
         })
     }

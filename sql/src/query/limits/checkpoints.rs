@@ -174,6 +174,30 @@ pub fn counted(plan: &Arc<dyn ExecutionPlan>) -> (&Arc<dyn ExecutionPlan>, Optio
     }
 }
 
+/// Returns a checkpoint's operator with all its limits, for reading its rows in advance. They are
+/// not counted or divided for the operator above. Returns any other operator itself.
+pub fn unobserved(plan: &Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+    match plan.downcast_ref::<Checkpoint>() {
+        Some(checkpoint) => Arc::new(Checkpoint {
+            reader: Operator::client(),
+            rows: Arc::default(),
+            ..checkpoint.clone()
+        }),
+        None => Arc::clone(plan),
+    }
+}
+
+/// Returns `operator` in place of the one in `plan`, below the checkpoint if there is one.
+pub fn with_operator(
+    plan: &Arc<dyn ExecutionPlan>,
+    operator: Arc<dyn ExecutionPlan>,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    match plan.is::<Checkpoint>() {
+        true => replace_children_if_necessary(Arc::clone(plan), vec![operator]),
+        false => Ok(operator),
+    }
+}
+
 /// The properties of an operator that its checkpoints need.
 #[derive(Clone, Debug)]
 struct Operator {

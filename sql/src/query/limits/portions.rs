@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, GenericByteViewArray, RecordBatch};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::compute::kernels::length::length;
-use datafusion::arrow::datatypes::{DataType as ArrowType, Int64Type};
+use datafusion::arrow::datatypes::{ByteViewType, DataType as ArrowType, Int64Type};
 use datafusion::common::{DataFusionError, Result};
 use types::limits::FUNCTION_RESULT_MAX_BYTES;
 
@@ -186,6 +186,13 @@ fn bytes_of(batch: &RecordBatch, first: usize, rows: usize) -> usize {
         .sum()
 }
 
+/// Returns the size of the views and of their values, without the rest of the buffers that they
+/// share with other arrays.
+fn viewed_bytes<T: ByteViewType>(array: &GenericByteViewArray<T>) -> usize {
+    let lengths = array.lengths().map(|length| length as usize);
+    array.len() * size_of::<u128>() + lengths.sum::<usize>()
+}
+
 fn values_bytes(array: &ArrayRef, first: usize, rows: usize) -> usize {
     let between = |offsets: &[i32]| {
         let start = offsets.get(first).copied().unwrap_or(0);
@@ -202,12 +209,8 @@ fn values_bytes(array: &ArrayRef, first: usize, rows: usize) -> usize {
             let (start, end) = between(array.as_binary::<i32>().value_offsets());
             end - start
         }
-        ArrowType::BinaryView => {
-            let values = array.slice(first, rows);
-            let lengths = values.as_binary_view().iter();
-            let lengths = lengths.map(|value| size_of::<u128>() + value.map_or(0, <[u8]>::len));
-            lengths.sum()
-        }
+        ArrowType::BinaryView => viewed_bytes(array.slice(first, rows).as_binary_view()),
+        ArrowType::Utf8View => viewed_bytes(array.slice(first, rows).as_string_view()),
         ArrowType::List(_) => {
             let lists = array.as_list::<i32>();
             let (start, end) = between(lists.value_offsets());

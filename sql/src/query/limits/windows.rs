@@ -150,12 +150,9 @@ impl AggregateUDFImpl for Bounded {
     }
 
     fn reverse_expr(&self) -> ReversedUDAF {
-        match self.inner.reverse_udf() {
-            ReversedUDAF::Reversed(reversed) => {
-                ReversedUDAF::Reversed(Bounded::function(reversed, self.budget.clone()))
-            }
-            same => same,
-        }
+        // To save a sort, DataFusion would pass the rows in reverse. That reverses the result of
+        // `array_agg`, and turns a growing frame into one that many functions do not support.
+        ReversedUDAF::NotSupported
     }
 
     fn supports_null_handling_clause(&self) -> bool {

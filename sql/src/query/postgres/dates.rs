@@ -25,19 +25,12 @@ const JULIAN_1970: f64 = 2_440_588.0;
 const TIMESTAMP: Returns = Returns::Always(DataType::Timestamp);
 const INSTANT: Returns = Returns::Always(DataType::DateTime);
 
-/// Name of the function that stands for EXTRACT.
-pub const EXTRACT: &str = "extract";
-
 pub const FUNCTIONS: &[Function] = &[
     Function {
         name: "date_part",
         args: &[Arg::Text, Arg::Instant],
         result: PART,
-        call: |args| match (text(&args[0]), &args[1]) {
-            (field, Value::DateTime(at)) if !is_infinite(&args[1]) => part_of_instant(field, *at),
-            (field, Value::DateTime(_)) if zone_part(field, 0).is_some() => Ok(Value::Null),
-            (field, at) => part(field, at),
-        },
+        call: |args| part_of_timestamp(text(&args[0]), &args[1]),
     },
     Function {
         name: "date_part",
@@ -45,37 +38,11 @@ pub const FUNCTIONS: &[Function] = &[
         result: PART,
         call: |args| part(text(&args[0]), &args[1]),
     },
-    // EXTRACT refuses the hour of a DATE, for which `date_part` returns 0. For other types, EXTRACT
-    // calls `date_part`.
-    Function {
-        name: EXTRACT,
-        args: &[Arg::Text, Arg::Date],
-        result: PART,
-        call: |args| {
-            let field = text(&args[0]).to_ascii_lowercase();
-            let name = field_name(&field);
-            let is_of_time = is_time_field(&name) && name != "epoch";
-            match is_of_time || zone_part(&field, 0).is_some() {
-                true => Err(failed(format!(
-                    "unit \"{field}\" not supported for type date"
-                ))),
-                false => part(&field, &args[1]),
-            }
-        },
-    },
     Function {
         name: "date_part",
         args: &[Arg::Text, Arg::Time],
         result: PART,
-        call: |args| {
-            let field = text(&args[0]);
-            match is_time_field(&field_name(field)) {
-                true => finite_part(field, time_of_day(&args[1])?),
-                false => Err(failed(format!(
-                    "unit \"{field}\" not supported for type time"
-                ))),
-            }
-        },
+        call: |args| part_of_time(text(&args[0]), &args[1]),
     },
     Function {
         name: "date_trunc",
@@ -322,8 +289,8 @@ fn micros_of_day(hour: &Value, minute: &Value, seconds: f64) -> Result<i64> {
     })
 }
 
-/// The type of the fields that EXTRACT returns. It is DOUBLE, so that `extract(month FROM day) / 3`
-/// has a fraction. The result can be NULL, because an infinite date has no month, for example.
+/// The type of the fields that `date_part` returns. The result can be NULL, because an infinite
+/// date has no month, for example.
 const PART: Returns = Returns::OrNull(DataType::Double);
 
 fn text(value: &Value) -> &str {
@@ -423,6 +390,39 @@ fn zone_part(field: &str, offset: i64) -> Option<i64> {
     let mut parts = parts.into_iter();
     let (_, part) = parts.find(|(name, _)| name.eq_ignore_ascii_case(field))?;
     Some(part)
+}
+
+/// Returns a field of a TIMESTAMP or DATETIME.
+pub fn part_of_timestamp(field: &str, at: &Value) -> Result<Value> {
+    match at {
+        Value::DateTime(micros) if !is_infinite(at) => part_of_instant(field, *micros),
+        Value::DateTime(_) if zone_part(field, 0).is_some() => Ok(Value::Null),
+        at => part(field, at),
+    }
+}
+
+/// Returns a field of a TIME.
+pub fn part_of_time(field: &str, time: &Value) -> Result<Value> {
+    match is_time_field(&field_name(field)) {
+        true => finite_part(field, time_of_day(time)?),
+        false => Err(failed(format!(
+            "unit \"{field}\" not supported for type time"
+        ))),
+    }
+}
+
+/// Returns a field of a DATE. Unlike `date_part`, which returns 0, it refuses fields such as the
+/// hour.
+pub fn part_of_date(field: &str, date: &Value) -> Result<Value> {
+    let field = field.to_ascii_lowercase();
+    let name = field_name(&field);
+    let is_of_time = is_time_field(&name) && name != "epoch";
+    match is_of_time || zone_part(&field, 0).is_some() {
+        true => Err(failed(format!(
+            "unit \"{field}\" not supported for type date"
+        ))),
+        false => part(&field, date),
+    }
 }
 
 /// Returns a field of an instant in the time zone of the session. `at` is in microseconds since

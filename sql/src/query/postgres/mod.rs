@@ -14,6 +14,7 @@ mod dimensions;
 mod encoding;
 mod errors;
 mod exact;
+mod extract;
 mod floats;
 mod hash;
 mod infinite;
@@ -54,22 +55,22 @@ use datafusion::logical_expr::{Expr, ScalarUDF};
 
 use any_types::AnyFunction;
 use by_row::Function;
+use extract::EXTRACT;
 
 use super::expr_types::ExprTypes;
 
 pub use self::regex::forget as forget_regexes;
 pub use by_row::{Arg, ByRow, Growth, each_row, type_name};
-pub use dates::EXTRACT;
 pub use decimal_math::{Moments, quotient, root};
 pub use difference::difference;
 pub use dimensions::{NAME as WITH_DIMENSIONS, has_dimensions, with_dimensions};
 pub use errors::external;
-pub use exact::{KEY as NUMERIC_KEY, NEGATIVE as MINUS};
+pub use exact::{KEY as NUMERIC_KEY, NEGATIVE as MINUS, RANGE_KEY};
 pub use floats::checked_float;
 pub use infinite::{MIDNIGHT, finite, midnight};
 pub use int_series::typed as typed_rows;
 pub use interval_math::{out_of_range as interval_out_of_range, scaled as scaled_interval};
-pub use json::OUTER_ROW;
+pub use json::{OUTER_ROW, SET_ELEMENT as JSON_SET_ELEMENT};
 pub use overlaps::OVERLAPS;
 pub use patterns::is_simple as is_simple_pattern;
 pub use quoting::identifier as quote_ident;
@@ -82,7 +83,7 @@ pub use shown_text::shown_text;
 const VARIADIC: &str = "$variadic_";
 
 /// All overloads of all functions.
-const FUNCTIONS: [&[Function]; 17] = [
+const FUNCTIONS: [&[Function]; 18] = [
     // These come before the functions of DOUBLE, which accept DECIMALs too.
     powers::FUNCTIONS,
     math::FUNCTIONS,
@@ -95,6 +96,7 @@ const FUNCTIONS: [&[Function]; 17] = [
     encoding::FUNCTIONS,
     bytes::FUNCTIONS,
     dates::FUNCTIONS,
+    extract::FUNCTIONS,
     time_format::FUNCTIONS,
     interval_format::FUNCTIONS,
     number_format::FUNCTIONS,
@@ -104,8 +106,9 @@ const FUNCTIONS: [&[Function]; 17] = [
 ];
 
 /// All functions that accept arguments of any type.
-const ANY_FUNCTIONS: [&[AnyFunction]; 9] = [
+const ANY_FUNCTIONS: [&[AnyFunction]; 10] = [
     json::ANY_FUNCTIONS,
+    json::ASSIGNING_FUNCTIONS,
     json::CHOOSING_FUNCTIONS,
     json::PATH_LISTS,
     exact::CHOOSING_FUNCTIONS,

@@ -13,11 +13,12 @@ use datafusion::arrow::array::{
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::{cast, concat};
 use datafusion::arrow::datatypes::{
-    DataType as ArrowType, Field, IntervalMonthDayNano, IntervalUnit,
+    DataType as ArrowType, Field, FieldRef, IntervalMonthDayNano, IntervalUnit,
 };
 use datafusion::common::{Result, ScalarValue, internal_err, plan_err};
 use datafusion::logical_expr::{
-    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Volatility,
 };
 use types::infinity;
 use types::value::{DECIMAL_PRECISION_MAX, DataType};
@@ -27,7 +28,7 @@ use super::errors::{external, failed};
 use crate::query::limits::bounded;
 use crate::query::values::datetime::zones::{UTC, Zone};
 use crate::query::values::interval::{self, is_interval};
-use crate::query::values::{convert, wire_types};
+use crate::query::values::{convert, lists, wire_types};
 use crate::{time_zone, work};
 
 /// The function that returns `generate_series(first, last, step)` as a list.
@@ -128,6 +129,24 @@ impl ScalarUDFImpl for Lists {
             _ => ArrowType::Int32,
         };
         Ok(ArrowType::List(Arc::new(Field::new_list_field(item, true))))
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        let taken = args.arg_fields.iter().map(|arg| arg.data_type().clone());
+        let field = Field::new(
+            self.name,
+            self.return_type(&taken.collect::<Vec<_>>())?,
+            true,
+        );
+        Ok(Arc::new(match args.arg_fields {
+            [list] if self.name == OR_EMPTY => {
+                // Keep the type of the elements.
+                let mut metadata = list.metadata().clone();
+                metadata.retain(|key, _| [lists::KEY, lists::ENUM_KEY].contains(&key.as_str()));
+                field.with_metadata(metadata)
+            }
+            _ => field,
+        }))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::slice::from_ref;
 
 use storage::keys::encoding::put_value;
-use types::value::Value;
+use types::limits::ARRAY_ELEMENTS_MAX;
+use types::value::{DataType, ElementType, Value};
 
 use crate::query::postgres::json_key;
 use crate::query::syntax::arrays::VALUES;
@@ -30,6 +31,35 @@ pub enum Of {
     Text,
     /// An array of texts.
     Texts,
+}
+
+impl Of {
+    /// Returns the type in a call whose arrays have these elements and this number of dimensions.
+    pub fn data_type(self, element: ElementType, dimensions: usize) -> DataType {
+        let array_of = |of: DataType| ElementType::try_from(of).map_or(of, DataType::Array);
+        match self {
+            Of::Array => DataType::Array(element.with_dimensions(dimensions)),
+            Of::Flat => DataType::Array(element),
+            Of::Element => element.into(),
+            Of::Whole => DataType::Int,
+            Of::Wholes => array_of(DataType::Int),
+            Of::Boolean => DataType::Boolean,
+            Of::Key => DataType::Bytes,
+            Of::Text => DataType::Text,
+            Of::Texts => array_of(DataType::Text),
+        }
+    }
+
+    /// Returns the number of dimensions in a call whose arrays have `of_arrays`, and 0 for an
+    /// element. Returns `None` if the type does not depend on that of the elements.
+    pub fn dimensions(self, of_arrays: usize) -> Option<usize> {
+        match self {
+            Of::Array => Some(of_arrays),
+            Of::Flat => Some(1),
+            Of::Element => Some(0),
+            _ => None,
+        }
+    }
 }
 
 /// A function of arrays.
@@ -57,6 +87,8 @@ pub const SUBSCRIPTS: &str = "$subscripts_of_all";
 pub const SLICE: &str = "$slice";
 /// Returns `a[1:2][2:2]`.
 pub const SLICES: &str = "$slices_of_all";
+/// Returns `a` after the assignment `a[1] = x`.
+pub const SET_ELEMENT: &str = "$set_element";
 
 const NO_APPENDING: &str = "argument must be empty or one-dimensional array";
 /// The functions that refuse arrays with several dimensions, and their errors.
@@ -196,6 +228,10 @@ pub const FUNCTIONS: &[ArrayFunction] = &[
         [Value::Array(all), Value::Array(first), Value::Array(last)] => slice(all, first, last),
         _ => Value::Null,
     }),
+    ArrayFunction {
+        refusal: |args| assigned_place(args).err(),
+        ..of(SET_ELEMENT, &[Array, Whole, Element], Array, set_element)
+    },
     of(VALUES, &[Array], Flat, |args| match args {
         [Value::Array(all)] => Value::Array(dimensions::values(all).into_owned()),
         _ => Value::Null,
@@ -315,6 +351,31 @@ fn replaced(array: &[Value], old: &[u8], new: &Value) -> Value {
         element => element.clone(),
     });
     Value::Array(elements.collect())
+}
+
+/// Returns the position that an assignment changes, or the reason why it is refused.
+fn assigned_place(args: &[&Value]) -> Result<usize, &'static str> {
+    let [array, Value::Int(at), _] = args else {
+        return Err("array subscript in assignment must not be null");
+    };
+    // In PostgreSQL, an array without elements begins at the first subscript that is assigned.
+    let at = usize::try_from(*at).ok().and_then(|at| at.checked_sub(1));
+    match at.filter(|at| *at == 0 || !elements(array).is_empty()) {
+        None => Err("not supported: arrays whose first subscript is not 1"),
+        Some(ARRAY_ELEMENTS_MAX..) => Err("array size exceeds the maximum allowed"),
+        Some(at) => Ok(at),
+    }
+}
+
+/// Replaces an element. If the array is too short, it is filled with NULLs first.
+fn set_element(args: &[&Value]) -> Value {
+    let ([array, _, element], Ok(at)) = (args, assigned_place(args)) else {
+        return Value::Null;
+    };
+    let mut all = elements(array).to_vec();
+    all.resize(all.len().max(at + 1), Value::Null);
+    all[at] = Value::clone(element);
+    Value::Array(all)
 }
 
 fn at_subscript(args: &[&Value]) -> Value {

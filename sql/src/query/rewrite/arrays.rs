@@ -21,6 +21,7 @@ use types::{Error, ErrorCode};
 
 use super::array_functions::{FUNCTIONS, OF_ONE_DIMENSION, Of, SLICE, SLICES, elements, key};
 use super::conversion::conversion;
+use super::enum_arrays::{self, Labels};
 use super::{dimensions, parameters, whole_literals};
 use crate::query::expr_types::ExprTypes;
 use crate::query::limits::bounded;
@@ -71,7 +72,7 @@ fn wider(a: DataType, b: DataType) -> DataType {
     match () {
         // A DATE would lose the time of day.
         () if a == DataType::Date && matches!(b, DataType::Timestamp | DataType::DateTime) => b,
-        // The results of functions such as `array_agg` have lost the type of their elements.
+        // The results of functions such as `coalesce` can lose the type of their elements.
         () if a == DataType::Text && matches!(b, DataType::Opaque(_)) => b,
         () if a == b || !a.is_numeric() || !b.is_numeric() => a,
         () if a.is_whole() && b.is_whole() => match (a, b) {
@@ -130,18 +131,12 @@ pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<
     let counts = arrays.filter_map(|(array, _)| dimensions::count(array, schema));
     let most = counts.max().unwrap_or(1);
     check_arrays(name, &args, most, schema)?;
-    let array_of = |of: DataType| ElementType::try_from(of).map_or(of, DataType::Array);
-    let type_of = |kind, dimensions| match kind {
-        Of::Array => DataType::Array(element.with_dimensions(dimensions)),
-        Of::Flat => DataType::Array(element),
-        Of::Element => element.into(),
-        Of::Whole => DataType::Int,
-        Of::Wholes => array_of(DataType::Int),
-        Of::Boolean => DataType::Boolean,
-        Of::Key => DataType::Bytes,
-        Of::Text => DataType::Text,
-        Of::Texts => array_of(DataType::Text),
-    };
+    let type_of = |kind: Of, dimensions| kind.data_type(element, dimensions);
+    let keeps_order = matches!(
+        function.result,
+        Of::Array | Of::Flat | Of::Element | Of::Key
+    );
+    let labels = labels(&typed, element, schema).filter(|_| keeps_order);
     let (mut converted, mut types) = (Vec::new(), Vec::new());
     for (arg, kind) in args.iter().zip(function.args) {
         let is_array = element_of(arg, schema).is_some();
@@ -149,18 +144,52 @@ pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<
             return plan_err!("function {name} does not exist for an element that is an array");
         }
         let own = dimensions::count(arg, schema).unwrap_or(most);
+        if let (Some(labels), Some(own)) = (&labels, kind.dimensions(own)) {
+            types.push(as_bytes(own));
+            converted.push(labels.convert(arg, own, schema)?);
+            continue;
+        }
         let to = type_of(*kind, own);
         types.push(to);
         let to = Arc::new(convert::field("", to, true));
         converted.push(conversion(arg.clone(), &to, false, schema)?);
     }
+    let result = match (&labels, function.result.dimensions(most)) {
+        (Some(labels), Some(dimensions)) => labels.field(dimensions).with_name(name),
+        _ => convert::field(name, type_of(function.result, most), true),
+    };
     let call = ScalarUDF::new_from_impl(ArrayCall {
         name: function.name,
         args: types,
-        result: Arc::new(convert::field(name, type_of(function.result, most), true)),
+        result: Arc::new(result),
         signature: Signature::any(args.len(), Volatility::Immutable),
     });
     Ok(Some(call.call(converted)))
+}
+
+/// Returns the enum type of the operands, for which [`common`] has returned `element`.
+fn labels(operands: &[Expr], element: ElementType, schema: &DFSchema) -> Option<Labels> {
+    match element.innermost() {
+        DataType::Text => Labels::of(operands, schema),
+        _ => None,
+    }
+}
+
+/// Returns the type in which a function receives an array of enum values, or one such value if the
+/// number of dimensions is 0.
+fn as_bytes(dimensions: usize) -> DataType {
+    match dimensions {
+        0 => DataType::Bytes,
+        _ => lists::of_bytes(dimensions),
+    }
+}
+
+/// Returns the type in which a function receives or returns the values of a field.
+fn passed_type(field: &FieldRef) -> DataType {
+    match enum_arrays::has_labels(field) {
+        true => as_bytes(lists::innermost(field).1),
+        false => lists::data_type(field),
+    }
 }
 
 /// Checks that a function accepts its arguments, of which the largest array has `most` dimensions.
@@ -195,7 +224,7 @@ pub fn plan_added(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option
         (VALUES, [array]) if dimensions::has_several(array, schema) => {
             plan_call(name, args, schema)
         }
-        (VALUES, [array]) => Ok(Some(array.clone())),
+        (VALUES, [array]) => Ok(Some(enum_arrays::for_unnest(array.clone(), schema))),
         (ARRAY_CAST, [cast]) => dimensions::cast(cast, schema).map(Some),
         _ => Ok(None),
     }
@@ -294,20 +323,15 @@ pub fn comparison(
     {
         return Ok(None);
     }
-    let has_labels = |expr: &Expr| {
-        let field = expr.field(schema);
-        field.is_ok_and(|field| lists::has_labels(&field))
+    let operands = [left.clone(), right.clone()];
+    let Some(element) = common(&operands, schema) else {
+        return Ok(None);
     };
     let is_ordered = matches!(
         op,
         Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq
     );
-    if is_ordered && (has_labels(left) || has_labels(right)) {
-        return not_impl_err!("the order of arrays of enum values");
-    }
-    let Some(element) = common(&[left.clone(), right.clone()], schema) else {
-        return Ok(None);
-    };
+    let labels = labels(&operands, element, schema).filter(|_| is_ordered);
     let to = Arc::new(lists::field("", element, true));
     let key = |expr: &Expr| {
         let is_array = element_of(expr, schema).is_some();
@@ -315,7 +339,12 @@ pub fn comparison(
             let given = expr.get_type(schema)?;
             return plan_err!("operator does not exist: array {op} {}", type_name(&given));
         }
-        let array = conversion(expr.clone(), &to, false, schema)?;
+        let array = match &labels {
+            Some(labels) => {
+                labels.convert(expr, dimensions::count(expr, schema).unwrap_or(1), schema)?
+            }
+            None => conversion(expr.clone(), &to, false, schema)?,
+        };
         sort_key(array, schema)
     };
     Ok(Some(Expr::BinaryExpr(BinaryExpr {
@@ -378,7 +407,7 @@ impl ScalarUDFImpl for ArrayCall {
         let Some(function) = FUNCTIONS.iter().find(|f| f.name == self.name) else {
             return internal_err!("there is no function {}", self.name);
         };
-        let result = lists::data_type(&self.result);
+        let result = passed_type(&self.result);
         each_row(&args, &self.args, result, |values| {
             if let Some(refusal) = (function.refusal)(values) {
                 return Err(external(Error::new(ErrorCode::SqlExecutionError, refusal)));
@@ -441,10 +470,13 @@ fn each_row(
         let compared: usize = compared.sum();
         work::step(1 + compared / ELEMENTS_PER_STEP).map_err(external)?;
         let value = of(&values)?;
+        // An assignment can make a short array very long.
+        work::step(shape::count(elements(&value)) / ELEMENTS_PER_STEP).map_err(external)?;
         growth.add(&value)?;
         results.push(value);
     }
     let array = convert::to_array(result, &results)?;
+    let array = convert::to_type(&array, args.return_field.data_type())?;
     Ok(match is_single {
         true => ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?),
         false => ColumnarValue::Array(array),
@@ -485,7 +517,8 @@ pub fn plan_quantified(call: &ScalarFunction, schema: &DFSchema) -> Result<Optio
         _ => "",
     };
     let (value, array) = (&narrow(value, schema)?, &narrow(array, schema)?);
-    let Some(element) = common(&[value.clone(), array.clone()], schema) else {
+    let operands = [value.clone(), array.clone()];
+    let Some(element) = common(&operands, schema) else {
         return plan_err!("op ANY/ALL (array) requires array on right side");
     };
     if element_of(value, schema).is_some() {
@@ -497,8 +530,17 @@ pub fn plan_quantified(call: &ScalarFunction, schema: &DFSchema) -> Result<Optio
         let to = Arc::new(convert::field("", to, true));
         conversion(expr.clone(), &to, false, schema)
     };
-    let value = convert(value, element.into())?;
-    let array = convert(array, DataType::Array(element))?;
+    let labels = labels(&operands, element, schema).filter(|_| !matches!(op, "=" | "<>"));
+    let (value, array) = match labels {
+        Some(labels) => (
+            labels.convert(value, 0, schema)?,
+            labels.convert(array, dimensions::count(array, schema).unwrap_or(1), schema)?,
+        ),
+        None => (
+            convert(value, element.into())?,
+            convert(array, DataType::Array(element))?,
+        ),
+    };
     let args = vec![operator.clone(), value, array];
     Ok(Some(Expr::ScalarFunction(ScalarFunction::new_udf(
         Arc::clone(&call.func),
@@ -526,8 +568,7 @@ impl ScalarUDFImpl for Quantified {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let types = args.arg_fields.iter().map(|field| lists::data_type(field));
-        let types: Vec<DataType> = types.collect();
+        let types: Vec<DataType> = args.arg_fields.iter().map(passed_type).collect();
         each_row(&args, &types, DataType::Boolean, |values| {
             Ok(match values {
                 [Value::Text(op), value, Value::Array(all)] => {

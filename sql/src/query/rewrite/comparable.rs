@@ -218,8 +218,8 @@ pub fn check_arguments(mut call: ScalarFunction, schema: &DFSchema) -> Result<Sc
     if let ("nullif", [first, second]) = (name, call.args.as_slice()) {
         check_operands(first, "=", second, schema)?;
         let (of_first, of_second) = (Operand::of(first, schema), Operand::of(second, schema));
-        if is_text_literal(second) {
-            call.args[1] = operands::match_type(second.clone(), &of_first)?;
+        if is_text_literal(second) || of_first.is_real() {
+            call.args[1] = operands::compared_with(second.clone(), &of_first, schema)?;
         } else if is_text_literal(first) {
             call.args[0] = operands::match_type(first.clone(), &of_second)?;
         }
@@ -239,6 +239,11 @@ pub fn check_arguments(mut call: ScalarFunction, schema: &DFSchema) -> Result<Sc
 /// The errors of [`of_one_type`].
 pub fn check_window(mut call: WindowFunction, schema: &DFSchema) -> Result<WindowFunction> {
     let name = call.fun.name().to_ascii_uppercase();
+    if matches!(name.as_str(), "LAG" | "LEAD") && call.params.args.get(1).is_some_and(is_cast_null)
+    {
+        // DataFusion would use the offset 1.
+        return not_impl_err!("NULL as the offset of {name}");
+    }
     let ("LAG" | "LEAD", [value, _, default]) = (name.as_str(), call.params.args.as_slice()) else {
         return Ok(call);
     };
@@ -255,6 +260,13 @@ pub fn check_window(mut call: WindowFunction, schema: &DFSchema) -> Result<Windo
     };
     call.params.args[2] = default;
     Ok(call)
+}
+
+fn is_cast_null(expr: &Expr) -> bool {
+    match expr {
+        Expr::Cast(cast) => is_cast_null(&cast.expr),
+        expr => is_null(expr),
+    }
 }
 
 /// Converts DECIMALs to NUMERIC if the numbers have different scales. As a DECIMAL, 0 would become

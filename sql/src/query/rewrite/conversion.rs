@@ -14,7 +14,8 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility, lit,
 };
-use types::value::{DataType, NoElementType, Value};
+use types::enum_type::EnumType;
+use types::value::{DataType, ElementType, NoElementType, Value};
 use types::{Error, ErrorCode, cell};
 
 use super::kept_types::as_field;
@@ -76,7 +77,15 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
         let text = postgres::record_text(expr);
         return Ok(converted(text, Arc::clone(to), modifier(to), is_try));
     }
-    check_list(&from, to)?;
+    if let Some(of) = lists::enum_of(to) {
+        check_labels(&from, &of)?;
+        let dimensions = dimensions::count(&expr, schema).unwrap_or(lists::innermost(to).1);
+        return Ok(to_labels(
+            expr,
+            lists::of_labels(Some(&of), dimensions),
+            is_try,
+        ));
+    }
     let is_text = from.data_type().is_string();
     if is_text && matches!(modifier(to), Some(Modifier::Fields(_))) {
         return Ok(with_fields(expr, to, is_try));
@@ -141,15 +150,23 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
     Ok(converted(expr, Arc::clone(to), modifier, is_try))
 }
 
-/// Checks a cast to an array whose elements cannot be converted.
-///
-/// # Errors
-/// For an array of an enum type, unless the value has this type.
-fn check_list(from: &Field, to: &Field) -> Result<()> {
-    if lists::has_labels(to) && from.data_type() != to.data_type() {
-        return plan_err!("a value cannot be cast to an array of an enum type");
-    }
-    Ok(())
+/// Checks that values of a type can be converted to an array of an enum type.
+fn check_labels(from: &Field, to: &EnumType) -> Result<()> {
+    let given = match lists::enum_of(from) {
+        Some(given) if given.id == to.id => return Ok(()),
+        Some(given) => format!("{}[]", given.name),
+        None => match lists::element_of(from).map(ElementType::innermost) {
+            Some(DataType::Text) => return Ok(()),
+            None if convert::data_type(from) == DataType::Text => return Ok(()),
+            _ => postgres::type_name(from.data_type()),
+        },
+    };
+    plan_err!("cannot cast type {given} to {}[]", to.name)
+}
+
+/// Converts a text or an array to `to`, which is a field for arrays of an enum type.
+pub fn to_labels(expr: Expr, to: Field, is_try: bool) -> Expr {
+    converted(expr, Arc::new(to), None, is_try)
 }
 
 /// Converts text to a type such as `INTERVAL DAY TO MINUTE`. As in PostgreSQL, only a literal has
@@ -366,8 +383,8 @@ impl ScalarUDFImpl for Conversion {
         let nullable = may_be_null || args.arg_fields.iter().any(|field| field.is_nullable());
         let mut field = self.to.as_ref().clone().with_nullable(nullable);
         let mut metadata = field.metadata().clone();
-        metadata
-            .retain(|key, _| [convert::TYPE_KEY, enums::KEY, lists::KEY].contains(&key.as_str()));
+        let kept = [convert::TYPE_KEY, enums::KEY, lists::KEY, lists::ENUM_KEY];
+        metadata.retain(|key, _| kept.contains(&key.as_str()));
         field.set_metadata(metadata);
         Ok(Arc::new(field))
     }
@@ -377,6 +394,17 @@ impl ScalarUDFImpl for Conversion {
             return internal_err!("a cast takes exactly one operand");
         };
         let (from, to) = (lists::data_type(from), lists::data_type(&self.to));
+        if let Some(of) = lists::enum_of(&self.to) {
+            let bytes = lists::of_bytes(lists::innermost(&self.to).1);
+            let arrays = each_row(&args, &[from], bytes, |values| {
+                let value = values.first().cloned().unwrap_or(Value::Null);
+                match cast::explicit(value, to).and_then(|texts| enums::encoded(texts, &of)) {
+                    Err(_) if self.is_try => Ok(Value::Null),
+                    converted => converted,
+                }
+            });
+            return arrays?.cast_to(self.to.data_type(), None);
+        }
         let enum_type = enums::of(&self.to);
         let _utc = self.is_in_utc.then(|| TimeZone::UTC.enter());
         each_row(&args, &[from], to, |values| {

@@ -3,7 +3,8 @@
 //! DataFusion itself turns a correlated subquery into a join if it can move the conditions with
 //! outer columns to the top of the subquery, and refuses others. It returns wrong results for
 //! `EXISTS (SELECT count(*) …)`, because it ignores that an aggregate without GROUP BY always
-//! returns a row. The rewrite in this module works for all of them, but reads the outer rows twice:
+//! returns a row, and for those that [`is_miscomputed`] finds. The rewrite in this module works for
+//! all of them, but reads the outer rows twice:
 //!
 //! 1. The *keys* are the distinct values of the outer columns.
 //! 2. [`OuterKeys::rows`] plans the rows of the subquery for all keys at once, each with its key.
@@ -12,7 +13,6 @@
 //!
 //! The method is described in T. Neumann and A. Kemper, "Unnesting Arbitrary Queries", BTW 2015.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::AsArray;
@@ -20,13 +20,13 @@ use datafusion::arrow::compute::max;
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef, Int64Type};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{
-    Column, DFSchema, DataFusionError, NullEquality, Result, ScalarValue, internal_err,
-    not_impl_err,
+    Column, DataFusionError, NullEquality, Result, ScalarValue, internal_err, not_impl_err,
 };
 use datafusion::functions_aggregate::expr_fn::{bool_or, count, first_value};
-use datafusion::logical_expr::expr::{Case, Exists, InSubquery, SetComparison};
+use datafusion::logical_expr::expr::{Case, Exists, InSubquery, SetComparison, SetQuantifier};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::logical_plan::Subquery;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, Filter, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder,
     Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
@@ -35,6 +35,10 @@ use datafusion::logical_expr::{
 
 use types::{Error, ErrorCode};
 
+use super::correlated_checks::{
+    compared_values, has_grouping_sets, has_subquery, has_ungrouped_aggregate, is_constant,
+    is_miscomputed, needs_both_inputs, outer_columns,
+};
 use super::correlated_rows::OuterKeys;
 use crate::visitors::{is_lateral, transform_plan};
 
@@ -199,12 +203,8 @@ impl Joiner {
                 let plan = LogicalPlanBuilder::from(LogicalPlan::Sort(sort)).project(columns)?;
                 Ok(Transformed::yes(plan.build()?))
             }
-            LogicalPlan::Join(join)
-                if self.subqueries == Subqueries::All && is_lateral(&join.right) =>
-            {
-                Ok(Transformed::yes(self.lateral(join)?))
-            }
-            LogicalPlan::Join(join) if self.subqueries == Subqueries::All => self.condition(join),
+            LogicalPlan::Join(join) if is_lateral(&join.right) => self.lateral(join),
+            LogicalPlan::Join(join) => self.condition(join),
             node => Ok(Transformed::no(node)),
         }
     }
@@ -235,12 +235,10 @@ impl Joiner {
                 return Ok(Transformed::no(expr));
             };
             let columns = outer_columns(&subquery.subquery, outer.input.schema())?;
-            let matters = match self.subqueries {
-                Subqueries::All => !matches!(expr, Expr::SetComparison(_)),
-                Subqueries::Miscomputed => {
-                    matches!(expr, Expr::Exists(_)) && has_ungrouped_aggregate(&subquery.subquery)?
-                }
-            };
+            let matters = self.subqueries == Subqueries::All
+                || (!matches!(expr, Expr::ScalarSubquery(_))
+                    && has_ungrouped_aggregate(&subquery.subquery)?)
+                || is_miscomputed(&subquery.subquery, outer.input.schema())?;
             if !columns.is_empty() && has_grouping_sets(&subquery.subquery)? {
                 // DataFusion adds the outer columns only to some of the grouping sets.
                 return not_impl_err!("GROUPING SETS, ROLLUP and CUBE in a correlated subquery");
@@ -251,15 +249,24 @@ impl Joiner {
                     false => Ok(Transformed::no(expr)),
                 };
             }
-            if self.subqueries == Subqueries::Miscomputed && has_subquery(&subquery.subquery)? {
-                // Nested subqueries may refer to a table of the subquery that has the same name as
-                // an outer table. `Subqueries::All` rewrites them first, so that their names do not
-                // mean the outer table.
-                return not_impl_err!("a subquery within a correlated subquery");
-            }
+            self.check_nested(&subquery.subquery)?;
             let joined = self.join(expr, columns, outer)?;
             Ok(Transformed::new(joined, true, TreeNodeRecursion::Jump))
         })
+    }
+
+    /// Refuses to join a subquery before those within it. They may refer to a table of the subquery
+    /// that has the same name as an outer table. `Subqueries::All` rewrites them first, so that
+    /// their names do not mean the outer table.
+    fn check_nested(&self, subquery: &LogicalPlan) -> Result<()> {
+        match subquery {
+            LogicalPlan::SubqueryAlias(alias) => self.check_nested(&alias.input),
+            LogicalPlan::Subquery(lateral) => self.check_nested(&lateral.subquery),
+            _ if self.subqueries == Subqueries::Miscomputed && has_subquery(subquery)? => {
+                not_impl_err!("a subquery within a correlated subquery")
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Adds a condition with a subquery to the columns of `outer`, and returns that column.
@@ -275,12 +282,17 @@ impl Joiner {
         self.count += 1;
         let id = self.count;
         let mut keys: Vec<Expr> = columns.iter().cloned().map(Expr::from).collect();
-        if let Expr::InSubquery(InSubquery { expr, .. }) = &expr {
-            keys.push((**expr).clone());
-        }
+        // A constant is no key, because it takes its type from the column that it is compared with.
+        let mut sought = compared_values(&expr);
+        let first_sought = keys.len();
+        keys.extend(sought.iter().filter(|value| !is_constant(value)).cloned());
         let outer_keys = OuterKeys::new(&outer.input, columns, &keys, id)?;
         let [first, second] = ["first", "second"].map(|n| format!("?{n} {id}"));
         let column = |name: &String| Expr::from(Column::from_name(name));
+        let varying = sought.iter_mut().filter(|value| !is_constant(value));
+        for (value, at) in varying.zip(first_sought..) {
+            *value = outer_keys.value(at);
+        }
         let (subquery, aggregates, value) = match expr {
             Expr::Exists(Exists { subquery, negated }) => {
                 let value = match negated {
@@ -292,29 +304,22 @@ impl Joiner {
             Expr::InSubquery(InSubquery {
                 subquery, negated, ..
             }) => {
-                let sought = outer_keys.value(keys.len() - 1);
-                let is_equal = sought.eq(output(&subquery)?);
-                let is_unknown = Expr::IsNull(Box::new(is_equal.clone()));
-                let aggregates = vec![
-                    bool_or(is_equal).alias(&first),
-                    bool_or(is_unknown).alias(&second),
-                ];
-                let is_in = Expr::Case(Case::new(
-                    None,
-                    vec![
-                        (Box::new(column(&first)), Box::new(lit(true))),
-                        (
-                            Box::new(column(&second)),
-                            Box::new(lit(ScalarValue::Boolean(None))),
-                        ),
-                    ],
-                    Some(Box::new(lit(false))),
-                ));
-                let value = match negated {
-                    true => Expr::Not(Box::new(is_in)),
-                    false => is_in,
-                };
+                let is_equal =
+                    compare(&sought, Operator::Eq, &subquery.subquery.schema().columns())?;
+                let (aggregates, value) = any(is_equal, negated, [&first, &second]);
                 (subquery, aggregates, value)
+            }
+            Expr::SetComparison(compared) => {
+                let holds = compare(
+                    &sought,
+                    compared.op,
+                    &compared.subquery.subquery.schema().columns(),
+                )?;
+                let (aggregates, value) = match compared.quantifier {
+                    SetQuantifier::Any => any(holds, false, [&first, &second]),
+                    SetQuantifier::All => any(Expr::Not(Box::new(holds)), true, [&first, &second]),
+                };
+                (compared.subquery, aggregates, value)
             }
             Expr::ScalarSubquery(subquery) => {
                 let aggregates = vec![
@@ -367,6 +372,9 @@ impl Joiner {
         let Some(filter) = join.filter.take() else {
             return Ok(Transformed::no(LogicalPlan::Join(join)));
         };
+        if needs_both_inputs(&filter, &join)? {
+            return self.filter_after(join, filter).map(Transformed::yes);
+        }
         let (mut left, mut right) = (Outer::new(&join.left), Outer::new(&join.right));
         let filter = self.expr(filter, &mut left)?;
         let filter = filter.transform_data(|filter| self.expr(filter, &mut right))?;
@@ -389,8 +397,34 @@ impl Joiner {
         Ok(Transformed::yes(plan.build()?))
     }
 
+    /// Checks the parts of a join's condition whose subqueries need both sides after the join.
+    fn filter_after(&mut self, mut join: Join, filter: Expr) -> Result<LogicalPlan> {
+        if join.join_type != JoinType::Inner {
+            let message = "not supported: a subquery that uses both sides of an outer join in its \
+                           condition; use LEFT JOIN LATERAL";
+            let error = Error::new(ErrorCode::InvalidSql, message);
+            return Err(DataFusionError::External(Box::new(error)));
+        }
+        let (mut within, mut after) = (Vec::new(), Vec::new());
+        for part in split_conjunction_owned(filter) {
+            match needs_both_inputs(&part, &join)? {
+                true => after.push(part),
+                false => within.push(part),
+            }
+        }
+        join.filter = conjunction(within);
+        let joined = Arc::new(self.condition(join)?.data);
+        let after = conjunction(after).unwrap_or_else(|| lit(true));
+        let filtered = LogicalPlan::Filter(Filter::new(after, joined));
+        Ok(self.node(filtered)?.data)
+    }
+
     /// Rewrites `FROM outer JOIN LATERAL (…)`.
-    fn lateral(&mut self, join: Join) -> Result<LogicalPlan> {
+    fn lateral(&mut self, join: Join) -> Result<Transformed<LogicalPlan>> {
+        if self.subqueries != Subqueries::All && !is_miscomputed(&join.right, join.left.schema())? {
+            return Ok(Transformed::no(LogicalPlan::Join(join)));
+        }
+        self.check_nested(&join.right)?;
         let columns = outer_columns(&join.right, join.left.schema())?;
         if columns.is_empty() || !matches!(join.join_type, JoinType::Inner | JoinType::Left) {
             return not_impl_err!("this kind of join with LATERAL");
@@ -416,7 +450,39 @@ impl Joiner {
         LogicalPlanBuilder::from(LogicalPlan::Join(joined))
             .project(all)?
             .build()
+            .map(Transformed::yes)
     }
+}
+
+/// Compares values with the columns of a subquery. It splits rows in halves, because a deeply
+/// nested condition could overflow the stack.
+fn compare(values: &[Expr], op: Operator, columns: &[Column]) -> Result<Expr> {
+    match (values, columns) {
+        ([value], [column]) => Ok(binary_expr(value.clone(), op, column.clone().into())),
+        ([_, _, ..], _) if op == Operator::Eq && values.len() == columns.len() => {
+            let half = values.len() / 2;
+            let first = compare(&values[..half], op, &columns[..half])?;
+            Ok(first.and(compare(&values[half..], op, &columns[half..])?))
+        }
+        _ => not_impl_err!("a correlated subquery with more than one column"),
+    }
+}
+
+/// Returns the aggregates that check whether a condition holds for any row, with the given names,
+/// and the result that is computed from them.
+fn any(condition: Expr, negated: bool, [first, second]: [&String; 2]) -> (Vec<Expr>, Expr) {
+    let column = |name: &String| Box::new(Expr::from(Column::from_name(name)));
+    let is_unknown = Expr::IsNull(Box::new(condition.clone()));
+    let aggregates = vec![
+        bool_or(condition.is_true()).alias(first),
+        bool_or(is_unknown).alias(second),
+    ];
+    let whens = vec![
+        (column(first), Box::new(lit(!negated))),
+        (column(second), Box::new(lit(ScalarValue::Boolean(None)))),
+    ];
+    let value = Case::new(None, whens, Some(Box::new(lit(negated))));
+    (aggregates, Expr::Case(value))
 }
 
 /// Returns the only column of a subquery.
@@ -425,57 +491,6 @@ fn output(subquery: &Subquery) -> Result<Expr> {
         [column] => Ok(column.clone().into()),
         _ => not_impl_err!("a correlated subquery with more than one column"),
     }
-}
-
-/// Returns the columns of `schema` that the subquery refers to.
-fn outer_columns(subquery: &LogicalPlan, schema: &DFSchema) -> Result<Vec<Column>> {
-    let mut columns = BTreeSet::new();
-    subquery.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
-            expr.apply(|expr| {
-                if let Expr::OuterReferenceColumn(_, column) = expr
-                    && schema.has_column(column)
-                {
-                    columns.insert(column.clone());
-                }
-                Ok(TreeNodeRecursion::Continue)
-            })
-        })
-    })?;
-    Ok(columns.into_iter().collect())
-}
-
-/// Returns true if the plan contains a subquery.
-fn has_subquery(plan: &LogicalPlan) -> Result<bool> {
-    let mut found = false;
-    plan.apply_with_subqueries(|node| {
-        found |= matches!(node, LogicalPlan::Subquery(_));
-        Ok(match found {
-            true => TreeNodeRecursion::Stop,
-            false => TreeNodeRecursion::Continue,
-        })
-    })?;
-    Ok(found)
-}
-
-/// Returns true if the plan uses GROUPING SETS, ROLLUP or CUBE.
-fn has_grouping_sets(plan: &LogicalPlan) -> Result<bool> {
-    plan.exists(|node| {
-        Ok(match node {
-            LogicalPlan::Aggregate(aggregate) => {
-                let mut groups = aggregate.group_expr.iter();
-                groups.any(|group| matches!(group, Expr::GroupingSet(_)))
-            }
-            _ => false,
-        })
-    })
-}
-
-/// Returns true if the plan contains an aggregate without GROUP BY.
-fn has_ungrouped_aggregate(plan: &LogicalPlan) -> Result<bool> {
-    plan.exists(|node| {
-        Ok(matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty()))
-    })
 }
 
 /// A function for the value of a scalar subquery. It returns its first argument, or an error if the

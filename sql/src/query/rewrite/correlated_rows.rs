@@ -7,12 +7,14 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, NullEquality, Result, not_impl_err};
 use datafusion::functions_window::expr_fn::row_number;
-use datafusion::logical_expr::expr::{Exists, InSubquery, Sort as SortExpr, WindowFunction};
+use datafusion::logical_expr::expr::{
+    Exists, InSubquery, SetComparison, Sort as SortExpr, WindowFunction,
+};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::logical_plan::{Distinct, FetchType, SkipType};
+use datafusion::logical_expr::logical_plan::{Distinct, DistinctOn, FetchType, SkipType};
 use datafusion::logical_expr::{
     Aggregate, Expr, ExprFunctionExt, Join, JoinConstraint, JoinType, Limit, LogicalPlan,
-    LogicalPlanBuilder, Operator, Projection, Sort, Window, binary_expr, lit,
+    LogicalPlanBuilder, MaterializedCtePlan, Operator, Projection, Sort, Window, binary_expr, lit,
 };
 use types::value::DataType;
 
@@ -168,6 +170,7 @@ impl OuterKeys {
                     .distinct()?
                     .build()
             }
+            LogicalPlan::Distinct(Distinct::On(on)) => self.distinct_on(on),
             // Aggregates such as `string_agg` depend on the order.
             LogicalPlan::Sort(Sort {
                 expr,
@@ -189,7 +192,15 @@ impl OuterKeys {
                 })?;
                 all.build()
             }
+            LogicalPlan::Join(join) if join.join_type == JoinType::Right => self.right_join(join),
             LogicalPlan::Join(join) => self.join(join),
+            LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(with))
+                if !self.is_used_in(&with.cte)? =>
+            {
+                let mut with = with.clone();
+                with.continuation = Arc::new(self.rows(&with.continuation)?);
+                Ok(LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(with)))
+            }
             LogicalPlan::Unnest(unnest) => {
                 let columns = unnest
                     .schema
@@ -251,6 +262,7 @@ impl OuterKeys {
     fn replace_in_subquery(&self, mut expr: Expr) -> Result<Transformed<Expr>> {
         let (Expr::Exists(Exists { subquery, .. })
         | Expr::InSubquery(InSubquery { subquery, .. })
+        | Expr::SetComparison(SetComparison { subquery, .. })
         | Expr::ScalarSubquery(subquery)) = &mut expr
         else {
             return Ok(Transformed::no(expr));
@@ -401,6 +413,24 @@ impl OuterKeys {
         self.project(joined, values.collect())
     }
 
+    fn distinct_on(&self, on: &DistinctOn) -> Result<LogicalPlan> {
+        let groups = on.on_expr.iter().map(|by| self.replace_outer(by.clone()));
+        let groups = [self.keys(), groups.collect::<Result<_>>()?].concat();
+        let shown = on.select_expr.iter().cloned();
+        let shown = shown.map(|expr| self.replace_outer_named(expr));
+        let shown = [shown.collect::<Result<_>>()?, self.keys()].concat();
+        let order = match &on.sort_expr {
+            Some(order) => {
+                let keys = self.keys().into_iter().map(|key| key.sort(true, false));
+                Some(keys.chain(self.order(order)?).collect())
+            }
+            None => None,
+        };
+        LogicalPlanBuilder::from(self.rows(&on.input)?)
+            .distinct_on(groups, shown, order)?
+            .build()
+    }
+
     fn key_named(&self, name: &str, alias: &str) -> Expr {
         Expr::from(Column::from_name(name)).alias(alias)
     }
@@ -425,6 +455,17 @@ impl OuterKeys {
             .window(exprs)?
             .build()?;
         self.project(plan, columns.collect())
+    }
+
+    /// Plans a RIGHT JOIN as a LEFT JOIN. The schema stays, so the columns keep their order.
+    fn right_join(&self, join: &Join) -> Result<LogicalPlan> {
+        let mut join = join.clone();
+        std::mem::swap(&mut join.left, &mut join.right);
+        for (left, right) in &mut join.on {
+            std::mem::swap(left, right);
+        }
+        join.join_type = JoinType::Left;
+        self.join(&join)
     }
 
     fn join(&self, join: &Join) -> Result<LogicalPlan> {

@@ -11,11 +11,12 @@ use datafusion::logical_expr::{
 };
 use types::enum_type::EnumType;
 
+use super::kept_types::as_field;
 use super::operands::{self, Operand};
 use crate::names::OF_ONE_TYPE;
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::external;
-use crate::query::values::{convert, enums};
+use crate::query::values::{convert, enums, lists};
 
 /// Returns the field of an expression that has an enum type.
 fn enum_field(expr: &Expr, schema: &DFSchema) -> Option<FieldRef> {
@@ -85,19 +86,19 @@ pub fn plan_call(call: &ScalarFunction, schema: &DFSchema) -> Result<Option<Expr
     Ok(Some(match (name, call.args.as_slice()) {
         ("enum_first", [_]) => lit(value(0)),
         ("enum_last", [_]) => lit(value(last)),
-        ("enum_range", [_]) => list((0..of.labels.len()).map(value).collect()),
+        ("enum_range", [_]) => list((0..of.labels.len()).map(value).collect(), &of),
         ("enum_range", [from, to]) => {
             let from = bound(from, &of)?.unwrap_or(0);
             let end = bound(to, &of)?.map_or(of.labels.len(), |at| at + 1);
-            list((from..end).map(value).collect())
+            list((from..end).map(value).collect(), &of)
         }
         _ => return plan_err!("function {name} takes a value of an enum type"),
     }))
 }
 
-fn list(values: Vec<ScalarValue>) -> Expr {
+fn list(values: Vec<ScalarValue>, of: &EnumType) -> Expr {
     let list = ScalarValue::new_list_nullable(&values, &ArrowType::LargeBinary);
-    lit(ScalarValue::List(list))
+    as_field(lit(ScalarValue::List(list)), lists::of_labels(Some(of), 1))
 }
 
 /// Returns the position of the label that a constant contains, or `None` for NULL.

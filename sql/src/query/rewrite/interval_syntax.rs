@@ -6,7 +6,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{DFSchema, Result};
 use datafusion::functions::datetime;
-use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::expr::{Cast, ScalarFunction};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
@@ -80,6 +80,9 @@ impl ExprPlanner for IntervalSyntax {
         if func.name() == "coalesce" && args.iter().any(|arg| is_interval(arg, schema)) {
             args = comparable::of_one_type("COALESCE", args, schema)?;
         }
+        if matches!(func.name(), "age" | postgres::SERIES) {
+            type_times(func.name(), &mut args, schema);
+        }
         Ok(PlannerResult::Original(RawScalarExpr { func, args }))
     }
 
@@ -88,6 +91,21 @@ impl ExprPlanner for IntervalSyntax {
         let function = postgres::replace(datetime::date_part());
         let call = ScalarFunction::new_udf(function, args);
         Ok(PlannerResult::Planned(Expr::ScalarFunction(call)))
+    }
+}
+
+/// Gives string literals among the two times of `age` or `generate_series` the type of the other
+/// time, if this is a timestamp, and otherwise a time zone. DataFusion would read them in UTC.
+fn type_times(name: &str, args: &mut [Expr], schema: &DFSchema) {
+    let types = args.iter().filter_map(|arg| arg.get_type(schema).ok());
+    let types: Vec<ArrowType> = types.collect();
+    if name != "age" && !types.iter().any(ArrowType::is_temporal) {
+        return;
+    }
+    let time = comparable::common_time(&types).unwrap_or(DataType::DateTime);
+    for arg in args.iter_mut().take(2).filter(|arg| is_text_literal(arg)) {
+        let to = Arc::new(convert::field("", time, true));
+        *arg = Expr::Cast(Cast::new_from_field(Box::new(std::mem::take(arg)), to));
     }
 }
 

@@ -8,8 +8,10 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef, Fields};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result, not_impl_err, plan_err};
+use datafusion::functions::core::expr_fn::{get_field, r#struct};
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::expr::{
     AggregateFunction, Case, InSubquery, SetComparison, Sort, WindowFunction,
@@ -23,7 +25,9 @@ use datafusion::logical_expr::{
 use types::value::DataType;
 
 use super::json_syntax::{self, is_json, json_key};
-use super::{arrays, interval_keys, kept_types, numerics, rows};
+use super::{
+    arrays, distinct_lists, interval_keys, kept_types, numerics, operands, rows, table_rows,
+};
 use crate::query::expr_types::ExprTypes;
 use crate::query::functions::intervals;
 use crate::query::values::lists;
@@ -69,6 +73,9 @@ fn key_of_text(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
         return numerics::key(expr).map(Some);
     }
     let field = expr.field(schema).ok();
+    if let Some(ArrowType::Struct(fields)) = field.as_ref().map(|field| field.data_type()) {
+        return key_of_row(expr, fields, schema);
+    }
     let Some(element) = field.and_then(|field| lists::element_of(&field)) else {
         return Ok(None);
     };
@@ -84,6 +91,37 @@ fn key_of_text(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     }
 }
 
+/// Returns a row with the [`key`] of each value, or `None` if no value has one.
+fn key_of_row(row: Expr, fields: &Fields, schema: &DFSchema) -> Result<Option<Expr>> {
+    let is_call = matches!(&row, Expr::ScalarFunction(call) if call.func.name() == "struct");
+    let mut values: Vec<Expr> = match &row {
+        Expr::ScalarFunction(call) if is_call => call.args.clone(),
+        Expr::Column(_) => {
+            let value = |field: &FieldRef| {
+                let value = get_field(row.clone(), field.name().as_str());
+                kept_types::as_field(value, field.as_ref().clone().with_nullable(true))
+            };
+            fields.iter().map(value).collect()
+        }
+        _ => match table_rows::columns(&row) {
+            Some(columns) => columns.iter().skip(1).step_by(2).cloned().collect(),
+            None => return Ok(None),
+        },
+    };
+    let mut has_key = false;
+    for value in &mut values {
+        has_key |= replace(value, schema)?;
+    }
+    let key = r#struct(values);
+    Ok(has_key.then(|| match row {
+        Expr::Column(_) => {
+            let whens = vec![(Box::new(row.is_not_null()), Box::new(key))];
+            Expr::Case(Case::new(None, whens, None))
+        }
+        _ => key,
+    }))
+}
+
 /// Replaces an expression with its [`key`]. Returns false if it has none.
 fn replace(expr: &mut Expr, schema: &DFSchema) -> Result<bool> {
     let key = key(expr, schema)?;
@@ -92,6 +130,15 @@ fn replace(expr: &mut Expr, schema: &DFSchema) -> Result<bool> {
         *expr = key;
     }
     Ok(is_found)
+}
+
+/// Replaces `-0` by 0 in the values of an expression. Returns false if they are no floats.
+fn replace_negative_zero(expr: &mut Expr, schema: &DFSchema) -> bool {
+    let is_float = expr.get_type(schema).is_ok_and(|of| of.is_floating());
+    if is_float {
+        *expr = operands::without_negative_zero(std::mem::take(expr).unalias(), schema);
+    }
+    is_float
 }
 
 // ---- Operators --------------------------------------------------------------------------------
@@ -197,11 +244,9 @@ fn aggregate(grouped: Aggregate) -> Result<Transformed<LogicalPlan>> {
 fn distinct_on(mut on: DistinctOn) -> Result<Transformed<LogicalPlan>> {
     let schema = Arc::clone(on.input.schema());
     let mut is_changed = false;
-    for expr in &mut on.on_expr {
-        is_changed |= replace(expr, &schema)?;
-    }
-    for by in on.sort_expr.iter_mut().flatten() {
-        is_changed |= replace(&mut by.expr, &schema)?;
+    let sorted = on.sort_expr.iter_mut().flatten().map(|by| &mut by.expr);
+    for expr in on.on_expr.iter_mut().chain(sorted) {
+        is_changed |= replace(expr, &schema)? || replace_negative_zero(expr, &schema);
     }
     let on = LogicalPlan::Distinct(Distinct::On(on));
     Ok(Transformed::new(
@@ -270,6 +315,11 @@ fn expressions(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 }
 
 fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    if let Expr::AggregateFunction(call) = &expr
+        && let Some(list) = distinct_lists::replaced(call, schema)
+    {
+        return Ok(Transformed::yes(Expr::AggregateFunction(list)));
+    }
     let (expr, is_changed) = match expr {
         Expr::AggregateFunction(mut call)
             if is_extreme_interval(call.func.name(), &call.params.args, schema) =>
@@ -342,6 +392,11 @@ fn arguments(name: &str, is_distinct: bool, args: &mut [Expr], schema: &DFSchema
     if !is_distinct && !matches!(name, "min" | "max") {
         return Ok(false);
     }
+    if let ("count", [number]) = (name, &mut *args)
+        && replace_negative_zero(number, schema)
+    {
+        return Ok(true);
+    }
     if let [number] = &mut *args
         && numerics::is_numeric(number, schema)
         && (name.starts_with("stddev") || name.starts_with("var"))
@@ -365,7 +420,8 @@ fn arguments(name: &str, is_distinct: bool, args: &mut [Expr], schema: &DFSchema
         "count" => Ok(true),
         "min" | "max" => plan_err!("function {name}(jsonb) does not exist"),
         _ => not_impl_err!(
-            "{name}(DISTINCT …) of JSON, NUMERIC or INTERVAL; use a subquery with SELECT DISTINCT"
+            "{name}(DISTINCT …) of values that contain JSON, NUMERIC or INTERVAL; use a subquery \
+             with SELECT DISTINCT"
         ),
     }
 }

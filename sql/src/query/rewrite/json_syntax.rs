@@ -21,14 +21,15 @@ use types::value::DataType;
 
 use super::comparable::{self, is_text_literal};
 use super::{
-    arrays, dimensions, enums, interval_keys, kept_types, missing_functions, numerics, opaque,
-    operands, parameters, subscripts, table_rows,
+    arrays, assigned_elements, dimensions, enums, interval_keys, kept_types, missing_functions,
+    numerics, opaque, operands, parameters, subscripts, table_rows,
 };
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{self, WITH_DIMENSIONS, type_name};
+use crate::query::syntax::arrays::WITH_ELEMENT;
 use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
 use crate::query::syntax::result_names;
-use crate::query::syntax::whole_rows::ROW_OF;
+use crate::query::syntax::whole_rows::{EXCLUDED, ROW_OF};
 use crate::query::tables::stored_rows::ROW_ID;
 use crate::query::values::{convert, wire_types};
 use crate::unsupported;
@@ -228,8 +229,14 @@ impl ExprPlanner for JsonSyntax {
         if func.name() == ROW_OF {
             return table_rows::plan_call(&args, schema).map(PlannerResult::Planned);
         }
+        if func.name() == WITH_ELEMENT {
+            return assigned_elements::plan(&args, schema).map(PlannerResult::Planned);
+        }
         if let Some(planned) = arrays::plan_added(func.name(), &args, schema)? {
             return Ok(PlannerResult::Planned(planned));
+        }
+        if let Some(name) = of_distinct_json(func.name(), &args, schema) {
+            return call(name, args).map(PlannerResult::Planned);
         }
         if func.name() == MAKE_CELLS {
             let cells = make_array(elements(args, schema)?);
@@ -282,8 +289,9 @@ impl ExprPlanner for JsonSyntax {
             let is_aggregate = func.name().starts_with('$');
             if !is_aggregate && args.iter().any(|arg| is_list_of_json(arg, schema)) {
                 return plan_err!(
-                    "arrays of JSON are not supported: use jsonb_agg without DISTINCT, or \
-                     jsonb_build_array"
+                    "not supported: an array of JSON as an argument of {}; use jsonb_agg or \
+                     jsonb_build_array",
+                    func.name()
                 );
             }
         }
@@ -299,6 +307,18 @@ impl ExprPlanner for JsonSyntax {
         }
         Ok(PlannerResult::Original(RawScalarExpr { func, args }))
     }
+}
+
+/// Returns the function that replaces `to_json` in `to_json(array_agg(DISTINCT x))` if `x` is JSON.
+/// This call stands for `json_agg(DISTINCT x)`. Returns `None` for other calls.
+fn of_distinct_json(name: &str, args: &[Expr], schema: &DFSchema) -> Option<&'static str> {
+    let (replaced, list) = match (name, args) {
+        ("to_json", [Expr::AggregateFunction(list)]) => ("$json_of_list", list),
+        ("to_jsonb", [Expr::AggregateFunction(list)]) => ("$jsonb_of_list", list),
+        _ => return None,
+    };
+    let is_of_json = list.params.args.iter().all(|arg| is_json(arg, schema));
+    (list.func.name() == "array_agg" && list.params.distinct && is_of_json).then_some(replaced)
 }
 
 /// Gives the elements of an array one type.
@@ -490,18 +510,17 @@ fn row(arg: Expr, schema: &DFSchema) -> Result<Expr> {
 /// Returns the columns of a table as alternating names and values: name, value, name, value and so
 /// on. Returns nothing if the table is not in the schema.
 pub fn columns_of(table: &str, schema: &DFSchema) -> Vec<Expr> {
-    let is_meant = |relation: Option<&datafusion::common::TableReference>| {
-        relation.is_some_and(|relation| relation.table() == table)
-    };
-    let columns = schema
-        .iter()
-        .filter(|(relation, field)| is_meant(*relation) && field.name() != ROW_ID);
-    columns
-        .flat_map(|(relation, field)| {
-            let column = Column::from((relation, field));
-            [lit(result_names::shown(field.name())), Expr::Column(column)]
-        })
-        .collect()
+    let columns = schema.iter().filter_map(|(relation, field)| {
+        let name = match relation {
+            Some(relation) if relation.table() == table => field.name().as_str(),
+            // In ON CONFLICT DO UPDATE, the new row's columns have names such as `excluded.id`.
+            None if table == EXCLUDED => field.name().strip_prefix(EXCLUDED)?.strip_prefix('.')?,
+            _ => return None,
+        };
+        let column = Expr::Column(Column::from((relation, field)));
+        (name != ROW_ID).then(|| [lit(result_names::shown(name)), column])
+    });
+    columns.flatten().collect()
 }
 
 /// Returns true for an array that contains JSON. The type of the array does not show this.

@@ -9,7 +9,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
-use types::value::{DataType, ElementType};
+use types::value::DataType;
 
 use crate::names::OF_ONE_TYPE;
 use crate::query::expr_types::ExprTypes;
@@ -18,9 +18,9 @@ use crate::query::values::{convert, enums, lists, wire_types};
 
 /// Gives CASE, subqueries, and the functions in [`OF_ONE_TYPE`], the type that their possible
 /// results have. DataFusion replaces some subqueries with a CASE. Gives ARRAY the type of its
-/// elements if this is in [`types::opaque`]. Other expressions stay unchanged.
+/// elements if this is an enum type or in [`types::opaque`]. Other expressions stay unchanged.
 pub fn typed(expr: Expr, schema: &DFSchema) -> Expr {
-    if let Some(field) = opaque_array(&expr, schema) {
+    if let Some(field) = named_array(&expr, schema) {
         return as_field(expr, field);
     }
     let results: Vec<&Expr> = match &expr {
@@ -65,25 +65,24 @@ pub fn typed(expr: Expr, schema: &DFSchema) -> Expr {
     }
     let field = match enums::of(kept) {
         Some(of) => enums::field("", &of, true),
+        None if lists::has_labels(kept) => kept.as_ref().clone().with_name("").with_nullable(true),
         None => tagged.unwrap_or_else(|| convert::field("", of, true)),
     };
     as_field(expr, field)
 }
 
-/// Returns the field of an ARRAY whose elements have a type of [`types::opaque`].
-fn opaque_array(expr: &Expr, schema: &DFSchema) -> Option<Field> {
+/// Returns the field of an ARRAY whose elements have an enum type or one of [`types::opaque`].
+fn named_array(expr: &Expr, schema: &DFSchema) -> Option<Field> {
     let Expr::ScalarFunction(call) = expr else {
         return None;
     };
     if call.func.name() != MAKE_ARRAY {
         return None;
     }
-    let element = call.args.iter().find_map(|arg| {
+    let field = call.args.iter().find_map(|arg| {
         let field = arg.field(schema).ok()?;
-        convert::opaque_type(&field)
+        lists::of_named(&field)
     })?;
-    let element = ElementType::try_from(DataType::Opaque(element)).ok()?;
-    let field = lists::field("", element, true);
     (expr.get_type(schema).ok()? == *field.data_type()).then_some(field)
 }
 
@@ -92,6 +91,7 @@ fn is_named(field: &Field) -> bool {
     match convert::data_type(field) {
         DataType::Enum => field.metadata().get(enums::KEY).is_some(),
         DataType::Opaque(_) => true,
+        _ if field.metadata().contains_key(lists::ENUM_KEY) => true,
         _ if wire_types::tagged(field).is_some() => true,
         DataType::Text | DataType::File => false,
         _ => field.data_type().is_string(),

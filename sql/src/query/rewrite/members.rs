@@ -6,6 +6,7 @@ use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{Expr, Subquery};
 
 use super::comparable;
+use super::conversion::to_double;
 use super::operands::{self, Operand};
 use super::rows;
 use crate::query::expr_types::ExprTypes;
@@ -21,7 +22,12 @@ pub fn typed(expr: &mut Expr, op: &str, subquery: &Subquery, schema: &DFSchema) 
         if let (false, Ok(of)) = (comparable::is_text_literal(value), value.field(schema)) {
             comparable::check(&of, op, column)?;
         }
-        *value = operands::match_type(std::mem::take(value), &Operand::of_column(column))?;
+        let of = Operand::of_column(column);
+        *value = operands::compared_with(std::mem::take(value), &of, schema)?;
+        if column.data_type().is_integer() && Operand::of(value, schema).is_real() {
+            // DataFusion would round the integers to REALs.
+            *value = to_double(std::mem::take(value));
+        }
     }
     Ok(())
 }

@@ -17,26 +17,35 @@
 //!   splits a row such as `(a, b)` into its values. [`outer_types`] updates the types of outer
 //!   columns in subqueries. [`implicit_times`] and [`view_texts`] are for sessions in other time
 //!   zones than UTC.
+//! - [`enum_arrays`] keeps the order of enum values in arrays, and [`distinct_lists`] implements
+//!   `array_agg(DISTINCT …)` for values that are compared by keys.
 //! - [`set_operations`] converts the columns of UNION, INTERSECT and EXCEPT, and [`json_groups`]
 //!   compares their JSON by value, as it does for DISTINCT and GROUP BY.
 //! - [`multisets`], [`correlated`], [`correlated_rows`], [`expanded_rows`], [`guard`] and
 //!   [`ordering`] change plans that DataFusion would refuse or run incorrectly. [`volatile`] does
 //!   so for functions such as `nextval`. [`outer_aggregates`] and [`window_frames`] refuse queries
 //!   that it would answer incorrectly. [`table_rows`] plans whole rows of tables, and
-//!   [`outer_rows`] makes such a row NULL if an outer join found no match.
+//!   [`outer_rows`] makes such a row NULL if an outer join found no match. [`correlated_checks`]
+//!   and [`subquery_columns`] prepare the joins of subqueries, and [`grouping_id`] lets windows
+//!   follow calls of `grouping`.
 
 mod arguments;
 mod array_functions;
 pub mod arrays;
+mod assigned_elements;
 mod chars;
 mod comparable;
 pub mod conversion;
 pub mod correlated;
+mod correlated_checks;
 mod correlated_rows;
 mod dimensions;
+mod distinct_lists;
 pub mod domains;
+mod enum_arrays;
 pub mod enums;
 pub mod expanded_rows;
+pub mod grouping_id;
 pub mod guard;
 pub mod implicit_times;
 pub mod interval_keys;
@@ -61,6 +70,7 @@ pub mod relative_times;
 mod result_types;
 mod rows;
 mod set_operations;
+pub mod subquery_columns;
 mod subscripts;
 mod table_rows;
 pub mod view_texts;
@@ -119,6 +129,7 @@ pub fn plan(plan: LogicalPlan, now: WallTimeUs, compile: Compile<'_>) -> Result<
             }
             expr if is_sort => {
                 let expr = arrays::sort_key(named(expr)?.data, &schema)?;
+                let expr = operands::without_negative_zero(expr, &schema);
                 json_syntax::sort_key(expr, &schema).map(Transformed::yes)
             }
             // A grouping set has no name, but the columns in it have names.
@@ -141,7 +152,12 @@ fn is_column(expr: &Expr) -> bool {
 
 /// Rewrites one expression over the columns of `schema`; see [`plan`].
 pub fn expr(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Expr> {
-    Ok(transform(expr, schema, compile)?.data)
+    // In a query, `outer_rows` does this. Here no outer join can make a row NULL.
+    let lowered = expr.transform_up(|expr| {
+        let lowered = table_rows::lowered(&expr, |_| false);
+        Ok(lowered.map_or(Transformed::no(expr), Transformed::yes))
+    })?;
+    Ok(transform(lowered.data, schema, compile)?.data)
 }
 
 fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Transformed<Expr>> {
@@ -217,6 +233,7 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
                 key.expr = operands::without_negative_zero(std::mem::take(&mut key.expr), schema);
             }
             window_frames::typed(&mut params.window_frame, &params.order_by, schema)?;
+            numerics::convert_range(&params.window_frame, &mut params.order_by, schema)?;
             numerics::convert_aggregated(call.fun.name(), &mut call.params.args, schema);
             if let WindowFunctionDefinition::AggregateUDF(function) = call.fun {
                 let function = lenient::strict_aggregate(function);
@@ -301,8 +318,8 @@ fn rewrite_binary(
         let (of_left, of_right) = (Operand::of(&left, schema), Operand::of(&right, schema));
         let left = operands::match_type(left, &of_right)?;
         let right = operands::match_type(right, &of_left)?;
-        let left = operands::widen_decimal(left, &of_left, &of_right);
-        let right = operands::widen_decimal(right, &of_right, &of_left);
+        let left = operands::widen(left, &of_left, &of_right);
+        let right = operands::widen(right, &of_right, &of_left);
         let types = [&of_left, &of_right].into_iter().filter_map(Operand::arrow);
         let time = comparable::common_time(types);
         let left = operands::as_time(left, of_left.arrow(), time);
@@ -457,8 +474,12 @@ fn rewrite_list(list: InList, schema: &DFSchema) -> Result<Expr> {
     for item in &list {
         comparable::check_operands(&expr, "=", item, schema)?;
     }
+    let list = match of.is_real() {
+        true => operands::as_reals(list, schema),
+        false => list,
+    };
     let list = list.into_iter();
-    let list = list.map(|item| operands::match_type(item, &of));
+    let list = list.map(|item| operands::compared_with(item, &of, schema));
     let (expr, list) = json_syntax::sort_keys(expr, list.collect::<Result<_>>()?, schema)?;
     Ok(Expr::InList(InList {
         expr: Box::new(expr),
@@ -487,8 +508,8 @@ fn rewrite_between(between: Between, schema: &DFSchema) -> Result<Expr> {
         let of = Operand::of(&expr, schema);
         comparable::check_operands(&expr, ">=", &low, schema)?;
         comparable::check_operands(&expr, "<=", &high, schema)?;
-        let low = operands::match_type(*low, &of)?;
-        let high = operands::match_type(*high, &of)?;
+        let low = operands::compared_with(*low, &of, schema)?;
+        let high = operands::compared_with(*high, &of, schema)?;
         comparable::of_one_time(*expr, vec![low, high], schema)
     };
     let [low, high] = <[Expr; 2]>::try_from(bounds)
@@ -527,7 +548,7 @@ fn rewrite_case(case: Case, schema: &DFSchema) -> Result<Case> {
     let mut results: Vec<Box<Expr>> = results.into_iter().map(Box::new).collect();
     let else_expr = if has_else { results.pop() } else { None };
     let whens = whens.into_iter().map(|when| match &of {
-        Some(of) => operands::match_type(*when, of),
+        Some(of) => operands::compared_with(*when, of, schema),
         None => Ok(*when),
     });
     let mut whens: Vec<Expr> = whens.collect::<Result<_>>()?;

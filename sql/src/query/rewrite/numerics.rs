@@ -8,10 +8,14 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, plan_err};
-use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams, ScalarFunction};
+use datafusion::logical_expr::expr::{
+    AggregateFunction, AggregateFunctionParams, ScalarFunction, Sort,
+};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, Operator, ScalarUDF, WindowFrame, WindowFrameBound, WindowFrameUnits,
+};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
@@ -22,7 +26,7 @@ use super::operators;
 use crate::query::expr_types::ExprTypes;
 use crate::query::functions::lenient::OF_PAIRS;
 use crate::query::functions::totals;
-use crate::query::postgres::{EXTRACT, MINUS, NUMERIC_KEY, type_name};
+use crate::query::postgres::{MINUS, NUMERIC_KEY, RANGE_KEY, type_name};
 use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
 use crate::query::values::interval::is_interval;
 use crate::query::values::numerics;
@@ -236,7 +240,9 @@ pub fn accepted(func: &ScalarUDF, args: Vec<Expr>, schema: &DFSchema) -> Result<
         let fields: Vec<FieldRef> = args.iter().map(field).collect::<Result<_>>()?;
         Ok(fields_with_udf(&fields, func).is_ok())
     };
-    if !args.iter().any(|arg| is_numeric(arg, schema)) || accepts(&args)? {
+    // DataFusion's `to_timestamp` accepts all types, but fails later for NUMERIC.
+    let is_known = func.name() != "to_timestamp";
+    if !args.iter().any(|arg| is_numeric(arg, schema)) || (is_known && accepts(&args)?) {
         return Ok(args);
     }
     let joins_texts = matches!(func.name(), "concat" | "concat_ws");
@@ -262,6 +268,24 @@ pub fn convert_aggregated(name: &str, args: &mut [Expr], schema: &DFSchema) {
             *arg = to_double(std::mem::take(arg));
         }
     }
+}
+
+/// Converts the NUMERIC by which a window is sorted to a DECIMAL if the frame is one such as
+/// `RANGE 1 PRECEDING`, because DataFusion must then calculate with the values.
+///
+/// # Errors
+/// Never, because there is a function that converts them.
+pub fn convert_range(frame: &WindowFrame, order: &mut [Sort], schema: &DFSchema) -> Result<()> {
+    let has_offset =
+        |bound: &WindowFrameBound| !bound.is_unbounded() && *bound != WindowFrameBound::CurrentRow;
+    if let [by] = order
+        && frame.units == WindowFrameUnits::Range
+        && (has_offset(&frame.start_bound) || has_offset(&frame.end_bound))
+        && is_numeric(&by.expr, schema)
+    {
+        by.expr = call(RANGE_KEY, vec![std::mem::take(&mut by.expr)])?;
+    }
+    Ok(())
 }
 
 /// Replaces SUM(DISTINCT …) or AVG(DISTINCT …) of NUMERICs or intervals with our own aggregate,
@@ -301,17 +325,6 @@ pub(super) fn operator(op: &BinaryOperator) -> Option<Operator> {
     })
 }
 
-/// Converts the result of EXTRACT to NUMERIC, which is its type in PostgreSQL. Ours is a DOUBLE,
-/// which `%`, `mod` and `div` do not accept.
-fn extracted(operand: Expr) -> Expr {
-    match &operand {
-        Expr::ScalarFunction(call) if call.func.name() == EXTRACT => {
-            to_type(operand, DataType::Numeric(None))
-        }
-        _ => operand,
-    }
-}
-
 impl ExprPlanner for NumericSyntax {
     fn plan_binary_op(
         &self,
@@ -329,10 +342,6 @@ impl ExprPlanner for NumericSyntax {
                     }
                 }
             }
-        }
-        if expr.op == BinaryOperator::Modulo {
-            expr.left = extracted(expr.left);
-            expr.right = extracted(expr.right);
         }
         let planned = match operator(&expr.op) {
             Some(op) => binary(&expr.left, op, &expr.right, schema)?,
@@ -362,8 +371,12 @@ impl ExprPlanner for NumericSyntax {
         if let (name @ ("power" | "encode"), [first, second]) = (func.name(), args.as_slice()) {
             args = typed_literals(name, [first, second], schema).into();
         }
-        if matches!(func.name(), "mod" | "div") {
-            args = args.into_iter().map(extracted).collect();
+        if let ("round" | "trunc", [number, places]) = (func.name(), args.as_mut_slice())
+            && places.any_column_refs()
+            && number.get_type(schema).is_ok_and(|of| of.is_decimal())
+        {
+            // All values of a DECIMAL have the same number of places.
+            *number = to_type(std::mem::take(number), DataType::Numeric(None));
         }
         if func.name() == "nullif" {
             args = promoted(args, schema);

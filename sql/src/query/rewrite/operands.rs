@@ -11,12 +11,16 @@ use datafusion::logical_expr::{Expr, lit};
 use types::enum_type::EnumType;
 use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType, Value};
 
-use super::conversion::{as_double, to_double, to_type};
+use super::conversion::{as_double, to_double, to_labels, to_type};
 use super::view_texts;
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
 use crate::query::values::{array_text, cast, convert, enums, lists, numbers, numerics};
 use crate::time_zone;
+
+/// A REAL can represent all integers up to this one. DataFusion would round larger ones to compare
+/// them with a REAL.
+const REAL_WHOLE_MAX: u32 = 1 << 24;
 
 /// The type of an operand, and whether the operand is a literal.
 pub struct Operand {
@@ -72,6 +76,11 @@ impl Operand {
     /// Returns true for a FLOAT or DOUBLE.
     pub fn is_float(&self) -> bool {
         self.arrow().is_some_and(ArrowType::is_floating)
+    }
+
+    /// Returns true for a REAL.
+    pub fn is_real(&self) -> bool {
+        self.arrow() == Some(&ArrowType::Float32)
     }
 
     /// Returns true for a SMALLINT, INT, BIGINT or NULL.
@@ -137,6 +146,13 @@ pub fn match_type(expr: Expr, other: &Operand) -> Result<Expr> {
         let array = array_text::convert(Value::Text(text.to_owned()), element);
         return scalar(DataType::Array(element), &array.map_err(external)?);
     }
+    if literal_text(&expr).is_some()
+        && let Some(field) = &other.field
+        && let Some(of) = lists::enum_of(field)
+    {
+        let to = lists::of_labels(Some(&of), lists::innermost(field).1);
+        return Ok(to_labels(expr, to, false));
+    }
     if let Some(text) = literal_text(&expr) {
         return Ok(match data_type {
             DataType::Enum => match other.enum_type() {
@@ -165,6 +181,14 @@ pub fn match_type(expr: Expr, other: &Operand) -> Result<Expr> {
     }
     if other.is_float() {
         return Ok(match &expr {
+            Expr::Literal(ScalarValue::Int32(Some(v)), _) if v.unsigned_abs() > REAL_WHOLE_MAX => {
+                lit(f64::from(*v))
+            }
+            Expr::Literal(ScalarValue::Int64(Some(v)), _)
+                if v.unsigned_abs() > u64::from(REAL_WHOLE_MAX) =>
+            {
+                lit(*v as f64)
+            }
             Expr::Literal(..) => as_double(expr),
             _ => expr,
         });
@@ -178,15 +202,51 @@ pub fn match_type(expr: Expr, other: &Operand) -> Result<Expr> {
 }
 
 /// Converts a DECIMAL column or expression to DOUBLE if it is compared with a FLOAT or DOUBLE,
-/// because a DECIMAL cannot represent every DOUBLE.
-pub fn widen_decimal(expr: Expr, of: &Operand, other: &Operand) -> Expr {
-    match of.is_decimal() && !of.is_literal && other.is_float() {
+/// because a DECIMAL cannot represent every DOUBLE. Does the same with an integer that is compared
+/// with a REAL, which cannot represent every integer.
+pub fn widen(expr: Expr, of: &Operand, other: &Operand) -> Expr {
+    let is_rounded =
+        other.is_real() && matches!(of.arrow(), Some(ArrowType::Int32 | ArrowType::Int64));
+    match !of.is_literal && (is_rounded || (of.is_decimal() && other.is_float())) {
         true => to_double(expr),
         false => expr,
     }
 }
 
-/// Replaces `-0` by 0 in a key of a window. DataFusion sorts `-0` before 0, but they are equal.
+/// Same as [`match_type`], but also applies [`widen`] if the other operand is a REAL.
+///
+/// # Errors
+/// As [`match_type`].
+pub fn compared_with(expr: Expr, other: &Operand, schema: &DFSchema) -> Result<Expr> {
+    if !other.is_real() {
+        return match_type(expr, other);
+    }
+    let of = Operand::of(&expr, schema);
+    Ok(widen(match_type(expr, other)?, &of, other))
+}
+
+/// Converts the constants in `real IN (a, b, …)` to REAL, as PostgreSQL does if there are several
+/// and none is a DOUBLE. So `x IN (0.1, 0.2)` can be true, although `x = 0.1` never is.
+pub fn as_reals(list: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
+    let constant = |item: &Expr| {
+        item.get_type(schema)
+            .ok()
+            .filter(|_| !item.any_column_refs())
+    };
+    let types: Vec<Option<ArrowType>> = list.iter().map(constant).collect();
+    if types.iter().flatten().count() < 2 || types.contains(&Some(ArrowType::Float64)) {
+        return list;
+    }
+    let is_exact = |of: &ArrowType| of.is_integer() || of.is_decimal() || numerics::is_numeric(of);
+    let items = list.into_iter().zip(types).map(|(item, of)| match of {
+        Some(of) if is_exact(&of) => to_type(item, DataType::Float),
+        _ => item,
+    });
+    items.collect()
+}
+
+/// Replaces `-0` by 0 in a key by which rows are sorted. DataFusion sorts `-0` before 0, but they
+/// are equal.
 pub fn without_negative_zero(key: Expr, schema: &DFSchema) -> Expr {
     match key.get_type(schema) {
         Ok(ArrowType::Float64) => key + lit(0.0_f64),

@@ -23,6 +23,15 @@ use crate::visitors::visit_mut;
 pub const VALUES: &str = "$values";
 /// Name of the function whose argument is a cast to an array.
 pub const ARRAY_CAST: &str = "$array_cast";
+/// Name of the function that returns an array or JSON with a changed element. Its arguments are the
+/// old value, the new element and the subscripts.
+pub const WITH_ELEMENT: &str = "$with_element";
+
+/// Returns the new value of a column for `SET column[subscript]… = element`.
+pub fn with_element(before: Expr, element: Expr, subscripts: Vec<Expr>) -> Expr {
+    let args = [before, element].into_iter().chain(subscripts);
+    call(WITH_ELEMENT, args.map(unnamed).collect())
+}
 
 /// Marks all such expressions in `sql`.
 pub fn mark(sql: &mut impl VisitMut) {

@@ -22,6 +22,13 @@ use crate::visitors::visit_mut;
 /// `SQL_EXECUTION_ERROR` if there would be too many.
 pub fn expand(query: &mut Query) -> Result<()> {
     translate(query, |items, _, copies| {
+        // In `GROUP BY (a, b)`, the parentheses have no meaning, and `()` is one group of all rows.
+        if items.iter().any(|item| matches!(item, Expr::Tuple(_))) {
+            *items = columns(items);
+            if items.is_empty() {
+                items.push(Expr::GroupingSets(vec![Vec::new()]));
+            }
+        }
         for item in items.iter_mut().filter(|item| is_complex(item)) {
             *item = Expr::GroupingSets(sets(item, copies)?);
         }
@@ -54,7 +61,7 @@ pub fn replace_numbers(query: &mut Query) -> Result<()> {
 }
 
 /// Changes the elements of a GROUP BY, next to which it gets the result columns.
-type Change = fn(&mut [Expr], &[SelectItem], &mut Copies) -> Result<()>;
+type Change = fn(&mut Vec<Expr>, &[SelectItem], &mut Copies) -> Result<()>;
 
 fn translate(query: &mut Query, change: Change) -> Result<()> {
     let mut translator = Translator {

@@ -82,6 +82,7 @@ impl VisitorMut for Translator {
 /// Estimates how many expressions [`translated`] creates by repeating parts of `expr`.
 fn repeated(expr: &Expr) -> usize {
     let of_elements = |left: &Expr, right: &Expr, is_list: bool| {
+        let is_list = is_list && !elements(right).is_some_and(|all| has_fraction(&all));
         let copies = if is_list { 1 } else { count_copied(left) };
         copies.saturating_mul(count_elements(right))
     };
@@ -225,6 +226,9 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
             list_aggregates::sort_distinct(function);
             if let Some(counted) = counted_rows(function) {
                 return Some(counted);
+            }
+            if let Some(row) = whole_rows::of_constructor(function) {
+                return Some(row);
             }
             whole_rows::replace_arguments(function);
             translated_call(function)
@@ -395,6 +399,16 @@ fn elements(expr: &Expr) -> Option<Cow<'_, [Expr]>> {
     }
 }
 
+/// Returns true if a list contains a number such as 0.1. IN would round it to compare it with a
+/// REAL, but ANY and ALL do not.
+fn has_fraction(list: &[Expr]) -> bool {
+    list.iter().any(|item| match item {
+        Expr::Value(literal) => matches!(&literal.value, Value::Number(n, _) if n.contains('.')),
+        Expr::UnaryOp { expr, .. } => has_fraction(std::slice::from_ref(&**expr)),
+        _ => false,
+    })
+}
+
 fn each(left: &Expr, op: &BinaryOperator, list: &[Expr], link: &BinaryOperator) -> Option<Expr> {
     if list.is_empty() {
         // For an empty array, ANY is false and ALL is true.
@@ -402,8 +416,8 @@ fn each(left: &Expr, op: &BinaryOperator, list: &[Expr], link: &BinaryOperator) 
         return Some(Expr::Value(Value::Boolean(is_all).into()));
     }
     let negated = match (op, link) {
-        (BinaryOperator::Eq, BinaryOperator::Or) => false,
-        (BinaryOperator::NotEq, BinaryOperator::And) => true,
+        (BinaryOperator::Eq, BinaryOperator::Or) if !has_fraction(list) => false,
+        (BinaryOperator::NotEq, BinaryOperator::And) if !has_fraction(list) => true,
         _ => {
             let compared = list
                 .iter()

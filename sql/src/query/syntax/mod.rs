@@ -23,6 +23,8 @@
 //!   use.
 //! - [`row_limit`] evaluates LIMIT and OFFSET for queries whose rows DataFusion does not count, and
 //!   [`with_ties`] implements FETCH … WITH TIES.
+//! - [`distinct_on`] matches DISTINCT ON with ORDER BY, and [`lag_defaults`] lets the default of
+//!   `lag` and `lead` use columns.
 //! - [`whole_rows`] finds rows of tables that are used as values.
 //! - [`copies`] limits the size of what these rewrites create.
 
@@ -32,10 +34,12 @@ pub mod cast_names;
 pub mod catalog_queries;
 pub mod copies;
 pub mod ctid;
+pub mod distinct_on;
 pub mod empty_tables;
 pub mod group_by;
 pub mod hidden_names;
 pub mod idioms;
+pub mod lag_defaults;
 pub mod list_aggregates;
 pub mod literal;
 pub mod named_arguments;

@@ -740,11 +740,9 @@ fn joined(join: &Join) -> Result<Option<LogicalPlan>> {
         JoinType::Left => true,
         _ => return Ok(None),
     };
-    let always = ScalarValue::from(true);
-    let is_always = |filter: &Planned| matches!(filter, Planned::Literal(v, _) if *v == always);
     let filter = join.filter.as_ref().filter(|filter| !is_always(filter));
     if is_left && filter.is_some() {
-        return plan_err!("LEFT JOIN with a set-returning function needs the condition ON true");
+        return plan_err!("not supported: LEFT JOIN with a set-returning function, except ON true");
     }
     let outer = || join.left.schema().columns().into_iter().map(Planned::from);
     let lists = lists.iter().cloned();
@@ -768,6 +766,18 @@ fn joined(join: &Join) -> Result<Option<LogicalPlan>> {
         None => rows,
     };
     rows.build().map(Some)
+}
+
+/// Returns true for the conditions `true` and `1 = 1`.
+fn is_always(filter: &Planned) -> bool {
+    match filter {
+        Planned::Literal(value, _) => *value == ScalarValue::from(true),
+        Planned::BinaryExpr(compared) => {
+            let is_value = matches!(&*compared.left, Planned::Literal(of, _) if !of.is_null());
+            is_value && *filter == Planned::eq(*compared.left.clone(), *compared.left.clone())
+        }
+        _ => false,
+    }
 }
 
 /// Replaces references to columns of the outer query with the columns themselves, if they are in

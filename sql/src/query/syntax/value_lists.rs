@@ -8,7 +8,8 @@
 //! 2.25. They are therefore cast to NUMERIC, also in the SELECT lists of UNION, INTERSECT and
 //! EXCEPT.
 //!
-//! DataFusion does not run subqueries in VALUES, so the rows that contain one become SELECTs.
+//! DataFusion does not run subqueries in VALUES, so the rows that contain one become SELECTs. So do
+//! the rows that use columns of an outer query.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -31,7 +32,7 @@ use types::{Error, ErrorCode};
 use super::arrays::ARRAY_CAST;
 use super::params::MARKER;
 use crate::query::values::{enums, lists};
-use crate::visitors::{visit, visit_mut};
+use crate::visitors::{visit, visit_expressions, visit_mut};
 
 static BOOLEAN: DataType = DataType::Boolean;
 static INTEGER: DataType = DataType::Int(None);
@@ -101,14 +102,15 @@ impl Typer<'_> {
         match body {
             SetExpr::Values(values) => {
                 self.values(values);
-                if has_query(&values.rows)
+                if needs_select(&values.rows)
                     && let Some(select) = constant_select()
                 {
                     let parts = separated(std::mem::take(&mut values.rows), &select);
                     self.parts += parts.len();
                     if self.parts > SQL_SET_OPERATIONS_MAX {
                         let message = format!(
-                            "more than {SQL_SET_OPERATIONS_MAX} rows of VALUES contain subqueries"
+                            "more than {SQL_SET_OPERATIONS_MAX} rows of VALUES contain subqueries \
+                             or columns"
                         );
                         let error = Error::new(ErrorCode::InvalidSql, message);
                         return ControlFlow::Break(Box::new(error));
@@ -247,11 +249,20 @@ pub fn has_query(part: &impl Visit) -> bool {
     visit(part, &mut Search).is_break()
 }
 
-/// Returns a SELECT for each row with a subquery, and VALUES with the rows between them.
+/// Returns true if rows of VALUES contain a subquery or a column.
+fn needs_select(rows: &impl Visit) -> bool {
+    let column = visit_expressions(rows, |expr| match expr {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    column.is_break() || has_query(rows)
+}
+
+/// Returns a SELECT for each row that needs one, and VALUES with the rows between them.
 fn separated(rows: Vec<Parens<Vec<Expr>>>, select: &Select) -> Vec<SetExpr> {
     let mut parts = Vec::new();
     for row in rows {
-        if has_query(&row) {
+        if needs_select(&row) {
             let named = |(at, expr): (usize, Expr)| SelectItem::ExprWithAlias {
                 expr,
                 alias: Ident::new(format!("column{}", at + 1)),

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
-use datafusion::common::{DataFusionError, SchemaError};
+use datafusion::common::{DFSchema, DataFusionError, SchemaError};
+use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Query,
     TableFactor, Value, Visitor, VisitorMut,
@@ -14,11 +15,14 @@ use datafusion::sql::sqlparser::ast::{
 
 use super::set_functions::{call, unnamed};
 use crate::names;
-use crate::visitors::{visit, visit_mut};
+use crate::visitors::{visit, visit_expressions_mut, visit_mut};
 
 /// The function whose argument is the name of a table in FROM, and whose result is the row.
 /// `$row_of(t)` is the column `t` if there is one. `$row_of(NULL, 't')` is always the row.
 pub const ROW_OF: &str = "$row_of";
+
+/// The name of the row proposed for insertion in ON CONFLICT DO UPDATE.
+pub const EXCLUDED: &str = "excluded";
 
 /// Returns the row for `t.*` in an expression. Returns `None` for other expressions.
 pub fn of_wildcard(expr: &Expr) -> Option<Expr> {
@@ -28,7 +32,23 @@ pub fn of_wildcard(expr: &Expr) -> Option<Expr> {
     }
 }
 
-/// Replaces `t.*` in the arguments of a function.
+/// Returns the row for `ROW(t.*)`. Returns `None` for other calls.
+pub fn of_constructor(function: &Function) -> Option<Expr> {
+    let FunctionArguments::List(list) = &function.args else {
+        return None;
+    };
+    match list.args.as_slice() {
+        [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))]
+            if function.name.to_string().eq_ignore_ascii_case("row") =>
+        {
+            row_of(table)
+        }
+        _ => None,
+    }
+}
+
+/// Replaces `t.*` in the arguments of a function. Also writes `(a + 1, b)` there as a call of ROW,
+/// because DataFusion accepts only rows that begin with a column or a literal.
 pub fn replace_arguments(function: &mut Function) {
     let FunctionArguments::List(list) = &mut function.args else {
         return;
@@ -38,6 +58,10 @@ pub fn replace_arguments(function: &mut Function) {
             && let Some(row) = row_of(table)
         {
             *arg = unnamed(row);
+        }
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Tuple(values))) = arg {
+            let values = std::mem::take(values).into_iter().map(unnamed);
+            *arg = unnamed(call("row", values.collect()));
         }
     }
 }
@@ -71,6 +95,24 @@ pub fn replace_names(query: &mut Query, error: &DataFusionError) -> bool {
     };
     let ControlFlow::Continue(()) = visit_mut(query, &mut replacer);
     replacer.count > 0
+}
+
+/// Replaces the name `t` of a table with `t.*` in an expression over these columns, unless a column
+/// has the same name. `other` is a further name that stands for a row.
+pub fn replace_names_in(expr: &mut Expr, schema: &DFSchema, other: Option<&str>) {
+    let tables = schema.iter().filter_map(|(table, _)| Some(table?.table()));
+    let tables: BTreeSet<&str> = tables.chain(other).collect();
+    let is_row =
+        |name: &str| tables.contains(name) && !schema.has_column_with_unqualified_name(name);
+    let _: ControlFlow<()> = visit_expressions_mut(expr, |expr| {
+        if let Expr::Identifier(name) = expr
+            && is_row(&names::fold(name))
+        {
+            let table = ObjectName::from(vec![name.clone()]);
+            *expr = Expr::QualifiedWildcard(table, AttachedToken::empty());
+        }
+        ControlFlow::Continue(())
+    });
 }
 
 /// The names and aliases of the tables in FROM.

@@ -136,6 +136,9 @@ impl TableKeys {
 /// of the server accepted its expressions, or the table lacks one of its columns, because a view
 /// reads the table as it was earlier.
 fn index_keys(plan: PlanText<'_>, table: &Table, index: &Index) -> Result<Option<IndexKeys>> {
+    if index.has_outdated_extract() {
+        return Ok(None);
+    }
     let mut parts = Vec::with_capacity(index.columns.len());
     for (indexed, order) in index.keys() {
         let part = match indexed {

@@ -8,10 +8,10 @@ use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session as DataFusionSession;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Constraints, Result, internal_err};
+use datafusion::common::{Column, Constraints, Result, ScalarValue, internal_err};
 use datafusion::datasource::{TableProvider, TableType};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, lit};
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
@@ -20,7 +20,8 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
     SortOrderPushdownResult,
 };
-use storage::{Direction, Snapshot};
+use storage::keys::rows;
+use storage::{Direction, KeyRange, Snapshot};
 use types::schema::Table;
 
 use super::keys::{TableKeys, bare};
@@ -71,6 +72,11 @@ impl StoredTable {
         })
     }
 
+    /// Returns the definition of the table.
+    pub fn definition(&self) -> &Table {
+        &self.table
+    }
+
     /// Returns a provider whose scans read the rows on this path, in its order.
     pub fn in_order(&self, path: OrderedPath) -> StoredTable {
         StoredTable {
@@ -89,6 +95,24 @@ impl StoredTable {
     pub fn without_flags(mut self) -> StoredTable {
         self.schema = Arc::new(convert::without_flags(&self.schema));
         self
+    }
+
+    /// Returns the keys of all rows that may pass the filters, in ascending order.
+    fn path(&self, filters: &[Expr]) -> Result<OrderedPath> {
+        let owner = self.owner.as_deref();
+        let found = ranges::row_ranges(&*self.read, &self.table, &self.keys, owner, filters);
+        let RowRanges { ranges, index } = found.map_err(boxed)?;
+        Ok(OrderedPath {
+            path: Path::rows(ranges),
+            index,
+            is_fixed: false,
+        })
+    }
+
+    /// Returns true if a path contains all rows.
+    fn is_whole(&self, path: &Path) -> bool {
+        let prefix = rows::owner_prefix(self.table.storage_id(), self.owner.as_deref());
+        path.ranges == [KeyRange::prefix(&prefix)]
     }
 }
 
@@ -141,24 +165,22 @@ impl TableProvider for StoredTable {
             let scan = TableScan::new(self, projection, ordered.clone(), limit)?;
             return Ok(Arc::new(scan));
         }
-        let filters: Result<Vec<Expr>> = filters.iter().cloned().map(bare).collect();
-        let owner = self.owner.as_deref();
-        let found = ranges::row_ranges(&*self.read, &self.table, &self.keys, owner, &filters?);
-        let RowRanges { ranges, index } = found.map_err(boxed)?;
-        let path = OrderedPath {
-            path: Path::rows(ranges),
-            index,
-            is_fixed: false,
-        };
-        Ok(Arc::new(TableScan::new(self, projection, path, limit)?))
+        let filters = filters
+            .iter()
+            .cloned()
+            .map(bare)
+            .collect::<Result<Vec<_>>>()?;
+        let scan = TableScan::new(self, projection, self.path(&filters)?, limit)?;
+        Ok(Arc::new(TableScan { filters, ..scan }))
     }
 }
 
 /// Scans a table.
 #[derive(Clone)]
-struct TableScan {
-    read: Arc<dyn Snapshot>,
-    table: Arc<Table>,
+pub struct TableScan {
+    stored: StoredTable,
+    /// The filters that have determined the path. Other operators evaluate them.
+    filters: Vec<Expr>,
     /// Positions of the projected columns in the table.
     projection: Vec<usize>,
     path: OrderedPath,
@@ -182,8 +204,8 @@ impl TableScan {
             false => key_order(&stored.table, &projection, Direction::Forward),
         };
         Ok(TableScan {
-            read: Arc::clone(&stored.read),
-            table: Arc::clone(&stored.table),
+            stored: stored.clone(),
+            filters: Vec::new(),
             projection,
             path,
             limit,
@@ -192,8 +214,71 @@ impl TableScan {
         })
     }
 
+    /// Returns true if the scan reads all rows.
+    pub fn is_whole(&self) -> bool {
+        self.stored.is_whole(&self.path.path)
+    }
+
+    /// Returns true unless the query depends on the keys that the scan reads.
+    fn is_changeable(&self) -> bool {
+        !self.path.is_fixed && self.limit.is_none()
+    }
+
+    /// Returns the name of a projected column, with that of its table, if the scan can find rows by
+    /// its values.
+    pub fn indexed_name(&self, column: usize) -> Option<String> {
+        let (keys, expr) = (&self.stored.keys, self.column(column));
+        // Filters may determine the parts of a key that are before this column.
+        let usable = if self.filters.is_empty() {
+            1
+        } else {
+            usize::MAX
+        };
+        let indexes = keys.indexes.iter().map(|index| &index.parts);
+        let all = indexes.chain([&keys.primary_key]);
+        let mut parts = all.flat_map(|parts| parts.iter().take(usable));
+        let is_indexed = self.is_changeable() && parts.any(|part| part.expr == expr);
+        is_indexed.then(|| format!("{}.{expr}", self.stored.table.name))
+    }
+
+    /// Returns a scan that may omit the rows in which a projected column has none of `values`.
+    ///
+    /// # Errors
+    /// If the storage fails, or the statement takes too long.
+    pub fn with_values(&self, column: usize, values: &[ScalarValue]) -> Result<TableScan> {
+        let mut scan = self.clone();
+        if !self.is_changeable() {
+            return Ok(scan);
+        }
+        let of = self.schema.field(column).data_type();
+        let values = values.iter().filter_map(|value| match of.is_integer() {
+            // No row has an integer that does not fit into the column.
+            true => value.cast_to(of).ok(),
+            false => Some(value.clone()),
+        });
+        let values = values.map(lit).collect();
+        scan.filters
+            .push(self.column(column).in_list(values, false));
+        let mut found = self.stored.path(&scan.filters)?;
+        // An index finds a range for each row, so the number of rows is known.
+        let known = &self.path;
+        let has_fewer = known.index.is_some() && known.path.ranges.len() <= found.path.ranges.len();
+        if !has_fewer && !self.stored.is_whole(&found.path) {
+            if known.path.direction == Direction::Reverse {
+                found.path = found.path.reversed();
+            }
+            scan.path = found;
+        }
+        Ok(scan)
+    }
+
+    /// Returns a projected column as filters refer to it.
+    fn column(&self, column: usize) -> Expr {
+        Expr::Column(Column::new_unqualified(self.schema.field(column).name()))
+    }
+
     fn reversed(&self) -> TableScan {
-        let order = key_order(&self.table, &self.projection, Direction::Reverse);
+        let order = key_order(&self.stored.table, &self.projection, Direction::Reverse);
         TableScan {
             path: OrderedPath {
                 path: self.path.path.reversed(),
@@ -206,10 +291,10 @@ impl TableScan {
 
     fn reader(&self) -> Result<Reader> {
         let columns = self.projection.iter();
-        let columns = columns.map(|at| self.table.columns[*at].clone());
+        let columns = columns.map(|at| self.stored.table.columns[*at].clone());
         Reader::new(
-            Arc::clone(&self.read),
-            Arc::clone(&self.table),
+            Arc::clone(&self.stored.read),
+            Arc::clone(&self.stored.table),
             &columns.collect::<Vec<_>>(),
             self.path.path.clone(),
             self.limit,
@@ -275,14 +360,17 @@ impl DisplayAs for TableScan {
         write!(
             f,
             "TableScan: table={}, columns=[{}]",
-            self.table.qualified_name(),
+            self.stored.table.qualified_name(),
             columns.join(", ")
         )?;
         if let Some(index) = &self.path.index {
             write!(f, ", index={index}")?;
         }
         let path = &self.path.path;
-        write!(f, ", key_ranges={}", path.ranges.len())?;
+        match self.is_whole() {
+            true => f.write_str(", all_rows")?,
+            false => write!(f, ", key_ranges={}", path.ranges.len())?,
+        }
         if path.direction == Direction::Reverse {
             f.write_str(", reverse")?;
         }
@@ -335,13 +423,12 @@ impl ExecutionPlan for TableScan {
         &self,
         order: &[PhysicalSortExpr],
     ) -> Result<SortOrderPushdownResult<Arc<dyn ExecutionPlan>>> {
-        let keys = key_order(&self.table, &self.projection, Direction::Reverse);
+        let keys = key_order(&self.stored.table, &self.projection, Direction::Reverse);
         let is_reverse = order.len() <= keys.len()
             && order.iter().zip(&keys).all(|(wanted, key)| {
                 wanted.options.descending && wanted.expr.as_ref() == key.expr.as_ref()
             });
-        let is_changeable = !self.path.is_fixed && self.limit.is_none();
-        Ok(match is_reverse && is_changeable {
+        Ok(match is_reverse && self.is_changeable() {
             true => SortOrderPushdownResult::Exact {
                 inner: Arc::new(self.reversed()),
             },

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::expr::{Between, InList};
+use datafusion::logical_expr::expr::{Between, InList, Like};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use storage::keys::{Kind, encoding, rows};
 use storage::{Direction, KeyRange, Snapshot};
@@ -24,7 +24,7 @@ use crate::work;
 
 /// Maximum number of key ranges for the filters of a query. Filters that would need more ranges do
 /// not narrow a scan further.
-const RANGES_MAX: usize = 1_000;
+pub const RANGES_MAX: usize = 1_000;
 /// Maximum number of rows that a scan looks up in an index. If there are more, it reads all rows.
 const INDEXED_ROWS_MAX: usize = 10_000;
 /// Number of consecutive rows that can be read in the time of one lookup. An index that finds many
@@ -355,6 +355,7 @@ pub fn bounds(parts: &[KeyPart], filter: &Expr) -> Vec<Bound> {
             list,
             negated: false,
         }) => one_of(parts, expr, list).into_iter().collect(),
+        Expr::Like(like) => beginning(parts, like).unwrap_or_default(),
         Expr::IsNull(value) => position(parts, value)
             .map(|part| Bound {
                 part,
@@ -387,6 +388,30 @@ pub fn bounds(parts: &[KeyPart], filter: &Expr) -> Vec<Bound> {
         },
         _ => Vec::new(),
     }
+}
+
+/// Returns the range of the texts that begin like a pattern, as in `name LIKE 'ab%'`.
+fn beginning(parts: &[KeyPart], like: &Like) -> Option<Vec<Bound>> {
+    let part = position(parts, &like.expr)?;
+    if like.negated || like.case_insensitive || parts[part].data_type != DataType::Text {
+        return None;
+    }
+    let pattern = like.pattern.as_literal()?.try_as_str()??;
+    let is_plain = |c: &char| !matches!(c, '%' | '_' | '\\') && Some(*c) != like.escape_char;
+    let first: String = pattern.chars().take_while(is_plain).collect();
+    let mut after = first.clone();
+    // Texts are sorted by their bytes, which in UTF-8 is the order of their characters.
+    let next = char::from_u32(u32::from(after.pop()?) + 1)?;
+    after.push(next);
+    let from = Allowed::From {
+        value: Value::Text(first),
+        strict: false,
+    };
+    let to = Allowed::To {
+        value: Value::Text(after),
+        strict: true,
+    };
+    Some([from, to].map(|allows| Bound { part, allows }).into())
 }
 
 /// Combines the bounds of both sides of an OR: `a = 1 OR a = 2` allows both values. Returns None

@@ -43,6 +43,7 @@ fn with_keys(table: &Table, name: &str, id: ColumnId) -> Table {
         name: name.to_owned(),
         data_type: DataType::Bytes,
         is_float: false,
+        is_jsonb: false,
         length: None,
         second_digits: None,
         enum_type: None,

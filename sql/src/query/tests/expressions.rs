@@ -254,7 +254,7 @@ fn upserts_can_use_both_rows() {
     let compile = |sql: &str| {
         database
             .engine
-            .compile_upsert(&messages, &expr(sql), &alice(), &[])
+            .compile_upsert((&messages, None), &expr(sql), &alice(), &[])
     };
     let row = [
         [Value::BigInt(1), text("ann"), text("old")],

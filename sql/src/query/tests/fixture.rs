@@ -92,6 +92,7 @@ pub fn column(id: u32, name: &str, data_type: DataType) -> Column {
         name: name.to_owned(),
         data_type,
         is_float: false,
+        is_jsonb: false,
         length: None,
         second_digits: None,
         enum_type: None,

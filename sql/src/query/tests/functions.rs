@@ -189,7 +189,7 @@ fn dates_and_times() {
         ),
         (
             "extract(second FROM TIMESTAMP '2024-01-31 12:30:15.5')",
-            "15.5",
+            "15.500000",
         ),
         (
             "extract(year FROM DATE '2024-01-31'), date_part('dow', DATE '2024-02-04')",
@@ -286,7 +286,7 @@ fn intervals() {
         ),
         (
             "extract(epoch FROM INTERVAL '1 day 02:00'), extract(hour FROM INTERVAL '30 hours')",
-            "93600|30",
+            "93600.000000|30",
         ),
     ]);
 }

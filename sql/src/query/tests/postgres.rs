@@ -66,7 +66,7 @@ fn results_are_the_same_as_in_postgresql() {
         ),
         (
             "SELECT extract(month FROM DATE '2024-05-01') / 4, cardinality(ARRAY[1, 2, 3]) / 2",
-            "1.25|1",
+            "1.2500000000000000|1",
         ),
         (
             "SELECT sum(x::real) FROM (VALUES (0.1), (0.2)) v (x)",

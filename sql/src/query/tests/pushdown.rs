@@ -74,6 +74,8 @@ fn condition() -> impl Strategy<Value = String> {
         }),
         2 => prop::collection::vec(texts(), 1..4)
             .prop_map(|list| format!("a IN ({})", list.join(", "))),
+        2 => prop::sample::select(vec!["a%", "ab%", "a_", "%b", "b%", "aa%"])
+            .prop_map(|pattern| format!("a LIKE '{pattern}'")),
         1 => (operator(), 0..80).prop_map(|(op, v)| format!("v {op} {v}")),
         1 => (texts(), texts()).prop_map(|(a, b)| format!("(a = {a} OR a = {b})")),
         1 => (texts(), -4..5).prop_map(|(a, b)| format!("(a = {a} OR b = {b})")),

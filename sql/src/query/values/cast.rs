@@ -173,6 +173,9 @@ pub fn column_type(column: &Column) -> String {
             of_text.replacen(DataType::Text.name().sql, &length.to_string(), 1)
         }
         (None, Some(digits)) => format!("{}({digits})", column.data_type),
+        (None, None) if column.is_jsonb => {
+            column.data_type.to_string().replacen("JSON", "JSONB", 1)
+        }
         (None, None) if column.is_float => "FLOAT".to_owned(),
         (None, None) => column.data_type.to_string(),
     }

@@ -124,6 +124,21 @@ pub fn convert(value: Value, to: &EnumType) -> Result<Value> {
     }
 }
 
+/// Replaces the texts in an array with the Arrow forms of their labels.
+///
+/// # Errors
+/// As [`convert`].
+pub fn encoded(value: Value, to: &EnumType) -> Result<Value> {
+    if let Value::Array(elements) = value {
+        let elements = elements.into_iter().map(|element| encoded(element, to));
+        return elements.collect::<Result<_>>().map(Value::Array);
+    }
+    Ok(match convert(value, to)? {
+        Value::Enum(label) => Value::Bytes(to_bytes(&label)),
+        null => null,
+    })
+}
+
 /// Returns the Arrow form of the label with this text.
 ///
 /// # Errors

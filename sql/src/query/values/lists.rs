@@ -10,6 +10,7 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray};
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer, ScalarBuffer};
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DataFusionError, Result};
+use types::enum_type::EnumType;
 use types::limits::ARRAY_DIMENSIONS_MAX;
 use types::value::{DataType, ElementType, Value};
 
@@ -18,6 +19,8 @@ use super::enums;
 
 /// Metadata key for the type of an array's elements, set if the Arrow type does not determine it.
 pub const KEY: &str = "duet.element";
+/// Metadata key for the enum type of an array's elements, as JSON.
+pub const ENUM_KEY: &str = "duet.element_enum";
 
 /// Returns the Arrow type of arrays whose elements have this type.
 pub fn arrow_type(element: ElementType) -> ArrowType {
@@ -76,6 +79,46 @@ pub fn has_labels(field: &Field) -> bool {
     enums::is_enum(innermost(field).0.data_type()) && element == Some(DataType::Text)
 }
 
+/// Returns the enum type of an array's elements. Returns `None` for other fields, and for the
+/// result of an expression that does not keep the type.
+pub fn enum_of(field: &Field) -> Option<EnumType> {
+    if !has_labels(field) {
+        return None;
+    }
+    match field.metadata().get(ENUM_KEY) {
+        Some(definition) => serde_json::from_str(definition).ok(),
+        None => enums::of(innermost(field).0),
+    }
+}
+
+/// Returns a field for arrays of enum values, whose type may be unknown.
+pub fn of_labels(of: Option<&EnumType>, dimensions: usize) -> Field {
+    let list = |item, _| ArrowType::List(Arc::new(Field::new_list_field(item, true)));
+    let field = Field::new("", (0..dimensions).fold(ArrowType::LargeBinary, list), true);
+    match of.and_then(|of| serde_json::to_string(of).ok()) {
+        Some(definition) => field.with_metadata([(ENUM_KEY.to_owned(), definition)]),
+        None => field,
+    }
+}
+
+/// Returns a field for arrays of such values, if they have an enum type or a type of
+/// [`types::opaque`].
+pub fn of_named(value: &Field) -> Option<Field> {
+    match convert::opaque_type(value) {
+        Some(of) => Some(field("", DataType::Opaque(of).try_into().ok()?, true)),
+        None => enums::of(value).map(|of| of_labels(Some(&of), 1)),
+    }
+}
+
+/// Returns the type of arrays of BYTES. Functions receive enum values in this form to keep their
+/// order, because there is no [`ElementType`] for them.
+pub fn of_bytes(dimensions: usize) -> DataType {
+    let element = ElementType::try_from(DataType::Bytes);
+    element.map_or(DataType::Bytes, |of| {
+        DataType::Array(of.with_dimensions(dimensions))
+    })
+}
+
 /// Same as [`convert::data_type`], but returns [`DataType::Array`] for arrays. The other function
 /// returns JSON for them, because functions receive arrays as JSON.
 pub fn data_type(field: &Field) -> DataType {
@@ -88,7 +131,7 @@ pub fn data_type(field: &Field) -> DataType {
 /// If an element cannot be converted to the type.
 pub fn to_values(array: &ArrayRef, element: ElementType) -> Result<Vec<Value>> {
     let array = match element.innermost() {
-        DataType::Opaque(_) => Arc::clone(array),
+        DataType::Opaque(_) | DataType::Bytes => Arc::clone(array),
         _ => enums::shown(array),
     };
     let array = convert::to_type(&array, &arrow_type(element))?;

@@ -3,6 +3,7 @@
 //! `query::rewrite::json_syntax` replaces operators such as `->` and `@>` with calls of these
 //! functions.
 
+mod assign;
 mod build;
 mod choose;
 mod edit;
@@ -17,6 +18,7 @@ use super::by_row::{Arg, Function, Returns};
 use super::errors::failed;
 use crate::work;
 
+pub use assign::{FUNCTIONS as ASSIGNING_FUNCTIONS, SET_ELEMENT};
 pub use build::{FUNCTIONS as ANY_FUNCTIONS, OUTER_ROW};
 pub use choose::{FUNCTIONS as CHOOSING_FUNCTIONS, most, unless_equal};
 pub use path::{FUNCTIONS as PATH_FUNCTIONS, LISTS as PATH_LISTS};

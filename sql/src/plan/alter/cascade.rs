@@ -1,0 +1,97 @@
+//! Finds the constraints that are dropped together with a column or another constraint.
+
+use types::schema::{ForeignKey, Table};
+
+use crate::answer::Answer;
+use crate::failure::Result;
+use crate::plan::context::Context;
+use crate::plan::draft::{Draft, Plan};
+use crate::plan::edits::Edits;
+use crate::plan::foreign_keys::referencing;
+use crate::statement::TableChange;
+
+/// Returns true if a change drops a column of the primary key.
+pub fn drops_key_column(table: &Table, changes: &[TableChange]) -> bool {
+    changes.iter().any(|change| match change {
+        TableChange::Drop { column, .. } => {
+            let column = table.column_named(column);
+            column.is_some_and(|column| table.primary_key.contains(&column.id))
+        }
+        _ => false,
+    })
+}
+
+/// Returns the change that drops the primary key, if the statement drops only a column of it.
+pub fn dropped_key(table: &Table, changes: &[TableChange]) -> Option<TableChange> {
+    let name = table.key_name();
+    let is_implied = drops_key_column(table, changes) && !drops_constraint(changes, &name);
+    is_implied.then_some(TableChange::DropConstraint {
+        name,
+        if_exists: false,
+        cascade: false,
+    })
+}
+
+fn drops_constraint(changes: &[TableChange], dropped: &str) -> bool {
+    let mut changes = changes.iter();
+    changes
+        .any(|change| matches!(change, TableChange::DropConstraint { name, .. } if name == dropped))
+}
+
+/// Returns the plan that drops the foreign keys which reference a column or constraint that is
+/// dropped with CASCADE. Returns `None` if there are none.
+pub fn drop_references(
+    context: &Context<'_>,
+    table: &Table,
+    changes: &[TableChange],
+) -> Result<Option<Plan>> {
+    let mut edits = None;
+    for child in referencing(context, table)? {
+        let id = child.record.id;
+        let is_dropped = |key: &ForeignKey| {
+            // The statement may drop a foreign key of the table itself by its name.
+            let is_named = id == table.id && drops_constraint(changes, &key.name);
+            !is_named && changes.iter().any(|change| cascades_to(table, change, key))
+        };
+        if child.record.foreign_keys.iter().any(is_dropped)
+            && let Some(child) = edits
+                .get_or_insert_with(Edits::default)
+                .table(context, id)?
+        {
+            child.foreign_keys.retain(|key| !is_dropped(key));
+        }
+    }
+    let Some(edits) = edits else {
+        return Ok(None);
+    };
+    let mut draft = Draft::default();
+    edits.write(&mut draft);
+    Ok(Some(draft.into_plan(Answer::done(""))?))
+}
+
+/// Returns true if a change of the table drops the foreign key with CASCADE.
+fn cascades_to(table: &Table, change: &TableChange, key: &ForeignKey) -> bool {
+    match change {
+        _ if key.parent != table.id => false,
+        TableChange::Drop {
+            column,
+            cascade: true,
+            ..
+        } => {
+            let column = table.column_named(column);
+            column.is_some_and(|column| key.parent_columns.contains(&column.id))
+        }
+        TableChange::DropConstraint {
+            name,
+            cascade: true,
+            ..
+        } => match key.parent_index {
+            None => *name == table.key_name(),
+            Some(id) => {
+                let mut indexes = table.indexes.iter();
+                indexes.any(|index| index.id == id && index.name == *name)
+            }
+        },
+        _ => false,
+    }
+}

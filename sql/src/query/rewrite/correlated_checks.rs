@@ -1,0 +1,159 @@
+//! Inspects subqueries for [`super::correlated`]: which outer columns they use, and whether
+//! DataFusion would return wrong results for them.
+
+use std::collections::BTreeSet;
+
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, Result};
+use datafusion::logical_expr::expr::{InSubquery, SetComparison};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{Expr, Join, LogicalPlan, MaterializedCtePlan};
+
+use super::rows;
+use crate::visitors::subquery_of;
+
+/// Returns true if DataFusion may return wrong results for a subquery that uses columns of `outer`.
+/// It moves the conditions with outer columns to the top of the subquery, which goes wrong if
+/// - one of their columns has the name of another one, or of a result column, because it then finds
+///   the columns without their tables;
+/// - they pass a join, which may have such conditions in both inputs;
+/// - they pass an aggregate without GROUP BY, whose row for an empty input is then filtered or
+///   otherwise used by more than a projection.
+pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> {
+    let mut compared: BTreeSet<&Column> = BTreeSet::new();
+    let mut results: BTreeSet<Column> = BTreeSet::new();
+    let mut is_projected_only = true;
+    let mut node = subquery;
+    while is_correlated(node, outer)? {
+        if matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_)) {
+            results.extend(node.schema().columns());
+        }
+        node = match node {
+            LogicalPlan::Subquery(subquery) => &subquery.subquery,
+            LogicalPlan::Projection(projection) => &projection.input,
+            LogicalPlan::SubqueryAlias(alias) => &alias.input,
+            LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(with)) => &with.continuation,
+            node => {
+                if is_ungrouped_aggregate(node) && !is_projected_only {
+                    return Ok(true);
+                }
+                is_projected_only = false;
+                if let LogicalPlan::Filter(filter) = node {
+                    let conditions = split_conjunction(&filter.predicate).into_iter();
+                    let conditions = conditions.filter(|condition| condition.contains_outer());
+                    compared.extend(conditions.flat_map(Expr::column_refs));
+                }
+                match node.inputs().as_slice() {
+                    [input] => input,
+                    [left, right] if matches!(node, LogicalPlan::Join(_)) => {
+                        if is_correlated(left, outer)? || is_correlated(right, outer)? {
+                            return Ok(true);
+                        }
+                        break;
+                    }
+                    _ => break,
+                }
+            }
+        };
+    }
+    let names: BTreeSet<&str> = compared.iter().map(|column| column.name()).collect();
+    let is_confused = |other: &Column| names.contains(other.name()) && !compared.contains(other);
+    Ok(names.len() < compared.len() || results.iter().any(is_confused))
+}
+
+/// Returns true if the plan uses a column of `outer`.
+pub fn is_correlated(plan: &LogicalPlan, outer: &DFSchema) -> Result<bool> {
+    Ok(!outer_columns(plan, outer)?.is_empty())
+}
+
+/// Returns true if a condition of `join` has a correlated subquery that needs both of its inputs.
+pub fn needs_both_inputs(condition: &Expr, join: &Join) -> Result<bool> {
+    condition.exists(|part| {
+        let Some(subquery) = subquery_of(part) else {
+            return Ok(false);
+        };
+        let mut columns = outer_columns(subquery, &join.schema)?;
+        if let Some(operand) = operand(part).filter(|_| !columns.is_empty()) {
+            columns.extend(operand.column_refs().into_iter().cloned());
+        }
+        let is_used = |input: &LogicalPlan| columns.iter().any(|c| input.schema().has_column(c));
+        Ok(is_used(&join.left) && is_used(&join.right))
+    })
+}
+
+/// Returns the value that IN, ANY or ALL compares with the rows of a subquery.
+fn operand(expr: &Expr) -> Option<&Expr> {
+    match expr {
+        Expr::InSubquery(InSubquery { expr, .. })
+        | Expr::SetComparison(SetComparison { expr, .. }) => Some(expr),
+        _ => None,
+    }
+}
+
+/// Returns the values of the [`operand`], which can be a row. Other subqueries have none.
+pub fn compared_values(expr: &Expr) -> Vec<Expr> {
+    let (Some(operand), Some(subquery)) = (operand(expr), subquery_of(expr)) else {
+        return Vec::new();
+    };
+    rows::values(&mut operand.clone(), subquery.schema().fields().len()).to_vec()
+}
+
+/// Returns true if an expression has the same value for all rows, and needs no subquery.
+pub fn is_constant(expr: &Expr) -> bool {
+    let has_query = expr.exists(|part| Ok(subquery_of(part).is_some()));
+    let varies = expr.any_column_refs() || expr.contains_outer() || expr.is_volatile();
+    !varies && matches!(has_query, Ok(false))
+}
+
+/// Returns the columns of `schema` that the subquery refers to.
+pub fn outer_columns(subquery: &LogicalPlan, schema: &DFSchema) -> Result<Vec<Column>> {
+    let mut columns = BTreeSet::new();
+    subquery.apply_with_subqueries(|node| {
+        node.apply_expressions(|expr| {
+            expr.apply(|expr| {
+                if let Expr::OuterReferenceColumn(_, column) = expr
+                    && schema.has_column(column)
+                {
+                    columns.insert(column.clone());
+                }
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })
+    })?;
+    Ok(columns.into_iter().collect())
+}
+
+/// Returns true if the plan contains a subquery.
+pub fn has_subquery(plan: &LogicalPlan) -> Result<bool> {
+    let mut found = false;
+    plan.apply_with_subqueries(|node| {
+        found |= matches!(node, LogicalPlan::Subquery(_));
+        Ok(match found {
+            true => TreeNodeRecursion::Stop,
+            false => TreeNodeRecursion::Continue,
+        })
+    })?;
+    Ok(found)
+}
+
+/// Returns true if the plan uses GROUPING SETS, ROLLUP or CUBE.
+pub fn has_grouping_sets(plan: &LogicalPlan) -> Result<bool> {
+    plan.exists(|node| {
+        Ok(match node {
+            LogicalPlan::Aggregate(aggregate) => {
+                let mut groups = aggregate.group_expr.iter();
+                groups.any(|group| matches!(group, Expr::GroupingSet(_)))
+            }
+            _ => false,
+        })
+    })
+}
+
+/// Returns true if the plan contains an aggregate without GROUP BY.
+pub fn has_ungrouped_aggregate(plan: &LogicalPlan) -> Result<bool> {
+    plan.exists(|node| Ok(is_ungrouped_aggregate(node)))
+}
+
+fn is_ungrouped_aggregate(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty())
+}

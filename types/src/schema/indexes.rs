@@ -1,0 +1,200 @@
+//! The definitions of secondary indexes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{ColumnId, IndexId, JobId};
+use crate::value::DataType;
+
+/// The sort order of one indexed value, as in ORDER BY.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyOrder {
+    /// True for DESC.
+    pub descending: bool,
+    /// True if NULL comes before all other values.
+    pub nulls_first: bool,
+}
+
+/// The sort order of an index whose `order` is empty.
+impl Default for KeyOrder {
+    fn default() -> KeyOrder {
+        KeyOrder {
+            descending: false,
+            nulls_first: true,
+        }
+    }
+}
+
+/// The id that stands for an expression in [`Index::columns`]. No column has it.
+pub const INDEXED_EXPRESSION: ColumnId = 0;
+
+/// The condition of indexes that were created with USING gin. It is never true, so such an index
+/// has no entries, and queries do not use it.
+pub const GIN: &str = "'gin' IS NULL";
+
+/// A secondary index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Index {
+    /// Id of the index, unique in the table.
+    pub id: IndexId,
+    /// Name of the index, unique in the namespace.
+    pub name: String,
+    /// The indexed columns, in order, with [`INDEXED_EXPRESSION`] in the place of each expression.
+    pub columns: Vec<ColumnId>,
+    /// SQL texts of the indexed expressions, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expressions: Vec<String>,
+    /// The order of each value. Empty if all have the default order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub order: Vec<KeyOrder>,
+    /// SQL text of WHERE. The index contains only the rows for which the condition is true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
+    /// True if two rows of the same owner cannot have the same values.
+    pub unique: bool,
+    /// True if NULL counts as equal to NULL in a unique index.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub nulls_not_distinct: bool,
+    /// True for an index that CREATE UNIQUE INDEX has created. PostgreSQL does not list it as a
+    /// constraint. Indexes that are older than this field are listed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standalone: bool,
+    /// True for a UNIQUE constraint that is DEFERRABLE. It is checked after each statement like all
+    /// others, but as in PostgreSQL, no foreign key and no ON CONFLICT can use it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deferrable: bool,
+    /// True if the index keeps the entries of all owners together. A foreign key from a USER table
+    /// to a SHARED table has such an index, because its references are looked up for all owners.
+    /// Queries do not use it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_owners: bool,
+    /// True if an expression can have the type NUMERIC. Before this field existed, `x::numeric` was
+    /// a DECIMAL. The keys of the two types differ, so an older index with such an expression
+    /// cannot be used.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_numeric: bool,
+    /// True if an expression can have the type INTERVAL. Before this field existed, the keys
+    /// contained the texts of such values, so an older index with such an expression cannot be
+    /// used.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_interval: bool,
+    /// True if the expressions or the condition use EXTRACT, and it returned a NUMERIC for all
+    /// entries. Before this field existed, it returned a DOUBLE, so an older index with EXTRACT
+    /// cannot be used.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_exact_extract: bool,
+    /// The job that adds existing rows to the index. Until it ends, writes maintain the index, but
+    /// no lookup can use it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub built_by: Option<JobId>,
+}
+
+/// An indexed value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Indexed<'a> {
+    /// The value of a column.
+    Column(ColumnId),
+    /// The value of an expression, as SQL text.
+    Expression(&'a str),
+}
+
+impl Index {
+    /// Returns an index of columns that allows duplicates.
+    pub fn new(id: IndexId, name: String, columns: Vec<ColumnId>) -> Index {
+        Index {
+            id,
+            name,
+            columns,
+            expressions: Vec::new(),
+            order: Vec::new(),
+            condition: None,
+            unique: false,
+            nulls_not_distinct: false,
+            standalone: false,
+            deferrable: false,
+            all_owners: false,
+            has_numeric: false,
+            has_interval: false,
+            has_exact_extract: false,
+            built_by: None,
+        }
+    }
+
+    /// Returns true if the index has an entry for every row that satisfies its condition.
+    pub fn is_complete(&self) -> bool {
+        self.built_by.is_none()
+    }
+
+    /// Returns true if the index contains all rows, sorted by columns in the default order. Foreign
+    /// keys need such an index.
+    pub fn is_plain(&self) -> bool {
+        self.order.is_empty() && !self.has_texts()
+    }
+
+    /// Returns true if the index belongs to a UNIQUE constraint. As in PostgreSQL, an index of
+    /// expressions or of some rows does not.
+    pub fn is_constraint(&self) -> bool {
+        self.unique && self.is_plain() && !self.standalone
+    }
+
+    /// Returns the option NULLS NOT DISTINCT as SQL, with a space before it.
+    pub fn nulls_clause(&self) -> &'static str {
+        match self.nulls_not_distinct {
+            true => " NULLS NOT DISTINCT",
+            false => "",
+        }
+    }
+
+    /// Returns false if the index may be older than a change of how keys encode this type. Queries
+    /// then cannot look up expressions of this type in it.
+    pub fn supports_expression(&self, data_type: DataType) -> bool {
+        match data_type {
+            DataType::Numeric(_) => self.has_numeric,
+            DataType::Interval => self.has_interval,
+            _ => true,
+        }
+    }
+
+    /// Returns true if the expressions or the condition may use EXTRACT.
+    pub fn uses_extract(&self) -> bool {
+        let mut texts = self.expressions.iter().chain(&self.condition);
+        texts.any(|text| text.contains("EXTRACT("))
+    }
+
+    /// Returns true if the entries may be from a version in which EXTRACT returned a DOUBLE.
+    pub fn has_outdated_extract(&self) -> bool {
+        !self.has_exact_extract && self.uses_extract()
+    }
+
+    /// Returns true for an index without entries; see [`GIN`].
+    pub fn is_gin(&self) -> bool {
+        self.condition.as_deref() == Some(GIN)
+    }
+
+    /// Returns true if values of this type can be in the index.
+    pub fn accepts(&self, data_type: DataType) -> bool {
+        data_type.is_indexable() != self.is_gin()
+    }
+
+    /// Returns true if the definition contains SQL texts, which refer to columns by name.
+    pub fn has_texts(&self) -> bool {
+        !self.expressions.is_empty() || self.condition.is_some()
+    }
+
+    /// Returns the indexed values with their order.
+    pub fn keys(&self) -> impl Iterator<Item = (Indexed<'_>, KeyOrder)> {
+        let mut expressions = self.expressions.iter();
+        let keys = self.columns.iter().map(move |id| match *id {
+            INDEXED_EXPRESSION => {
+                Indexed::Expression(expressions.next().map_or("", String::as_str))
+            }
+            id => Indexed::Column(id),
+        });
+        let order = self.order.iter().copied();
+        keys.zip(order.chain(std::iter::repeat(KeyOrder::default())))
+    }
+
+    /// Returns the SQL texts in the definition.
+    pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        self.expressions.iter_mut().chain(&mut self.condition)
+    }
+}

@@ -59,7 +59,8 @@ impl Accounts {
             return Ok(Err(Error::new(ErrorCode::TokenExpired, message)));
         };
         let user = found.record;
-        // The credentials alone would become valid again if the user got the former role back.
+        // Check the time of issue too. Otherwise a revoked token would become valid again when the
+        // user gets the former role back.
         let is_current = |credentials| credentials == tokens::credentials(&user);
         let valid =
             caller.issued_at >= user.tokens_valid_from && caller.credentials.is_none_or(is_current);

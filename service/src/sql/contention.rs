@@ -44,7 +44,7 @@ struct Place<'a> {
 
 impl Contention {
     /// Returns the first of `keys` for which writers take turns. A write of this key without a turn
-    /// would be rejected, or cause the rejection of another one.
+    /// would conflict with theirs.
     pub fn first_contended<'k>(&self, mut keys: impl Iterator<Item = &'k Bytes>) -> Option<Bytes> {
         let queues = self.queues();
         if queues.is_empty() {

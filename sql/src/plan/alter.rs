@@ -130,7 +130,8 @@ fn plan_changes(context: &Context<'_>, alter: &AlterTable, table: &Table) -> Res
 struct Progress<'a> {
     /// The changes that are left. Each step is one change, or several ALTER COLUMN … TYPE.
     steps: &'a [&'a [&'a TableChange]],
-    /// A job is possible only for a single change. If it failed, it could not undo the others.
+    /// How to process a large table. Only a single change can use a job, because a failed job
+    /// could not undo the other changes.
     large: Large,
     /// True if a step has changed something.
     is_done: bool,
@@ -349,7 +350,8 @@ struct Edit<'a> {
     /// True if a change has copied all rows, or changed the foreign keys of other tables. Later
     /// changes must be in another part of the statement to read the results.
     has_new_rows: bool,
-    /// True if the statement adds a primary key, and the old one can stay until then.
+    /// True if the statement adds a primary key and drops no column of the old one. The new key
+    /// then replaces the old one with a single copy of the rows.
     adds_key: bool,
     /// True if the statement has dropped the primary key, and the new one has to replace it.
     replaces_key: bool,

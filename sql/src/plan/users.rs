@@ -101,7 +101,8 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterUser) -> Result<Plan> {
             }
             if user.role != *role {
                 user.role = *role;
-                // A token from the same second as the last change has that change's time of issue.
+                // A token that was issued right after the previous change has the old
+                // `tokens_valid_from` as its time of issue. Add a second to revoke it too.
                 user.tokens_valid_from = next_second(now).max(user.tokens_valid_from + 1);
             }
             "ROLE"

@@ -104,8 +104,8 @@ pub(super) fn rows_at_once(
     }
 }
 
-/// Expects that the table still has exactly these rows. Returns false if they are too many
-/// together with the rows that have expired.
+/// Expects that the table still has exactly these rows. Returns false if the table has too many
+/// stored rows for this check, including those that have expired.
 fn expect_unchanged(
     context: &Context<'_>,
     draft: &mut Draft,
@@ -128,8 +128,8 @@ fn expect_unchanged(
     Ok(true)
 }
 
-/// Replaces the error of a statement whose changes of all rows do not fit into one log entry with
-/// one that says how to run it. Other errors stay the same.
+/// If a statement failed because its changes do not fit into one log entry, returns an error that
+/// says how to run it as a background job. Returns other errors unchanged.
 pub(super) fn with_advice(failure: Failure) -> Failure {
     match failure {
         Failure::Refused(error) if error == exceeds_envelope() => too_large(&format!(

@@ -88,13 +88,14 @@ struct JoinLookup {
     keys: Vec<String>,
 }
 
-/// Returns the join for which one side has been read in advance, and the other one narrowed.
+/// Reads one side of a join in advance. Returns a join that uses these rows, and whose other side
+/// is narrowed to their keys if they are few.
 async fn prepared(plan: Plan, context: Arc<TaskContext>) -> Result<Plan> {
     let (operator, _) = checkpoints::counted(&plan);
     let Some(join) = operator.downcast_ref::<HashJoinExec>() else {
         return internal_err!("the input of a lookup must be a hash join");
     };
-    // The lookup of an outer join may have narrowed a scan, so the choice is made only now.
+    // Choose the side only now, because a lookup higher in the plan may have narrowed a scan.
     let Some(first) = first_side(join) else {
         return Ok(plan);
     };
@@ -159,8 +160,8 @@ fn extent(plan: &Plan) -> Extent {
     }
 }
 
-/// Returns the keys that the join compares: that of `side`, and that of the other side. Returns
-/// none if the result also depends on rows of `side` that have no partner.
+/// Returns the pairs of keys that the join compares, each with the key of `side` first. Returns no
+/// pairs if the result also depends on rows of `side` that have no match.
 fn key_pairs(join: &HashJoinExec, side: usize) -> impl Iterator<Item = (&Key, &Key)> {
     let needs_partner = match join.join_type() {
         JoinType::Inner | JoinType::LeftSemi | JoinType::RightSemi => true,
@@ -190,8 +191,8 @@ fn indexed_keys(join: &HashJoinExec, side: usize) -> Vec<String> {
     key_pairs(join, side).filter_map(indexed).collect()
 }
 
-/// Returns `side` with scans that read only the partners of `rows`, which are all rows of the other
-/// side.
+/// Returns the plan of `side`, with scans that may skip the rows that match none of `rows`. `rows`
+/// must contain all rows of the other side.
 fn with_keys_of(join: &HashJoinExec, side: usize, rows: &[RecordBatch]) -> Result<Plan> {
     let mut plan = Arc::clone(join.children()[side]);
     for (key, other) in key_pairs(join, side) {
@@ -227,8 +228,7 @@ fn narrowed(plan: &Plan, column: usize, values: &[ScalarValue]) -> Result<Plan> 
 }
 
 /// Returns the input from which an operator copies a column, and the column's position there.
-/// Returns `None` unless omitting rows of the input with some value in this column has only one
-/// effect: to omit rows of the result with that value.
+/// Returns `None` if a filter on this column cannot move below the operator, as with a limit.
 fn source(plan: &Plan, column: usize) -> Option<(usize, usize)> {
     if plan.fetch().is_some() {
         return None;

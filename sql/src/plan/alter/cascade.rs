@@ -21,7 +21,8 @@ pub fn drops_key_column(table: &Table, changes: &[TableChange]) -> bool {
     })
 }
 
-/// Returns the change that drops the primary key, if the statement drops only a column of it.
+/// Returns the implied DROP CONSTRAINT if the statement drops a column of the primary key, but does
+/// not drop the key by its name.
 pub fn dropped_key(table: &Table, changes: &[TableChange]) -> Option<TableChange> {
     let name = table.key_name();
     let is_implied = drops_key_column(table, changes) && !drops_constraint(changes, &name);

@@ -1,8 +1,8 @@
 //! Keeps the meaning of quoted literals when the type of a column changes.
 //!
-//! A definition contains expressions as texts, in which a literal such as `'007'` gets its type
-//! from the column. PostgreSQL stores the value with the type that it had at first. So such
-//! literals get a cast to the old type.
+//! A table's definition stores expressions as text, so a literal such as `'007'` takes the current
+//! type of the column. In PostgreSQL, the literal keeps its original type. This module gets the
+//! same result by adding a cast to the old type.
 
 use std::ops::ControlFlow;
 

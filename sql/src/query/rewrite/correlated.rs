@@ -3,8 +3,8 @@
 //! DataFusion itself turns a correlated subquery into a join if it can move the conditions with
 //! outer columns to the top of the subquery, and refuses others. It returns wrong results for
 //! `EXISTS (SELECT count(*) …)`, because it ignores that an aggregate without GROUP BY always
-//! returns a row, and for those that [`is_miscomputed`] finds. The rewrite in this module works for
-//! all of them, but reads the outer rows twice:
+//! returns a row. [`is_miscomputed`] finds other subqueries with wrong results. The rewrite in this
+//! module works for all of them, but reads the outer rows twice:
 //!
 //! 1. The *keys* are the distinct values of the outer columns.
 //! 2. [`OuterKeys::rows`] plans the rows of the subquery for all keys at once, each with its key.
@@ -282,7 +282,7 @@ impl Joiner {
         self.count += 1;
         let id = self.count;
         let mut keys: Vec<Expr> = columns.iter().cloned().map(Expr::from).collect();
-        // A constant is no key, because it takes its type from the column that it is compared with.
+        // Do not use constants as keys, because they take their type from the subquery's column.
         let mut sought = compared_values(&expr);
         let first_sought = keys.len();
         keys.extend(sought.iter().filter(|value| !is_constant(value)).cloned());
@@ -397,7 +397,8 @@ impl Joiner {
         Ok(Transformed::yes(plan.build()?))
     }
 
-    /// Checks the parts of a join's condition whose subqueries need both sides after the join.
+    /// Moves the conditions whose subqueries need both sides of a join to a filter above the join.
+    /// Returns an error for an outer join.
     fn filter_after(&mut self, mut join: Join, filter: Expr) -> Result<LogicalPlan> {
         if join.join_type != JoinType::Inner {
             let message = "not supported: a subquery that uses both sides of an outer join in its \

@@ -14,11 +14,11 @@ use crate::visitors::subquery_of;
 
 /// Returns true if DataFusion may return wrong results for a subquery that uses columns of `outer`.
 /// It moves the conditions with outer columns to the top of the subquery, which goes wrong if
-/// - one of their columns has the name of another one, or of a result column, because it then finds
-///   the columns without their tables;
-/// - they pass a join, which may have such conditions in both inputs;
-/// - they pass an aggregate without GROUP BY, whose row for an empty input is then filtered or
-///   otherwise used by more than a projection.
+/// - a column in these conditions has the same name as another one or as a result column, because
+///   DataFusion looks them up without their table names;
+/// - the conditions are below a join, which may have such conditions in both inputs;
+/// - the conditions are below an aggregate without GROUP BY, and an operator other than a
+///   projection uses the row that the aggregate returns for an empty input.
 pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> {
     let mut compared: BTreeSet<&Column> = BTreeSet::new();
     let mut results: BTreeSet<Column> = BTreeSet::new();

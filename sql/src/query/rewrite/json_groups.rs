@@ -132,7 +132,7 @@ fn replace(expr: &mut Expr, schema: &DFSchema) -> Result<bool> {
     Ok(is_found)
 }
 
-/// Replaces `-0` by 0 in the values of an expression. Returns false if they are no floats.
+/// Replaces `-0` by 0 in the values of an expression. Returns false unless they are floats.
 fn replace_negative_zero(expr: &mut Expr, schema: &DFSchema) -> bool {
     let is_float = expr.get_type(schema).is_ok_and(|of| of.is_floating());
     if is_float {

@@ -1,4 +1,4 @@
-//! Rewrites DISTINCT ON for DataFusion, which takes the number of a result column for a constant,
+//! Rewrites DISTINCT ON for DataFusion, which treats the number of a result column as a constant,
 //! and requires ORDER BY to begin with all the expressions in the same order.
 
 use std::ops::ControlFlow;

@@ -219,7 +219,7 @@ impl TableScan {
         self.stored.is_whole(&self.path.path)
     }
 
-    /// Returns true unless the query depends on the keys that the scan reads.
+    /// Returns true if the scan may use another path: it has neither a fixed order nor a limit.
     fn is_changeable(&self) -> bool {
         !self.path.is_fixed && self.limit.is_none()
     }
@@ -252,7 +252,7 @@ impl TableScan {
         }
         let of = self.schema.field(column).data_type();
         let values = values.iter().filter_map(|value| match of.is_integer() {
-            // No row has an integer that does not fit into the column.
+            // Skip integers that do not fit into the column, because they match no row.
             true => value.cast_to(of).ok(),
             false => Some(value.clone()),
         });
@@ -260,7 +260,7 @@ impl TableScan {
         scan.filters
             .push(self.column(column).in_list(values, false));
         let mut found = self.stored.path(&scan.filters)?;
-        // An index finds a range for each row, so the number of rows is known.
+        // A path from an index has one range for each row. Keep it unless the new one is shorter.
         let known = &self.path;
         let has_fewer = known.index.is_some() && known.path.ranges.len() <= found.path.ranges.len();
         if !has_fewer && !self.stored.is_whole(&found.path) {

@@ -7,7 +7,7 @@ use super::clauses::{cascade, drop_objects, if_exists};
 use super::column_types::{collation_of, column_type};
 use super::constraints::{added_constraint, check, constraint_name};
 use super::no_effect::owner;
-use super::tables::{default_value, unsupported_constraint};
+use super::tables::{default_value, nullability, unsupported_constraint};
 use super::tokens::{Tokens, invalid};
 use crate::statement::{
     AlterDomain, ColumnDefinition, CreateDomain, DomainChange, OwnedKind, Statement,
@@ -25,12 +25,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
     loop {
         let constraint = constraint_name(tokens)?;
         let at = tokens.location();
-        let declared_null = match () {
-            () if tokens.take_words(&["NOT", "NULL"]) => Some(false),
-            () if tokens.take_words(&["NULL"]) => Some(true),
-            () => None,
-        };
-        if let Some(null) = declared_null {
+        if let Some(null) = nullability(tokens) {
             if nullable.is_some_and(|before| before != null) {
                 return Err(invalid("conflicting NULL/NOT NULL constraints", at));
             }

@@ -211,12 +211,7 @@ fn column(tokens: &mut Tokens<'_>, elements: &mut Elements) -> Result<()> {
     loop {
         let constraint = constraint_name(tokens)?;
         let at = tokens.location();
-        let declared_null = match () {
-            () if tokens.take_words(&["NOT", "NULL"]) => Some(false),
-            () if tokens.take_words(&["NULL"]) => Some(true),
-            () => None,
-        };
-        if let Some(null) = declared_null {
+        if let Some(null) = nullability(tokens) {
             if nullable.is_some_and(|before| before != null) {
                 let message =
                     format!("conflicting NULL/NOT NULL declarations for column \"{name}\"");
@@ -295,6 +290,14 @@ fn column(tokens: &mut Tokens<'_>, elements: &mut Elements) -> Result<()> {
         sequence,
     });
     Ok(())
+}
+
+/// Parses NULL as true and NOT NULL as false. Returns `None` for other words.
+pub(super) fn nullability(tokens: &mut Tokens<'_>) -> Option<bool> {
+    match tokens.take_words(&["NOT", "NULL"]) {
+        true => Some(false),
+        false => tokens.take_words(&["NULL"]).then_some(true),
+    }
 }
 
 fn set_primary_key(elements: &mut Elements, key: UniqueConstraint, at: Location) -> Result<()> {

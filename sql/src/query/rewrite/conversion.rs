@@ -93,18 +93,7 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
     if let Some(element) = lists::element_of(to)
         && (is_text || lists::element_of(&from).is_some())
     {
-        if let Some(Modifier::Digits(digits)) = modifier(lists::innermost(to).0) {
-            return plan_err!("{}", NoElementType(DataType::Numeric(Some(digits))));
-        }
-        // As in PostgreSQL, a cast does not change the dimensions.
-        let dimensions = dimensions::count(&expr, schema).unwrap_or(element.dimensions());
-        let to = Arc::new(lists::field("", element.with_dimensions(dimensions), true));
-        return Ok(
-            match *from.data_type() == *to.data_type() && from.metadata() == to.metadata() {
-                true => expr,
-                false => converted(expr, to, None, is_try),
-            },
-        );
+        return to_array((expr, &from), (to, element), is_try, schema);
     }
     if lists::element_of(&from).is_some() && wanted == DataType::Text {
         return Ok(converted(expr, Arc::clone(to), modifier(to), is_try));
@@ -148,6 +137,26 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
         _ => expr,
     };
     Ok(converted(expr, Arc::clone(to), modifier, is_try))
+}
+
+/// Converts a text or an array to an array with this type of elements.
+fn to_array(
+    (expr, from): (Expr, &Field),
+    (to, element): (&FieldRef, ElementType),
+    is_try: bool,
+    schema: &DFSchema,
+) -> Result<Expr> {
+    if let Some(Modifier::Digits(digits)) = modifier(lists::innermost(to).0) {
+        return plan_err!("{}", NoElementType(DataType::Numeric(Some(digits))));
+    }
+    // As in PostgreSQL, a cast does not change the dimensions.
+    let dimensions = dimensions::count(&expr, schema).unwrap_or(element.dimensions());
+    let to = Arc::new(lists::field("", element.with_dimensions(dimensions), true));
+    let is_same = from.data_type() == to.data_type() && from.metadata() == to.metadata();
+    Ok(match is_same {
+        true => expr,
+        false => converted(expr, to, None, is_try),
+    })
 }
 
 /// Checks that values of a type can be converted to an array of an enum type.

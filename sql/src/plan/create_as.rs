@@ -116,7 +116,7 @@ fn definitions(
             name,
             data_type: column.data_type,
             is_float: column.is_float,
-            is_jsonb: false,
+            is_jsonb: declared[at].is_jsonb,
             length: declared[at].length,
             second_digits: declared[at].second_digits,
             type_name: column.enum_type.map(|of| QualifiedName {

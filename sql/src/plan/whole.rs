@@ -142,7 +142,8 @@ pub(super) fn with_advice(failure: Failure) -> Failure {
 fn too_large(problem: &str) -> Failure {
     let message = format!(
         "{problem}, so a background job is needed: run the statement outside a transaction block, \
-         with one change at a time, and add a column before its constraints and computed values"
+         with one change at a time; add a column before its constraints and computed values, and \
+         drop a primary key before its columns"
     );
     invalid(message).into()
 }

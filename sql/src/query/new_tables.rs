@@ -24,13 +24,15 @@ use crate::failure::Result;
 use crate::session::{Param, Session};
 use crate::work;
 
-/// The length and the precision of a column in a new table or view.
+/// The parts of a column's type that a result does not show, for a new table or view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Declared {
     /// The length of a VARCHAR(n) or CHAR(n).
     pub length: Option<TextLength>,
     /// The precision of a type such as TIMESTAMP(n).
     pub second_digits: Option<u8>,
+    /// True for JSONB, whose values are normalized.
+    pub is_jsonb: bool,
 }
 
 impl QueryEngine {
@@ -120,6 +122,7 @@ fn declared(plan: &LogicalPlan, at: usize, of: DataType) -> Option<Declared> {
             return (column.data_type == of && !may_be_cast).then_some(Declared {
                 length: column.length,
                 second_digits: column.second_digits,
+                is_jsonb: column.is_jsonb,
             });
         }
         LogicalPlan::SubqueryAlias(alias) => return declared(&alias.input, at, of),

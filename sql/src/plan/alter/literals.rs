@@ -6,13 +6,16 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr};
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
+};
 use types::ids::ColumnId;
 use types::schema::{DefaultExpr, Index, Table};
 use types::value::DataType;
 
 use super::Edit;
 use crate::failure::Result;
+use crate::names::{OF_ONE_TYPE, fold};
 use crate::parse;
 use crate::plan::columns::is_assignable;
 use crate::plan::context::Context;
@@ -91,7 +94,8 @@ fn with_types(
     typed.transpose()
 }
 
-/// Returns the operands of a comparison, and nothing for other expressions.
+/// Returns the operands that must have one type, as in a comparison. Returns nothing for other
+/// expressions.
 fn compared(expr: &mut Expr) -> Vec<&mut Expr> {
     use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
     match expr {
@@ -106,7 +110,30 @@ fn compared(expr: &mut Expr) -> Vec<&mut Expr> {
             expr, low, high, ..
         } => vec![expr, low, high],
         Expr::InList { expr, list, .. } => std::iter::once(&mut **expr).chain(list).collect(),
+        Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => match &mut **right {
+            Expr::Array(array) => std::iter::once(&mut **left)
+                .chain(&mut array.elem)
+                .collect(),
+            _ => Vec::new(),
+        },
+        Expr::Function(call) => {
+            let name = call.name.0.last().and_then(|name| name.as_ident());
+            let has_one_type = name.is_some_and(|name| OF_ONE_TYPE.contains(&fold(name).as_str()));
+            match &mut call.args {
+                FunctionArguments::List(list) if has_one_type => {
+                    list.args.iter_mut().filter_map(argument).collect()
+                }
+                _ => Vec::new(),
+            }
+        }
         _ => Vec::new(),
+    }
+}
+
+fn argument(arg: &mut FunctionArg) -> Option<&mut Expr> {
+    match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+        _ => None,
     }
 }
 

@@ -429,12 +429,9 @@ fn a_job_checks_the_references_of_a_large_table() {
     // The key needs an index, which another job builds first.
     let plan = database.plan("root", add).unwrap();
     assert!(plan.continues && plan.job.is_some());
-    let error = database.refused("root", &format!("{add}, ADD y INT"));
-    assert_error(
-        &error,
-        ErrorCode::InvalidInput,
-        "run CREATE INDEX on them first",
-    );
+    // With further changes, the statement does all the work in its own entry.
+    let plan = database.plan("root", &format!("{add}, ADD y INT")).unwrap();
+    assert!(!plan.continues && plan.job.is_none());
     database.ok("root", "CREATE INDEX by_x ON c (x)");
     let plan = database.plan("root", add).unwrap();
     database.apply(&plan.expectations, &plan.commands).unwrap();

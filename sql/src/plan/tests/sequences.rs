@@ -501,7 +501,7 @@ fn names_of_sequences_are_checked() {
             "cannot depend on the time, the user",
         ),
         (
-            "ALTER TABLE t ADD b INT DEFAULT nextval('t_id_seq'), ALTER id TYPE BIGINT",
+            "ALTER TABLE t ADD b INT DEFAULT nextval('t_id_seq'), ALTER a TYPE BIGINT",
             ErrorCode::InvalidInput,
             "cannot use an existing sequence",
         ),

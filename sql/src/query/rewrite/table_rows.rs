@@ -47,6 +47,13 @@ pub fn plan_call(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
     if columns.is_empty() {
         return plan_err!("missing FROM-clause entry for table \"{name}\"");
     }
+    // As in PostgreSQL, `g.*` is the value itself for a function such as `generate_series(1, 2) g`,
+    // whose only column has the name of the table.
+    if let [_, Expr::Column(only)] = columns.as_slice()
+        && only.name == name
+    {
+        return Ok(Expr::Column(only.clone()));
+    }
     // `lowered` copies the columns up to three times.
     work::allocate(4 * columns.len() * size_of::<Expr>())
         .map_err(|error| DataFusionError::External(Box::new(error)))?;

@@ -13,6 +13,15 @@ LEGEND = """\
   statement changed its table in another way
 - accepted: PostgreSQL returns an error, but Duet does not
 """
+# Features that Duet will not get. Statements that fail because of them are not in scope.
+OUT_OF_SCOPE = [
+    "partitioned tables",
+    "table inheritance",
+    "user-defined functions",
+    "triggers",
+    "rewrite rules",
+    "full text search",
+]
 REASONS_MAX = 60
 WIDTH_MAX = 300
 
@@ -27,7 +36,8 @@ def report(outcomes):
         counts = Counter(outcome.kind for outcome in found)
         total += counts
         lines.append(row(name, counts))
-    lines += [row("all", total), "", "## Reasons for errors that only Duet returns", ""]
+    lines += [row("all", total), "", "## Statements in scope", "", *shares(outcomes)]
+    lines += ["", "## Reasons for errors that only Duet returns", ""]
     lines += ["| statements | because of an earlier error | reason | example |"]
     lines += ["|---|---|---|---|"]
     found = [outcome for some in outcomes.values() for outcome in some]
@@ -50,6 +60,25 @@ def report(outcomes):
                     lines += [short(outcome.sql), f"PostgreSQL: {short(outcome.postgres)}"]
                     lines += [f"Duet:       {short(outcome.duet)}", "```"]
     return "\n".join(lines)
+
+
+def shares(outcomes):
+    """Returns a table with the share of the statements in scope that have PostgreSQL's values."""
+    lines = ["| file | PostgreSQL answers | in scope | same values | share |", "|---" * 5 + "|"]
+    everything = [outcome for some in outcomes.values() for outcome in some]
+    for name, found in [*outcomes.items(), ("all", everything)]:
+        answered = [outcome for outcome in found if outcome.kind in COLUMNS]
+        in_scope = sum(not is_out_of_scope(outcome) for outcome in answered)
+        same = sum(outcome.kind in ("same", "form") for outcome in answered)
+        share = f"{100 * same / in_scope:.0f} %" if in_scope else ""
+        lines.append(f"| {name} | {len(answered)} | {in_scope} | {same} | {share} |")
+    return lines
+
+
+def is_out_of_scope(outcome):
+    """Returns true if a statement has failed because of a feature that Duet will not get."""
+    is_refused = outcome.kind in ("refused", "follows")
+    return is_refused and any(feature in outcome.reason for feature in OUT_OF_SCOPE)
 
 
 def row(name, counts):

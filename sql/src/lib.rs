@@ -11,6 +11,7 @@
 pub mod answer;
 pub mod audit;
 pub mod catalog;
+mod erased;
 mod expiry;
 pub mod failure;
 pub mod locks;

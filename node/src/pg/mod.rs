@@ -7,6 +7,7 @@
 mod arrays;
 mod calls;
 mod connection;
+mod control;
 mod copy;
 mod cursors;
 mod errors;

@@ -34,6 +34,7 @@ use types::value::DataType;
 use types::{Error, ErrorCode, Result};
 
 use super::calls::{Client, answer, call, sql_call};
+use super::control::{CONTROLS, Control, USE};
 use super::errors;
 use super::listen::Listeners;
 use super::locks;
@@ -130,37 +131,37 @@ impl Session {
         text: &str,
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
-        let control = control(text)?;
+        let control = Control::parse(text).map_err(of)?;
         state.check(control.as_ref())?;
         match control {
-            Some(Statement::Begin(modes)) => {
+            Some(Control::Begin(modes)) => {
                 self.begin_with(state, modes).await?;
                 Ok(done("BEGIN"))
             }
-            Some(Statement::Commit) => self.commit(state).await,
-            Some(Statement::Rollback) => Ok(self.roll_back(state).await),
-            Some(Statement::Chain { commits }) => self.chain(state, commits).await,
-            Some(Statement::Savepoint(name)) => {
+            Some(Control::Commit) => self.commit(state).await,
+            Some(Control::Rollback) => Ok(self.roll_back(state).await),
+            Some(Control::Chain { commits }) => self.chain(state, commits).await,
+            Some(Control::Savepoint(name)) => {
                 self.request(state, text, params).await.map_err(of)?;
                 state.set_savepoint(name);
                 Ok(done("SAVEPOINT"))
             }
-            Some(Statement::ReleaseSavepoint(name)) => {
+            Some(Control::ReleaseSavepoint(name)) => {
                 self.request(state, text, params).await.map_err(of)?;
                 state.release_savepoint(&name);
                 Ok(done("RELEASE"))
             }
-            Some(Statement::RollbackTo(name)) => {
+            Some(Control::RollbackTo(name)) => {
                 self.request(state, text, params).await.map_err(of)?;
                 state.roll_back_to(&name);
                 Ok(done("ROLLBACK"))
             }
-            Some(Statement::Use(namespace)) => {
+            Some(Control::Use(namespace)) => {
                 self.request(state, text, params).await.map_err(of)?;
                 state.select(&[namespace], false);
                 Ok(done("USE"))
             }
-            _ => match Command::parse(text) {
+            None => match Command::parse(text) {
                 Some(command) if command.is_serializable() && state.transaction.is_some() => {
                     self.make_serializable(state).await?;
                     Ok(done("SET"))
@@ -330,7 +331,7 @@ impl Session {
         params: Vec<Option<DataType>>,
     ) -> PgWireResult<Described> {
         let mut state = self.state.lock().await;
-        let control = control(text)?;
+        let control = Control::parse(text).map_err(of)?;
         state.check(control.as_ref())?;
         let columns = match Command::parse(text) {
             Some(Command::Show(name)) if name == ALL => SHOWN_COLUMNS.map(str::to_owned).to_vec(),
@@ -673,26 +674,6 @@ impl Session {
             state.numbers = std::mem::take(&mut reply.numbers);
         }
         Ok(reply)
-    }
-}
-
-/// First words of the statements that the session has to know, because they change its transaction
-/// or its namespace.
-const CONTROLS: &[&str] = &["BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT", USE];
-
-/// First word of the statement that selects a namespace.
-const USE: &str = "USE";
-
-/// First words of the statements about savepoints, except ROLLBACK TO. They have no influence on
-/// whether the statements in one message form a transaction.
-const SAVEPOINTS: &[&str] = &["SAVEPOINT", "RELEASE"];
-
-/// Parses a statement that changes the session's transaction or namespace. Returns none for others.
-fn control(text: &str) -> PgWireResult<Option<Statement>> {
-    let word = first_word(text);
-    match is_one_of(word, CONTROLS) || is_one_of(word, SAVEPOINTS) {
-        true => Ok(sql::parse(text).map_err(of)?.pop()),
-        false => Ok(None),
     }
 }
 

@@ -10,12 +10,13 @@ use pgwire::error::PgWireResult;
 use service::session::ClientSession;
 use sql::names::quoted;
 use sql::statement::TransactionModes;
-use sql::{ResultColumn, Rows, Statement, TimeZone};
+use sql::{ResultColumn, Rows, TimeZone};
 use types::ids::LogIndex;
 use types::sequence::TakenNumber;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
+use super::control::Control;
 use super::cursors::Cursors;
 use super::errors;
 use super::locks::ClientLocks;
@@ -193,21 +194,12 @@ impl SessionState {
     }
 
     /// Returns an error if the transaction has failed and the statement does not end that state.
-    pub fn check(&self, control: Option<&Statement>) -> PgWireResult<()> {
+    pub fn check(&self, control: Option<&Control>) -> PgWireResult<()> {
         let has_failed = self
             .transaction
             .as_ref()
             .is_some_and(|open| open.has_failed);
-        let ends_it = matches!(
-            control,
-            Some(
-                Statement::Commit
-                    | Statement::Rollback
-                    | Statement::Chain { .. }
-                    | Statement::RollbackTo(_)
-            )
-        );
-        match has_failed && !ends_it {
+        match has_failed && !control.is_some_and(Control::ends_failure) {
             true => Err(errors::aborted()),
             false => Ok(()),
         }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
+use crate::erased::Erased;
 use crate::statement::{DoStep, Statement};
 
 /// The statements of one text, in order.
@@ -66,8 +67,8 @@ impl Weighter<String, ParsedText> for ByMemory {
 /// own, so that they do not displace the short ones.
 #[derive(Debug)]
 pub struct StatementCache {
-    short: Texts,
-    long: Texts,
+    short: Erased<Texts>,
+    long: Erased<Texts>,
     /// Hashes of texts without parameters that were used once. The place of each depends on its
     /// value.
     used_once: Box<[AtomicU64]>,
@@ -77,9 +78,10 @@ type Texts = Cache<String, ParsedText, ByMemory>;
 
 impl Default for StatementCache {
     fn default() -> StatementCache {
+        let texts = |count, bytes| Erased::new(Cache::with_weighter(count, bytes, ByMemory));
         StatementCache {
-            short: Cache::with_weighter(SHORT_EXPECTED, ALL_SHORT_MAX_BYTES, ByMemory),
-            long: Cache::with_weighter(LONG_EXPECTED, ALL_LONG_MAX_BYTES, ByMemory),
+            short: texts(SHORT_EXPECTED, ALL_SHORT_MAX_BYTES),
+            long: texts(LONG_EXPECTED, ALL_LONG_MAX_BYTES),
             used_once: (0..USED_ONCE_MAX).map(|_| AtomicU64::default()).collect(),
         }
     }

@@ -11,6 +11,7 @@ use types::{Error, ErrorCode};
 use super::changes::ChangedRows;
 use super::prepared::PreparedTables;
 use crate::catalog::{Catalog, Found};
+use crate::erased::Erased;
 use crate::failure::{Failure, Result};
 use crate::names::{QualifiedName, SYSTEM_NAMESPACE, check_new};
 use crate::permissions::Permissions;
@@ -24,7 +25,7 @@ use crate::session::{Inject, Param, Session};
 pub struct Planner {
     pub(super) engine: QueryEngine,
     pub(super) inject: Inject,
-    pub(super) prepared: Arc<PreparedTables>,
+    pub(super) prepared: Erased<PreparedTables>,
     pub(super) sequences: Arc<SequenceCounters>,
     /// Number of temporary tables that were planned, see [`super::temporary::table_id`].
     pub(super) temporary_tables: Arc<AtomicU32>,
@@ -61,7 +62,7 @@ impl Planner {
             sequences: Arc::new(SequenceCounters::new(engine.catalog().clone())),
             engine,
             inject,
-            prepared: Arc::default(),
+            prepared: Erased::default(),
             temporary_tables: Arc::default(),
             part: None,
         }

@@ -22,7 +22,7 @@ const SMALL: ChunkSize = ChunkSize {
     bytes: ROWS_AT_ONCE_MAX_BYTES,
 };
 
-/// What a statement does with a table that is not small.
+/// The way in which a statement processes the rows of a table that is larger than [`SMALL`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Large {
     /// It starts a background job.

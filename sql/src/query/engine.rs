@@ -42,6 +42,7 @@ use super::values::{convert, enums, lists, wire_types};
 use super::with_tables::WithTables;
 use crate::answer::{ResultColumn, Rows};
 use crate::catalog::Catalog;
+use crate::erased::Erased;
 use crate::failure::Result;
 use crate::session::{Entropy, Param, Session};
 use crate::work;
@@ -55,11 +56,11 @@ pub struct QueryEngine {
     pub(super) facts: Arc<dyn SystemFacts>,
     pub(super) entropy: Arc<dyn Entropy>,
     pub(super) catalog: Catalog,
-    pub(super) keys: Arc<KeyCache>,
-    pub(super) state: Arc<SessionState>,
+    pub(super) keys: Erased<KeyCache>,
+    pub(super) state: Erased<SessionState>,
     pub(super) memory: Arc<QueryMemory>,
     /// The names that the WITH clause defines in a statement that changes rows.
-    pub(super) with: Arc<WithTables>,
+    pub(super) with: Erased<WithTables>,
     disk: Option<Disk>,
 }
 
@@ -69,7 +70,7 @@ struct Disk {
     space: QueryDisk,
     /// The configuration for plans whose joins can write to disk. None if the engine already uses
     /// it.
-    sorted_joins: Option<Arc<SessionState>>,
+    sorted_joins: Option<Erased<SessionState>>,
 }
 
 impl QueryEngine {
@@ -82,10 +83,10 @@ impl QueryEngine {
             facts,
             entropy,
             catalog: Catalog::new(),
-            keys: Arc::default(),
-            state: Arc::new(session_state(ordering::rules())),
+            keys: Erased::default(),
+            state: Erased::new(session_state(ordering::rules())),
             memory: Arc::default(),
-            with: Arc::default(),
+            with: Erased::default(),
             disk: None,
         }
     }
@@ -97,7 +98,7 @@ impl QueryEngine {
         rules.insert(0, Arc::new(SortJoins));
         let disk = Disk {
             space,
-            sorted_joins: Some(Arc::new(session_state(rules))),
+            sorted_joins: Some(Erased::new(session_state(rules))),
         };
         QueryEngine {
             disk: Some(disk),
@@ -110,7 +111,7 @@ impl QueryEngine {
     pub(super) fn with_sorted_joins(&self) -> Option<QueryEngine> {
         let disk = self.disk.as_ref()?;
         Some(QueryEngine {
-            state: Arc::clone(disk.sorted_joins.as_ref()?),
+            state: disk.sorted_joins.clone()?,
             disk: Some(Disk {
                 space: disk.space.clone(),
                 sorted_joins: None,
@@ -123,7 +124,7 @@ impl QueryEngine {
     #[must_use]
     pub fn with_tables(&self, tables: WithTables) -> QueryEngine {
         QueryEngine {
-            with: Arc::new(tables),
+            with: Erased::new(tables),
             ..self.clone()
         }
     }

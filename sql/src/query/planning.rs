@@ -158,7 +158,7 @@ impl QueryEngine {
         plan: &LogicalPlan,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         expansion::check(plan)?;
-        let state = self.state.as_ref();
+        let state = &*self.state;
         let optimized = match plan {
             LogicalPlan::Explain(_) => state.optimize(plan)?,
             plan => state.optimizer().optimize(plan.clone(), state, |_, _| {})?,

@@ -136,7 +136,11 @@ class Pair:
             # the answer differs, the statement must really use the object.
             is_used = text.mentions if error else text.uses
             found = [cause for name, cause in self.causes.items() if is_used(sql, name)]
-        if not error:
+        if error:
+            # The object that the error names is a more certain cause than the others.
+            named = [name for name in self.causes if f'"{name}"' in error.error]
+            found = [self.causes[name] for name in named if text.mentions(sql, name)] + found
+        else:
             found += [self.transaction_cause, self.causes.get("settings")]
         return next(filter(None, found), None)
 

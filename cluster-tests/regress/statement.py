@@ -47,7 +47,9 @@ def targets(sql):
     """Returns the names of the objects that a statement creates, changes or drops."""
     found = [match[1] for match in TARGETS.finditer(sql)]
     found += [match[1] for match in [CHANGED_TABLE.match(sql)] if match]
-    return {plain(name) for names in found for name in re.split(r",\s*", names)} - NO_NAMES
+    names = {plain(name) for names in found for name in re.split(r",\s*", names)}
+    # An operator such as `s.=` leaves an empty name, which every later statement would mention.
+    return names - NO_NAMES - {""}
 
 
 def referenced(sql):

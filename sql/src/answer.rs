@@ -55,7 +55,7 @@ pub struct ResultColumn {
     pub flags: Vec<&'static str>,
     /// Object id of the type in PostgreSQL's protocol, if `data_type` does not determine it.
     pub pg_type: Option<u32>,
-    /// The type of the values, if it is an enum type.
+    /// The enum type of the values, or of the values in arrays.
     pub enum_type: Option<Arc<EnumType>>,
     /// The length of a CHAR(n). Clients see its values padded with spaces to this length, see
     /// [`types::cell::padded`].

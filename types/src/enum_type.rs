@@ -108,10 +108,13 @@ fn between(low: &[u8], high: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Adds the label to an enum value that was read from a row, where only the position is stored.
-/// `of` is the type of the column, if it is an enum type. Returns false if the type has no such
-/// label.
+/// Adds the label to an enum value that was read from a row, where only the position is stored, or
+/// to all values in an array. `of` is the enum type of the column, if it has one. Returns false if
+/// the type has no such label.
 pub fn add_label(of: Option<&Arc<EnumType>>, value: &mut Value) -> bool {
+    if let (Some(_), Value::Array(elements)) = (of, &mut *value) {
+        return elements.iter_mut().all(|element| add_label(of, element));
+    }
     let Value::Enum(stored) = value else {
         return true;
     };

@@ -163,7 +163,8 @@ pub struct Column {
     /// INTERVAL(n): the number of decimal places of a second to which values are rounded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_digits: Option<u8>,
-    /// The enum type of the values. `data_type` is then `Enum`.
+    /// The enum type of the values. `data_type` is then `Enum`, or an array of TEXT if the values
+    /// are arrays of the enum type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enum_type: Option<Arc<EnumType>>,
     /// The domain of the values. The fields before this one then describe its base type.
@@ -186,6 +187,9 @@ pub struct Column {
     pub missing: Option<Vec<u8>>,
 }
 
+/// The first version of apply whose builds know columns that are arrays of an enum type.
+const ENUM_ARRAYS_VERSION: u32 = 10;
+
 impl Column {
     /// Returns the length of a CHAR(n) column.
     pub fn char_length(&self) -> Option<u32> {
@@ -200,6 +204,11 @@ impl Column {
         self.nullable && self.checked_by.is_none()
     }
 
+    /// Returns true if the values are arrays of an enum type.
+    pub fn is_enum_array(&self) -> bool {
+        self.enum_type.is_some() && matches!(self.data_type, DataType::Array(_))
+    }
+
     /// Returns the first version of apply whose builds can read the type of the column, and the
     /// value that old rows have in it.
     fn apply_version(&self) -> u32 {
@@ -210,6 +219,10 @@ impl Column {
         };
         let of_domain = self.domain.as_ref().map_or(1, |_| DOMAIN_VERSION);
         let of_type = self.data_type.apply_version().max(of_domain);
+        let of_type = match self.is_enum_array() {
+            true => of_type.max(ENUM_ARRAYS_VERSION),
+            false => of_type,
+        };
         let of_jsonb = if self.is_jsonb { JSONB_VERSION } else { 1 };
         of_type.max(of_missing).max(of_jsonb)
     }

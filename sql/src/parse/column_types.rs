@@ -40,7 +40,7 @@ pub(super) struct ColumnType {
     pub length: Option<TextLength>,
     /// The precision of a TIMESTAMP(n), TIMESTAMPTZ(n), TIME(n) or INTERVAL(n).
     pub second_digits: Option<u8>,
-    /// The name of a type that is not built in. `data_type` is then `Enum`.
+    /// The name of a type that is not built in. `data_type` is then `Enum`, or an array of TEXT.
     pub type_name: Option<QualifiedName>,
 }
 
@@ -96,11 +96,16 @@ pub(super) fn column_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
                        would not be rounded; leave out the precision";
         return Err(invalid(message, at));
     }
-    let of = ElementType::try_from(element.data_type);
+    // The values in an array of an enum type count as texts.
+    let of = ElementType::try_from(match element.type_name {
+        Some(_) => DataType::Text,
+        None => element.data_type,
+    });
     let of = of.map_err(|error| invalid(&error.to_string(), at))?;
     Ok(ColumnType {
         length: element.length,
         is_jsonb: element.is_jsonb,
+        type_name: element.type_name,
         ..DataType::Array(of.with_dimensions(dimensions)).into()
     })
 }
@@ -185,8 +190,8 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
 fn user_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     let at = tokens.location();
     let type_name = tokens.qualified_name("a type")?;
-    // No type of a user can have a length or arrays, so this is not one with the same name.
-    if (tokens.at(&Token::LParen) || tokens.at(&Token::LBracket))
+    // No type of a user can have a length, so this is not one with the same name.
+    if tokens.at(&Token::LParen)
         && let Some(message) = unsupported::of_name(&type_name.name)
     {
         return Err(invalid(&message, at));

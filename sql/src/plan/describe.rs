@@ -387,7 +387,7 @@ impl Params {
         };
         if let Ok(number) = params::number(name) {
             self.set(number - 1, Some(column.data_type));
-            if let Some(id) = enums::id_of(column) {
+            if let Some(id) = enums::id_of(column).filter(|_| !column.is_enum_array()) {
                 self.enums.insert(number - 1, enums::oid(id));
             }
         }

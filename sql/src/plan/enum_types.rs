@@ -126,7 +126,7 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterType) -> Result<Plan> {
         if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
             return Ok(plan);
         }
-        change_table(context, &mut draft, table, before, &definition)?;
+        change_table(context, &mut draft, table, &definition)?;
     }
     let qualified = found.record.definition.qualified_name();
     let record = TypeRecord {
@@ -178,7 +178,6 @@ fn change_table(
     context: &Context<'_>,
     draft: &mut Draft,
     found: Found<Table>,
-    before: &EnumType,
     after: &Arc<EnumType>,
 ) -> Result<()> {
     let mut table = Table::clone(&found.record);
@@ -189,12 +188,11 @@ fn change_table(
         }
         is_used = true;
         if column.default.is_some()
-            && let Some(Value::Enum(default)) = literal_default(context, column)?
-            && let Some(now) = after.at(&default.position)
-            && before.at(&default.position) != Some(now)
+            && let Some(default) = literal_default(context, column)?
+            && let Some(text) = renamed(&default, after)?
         {
-            let label = now.label.replace('\'', "''");
-            column.default = Some(DefaultExpr::Literal(format!("'{label}'")));
+            let text = text.replace('\'', "''");
+            column.default = Some(DefaultExpr::Literal(format!("'{text}'")));
         }
         column.enum_type = Some(Arc::clone(after));
     }
@@ -210,6 +208,18 @@ fn change_table(
     }
     draft.put(found.key, json(&table));
     Ok(())
+}
+
+/// Returns the text of an enum value, or of an array of them, with the labels of the changed type.
+/// Returns `None` if its labels are the same as before.
+fn renamed(value: &Value, after: &Arc<EnumType>) -> types::Result<Option<String>> {
+    let mut now = value.clone();
+    let has_changed = types::enum_type::add_label(Some(after), &mut now) && now != *value;
+    match now {
+        Value::Enum(now) if has_changed => Ok(Some(now.label.clone())),
+        Value::Array(all) if has_changed => crate::query::array_text(&all).map(Some),
+        _ => Ok(None),
+    }
 }
 
 // ---- DROP TYPE --------------------------------------------------------------------------------

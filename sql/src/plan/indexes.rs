@@ -22,7 +22,7 @@ use crate::answer::Answer;
 use crate::catalog::versioned;
 use crate::failure::{Failure, Result};
 use crate::names::{QualifiedName, check_new, fold, generated};
-use crate::query::{StoredRow, is_internal_index};
+use crate::query::{StoredRow, enums, is_internal_index};
 use crate::statement::{CreateIndex, DropObject, IndexedValue};
 use crate::work;
 
@@ -383,7 +383,10 @@ fn column(table: &Table, name: &str, index: &Index) -> types::Result<ColumnId> {
         .column_named(name)
         .ok_or_else(|| wrong(format!("column \"{name}\" does not exist")))?;
     if !index.accepts(column.data_type) {
-        let type_name = column.data_type;
+        let type_name = match &column.enum_type {
+            Some(of) => format!("{}{}", of.name, enums::brackets(column)),
+            None => column.data_type.to_string(),
+        };
         return Err(wrong(format!(
             "column \"{name}\" has type {type_name}, which cannot be indexed"
         )));

@@ -101,7 +101,11 @@ fn copied(
     let generated = generated.map(|text| expressions.parse(text)).transpose()?;
     Ok(ColumnDefinition {
         name: column.name.clone(),
-        data_type: column.data_type,
+        // A domain determines the type itself, also if it is an array.
+        data_type: match column.domain {
+            Some(_) => types::value::DataType::Enum,
+            None => column.data_type,
+        },
         is_float: column.is_float,
         is_jsonb: column.is_jsonb,
         length: column.length,

@@ -256,7 +256,7 @@ fn check(
         ),
     };
     // Labels of one enum type are not converted to another enum type without USING.
-    let is_other_enum = to == DataType::Enum && change.using.is_none();
+    let is_other_enum = after.enum_type.is_some() && change.using.is_none();
     if is_assignable(from, to) && !is_other_enum {
         return Ok(());
     }

@@ -12,6 +12,7 @@ use storage::keys::catalog as keys;
 use types::ids::TableId;
 use types::schema::{Column, Namespace, Table};
 use types::user_type::{TypeRecord, UserType};
+use types::value::DataType;
 use types::{Error, ErrorCode};
 
 use super::context::{Context, failed};
@@ -188,6 +189,13 @@ pub(super) fn set_type(
         let message = names::no_type(&name.to_string());
         Error::new(ErrorCode::InvalidSql, message)
     })?;
+    if matches!(column.data_type, DataType::Array(_))
+        && !matches!(found.record.definition, UserType::Enum(_))
+    {
+        let message =
+            format!("not supported: arrays of type {name}; use an array of a built-in type");
+        return Err(Error::new(ErrorCode::InvalidSql, message).into());
+    }
     match &found.record.definition {
         UserType::Enum(of) => column.enum_type = Some(Arc::clone(of)),
         UserType::Domain(of) => {

@@ -373,6 +373,7 @@ fn of_column(column: &Column, value: Value) -> Option<Value> {
         return None;
     }
     match (value, &column.enum_type) {
+        _ if column.is_enum_array() => None,
         (Value::Text(label), Some(of)) => of.labelled(&label).cloned().map(Value::Enum),
         (Value::Text(text), None) if is_char(column) => {
             Some(Value::Text(text.trim_end_matches(' ').to_owned()))

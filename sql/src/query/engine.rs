@@ -277,7 +277,9 @@ pub(super) fn plan_columns(plan: &LogicalPlan) -> Vec<ResultColumn> {
             is_float: convert::is_float(field),
             flags: convert::flags(field),
             pg_type: wire_types::of(field),
-            enum_type: enums::of(field).map(Arc::new),
+            enum_type: enums::of(field)
+                .or_else(|| lists::enum_of(field))
+                .map(Arc::new),
             ..ResultColumn::new(field.name(), lists::data_type(field))
         };
         column.with_char_length(convert::char_length(field))

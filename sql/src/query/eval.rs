@@ -239,9 +239,10 @@ impl Physical {
         let arrays: datafusion::common::Result<Vec<ArrayRef>> = self
             .inputs
             .iter()
-            .map(|(at, data_type)| {
+            .zip(self.schema.fields())
+            .map(|((at, data_type), field)| {
                 let values = rows.iter().map(|row| row.get(*at).unwrap_or(&Value::Null));
-                convert::to_array(*data_type, values)
+                lists::with_enum_values(convert::to_array(*data_type, values)?, field)
             })
             .collect();
         let _utc = (self.is_in_utc && !time_zone::is_utc()).then(|| TimeZone::UTC.enter());

@@ -8,6 +8,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 
 use super::expr_types::ExprTypes;
 use super::pg_catalog::{self, TYPE_OF};
+use super::values::{enums, lists};
 use crate::visitors::transform_plan;
 
 /// Object id of PostgreSQL's type `unknown`, which a text literal has until it is converted.
@@ -68,5 +69,6 @@ fn type_of(expr: &Expr, schema: &DFSchema) -> Result<u32> {
         return Ok(UNKNOWN);
     }
     let field = expr.field(schema)?;
-    Ok(pg_catalog::type_oid(&field))
+    let of_array = lists::enum_of(&field).map(|of| enums::array_oid(of.id));
+    Ok(of_array.unwrap_or_else(|| pg_catalog::type_oid(&field)))
 }

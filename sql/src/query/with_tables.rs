@@ -17,7 +17,7 @@ use types::{Error, ErrorCode, Result};
 
 use super::failure::{Phase, refusal};
 use super::syntax::{params, result_names};
-use super::values::convert;
+use super::values::{convert, lists};
 use crate::answer::Rows;
 use crate::session::Param;
 
@@ -125,8 +125,10 @@ fn table_of(rows: &Rows) -> DataFusionResult<MemTable> {
             false => column.name.clone(),
         };
         let values = rows.rows.iter().map(|row| &row[at]);
-        arrays.push(convert::to_array(column.data_type, values)?);
-        fields.push(convert::result_field(column).with_name(name));
+        let field = convert::result_field(column).with_name(name);
+        let array = convert::to_array(column.data_type, values)?;
+        arrays.push(lists::with_enum_values(array, &field)?);
+        fields.push(field);
     }
     let schema = Arc::new(Schema::new(fields));
     let options = RecordBatchOptions::new().with_row_count(Some(rows.rows.len()));

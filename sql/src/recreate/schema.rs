@@ -123,7 +123,10 @@ impl Objects<'_> {
 
     fn column(&self, column: &Column) -> Result<String> {
         let user_type = column.user_type().and_then(|of| self.types.get(&of.id()));
-        let of = user_type.map_or_else(|| column_type(column), |(name, _)| name.to_string());
+        let of = user_type.map_or_else(
+            || column_type(column),
+            |(name, _)| name.to_string() + &crate::query::enums::brackets(column),
+        );
         let mut text = format!("{} {of}", identifier(&column.name));
         if !column.nullable {
             text += " NOT NULL";

@@ -64,12 +64,10 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
         let Some(oid) = number(&args[0]) else {
             return Ok(Value::Null);
         };
-        let user_type = catalog.user_type(oid).map_err(storage_error)?;
-        let objects = catalog.objects().map_err(storage_error)?;
-        Ok(Value::Text(match user_type {
-            Some(of) => catalog.type_name(objects, of),
-            None => pg_types::format(oid, modifier),
-        }))
+        let name = catalog.user_type_name(oid).map_err(storage_error)?;
+        Ok(Value::Text(
+            name.unwrap_or_else(|| pg_types::format(oid, modifier)),
+        ))
     }),
     // The catalog stores expressions as SQL, so the argument is the result.
     text("pg_get_expr", 3, |_, args| Ok(args[0].clone())),
@@ -217,9 +215,8 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
     }),
     text("$name_of_regtype", 1, |catalog, args| {
         let oid = number(&args[0]).unwrap_or_default();
-        if let Some(of) = catalog.user_type(oid).map_err(storage_error)? {
-            let objects = catalog.objects().map_err(storage_error)?;
-            return Ok(Value::Text(catalog.type_name(objects, of)));
+        if let Some(name) = catalog.user_type_name(oid).map_err(storage_error)? {
+            return Ok(Value::Text(name));
         }
         let known = u32::try_from(oid).ok().and_then(pg_types::by_oid).is_some();
         Ok(Value::Text(match known {

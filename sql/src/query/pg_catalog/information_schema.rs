@@ -186,8 +186,15 @@ fn add_column(
 /// Returns the cells that describe the type of a column, or the base type of its domain.
 fn type_cells(column: &Attribute<'_>) -> [(&'static str, Cell); 10] {
     let data_type = pg_types::by_oid(column.type_oid);
+    let array = column
+        .enum_type
+        .filter(|of| column.type_oid == crate::query::values::enums::array_oid(of.id));
+    let array = array.map(|of| format!("_{}", of.name));
     let (schema, name, category) = match (column.enum_type, data_type) {
-        (Some(of), _) => (of.namespace.as_str(), of.name.as_str(), "E"),
+        (Some(of), _) => match &array {
+            Some(array) => (of.namespace.as_str(), array.as_str(), "A"),
+            None => (of.namespace.as_str(), of.name.as_str(), "E"),
+        },
         (None, Some(of)) => (PG_CATALOG, of.name, of.category),
         (None, None) => (PG_CATALOG, "text", "S"),
     };

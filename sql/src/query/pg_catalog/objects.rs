@@ -199,6 +199,19 @@ impl PgCatalog {
         }
     }
 
+    /// Returns the name of a type that a statement has created, or of its arrays, such as `mood[]`.
+    pub fn user_type_name(&self, oid: i64) -> storage::Result<Option<String>> {
+        let objects = self.objects()?;
+        let name = |of: &UserType| match () {
+            () if i64::from(enums::oid(of.id())) == oid => Some(self.type_name(objects, of)),
+            () if i64::from(enums::array_oid(of.id())) == oid => {
+                Some(self.type_name(objects, of) + "[]")
+            }
+            () => None,
+        };
+        Ok(objects.user_types().find_map(name))
+    }
+
     /// Finds an enum type or domain by its object id.
     pub fn user_type(&self, oid: i64) -> storage::Result<Option<&UserType>> {
         let mut all = self.objects()?.user_types();

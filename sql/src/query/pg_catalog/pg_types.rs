@@ -227,7 +227,10 @@ const INTERVAL_FIELDS: i64 = 0x7fff << 16;
 /// Returns the object id of the type of a column, and its modifier.
 pub fn of_column(column: &Column) -> (u32, i64) {
     if let Some(id) = enums::id_of(column) {
-        return (enums::oid(id), -1);
+        return match column.is_enum_array() {
+            true => (enums::array_oid(id), -1),
+            false => (enums::oid(id), -1),
+        };
     }
     match column.length {
         Some(TextLength::Varchar(length)) => {

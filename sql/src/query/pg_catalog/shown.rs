@@ -269,6 +269,7 @@ pub fn default(column: &Column) -> Option<String> {
             if sql == "NULL" || (sql.starts_with('\'') && sql.ends_with('\'')) =>
         {
             match &column.enum_type {
+                Some(of) if column.is_enum_array() => format!("{sql}::{}[]", quote_ident(&of.name)),
                 Some(of) => format!("{sql}::{}", quote_ident(&of.name)),
                 None => {
                     let (oid, _) = pg_types::of_column(column);

@@ -15,6 +15,9 @@ const LABELS_OF_TYPE: i64 = 1 << 10;
 /// Adds the enum types and domains to `pg_type`.
 pub fn types(rows: &mut Rows, objects: &Objects) {
     for of in objects.user_types() {
+        if let UserType::Enum(of) = of {
+            add_array(rows, of, objects);
+        }
         let shared = [
             ("oid", Cell::from(enums::oid(of.id()))),
             ("typname", Cell::from(of.name())),
@@ -31,6 +34,7 @@ pub fn types(rows: &mut Rows, objects: &Objects) {
                 ("typlen", Cell::from(4_i64)),
                 ("typbyval", Cell::from(true)),
                 ("typtype", Cell::from("e")),
+                ("typarray", Cell::from(enums::array_oid(of.id()))),
                 ("typcategory", Cell::from("E")),
                 ("typalign", Cell::from("i")),
                 ("typstorage", Cell::from("p")),
@@ -39,6 +43,28 @@ pub fn types(rows: &mut Rows, objects: &Objects) {
             UserType::Domain(domain) => rows.add(shared.into_iter().chain(base(domain))),
         }
     }
+}
+
+/// Adds the type of the arrays of an enum type.
+fn add_array(rows: &mut Rows, of: &EnumType, objects: &Objects) {
+    rows.add([
+        ("oid", Cell::from(enums::array_oid(of.id))),
+        ("typname", Cell::from(format!("_{}", of.name))),
+        (
+            "typnamespace",
+            Cell::from(objects.schema_oid(&of.namespace)),
+        ),
+        ("typowner", Cell::from(oids::ROOT)),
+        ("typisdefined", Cell::from(true)),
+        ("typdelim", Cell::from(",")),
+        ("typlen", Cell::from(-1_i64)),
+        ("typtype", Cell::from("b")),
+        ("typcategory", Cell::from("A")),
+        ("typelem", Cell::from(enums::oid(of.id))),
+        ("typalign", Cell::from("i")),
+        ("typstorage", Cell::from("x")),
+        ("typtypmod", Cell::from(-1_i64)),
+    ]);
 }
 
 /// Returns the cells in `pg_type` that describe the base type of a domain.

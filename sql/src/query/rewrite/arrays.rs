@@ -26,7 +26,7 @@ use super::{dimensions, parameters, whole_literals};
 use crate::query::expr_types::ExprTypes;
 use crate::query::limits::bounded;
 use crate::query::postgres::{Growth, external, type_name};
-use crate::query::syntax::arrays::{ARRAY_CAST, VALUES};
+use crate::query::syntax::arrays::{ARRAY_CAST, CELL_CAST, VALUES};
 use crate::query::values::{convert, dimensions as shape, lists, wire_types};
 use crate::work;
 
@@ -136,7 +136,14 @@ pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<
         function.result,
         Of::Array | Of::Flat | Of::Element | Of::Key
     );
-    let labels = labels(&typed, element, schema).filter(|_| keeps_order);
+    let labels = labels(&typed, element, schema);
+    if let Some(labels) = &labels {
+        for (arg, kind) in args.iter().zip(function.args) {
+            kind.dimensions(most)
+                .map_or(Ok(()), |own| labels.check(arg, own))?;
+        }
+    }
+    let labels = labels.filter(|_| keeps_order);
     let (mut converted, mut types) = (Vec::new(), Vec::new());
     for (arg, kind) in args.iter().zip(function.args) {
         let is_array = element_of(arg, schema).is_some();
@@ -225,6 +232,10 @@ pub fn plan_added(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option
             plan_call(name, args, schema)
         }
         (VALUES, [array]) => Ok(Some(enum_arrays::for_unnest(array.clone(), schema))),
+        (CELL_CAST, [Expr::Cast(cast)]) => {
+            conversion(Expr::clone(&cast.expr), &cast.field, false, schema).map(Some)
+        }
+        (CELL_CAST, [other]) => Ok(Some(other.clone())),
         (ARRAY_CAST, [cast]) => dimensions::cast(cast, schema).map(Some),
         _ => Ok(None),
     }
@@ -331,7 +342,12 @@ pub fn comparison(
         op,
         Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq
     );
-    let labels = labels(&operands, element, schema).filter(|_| is_ordered);
+    let labels = labels(&operands, element, schema);
+    if let Some(labels) = &labels {
+        labels.check(left, 1)?;
+        labels.check(right, 1)?;
+    }
+    let labels = labels.filter(|_| is_ordered);
     let to = Arc::new(lists::field("", element, true));
     let key = |expr: &Expr| {
         let is_array = element_of(expr, schema).is_some();
@@ -530,7 +546,12 @@ pub fn plan_quantified(call: &ScalarFunction, schema: &DFSchema) -> Result<Optio
         let to = Arc::new(convert::field("", to, true));
         conversion(expr.clone(), &to, false, schema)
     };
-    let labels = labels(&operands, element, schema).filter(|_| !matches!(op, "=" | "<>"));
+    let labels = labels(&operands, element, schema);
+    if let Some(labels) = &labels {
+        labels.check(value, 0)?;
+        labels.check(array, 1)?;
+    }
+    let labels = labels.filter(|_| !matches!(op, "=" | "<>"));
     let (value, array) = match labels {
         Some(labels) => (
             labels.convert(value, 0, schema)?,

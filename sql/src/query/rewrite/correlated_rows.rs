@@ -18,7 +18,7 @@ use datafusion::logical_expr::{
 };
 use types::value::DataType;
 
-use super::conversion::to_type;
+use super::conversion::{to_labels, to_type};
 use super::interval_keys::is_interval;
 use super::json_syntax::is_json;
 use super::kept_types::as_field;
@@ -78,7 +78,12 @@ impl OuterKeys {
             let is_array = matches!(field.data_type(), ArrowType::List(_));
             is_array.then(|| field.as_ref().clone().with_name("").with_nullable(true))
         };
-        let arrays = keys.iter().map(array_field).collect();
+        let arrays: Vec<Option<Field>> = keys.iter().map(array_field).collect();
+        let is_unknown =
+            |array: &Field| lists::has_labels(array) && lists::enum_of(array).is_none();
+        if arrays.iter().flatten().any(is_unknown) {
+            return not_impl_err!("this array of enum values in a subquery; cast it to its type");
+        }
         let text = convert::field("", DataType::Text, true);
         let expr = |(key, of): (&Expr, &Option<DataType>)| match of {
             Some(DataType::Numeric(_) | DataType::Interval | DataType::Array(_)) => {
@@ -117,6 +122,7 @@ impl OuterKeys {
         match self.types[at] {
             Some(of @ (DataType::Numeric(_) | DataType::Interval)) => to_type(key, of),
             Some(of @ DataType::Array(_)) => match &self.arrays[at] {
+                Some(field) if lists::has_labels(field) => to_labels(key, field.clone(), false),
                 Some(field) => as_field(to_type(key, of), field.clone()),
                 None => to_type(key, of),
             },

@@ -10,7 +10,8 @@ use types::enum_type::EnumType;
 
 use super::conversion::{conversion, to_labels};
 use crate::query::expr_types::ExprTypes;
-use crate::query::values::{convert, enums, lists};
+use crate::query::postgres::external;
+use crate::query::values::{array_text, convert, enums, lists};
 
 /// The enum type of the values in the operands of a call.
 pub struct Labels {
@@ -34,6 +35,27 @@ impl Labels {
             (Some(of), 0) => enums::field("", of, true),
             (of, _) => lists::of_labels(of.as_ref().filter(|_| dimensions > 0), dimensions),
         }
+    }
+
+    /// Checks an operand that is an array with this number of dimensions, or an element if it is 0.
+    ///
+    /// # Errors
+    /// If the operand is a string literal with a label that the enum type does not have.
+    pub fn check(&self, operand: &Expr, dimensions: usize) -> Result<()> {
+        let (Some(of), Expr::Literal(literal, _)) = (&self.of, operand) else {
+            return Ok(());
+        };
+        let Some(text) = literal.try_as_str().flatten() else {
+            return Ok(());
+        };
+        let labels = match dimensions {
+            0 => vec![Some(text.to_owned())],
+            _ => array_text::parse_values(text).map_err(external)?,
+        };
+        for label in labels.iter().flatten() {
+            enums::literal(label, of).map_err(external)?;
+        }
+        Ok(())
     }
 
     /// Converts an operand to the type that [`Labels::field`] returns.

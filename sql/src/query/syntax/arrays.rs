@@ -23,6 +23,9 @@ use crate::visitors::visit_mut;
 pub const VALUES: &str = "$values";
 /// Name of the function whose argument is a cast to an array.
 pub const ARRAY_CAST: &str = "$array_cast";
+/// Name of the function whose argument is a cast to an array in VALUES. Its result has the same
+/// metadata for all operands of the cast, which DataFusion requires there.
+pub const CELL_CAST: &str = "$cell_cast";
 /// Name of the function that returns an array or JSON with a changed element. Its arguments are the
 /// old value, the new element and the subscripts.
 pub const WITH_ELEMENT: &str = "$with_element";
@@ -109,7 +112,7 @@ impl VisitorMut for Marker {
 }
 
 /// Replaces an expression with a call that has it as the only argument.
-fn wrap(expr: &mut Expr, name: &str) {
+pub fn wrap(expr: &mut Expr, name: &str) {
     let inner = std::mem::replace(expr, Expr::Value(Value::Null.into()));
     *expr = call(name, vec![unnamed(inner)]);
 }
@@ -166,7 +169,7 @@ fn array_type(of: &DataType) -> Option<(DataType, usize)> {
 }
 
 /// Returns the type of arrays. As in PostgreSQL, a length as in `INT[3]` has no effect.
-fn array_of(item: DataType, dimensions: usize) -> DataType {
+pub fn array_of(item: DataType, dimensions: usize) -> DataType {
     (0..dimensions).fold(item, |item, _| {
         DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(item), None))
     })

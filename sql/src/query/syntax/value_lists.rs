@@ -29,7 +29,7 @@ use types::limits::SQL_SET_OPERATIONS_MAX;
 use types::value::DataType as SqlType;
 use types::{Error, ErrorCode};
 
-use super::arrays::ARRAY_CAST;
+use super::arrays::{self, ARRAY_CAST};
 use super::params::MARKER;
 use crate::query::values::{enums, lists};
 use crate::visitors::{visit, visit_expressions, visit_mut};
@@ -151,9 +151,17 @@ impl Typer<'_> {
             let Some(to) = self.common(values.rows.iter().map(|row| &row.content[at])) else {
                 continue;
             };
+            let has_labels = matches!(to, DataType::Array(_))
+                && values
+                    .rows
+                    .iter()
+                    .any(|row| is_array_of_labels(&row.content[at]));
             for row in &mut values.rows {
                 let cell = &mut row.content[at];
-                if !matches!(of(cell), Cell::Typed(known) if *known == to) {
+                if has_labels {
+                    cast(cell, &to);
+                    arrays::wrap(cell, arrays::CELL_CAST);
+                } else if !matches!(of(cell), Cell::Typed(known) if *known == to) {
                     cast(cell, &to);
                 }
             }
@@ -220,6 +228,12 @@ impl Typer<'_> {
         let fields = plan.schema().fields().iter();
         fields.map(|field| sql_type(field)).collect()
     }
+}
+
+/// Returns true for an expression such as `ARRAY['a'::mood]`.
+fn is_array_of_labels(cell: &Expr) -> bool {
+    let is_label = |element: &Expr| matches!(of(element), Cell::Typed(DataType::Custom(..)));
+    matches!(cell, Expr::Array(array) if array.elem.iter().any(is_label))
 }
 
 /// Returns `SELECT 1`. Callers replace the `1`.
@@ -418,6 +432,11 @@ fn plain(of: &DataType) -> DataType {
     }
 }
 
+fn enum_name(of: types::enum_type::EnumType) -> DataType {
+    let name = [of.namespace, of.name].map(|part| Ident::with_quote('"', part));
+    DataType::Custom(ObjectName::from(name.to_vec()), Vec::new())
+}
+
 /// Returns the type of a planned column, or `None` if a cast cannot name it.
 fn sql_type(field: &Field) -> Option<DataType> {
     Some(match lists::data_type(field) {
@@ -435,12 +454,9 @@ fn sql_type(field: &Field) -> Option<DataType> {
         SqlType::Time => DataType::Time(None, TimezoneInfo::None),
         SqlType::Interval => INTERVAL.clone(),
         SqlType::Json => DataType::JSONB,
-        SqlType::Enum => {
-            let of = enums::of(field)?;
-            let name = [of.namespace, of.name].map(|part| Ident::with_quote('"', part));
-            DataType::Custom(ObjectName::from(name.to_vec()), Vec::new())
-        }
-        SqlType::File | SqlType::Array(_) => return None,
+        SqlType::Enum => enum_name(enums::of(field)?),
+        SqlType::Array(of) => arrays::array_of(enum_name(lists::enum_of(field)?), of.dimensions()),
+        SqlType::File => return None,
         other => {
             let name = Ident::new(other.name().sql);
             DataType::Custom(ObjectName::from(vec![name]), Vec::new())

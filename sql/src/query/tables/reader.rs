@@ -18,6 +18,7 @@ use super::stored_rows::{corrupt, is_from_key, missing_value};
 use crate::catalog::versioned;
 use crate::expiry::Expiry;
 use crate::query::values::convert::ColumnBuilder;
+use crate::query::values::lists;
 use crate::work;
 
 /// Maximum number of rows in a batch.
@@ -208,7 +209,9 @@ impl Reader {
         if self.limit_left == 0 {
             self.path.ranges.clear();
         }
-        let arrays = builders.into_iter().map(ColumnBuilder::finish).collect();
+        let columns = builders.into_iter().zip(self.schema.fields());
+        let arrays = columns.map(|(builder, of)| lists::with_enum_values(builder.finish(), of));
+        let arrays = arrays.collect::<Result<_>>()?;
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let batch = RecordBatch::try_new_with_options(Arc::clone(&self.schema), arrays, &options)?;
         Ok(Some(batch))

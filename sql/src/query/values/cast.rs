@@ -109,7 +109,10 @@ pub fn cast(value: Value, to: DataType) -> Result<Value> {
 /// The errors of [`cast`]. `TYPE_MISMATCH` if text is longer than the column allows.
 pub fn assign(value: Value, column: &Column) -> Result<Value> {
     if let Some(of) = &column.enum_type {
-        return enums::convert(value, of);
+        return match column.is_enum_array() {
+            true => enums::convert_all(cast(value, column.data_type)?, of),
+            false => enums::convert(value, of),
+        };
     }
     match (cast(value, column.data_type)?, column.length) {
         (value @ (Value::Text(_) | Value::Array(_)), Some(length)) => with_length(value, length),
@@ -165,7 +168,7 @@ fn shortened(mut text: String, characters: u32) -> Option<String> {
 /// Returns the SQL name of a column's type.
 pub fn column_type(column: &Column) -> String {
     if let Some(of) = column.user_type() {
-        return full_name(of.namespace(), of.name());
+        return full_name(of.namespace(), of.name()) + &enums::brackets(column);
     }
     match (column.length, column.second_digits) {
         (Some(length), _) => {

@@ -29,6 +29,7 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::util::display::FormatOptions;
 use datafusion::common::{DataFusionError, Result, ScalarValue, exec_err};
 use types::cell::{JsonStyle, padded, push_json_string, to_text, write_json};
+use types::enum_type::EnumType;
 use types::opaque::OpaqueType;
 use types::schema::{Column, TextLength};
 use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
@@ -161,11 +162,21 @@ pub fn with_blanks(texts: &ArrayRef, length: u32) -> ArrayRef {
     Arc::new(builder.finish())
 }
 
+/// Returns a field for values of an enum type, or for arrays of them if `data_type` is an array.
+fn enum_field(name: &str, of: &EnumType, data_type: DataType, nullable: bool) -> Field {
+    match data_type {
+        DataType::Array(element) => lists::of_labels(Some(of), element.dimensions())
+            .with_name(name)
+            .with_nullable(nullable),
+        _ => enums::field(name, of, nullable),
+    }
+}
+
 /// Returns the Arrow field of a table's column.
 pub fn column_field(column: &Column, in_key: bool) -> Field {
     let nullable = column.nullable && !in_key;
     let mut field = match (&column.enum_type, column.length) {
-        (Some(of), _) => enums::field(&column.name, of, nullable),
+        (Some(of), _) => enum_field(&column.name, of, column.data_type, nullable),
         (None, Some(TextLength::Char(length))) => char(&column.name, length, nullable),
         _ if column.is_float => float(&column.name, nullable),
         _ => field(&column.name, column.data_type, nullable),
@@ -184,7 +195,7 @@ pub fn column_field(column: &Column, in_key: bool) -> Field {
 /// Returns the Arrow field for the values of a result column.
 pub fn result_field(column: &ResultColumn) -> Field {
     match (&column.enum_type, column.char_length) {
-        (Some(of), _) => enums::field(&column.name, of, true),
+        (Some(of), _) => enum_field(&column.name, of, column.data_type, true),
         (None, Some(length)) => char(&column.name, length, true),
         (None, None) if column.is_float => float(&column.name, true),
         (None, None) => field(&column.name, column.data_type, true),

@@ -12,7 +12,7 @@ use datafusion::common::ScalarValue;
 use types::enum_type::{EnumLabel, EnumType};
 use types::ids::TypeId;
 use types::schema::Column;
-use types::value::Value;
+use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
 use super::opaque;
@@ -34,6 +34,11 @@ pub fn is_enum(arrow: &ArrowType) -> bool {
 /// Returns the object id of a type.
 pub fn oid(id: TypeId) -> u32 {
     FIRST_OID + id % OIDS
+}
+
+/// Returns the object id that the catalog shows for arrays of an enum type.
+pub fn array_oid(id: TypeId) -> u32 {
+    oid(id) + OIDS
 }
 
 /// Encodes a value in its Arrow form.
@@ -121,6 +126,27 @@ pub fn convert(value: Value, to: &EnumType) -> Result<Value> {
     match to.labelled(text) {
         Some(label) => Ok(Value::Enum(Arc::clone(label))),
         None => Err(invalid_label(text, to)),
+    }
+}
+
+/// Converts the texts in an array to values of an enum type.
+///
+/// # Errors
+/// As [`convert`].
+pub fn convert_all(value: Value, to: &EnumType) -> Result<Value> {
+    let Value::Array(elements) = value else {
+        return convert(value, to);
+    };
+    let elements = elements.into_iter().map(|element| convert_all(element, to));
+    elements.collect::<Result<_>>().map(Value::Array)
+}
+
+/// Returns the brackets after the name of a column's enum type: one pair for each dimension of its
+/// arrays.
+pub fn brackets(column: &Column) -> String {
+    match column.data_type {
+        DataType::Array(of) if column.is_enum_array() => "[]".repeat(of.dimensions()),
+        _ => String::new(),
     }
 }
 

@@ -16,6 +16,7 @@ use types::value::{DataType, ElementType, Value};
 
 use super::convert::{self, ColumnBuilder};
 use super::enums;
+use crate::work;
 
 /// Metadata key for the type of an array's elements, set if the Arrow type does not determine it.
 pub const KEY: &str = "duet.element";
@@ -99,6 +100,26 @@ pub fn of_labels(of: Option<&EnumType>, dimensions: usize) -> Field {
         Some(definition) => field.with_metadata([(ENUM_KEY.to_owned(), definition)]),
         None => field,
     }
+}
+
+/// Gives lists of labels, which are texts, the Arrow type of `field` if this is one for arrays of
+/// an enum type. Other arrays stay unchanged.
+///
+/// # Errors
+/// If the type has no such label.
+pub fn with_enum_values(array: ArrayRef, field: &Field) -> Result<ArrayRef> {
+    let (Some(of), Some(element)) = (enum_of(field), element_of(field)) else {
+        return Ok(array);
+    };
+    let encoded = |texts| {
+        work::step(1)?;
+        enums::encoded(texts, &of)
+    };
+    let values = to_values(&array, element)?.into_iter().map(encoded);
+    let values: types::Result<Vec<Value>> = values.collect();
+    let values = values.map_err(|error| DataFusionError::External(Box::new(error)))?;
+    let bytes = convert::to_array(of_bytes(element.dimensions()), &values)?;
+    convert::to_type(&bytes, field.data_type())
 }
 
 /// Returns a field for arrays of such values, if they have an enum type or a type of

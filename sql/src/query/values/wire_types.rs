@@ -58,7 +58,9 @@ pub fn whole(tag: &str) -> Field {
 
 /// Returns the object id of a column's type. None if Duet's type determines it.
 pub fn of_column(column: &Column) -> Option<u32> {
-    let of_enum = enums::id_of(column).map(enums::oid);
+    // Clients see an array of an enum type as an array of texts, which all drivers can read.
+    let of_enum = enums::id_of(column).filter(|_| !column.is_enum_array());
+    let of_enum = of_enum.map(enums::oid);
     of_enum.or_else(|| of_type(column.data_type))
 }
 

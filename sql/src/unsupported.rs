@@ -13,7 +13,8 @@ struct Feature {
     /// The kinds of its objects, as CREATE, ALTER and DROP name them.
     objects: Vec<&'static str>,
     /// Other statements that use it. `…` separates the start of a statement from words that are
-    /// anywhere in the rest. `|` separates alternatives. `*` stands for any characters of a token.
+    /// anywhere in the rest. `|` separates alternatives. `*` stands for any characters of a token,
+    /// and `×` for an asterisk.
     syntax: Vec<&'static str>,
     /// The names of its types, functions and operators.
     names: Vec<&'static str>,
@@ -129,6 +130,7 @@ fn is(token: &Token, words: &str) -> bool {
         Token::RParen => ")",
         Token::LBracket => "[",
         Token::Eq => "=",
+        Token::Mul => "×",
         _ => "",
     };
     words.split('|').any(|word| match word.strip_prefix('*') {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Subscript};
 use datafusion::sql::sqlparser::tokenizer::Token;
 use types::Result;
 use types::limits::{ASSIGNED_SUBSCRIPTS_MAX, SQL_MAX_BYTES};
@@ -12,7 +12,7 @@ use super::dialect::size;
 use super::dml::{query, value};
 use super::tokens::{Tokens, invalid};
 use crate::names::CHANGING_FUNCTIONS;
-use crate::query::{row_subqueries, with_element};
+use crate::query::{row_subqueries, with_part};
 use crate::statement::{Assignment, InsertValue};
 use crate::visitors::text_length;
 
@@ -72,6 +72,20 @@ fn element(tokens: &mut Tokens<'_>, table: &str, column: String, parts: &mut Par
         let names = [table, &column].map(|name| Ident::with_quote('"', name));
         (0, Expr::CompoundIdentifier(names.into()))
     });
+    let subscripts = subscripts(tokens, count)?;
+    tokens.expect(&Token::Eq)?;
+    if tokens.peek_words(&["DEFAULT"]) {
+        return Err(tokens.error("cannot set an array element to DEFAULT"));
+    }
+    let count = count + subscripts.len();
+    let value = with_part(before, tokens.expr()?, &subscripts);
+    parts.insert(column, (count, value));
+    Ok(())
+}
+
+/// Parses the subscripts and slices after a column, if there are any. `count` is the number of
+/// those in earlier assignments to the column.
+pub(super) fn subscripts(tokens: &mut Tokens<'_>, count: usize) -> Result<Vec<Subscript>> {
     let mut subscripts = Vec::new();
     while tokens.take(&Token::LBracket) {
         if count + subscripts.len() == ASSIGNED_SUBSCRIPTS_MAX {
@@ -80,23 +94,25 @@ fn element(tokens: &mut Tokens<'_>, table: &str, column: String, parts: &mut Par
                  subscripts; assign the whole value"
             )));
         }
-        if !tokens.at(&Token::Colon) {
-            subscripts.push(tokens.expr()?);
-        }
-        if tokens.at(&Token::Colon) || matches!(subscripts.last(), Some(Expr::JsonAccess { .. })) {
-            let message = "not supported: assignments to slices; assign the whole array";
-            return Err(tokens.error(message));
-        }
+        let first = (!tokens.at(&Token::Colon))
+            .then(|| tokens.expr())
+            .transpose()?;
+        subscripts.push(match (first, tokens.take(&Token::Colon)) {
+            (Some(index), false) => Subscript::Index { index },
+            (lower_bound, _) => Subscript::Slice {
+                lower_bound,
+                upper_bound: (!tokens.at(&Token::RBracket))
+                    .then(|| tokens.expr())
+                    .transpose()?,
+                stride: None,
+            },
+        });
         tokens.expect(&Token::RBracket)?;
     }
-    tokens.expect(&Token::Eq)?;
-    if tokens.peek_words(&["DEFAULT"]) {
-        return Err(tokens.error("cannot set an array element to DEFAULT"));
+    match tokens.at(&Token::Period) {
+        true => Err(tokens.error("not supported: assignments to fields; assign the whole value")),
+        false => Ok(subscripts),
     }
-    let count = count + subscripts.len();
-    let value = with_element(before, tokens.expr()?, subscripts);
-    parts.insert(column, (count, value));
-    Ok(())
 }
 
 /// Parses `(a, b) = (x, y)` or `(a, b) = (SELECT …)`.

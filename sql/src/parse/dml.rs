@@ -13,6 +13,7 @@ use super::assignments::assignments;
 use super::clauses::table_name;
 use super::column_sequences::changes_sequences;
 use super::indexes::conflict_target;
+use super::insert_targets::Targets;
 use super::tokens::{Tokens, invalid};
 use super::{advisory, select_into};
 use crate::statement::{
@@ -122,13 +123,15 @@ pub(super) fn insert(tokens: &mut Tokens<'_>) -> Result<Statement> {
         true => Some(tokens.name("an alias")?),
         false => None,
     };
-    let columns = insert_columns(tokens)?;
+    let targets = Targets::parse(tokens)?;
     let overriding = overriding(tokens)?;
     let at = tokens.location();
-    let source = insert_source(tokens)?;
+    let mut source = insert_source(tokens)?;
     if let InsertSource::Values(rows) = &source {
-        same_length(rows, columns.as_deref(), at)?;
+        same_length(rows, targets.as_ref().map(|of| &*of.names), at)?;
     }
+    let columns = targets.map(|targets| targets.merged(tokens, &mut source, at));
+    let columns = columns.transpose()?;
     let on_conflict = on_conflict(tokens, alias.as_ref().unwrap_or(&table.name))?;
     let returning = returning(tokens)?;
     Ok(Statement::Insert(Box::new(Insert {
@@ -142,32 +145,17 @@ pub(super) fn insert(tokens: &mut Tokens<'_>) -> Result<Statement> {
     })))
 }
 
+/// Parses the columns of INSERT in MERGE.
 pub(super) fn insert_columns(tokens: &mut Tokens<'_>) -> Result<Option<Vec<String>>> {
-    if !tokens.take(&Token::LParen) {
-        return Ok(None);
-    }
-    if tokens.at_query() {
-        // The parenthesis belongs to the query: `INSERT INTO t (SELECT …)`.
-        tokens.step_back();
-        return Ok(None);
-    }
-    let mut names: Vec<String> = Vec::new();
-    loop {
-        let at = tokens.location();
-        let name = tokens.name("a column")?;
-        if names.contains(&name) {
-            return Err(invalid(
-                &format!("column \"{name}\" specified more than once"),
-                at,
-            ));
+    let at = tokens.location();
+    match Targets::parse(tokens)? {
+        Some(targets) if targets.has_subscripts() => {
+            let message = "not supported: subscripts in the columns of INSERT in MERGE; assign the \
+                           whole array";
+            Err(invalid(message, at))
         }
-        names.push(name);
-        if !tokens.take(&Token::Comma) {
-            break;
-        }
+        targets => Ok(targets.map(|targets| targets.names)),
     }
-    tokens.expect(&Token::RParen)?;
-    Ok(Some(names))
 }
 
 /// Takes OVERRIDING SYSTEM VALUE or OVERRIDING USER VALUE, if one is next.

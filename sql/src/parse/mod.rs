@@ -29,6 +29,7 @@ mod files;
 mod frames;
 mod grants;
 mod indexes;
+mod insert_targets;
 mod json;
 mod lexical;
 mod likes;

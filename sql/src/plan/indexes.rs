@@ -388,7 +388,7 @@ fn column(table: &Table, name: &str, index: &Index) -> types::Result<ColumnId> {
             None => column.data_type.to_string(),
         };
         return Err(wrong(format!(
-            "column \"{name}\" has type {type_name}, which cannot be indexed"
+            "not supported: column \"{name}\" has type {type_name}, which cannot be indexed"
         )));
     }
     if index.columns.contains(&column.id) {

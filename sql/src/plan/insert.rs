@@ -19,7 +19,7 @@ use super::upsert::{self, Upsert};
 use super::{jobs, references, whole_views};
 use crate::answer::Answer;
 use crate::failure::Result;
-use crate::query::{has_subquery, params, result_item};
+use crate::query::{has_subquery, is_with_part, params, result_item};
 use crate::statement::{Insert, InsertSource, InsertValue, Overriding, Statement};
 use crate::work;
 
@@ -309,6 +309,12 @@ fn evaluate(writer: &RowWriter<'_>, value: &InsertValue, at: usize) -> types::Re
     let engine = &context.planner.engine;
     match value {
         InsertValue::Default => writer.default(at),
+        InsertValue::Expr(expr) if is_with_part(expr) => {
+            // The expression changes parts of the column, which is NULL before.
+            let table = &*writer.prepared.table;
+            let compiled = engine.compile(table, expr, &context.session, context.params)?;
+            compiled.eval_row(&[])
+        }
         InsertValue::Expr(expr) => engine.constant(expr, &context.session, context.params),
     }
 }

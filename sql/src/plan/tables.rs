@@ -184,7 +184,8 @@ pub(super) fn key_columns(
         let Column { id, data_type, .. } = column.ok_or_else(missing)?;
         if !data_type.is_indexable() {
             return Err(wrong(format!(
-                "column \"{name}\" has type {data_type}, which a {what} constraint cannot contain"
+                "not supported: column \"{name}\" has type {data_type}, which a {what} constraint \
+                 cannot contain"
             )));
         }
         if ids.contains(id) {

@@ -76,6 +76,10 @@ const STARTS: &[(&str, &str)] = &[
         "Scalar subquery returned more than one row",
         "more than one row returned by a subquery used as an expression",
     ),
+    (
+        "Nested comparison: ",
+        "not supported: comparing rows in this position; compare their values",
+    ),
     ("Divide by zero error", "division by zero"),
     ("Overflow happened on: ", "value out of range: overflow"),
     ("Unable to represent ", "interval out of range"),

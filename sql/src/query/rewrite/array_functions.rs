@@ -9,6 +9,7 @@ use storage::keys::encoding::put_value;
 use types::limits::ARRAY_ELEMENTS_MAX;
 use types::value::{DataType, ElementType, Value};
 
+use super::array_parts::{self, NULL_SUBSCRIPT, OTHER_START, TOO_LARGE};
 use crate::query::postgres::json_key;
 use crate::query::syntax::arrays::VALUES;
 use crate::query::values::{array_text, dimensions};
@@ -89,16 +90,24 @@ pub const SLICE: &str = "$slice";
 pub const SLICES: &str = "$slices_of_all";
 /// Returns `a` after the assignment `a[1] = x`.
 pub const SET_ELEMENT: &str = "$set_element";
+/// Returns `a` after the assignment `a[1][2] = x`.
+pub const SET_VALUE: &str = "$set_value";
+/// Returns `a` after the assignment `a[1:2] = x`.
+pub const SET_SLICE: &str = "$set_slice";
+/// Returns the result of `array_fill` with two arguments.
+pub const FILL: &str = "$fill";
+/// Returns the result of `array_fill` with lower bounds.
+pub const FILL_FROM: &str = "$fill_from";
 
+const NO_SEARCH: &str = "searching for elements in multidimensional arrays is not supported";
 const NO_APPENDING: &str = "argument must be empty or one-dimensional array";
 /// The functions that refuse arrays with several dimensions, and their errors.
-pub const OF_ONE_DIMENSION: [(&str, &str); 6] = [
+pub const OF_ONE_DIMENSION: [(&str, &str); 8] = [
     ("array_append", NO_APPENDING),
     ("array_prepend", NO_APPENDING),
-    (
-        "array_position",
-        "searching for elements in multidimensional arrays is not supported",
-    ),
+    ("array_position", NO_SEARCH),
+    ("array_positions", NO_SEARCH),
+    ("width_bucket", "thresholds must be one-dimensional array"),
     (
         "array_remove",
         "removing elements from multidimensional arrays is not supported",
@@ -210,6 +219,54 @@ pub const FUNCTIONS: &[ArrayFunction] = &[
             _ => Value::Null,
         },
     ),
+    of(
+        "array_positions",
+        &[Array, Element],
+        Wholes,
+        |args| match args {
+            [Value::Array(all), wanted] => {
+                let wanted = key(wanted);
+                let found = (1..).zip(all).filter(|(_, element)| key(element) == wanted);
+                Value::Array(found.map(|(at, _)| whole(at)).collect())
+            }
+            _ => Value::Null,
+        },
+    ),
+    ArrayFunction {
+        refusal: |args| match args {
+            [value, Value::Array(all)] if !value.is_null() && all.iter().any(Value::is_null) => {
+                Some("thresholds array must not contain NULLs")
+            }
+            _ => None,
+        },
+        ..of("width_bucket", &[Element, Array], Whole, bucket)
+    },
+    ArrayFunction {
+        refusal: |args| match args {
+            [Value::Array(_), Value::Int(_)] if trimmed(args).is_null() => {
+                Some("number of elements to trim must be between 0 and the length of the array")
+            }
+            _ => None,
+        },
+        ..of("trim_array", &[Array, Whole], Array, trimmed)
+    },
+    fill(FILL, &[Array, Wholes]),
+    fill(FILL_FROM, &[Array, Wholes, Wholes]),
+    ArrayFunction {
+        refusal: |args| array_parts::with_value(args).err(),
+        ..of(SET_VALUE, &[Array, Wholes, Element], Array, |args| {
+            array_parts::with_value(args).unwrap_or(Value::Null)
+        })
+    },
+    ArrayFunction {
+        refusal: |args| array_parts::with_slice(args).err(),
+        ..of(
+            SET_SLICE,
+            &[Array, Wholes, Wholes, Text, Flat],
+            Array,
+            |args| array_parts::with_slice(args).unwrap_or(Value::Null),
+        )
+    },
     of("$mode", &[Array], Element, |args| match args {
         [Value::Array(sorted)] => most_frequent(sorted),
         _ => Value::Null,
@@ -273,6 +330,36 @@ const fn of(
         growth: |_| 0,
         refusal: |_| None,
     }
+}
+
+const fn fill(name: &'static str, args: &'static [Of]) -> ArrayFunction {
+    ArrayFunction {
+        refusal: |args| array_parts::filled_lengths(args).err(),
+        growth: array_parts::filled_bytes,
+        ..of(name, args, Array, array_parts::filled)
+    }
+}
+
+/// Returns the number of sorted thresholds that are not greater than a value.
+fn bucket(args: &[&Value]) -> Value {
+    match args {
+        [value, Value::Array(thresholds)] if !value.is_null() => {
+            let value = key(value);
+            whole(thresholds.partition_point(|threshold| key(threshold) <= value))
+        }
+        _ => Value::Null,
+    }
+}
+
+/// Returns an array without a number of its last rows, or NULL if it has fewer.
+fn trimmed(args: &[&Value]) -> Value {
+    let [Value::Array(all), Value::Int(count)] = args else {
+        return Value::Null;
+    };
+    let kept = usize::try_from(*count)
+        .ok()
+        .and_then(|count| all.len().checked_sub(count));
+    kept.map_or(Value::Null, |kept| Value::Array(all[..kept].to_vec()))
 }
 
 fn whole(number: usize) -> Value {
@@ -356,13 +443,13 @@ fn replaced(array: &[Value], old: &[u8], new: &Value) -> Value {
 /// Returns the position that an assignment changes, or the reason why it is refused.
 fn assigned_place(args: &[&Value]) -> Result<usize, &'static str> {
     let [array, Value::Int(at), _] = args else {
-        return Err("array subscript in assignment must not be null");
+        return Err(NULL_SUBSCRIPT);
     };
     // In PostgreSQL, an array without elements begins at the first subscript that is assigned.
     let at = usize::try_from(*at).ok().and_then(|at| at.checked_sub(1));
     match at.filter(|at| *at == 0 || !elements(array).is_empty()) {
-        None => Err("not supported: arrays whose first subscript is not 1"),
-        Some(ARRAY_ELEMENTS_MAX..) => Err("array size exceeds the maximum allowed"),
+        None => Err(OTHER_START),
+        Some(ARRAY_ELEMENTS_MAX..) => Err(TOO_LARGE),
         Some(at) => Ok(at),
     }
 }

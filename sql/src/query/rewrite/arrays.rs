@@ -437,10 +437,13 @@ impl ScalarUDFImpl for ArrayCall {
     }
 }
 
-/// Checks an array whose type has several dimensions. Arrow accepts rows with different lengths.
+/// Checks an array with several dimensions, or whose type has them. Arrow accepts rows with
+/// different lengths.
 fn check_rows(value: &Value, of: DataType) -> Result<()> {
     match (value, of) {
-        (Value::Array(array), DataType::Array(element)) if element.dimensions() > 1 => {
+        (Value::Array(array), DataType::Array(element))
+            if element.dimensions() > 1 || matches!(array.first(), Some(Value::Array(_))) =>
+        {
             shape::check(array, element).map_err(external)
         }
         _ => Ok(()),

@@ -1,16 +1,19 @@
-//! Plans assignments to elements of arrays and JSON, such as `SET a[1] = 5` and `SET j['a'] = '5'`.
+//! Plans assignments to elements of arrays and JSON, such as `SET a[1] = 5` and `SET j['a'] = '5'`,
+//! and to slices of arrays.
 
 use std::sync::Arc;
 
-use datafusion::common::{DFSchema, Result, not_impl_err, plan_err};
+use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::functions_nested::expr_fn::make_array;
 use datafusion::logical_expr::Expr;
 use types::value::DataType;
 
-use super::array_functions::SET_ELEMENT;
+use super::array_functions::{SET_ELEMENT, SET_SLICE, SET_VALUE};
 use super::conversion::conversion;
 use super::{arrays, parameters};
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
+use crate::query::syntax::arrays::VALUES;
 use crate::query::values::{convert, lists};
 
 /// Plans a call of [`WITH_ELEMENT`].
@@ -18,7 +21,7 @@ use crate::query::values::{convert, lists};
 /// [`WITH_ELEMENT`]: crate::query::syntax::arrays::WITH_ELEMENT
 ///
 /// # Errors
-/// If the old value is neither JSON nor an array with one dimension, or if the element or a
+/// If the old value is neither JSON nor an array, or if the element or a
 /// subscript has the wrong type.
 pub fn plan(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
     let [before, element, subscripts @ ..] = args else {
@@ -31,11 +34,10 @@ pub fn plan(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
             let element = assigned(element, of.into(), schema)?;
             arrays::plan_call(SET_ELEMENT, &[before.clone(), at, element], schema)?
         }
-        (DataType::Array(_), _) => {
-            return not_impl_err!(
-                "assignments to elements of an array with several dimensions; assign the whole \
-                 array"
-            );
+        (DataType::Array(of), _) => {
+            let at = numbers(subscripts.iter(), schema)?;
+            let element = assigned(element, of.innermost(), schema)?;
+            arrays::plan_call(SET_VALUE, &[before.clone(), at, element], schema)?
         }
         (DataType::Json, _) => {
             let mut args = vec![before.clone(), assigned(element, of, schema)?];
@@ -44,6 +46,49 @@ pub fn plan(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
         }
         _ => None,
     };
+    checked(planned, of)
+}
+
+/// Plans a call of [`WITH_SLICE`].
+///
+/// [`WITH_SLICE`]: crate::query::syntax::arrays::WITH_SLICE
+///
+/// # Errors
+/// If the old value is no array, or if the new values or a subscript have the wrong type.
+pub fn plan_slice(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
+    let [before, source, marks, bounds @ ..] = args else {
+        return plan_err!("an assignment needs a column and a value");
+    };
+    let element = match lists::data_type(&*before.field(schema)?) {
+        DataType::Array(element) => element.with_dimensions(1),
+        DataType::Json => return plan_err!("jsonb subscript does not support slices"),
+        other => return checked(None, other),
+    };
+    let source = assigned(source, DataType::Array(element), schema)?;
+    let values = arrays::plan_call(VALUES, std::slice::from_ref(&source), schema)?;
+    let first = numbers(bounds.iter().step_by(2), schema)?;
+    let last = numbers(bounds.iter().skip(1).step_by(2), schema)?;
+    let args = [
+        before.clone(),
+        first,
+        last,
+        marks.clone(),
+        values.unwrap_or(source),
+    ];
+    checked(
+        arrays::plan_call(SET_SLICE, &args, schema)?,
+        DataType::Array(element),
+    )
+}
+
+/// Returns subscripts as an array of INTs.
+fn numbers<'a>(all: impl Iterator<Item = &'a Expr>, schema: &DFSchema) -> Result<Expr> {
+    let all = all.map(|number| assigned(number, DataType::Int, schema));
+    Ok(make_array(all.collect::<Result<_>>()?))
+}
+
+/// Returns the planned assignment, or the error for a type without subscripts.
+fn checked(planned: Option<Expr>, of: DataType) -> Result<Expr> {
     match planned {
         Some(planned) => Ok(planned),
         None => plan_err!(
@@ -55,7 +100,6 @@ pub fn plan(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
 
 /// Converts a value as an assignment does, which allows fewer conversions than CAST.
 fn assigned(value: &Expr, to: DataType, schema: &DFSchema) -> Result<Expr> {
-    use DataType::{Date, DateTime, Text, Time, Timestamp};
     let field = convert::field("", to, true);
     let mut value = value.clone();
     parameters::set_type(&mut value, field.clone());
@@ -63,22 +107,22 @@ fn assigned(value: &Expr, to: DataType, schema: &DFSchema) -> Result<Expr> {
     let given = value.field(schema)?;
     let from = lists::data_type(&given);
     let is_untyped = given.data_type().is_null()
-        || (from == Text && matches!(value, Expr::Literal(..) | Expr::Placeholder(_)));
-    let is_assignable = from == to
-        || (from.is_numeric() && to.is_numeric())
-        || (to == Text && !matches!(from, DataType::Array(_)))
-        || matches!(
-            (from, to),
-            (
-                Timestamp | DateTime | Date,
-                Timestamp | DateTime | Date | Time
-            )
-        );
-    if !is_untyped && !is_assignable {
+        || (from == DataType::Text && matches!(value, Expr::Literal(..) | Expr::Placeholder(_)));
+    if !is_untyped && !is_assignable(from, to) {
         let (from, to) = (from.name().postgres, to.name().postgres);
         return plan_err!(
             "subscripted assignment requires type {to} but expression is of type {from}"
         );
     }
     conversion(value, &Arc::new(field), false, schema)
+}
+
+fn is_assignable(from: DataType, to: DataType) -> bool {
+    use DataType::{Array, Date, DateTime, Text, Time, Timestamp};
+    match (from, to) {
+        (Array(from), Array(to)) => is_assignable(from.innermost(), to.innermost()),
+        (Array(_), _) => false,
+        (_, Text) | (Timestamp | DateTime | Date, Timestamp | DateTime | Date | Time) => true,
+        _ => from == to || (from.is_numeric() && to.is_numeric()),
+    }
 }

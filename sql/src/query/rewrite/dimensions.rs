@@ -135,14 +135,14 @@ fn unsupported<T>(name: &str) -> Result<T> {
     not_impl_err!("{name} for arrays with several dimensions")
 }
 
-/// Checks the arguments of an aggregate or a window function.
+/// Checks the arguments of a window function.
 ///
 /// # Errors
 /// For MIN and MAX of arrays with several dimensions, which Arrow compares differently.
 pub fn check_aggregate(name: &str, args: &[Expr], schema: &DFSchema) -> Result<()> {
     let compares = matches!(name, "min" | "max");
     match compares && args.iter().any(|arg| has_several(arg, schema)) {
-        true => unsupported(name),
+        true => unsupported(&format!("{name} with OVER")),
         false => Ok(()),
     }
 }

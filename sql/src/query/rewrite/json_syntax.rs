@@ -21,12 +21,12 @@ use types::value::DataType;
 
 use super::comparable::{self, is_text_literal};
 use super::{
-    arrays, assigned_elements, dimensions, enums, interval_keys, kept_types, missing_functions,
-    numerics, opaque, operands, parameters, subscripts, table_rows,
+    array_calls, arrays, assigned_elements, dimensions, enums, interval_keys, kept_types,
+    missing_functions, numerics, opaque, operands, parameters, subscripts, table_rows,
 };
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{self, WITH_DIMENSIONS, type_name};
-use crate::query::syntax::arrays::WITH_ELEMENT;
+use crate::query::syntax::arrays::{WITH_ELEMENT, WITH_SLICE};
 use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
 use crate::query::syntax::result_names;
 use crate::query::syntax::whole_rows::{EXCLUDED, ROW_OF};
@@ -232,6 +232,9 @@ impl ExprPlanner for JsonSyntax {
         if func.name() == WITH_ELEMENT {
             return assigned_elements::plan(&args, schema).map(PlannerResult::Planned);
         }
+        if func.name() == WITH_SLICE {
+            return assigned_elements::plan_slice(&args, schema).map(PlannerResult::Planned);
+        }
         if let Some(planned) = arrays::plan_added(func.name(), &args, schema)? {
             return Ok(PlannerResult::Planned(planned));
         }
@@ -263,7 +266,7 @@ impl ExprPlanner for JsonSyntax {
                     "array_concat" => "array_cat",
                     name => name,
                 };
-                match arrays::plan_call(name, &call.args, schema)? {
+                match array_calls::plan_call(name, &call.args, schema)? {
                     Some(planned) => Some(planned),
                     None => opaque::plan_call(name, &call.args, schema)?,
                 }

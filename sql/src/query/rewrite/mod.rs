@@ -17,6 +17,8 @@
 //!   splits a row such as `(a, b)` into its values. [`outer_types`] updates the types of outer
 //!   columns in subqueries. [`implicit_times`] and [`view_texts`] are for sessions in other time
 //!   zones than UTC.
+//! - [`array_calls`] plans `array_fill` and MIN and MAX of arrays. [`array_parts`] fills arrays and
+//!   assigns to their slices.
 //! - [`enum_arrays`] keeps the order of enum values in arrays, and [`distinct_lists`] implements
 //!   `array_agg(DISTINCT …)` for values that are compared by keys.
 //! - [`set_operations`] converts the columns of UNION, INTERSECT and EXCEPT, and [`json_groups`]
@@ -30,7 +32,9 @@
 //!   follow calls of `grouping`.
 
 mod arguments;
+mod array_calls;
 mod array_functions;
+mod array_parts;
 pub mod arrays;
 mod assigned_elements;
 mod chars;
@@ -259,7 +263,7 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
 fn rewrite_aggregate(mut call: AggregateFunction, schema: &DFSchema) -> Result<AggregateFunction> {
     chars::check_aggregate(call.func.name(), &call.params.args, schema)?;
     missing_functions::check_aggregate(call.func.name(), &call.params.args, schema)?;
-    dimensions::check_aggregate(call.func.name(), &call.params.args, schema)?;
+    array_calls::extreme(&mut call, schema)?;
     numerics::convert_aggregated(call.func.name(), &mut call.params.args, schema);
     call.func = lenient::strict_aggregate(call.func);
     // Convert the values to DOUBLE, because the result can have more digits than they have.

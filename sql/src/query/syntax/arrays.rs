@@ -9,8 +9,8 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, ArrayElemTypeDef, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
-    Subscript, TableFactor, TableFunctionArgs, Value, VisitMut, VisitorMut,
+    AccessExpr, ArrayElemTypeDef, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr,
+    FunctionArguments, Subscript, TableFactor, TableFunctionArgs, Value, VisitMut, VisitorMut,
 };
 use types::limits::ARRAY_DIMENSIONS_MAX;
 
@@ -34,6 +34,50 @@ pub const WITH_ELEMENT: &str = "$with_element";
 pub fn with_element(before: Expr, element: Expr, subscripts: Vec<Expr>) -> Expr {
     let args = [before, element].into_iter().chain(subscripts);
     call(WITH_ELEMENT, args.map(unnamed).collect())
+}
+
+/// Name of the function that returns an array with a changed slice. Its arguments are the old
+/// value, the new values, a text with a character for each bound, and the bounds.
+pub const WITH_SLICE: &str = "$with_slice";
+/// The character for a bound that a slice leaves out, as `a[2:]` does.
+pub const OMITTED: char = '-';
+
+/// Does the same as [`with_element`], also for slices. Next to a slice, a single subscript is the
+/// last one of a slice that begins with 1.
+pub fn with_part(before: Expr, new: Expr, subscripts: &[Subscript]) -> Expr {
+    let single = subscripts.iter().map(|subscript| match subscript {
+        Subscript::Index { index } => Some(index.clone()),
+        Subscript::Slice { .. } => None,
+    });
+    if let Some(single) = single.collect() {
+        return with_element(before, new, single);
+    }
+    let one = || Expr::Value(Value::Number("1".to_owned(), false).into());
+    let bounds = subscripts.iter().flat_map(|subscript| match subscript {
+        Subscript::Index { index } => [Some(one()), Some(index.clone())],
+        Subscript::Slice {
+            lower_bound,
+            upper_bound,
+            ..
+        } => [lower_bound.clone(), upper_bound.clone()],
+    });
+    let bounds: Vec<Option<Expr>> = bounds.collect();
+    let marks = bounds
+        .iter()
+        .map(|bound| if bound.is_some() { '+' } else { OMITTED });
+    let marks = Expr::Value(Value::SingleQuotedString(marks.collect()).into());
+    let bounds = bounds.into_iter().map(|bound| bound.unwrap_or_else(one));
+    let args = [before, new, marks].into_iter().chain(bounds);
+    call(WITH_SLICE, args.map(unnamed).collect())
+}
+
+/// Returns true for an expression that [`with_part`] has returned.
+pub fn is_with_part(expr: &Expr) -> bool {
+    let Expr::Function(function) = expr else {
+        return false;
+    };
+    let name = function.name.0.last().and_then(|name| name.as_ident());
+    name.is_some_and(|name| [WITH_ELEMENT, WITH_SLICE].contains(&name.value.as_str()))
 }
 
 /// Marks all such expressions in `sql`.
@@ -89,6 +133,7 @@ impl VisitorMut for Marker {
                 let Some((item, declared)) = array_type(data_type) else {
                     return ControlFlow::Continue(());
                 };
+                type_texts(operand, &item);
                 let literal = match &**operand {
                     Expr::Value(literal) => Some(&literal.value),
                     _ => None,
@@ -108,6 +153,36 @@ impl VisitorMut for Marker {
             _ => {}
         }
         ControlFlow::Continue(())
+    }
+}
+
+/// Casts the string literals in `ARRAY[1, 'NaN']::FLOAT8[]` to the type of the elements, as
+/// PostgreSQL does. Otherwise they would get the type of the numbers next to them, and `'today'`
+/// would not be known as a time.
+fn type_texts(array: &mut Expr, item: &DataType) {
+    let Expr::Array(array) = array else {
+        return;
+    };
+    let is_number = |element: &Expr| match element {
+        Expr::Value(literal) => matches!(literal.value, Value::Number(..)),
+        _ => false,
+    };
+    if !matches!(item, DataType::Date | DataType::Timestamp(..))
+        && !array.elem.iter().any(is_number)
+    {
+        return;
+    }
+    for element in &mut array.elem {
+        if let Expr::Value(literal) = &*element
+            && matches!(&literal.value, Value::SingleQuotedString(text) if !text.starts_with('{'))
+        {
+            *element = Expr::Cast {
+                kind: CastKind::Cast,
+                expr: Box::new(element.clone()),
+                data_type: item.clone(),
+                format: None,
+            };
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use types::numeric::Numeric;
 use types::value::Value;
 use types::{Error, ErrorCode, Result};
 
-use super::arrays::WITH_ELEMENT;
+use super::arrays::{WITH_ELEMENT, WITH_SLICE};
 use crate::query::values::{array_text, numbers};
 use crate::session::Param;
 pub use crate::statement::param_number as number;
@@ -230,10 +230,13 @@ impl Binder<'_> {
 }
 
 /// Refuses functions with names such as `$json`. They do not check their arguments, because only
-/// rewritten statements call them. [`WITH_ELEMENT`] does check them, because the parser adds it.
+/// rewritten statements call them. [`WITH_ELEMENT`] and [`WITH_SLICE`] do check them, because the
+/// parser adds them.
 fn check_name(function: &Function) -> Result<()> {
     let name = function.name.0.last().and_then(|part| part.as_ident());
-    match name.filter(|name| name.value.starts_with('$') && name.value != WITH_ELEMENT) {
+    match name.filter(|name| {
+        name.value.starts_with('$') && ![WITH_ELEMENT, WITH_SLICE].contains(&name.value.as_str())
+    }) {
         Some(name) => {
             let message = format!("function {name} does not exist");
             Err(Error::new(ErrorCode::InvalidSql, message))

@@ -59,7 +59,7 @@ pub fn parse_all(literal: &str) -> Result<Vec<Value>> {
     match reader.rest.next() {
         Some('{') => {}
         Some('[') => {
-            let problem = "array literals with subscripts are not supported";
+            let problem = "not supported: subscripts in an array literal; arrays begin at 1";
             return Err(failed(problem, literal));
         }
         _ => return Err(reader.malformed()),

@@ -27,6 +27,10 @@ pub fn no_type(name: &str) -> String {
     unsupported::of_name(word).unwrap_or_else(|| format!("type \"{name}\" does not exist"))
 }
 
+/// Name of the constant column that the parser adds to an empty list, as in `SELECT FROM t`. No
+/// result contains it. No column of a table has this name, because it contains a control character.
+pub const NO_COLUMNS: &str = "no columns\u{2}";
+
 /// Volatile functions: they return a different value each time.
 pub const CHANGING_FUNCTIONS: [&str; 9] = [
     "clock_timestamp",

@@ -313,7 +313,7 @@ async fn invalid_statements() {
     let before = fixture.state().await;
     let wrong = [
         ("SELEC 1", "INVALID_SQL"),
-        ("SELECT", "INVALID_SQL"),
+        ("SELECT 1 +", "INVALID_SQL"),
         ("SELECT 'open", "INVALID_SQL"),
         ("INSERT INTO {ns}.t VALUES (2, 'a'", "INVALID_SQL"),
         ("DROP DATABASE x", "INVALID_SQL"),

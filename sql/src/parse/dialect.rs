@@ -188,6 +188,40 @@ impl BoundedDialect {
         is_list.then(|| parser.parse_query().map(Expr::Subquery))
     }
 
+    /// Parses a subquery whose first operand is in parentheses, as in `((SELECT 1) UNION …)`, after
+    /// the outer parenthesis. sqlparser would take the operand for the whole subquery.
+    fn set_operation(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        const OPERATORS: [Keyword; 3] = [Keyword::UNION, Keyword::INTERSECT, Keyword::EXCEPT];
+        let is_one_of = |token: &Token, words: &[Keyword]| match token {
+            Token::Word(word) => words.contains(&word.keyword),
+            _ => false,
+        };
+        let is_code = |token: &&Token| !matches!(token, Token::Whitespace(_));
+        let token = |at: usize| &parser.token_at(at).token;
+        let rest = (parser.index()..).map(token).filter(is_code);
+        let mut rest = rest.take_while(|token| **token != Token::EOF).peekable();
+        rest.next_if_eq(&&Token::LParen)?;
+        if (0..parser.index()).rev().map(token).find(is_code) != Some(&Token::LParen) {
+            return None;
+        }
+        let (mut depth, mut skipped) = (1, 0);
+        while rest.next_if_eq(&&Token::LParen).is_some() {
+            depth += 1;
+        }
+        rest.next_if(|first| is_one_of(first, &[Keyword::SELECT, Keyword::VALUES, Keyword::WITH]))?;
+        while depth > 0 {
+            skipped += 1;
+            depth += match rest.next()? {
+                Token::LParen => 1,
+                Token::RParen => -1,
+                _ => 0,
+            };
+        }
+        self.charge(skipped / STEPS_PER_TOKEN);
+        let is_operand = is_one_of(rest.next()?, &OPERATORS);
+        is_operand.then(|| parser.parse_query().map(Expr::Subquery))
+    }
+
     /// Parses VARIADIC, which stands before the last argument of a call.
     fn variadic(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         if !parser.parse_keyword(Keyword::VARIADIC) {
@@ -273,6 +307,7 @@ impl Dialect for BoundedDialect {
                     .or_else(|| BoundedDialect::session_value(parser))
                     .or_else(|| BoundedDialect::variadic(parser))
                     .or_else(|| BoundedDialect::values(parser))
+                    .or_else(|| self.set_operation(parser))
             }
             _ => {
                 self.steps_left.set(0);

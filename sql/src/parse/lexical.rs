@@ -54,7 +54,6 @@ const OF_OTHERS: [Keyword; 26] = [
 /// - `ORDER BY x USING >` is `ORDER BY x DESC`;
 /// - `TRIM (BOTH FROM x)` is `TRIM (BOTH x)`;
 /// - `FROM ONLY t` is `FROM t`, because there is no table inheritance;
-/// - `EXISTS (SELECT FROM …)` selects a number, because the planner needs a column;
 /// - `inet '10.0.0.1'` is `'10.0.0.1'::inet`, as for all types in [`types::opaque`].
 ///
 /// # Errors
@@ -74,12 +73,6 @@ pub(super) fn corrected(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
             );
             corrected.push(token);
             continue;
-        }
-        if is_word(&token, "from") && ends_with_exists(&corrected) {
-            corrected.push(TokenWithSpan {
-                token: Token::Number("1".to_owned(), false),
-                span: token.span,
-            });
         }
         let ends_with = |word: &str| last.is_some_and(|at: usize| is_word(&corrected[at], word));
         let follows = |words: [&str; 3]| words.into_iter().any(ends_with);
@@ -354,17 +347,6 @@ pub(super) fn join_names(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         tokens[*name].token = Token::RParen;
     }
     tokens
-}
-
-/// Returns true if the last tokens are `EXISTS (SELECT`.
-fn ends_with_exists(tokens: &[TokenWithSpan]) -> bool {
-    let is_blank = |token: &&TokenWithSpan| matches!(token.token, Token::Whitespace(_));
-    let mut last = tokens.iter().rev().filter(|token| !is_blank(token));
-    last.next().is_some_and(|token| is_word(token, "select"))
-        && last
-            .next()
-            .is_some_and(|token| token.token == Token::LParen)
-        && last.next().is_some_and(|token| is_word(token, "exists"))
 }
 
 /// Returns true if a token with these hexadecimal digits has the form `0x1f` and not `X'1f'`.

@@ -21,6 +21,7 @@ mod dialect;
 mod dml;
 mod do_block;
 mod domains;
+mod empty_lists;
 mod enum_types;
 mod explain;
 mod expressions;

@@ -12,7 +12,7 @@ use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES};
 use types::{Error, ErrorCode, Result};
 
 use super::dialect::BoundedDialect;
-use super::{depth, fetch, files, frames, json, lexical, locks, short_forms};
+use super::{depth, empty_lists, fetch, files, frames, json, lexical, locks, short_forms};
 use crate::names::QualifiedName;
 use crate::statement::{Given, param_number};
 
@@ -119,7 +119,7 @@ impl<'a> Tokens<'a> {
         let tokens = Tokenizer::new(dialect, text)
             .tokenize_with_location()
             .map_err(of_tokenizer)?;
-        let tokens = files::with_plain_names(plain_user_functions(tokens));
+        let tokens = files::with_plain_names(plain_user_functions(empty_lists::filled(tokens)));
         let tokens = fetch::as_limit(json::operators(lexical::corrected(tokens)?));
         let tokens = lexical::substrings(locks::plain(tokens));
         let tokens = frames::plain_bounds(lexical::plain_sets(tokens));

@@ -12,9 +12,9 @@ use super::grouped_keys::{self, KeyContext};
 use super::limits::{expansion, grouping_sets, recursion, repeated_queries, tables, with_queries};
 use super::rewrite::{outer_aggregates, outer_rows};
 use super::syntax::{
-    calls, cast_names, distinct_on, group_by, hidden_names, idioms, lag_defaults, outer_names,
-    recursive_queries, repeated_columns, result_names, set_functions, table_names, using,
-    value_lists, whole_rows, with_ties,
+    calls, cast_names, distinct_on, empty_lists, group_by, hidden_names, idioms, lag_defaults,
+    outer_names, recursive_queries, repeated_columns, result_names, set_functions, table_names,
+    using, value_lists, whole_rows, with_ties,
 };
 use crate::work;
 
@@ -94,7 +94,7 @@ pub fn plan(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalP
     reads_only.verify_plan(&plan)?;
     expansion::check_subqueries(&plan)?;
     outer_aggregates::check(&plan)?;
-    let plan = outer_rows::plan(plan)?;
+    let plan = outer_rows::plan(empty_lists::remove(plan)?)?;
     match is_recursive {
         true => recursion::keep_types(plan),
         false => Ok(plan),

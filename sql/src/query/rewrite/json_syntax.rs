@@ -521,7 +521,8 @@ pub fn columns_of(table: &str, schema: &DFSchema) -> Vec<Expr> {
             _ => return None,
         };
         let column = Expr::Column(Column::from((relation, field)));
-        (name != ROW_ID).then(|| [lit(result_names::shown(name)), column])
+        (name != ROW_ID && name != crate::names::NO_COLUMNS)
+            .then(|| [lit(result_names::shown(name)), column])
     });
     columns.flatten().collect()
 }

@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use types::{Error, ErrorCode, Result};
 
-use super::{ordered_sets, set_functions};
+use super::{empty_lists, ordered_sets, set_functions};
 use crate::visitors::visit;
 use crate::{names, unsupported};
 
@@ -53,7 +53,11 @@ struct Checker {
 impl Visitor for Checker {
     type Break = Error;
 
-    fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<Error> {
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Error> {
+        if empty_lists::is_uneven(&query.body) {
+            let message = "each query of a set operation must have the same number of columns";
+            return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
+        }
         self.places.push(None);
         ControlFlow::Continue(())
     }
@@ -100,6 +104,12 @@ impl Visitor for Checker {
             && let Some(name) = name_of(function)
             && let Some(message) = self.problem(function, &name)
         {
+            return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
+        }
+        if let Expr::Subquery(subquery) | Expr::InSubquery { subquery, .. } = expr
+            && empty_lists::is_empty(&subquery.body)
+        {
+            let message = "subquery must return only one column";
             return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
         }
         if let Some(message) = refuses_rows(expr) {

@@ -26,6 +26,7 @@
 //! - [`distinct_on`] matches DISTINCT ON with ORDER BY, and [`lag_defaults`] lets the default of
 //!   `lag` and `lead` use columns.
 //! - [`whole_rows`] finds rows of tables that are used as values.
+//! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
 //! - [`copies`] limits the size of what these rewrites create.
 
 pub mod arrays;
@@ -35,6 +36,7 @@ pub mod catalog_queries;
 pub mod copies;
 pub mod ctid;
 pub mod distinct_on;
+pub mod empty_lists;
 pub mod empty_tables;
 pub mod group_by;
 pub mod hidden_names;

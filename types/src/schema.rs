@@ -267,6 +267,8 @@ const NULLS_VERSION: u32 = 9;
 /// The first version of apply whose builds normalize the values of JSONB columns, and in which
 /// EXTRACT returns a NUMERIC.
 const JSONB_VERSION: u32 = 10;
+/// The first version of apply whose builds enforce WITH CHECK OPTION.
+const CHECK_OPTION_VERSION: u32 = 10;
 
 /// A table. The record under its id is the current definition. Older definitions are stored under
 /// the id and the schema version, while rows or messages of that version exist.
@@ -340,6 +342,28 @@ pub struct View {
     pub namespace: Option<String>,
     /// The tables and views that the query names, without system tables.
     pub sources: Vec<ViewSource>,
+    /// WITH CHECK OPTION: rows that are written through the view must satisfy its WHERE.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_option: Option<CheckOption>,
+}
+
+/// Determines whether WITH CHECK OPTION also applies to the views that a view reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CheckOption {
+    /// Their conditions are checked only if they have the option themselves.
+    Local,
+    /// Their conditions are always checked.
+    Cascaded,
+}
+
+impl CheckOption {
+    /// The keyword in SQL.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            CheckOption::Local => "LOCAL",
+            CheckOption::Cascaded => "CASCADED",
+        }
+    }
 }
 
 /// A table or view that the query of a view names.
@@ -381,6 +405,9 @@ impl Table {
             column.second_digits.is_some()
                 || matches!(column.default, Some(DefaultExpr::Expression(_)))
         };
+        if self.view.iter().any(|view| view.check_option.is_some()) {
+            return CHECK_OPTION_VERSION;
+        }
         let sets_some = |key: &ForeignKey| !key.delete_columns.is_empty();
         if self.indexes.iter().any(|index| index.has_exact_extract) {
             return JSONB_VERSION;

@@ -136,6 +136,7 @@ fn sqlstate(error: &Error) -> &'static str {
         TableNotFound | NotFound => "42P01",
         UniqueViolation => "23505",
         NotNullViolation => "23502",
+        CheckViolation if message.starts_with("new row violates check option") => "44000",
         CheckViolation => "23514",
         ForeignKeyViolation => "23503",
         ValueTooLarge | BodyTooLarge => "54000",

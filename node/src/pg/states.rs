@@ -111,6 +111,7 @@ pub fn of_value(message: &str) -> Option<&'static str> {
         ("step size cannot equal zero", "22023"),
         ("argument list must have even number", "22023"),
         ("not recognized", "22023"),
+        ("; change the tables that it reads instead", "55000"),
         ("cannot get array length", "22023"),
         ("cannot extract elements", "22023"),
         ("cannot delete from ", "22023"),

@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast::Ident;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use types::Result;
+use types::schema::CheckOption;
 
 use super::alter::{rename, set_namespace};
 use super::clauses::{drop_relations, if_exists, if_not_exists};
@@ -10,7 +11,7 @@ use super::column_sequences::changes_sequences;
 use super::dialect::BoundedDialect;
 use super::dml;
 use super::no_effect::owner;
-use super::options::Options;
+use super::options::{OptionValue, Options};
 use super::tokens::{Tokens, invalid};
 use crate::statement::{AlterTable, CreateView, OwnedKind, RelationKind, Statement, TableChange};
 
@@ -47,13 +48,12 @@ pub(super) fn create(
     } else {
         Vec::new()
     };
-    let mut options = Options::parse(tokens)?;
-    options.ignore_security()?;
-    options.none_left("SECURITY_INVOKER and SECURITY_BARRIER")?;
+    let option = options(tokens)?;
     tokens.expect_words(&["AS"])?;
     let start = tokens.location();
     let mut query = dml::query(tokens)?;
     let mut text = tokens.text_from(start).to_owned();
+    let check_option = check_option(tokens)?.or(option);
     if is_recursive {
         if columns.is_empty() {
             return Err(invalid("CREATE RECURSIVE VIEW needs names of columns", at));
@@ -73,9 +73,42 @@ pub(super) fn create(
         if_not_exists,
         columns,
         is_recursive,
+        check_option,
         query,
         text,
     })))
+}
+
+/// Parses the options before AS. Returns the value of `check_option`.
+fn options(tokens: &mut Tokens<'_>) -> Result<Option<CheckOption>> {
+    let mut options = Options::parse(tokens)?;
+    options.ignore_security()?;
+    let option = options.take("check_option").map(|entry| {
+        let is_named = |option: &CheckOption| match &entry.value {
+            OptionValue::Text(text) => text.eq_ignore_ascii_case(option.as_str()),
+            _ => false,
+        };
+        let mut known = [CheckOption::Local, CheckOption::Cascaded].into_iter();
+        known
+            .find(is_named)
+            .ok_or_else(|| entry.expected("local or cascaded"))
+    });
+    options.none_left("CHECK_OPTION, SECURITY_INVOKER and SECURITY_BARRIER")?;
+    option.transpose()
+}
+
+/// Parses WITH CHECK OPTION, if it is next.
+fn check_option(tokens: &mut Tokens<'_>) -> Result<Option<CheckOption>> {
+    if !tokens.take_words(&["WITH"]) {
+        return Ok(None);
+    }
+    let is_local = tokens.take_words(&["LOCAL"]);
+    let _default = !is_local && tokens.take_words(&["CASCADED"]);
+    tokens.expect_words(&["CHECK", "OPTION"])?;
+    Ok(Some(match is_local {
+        true => CheckOption::Local,
+        false => CheckOption::Cascaded,
+    }))
 }
 
 /// Returns the query of a recursive view with this name.
@@ -100,10 +133,16 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     } else if tokens.take_words(&["SET"]) {
         let mut options = Options::list(tokens)?;
         options.ignore_security()?;
+        if options.take("check_option").is_some() {
+            return Err(tokens.error(NO_CHECK_CHANGE));
+        }
         options.none_left("SECURITY_INVOKER and SECURITY_BARRIER")?;
         NO_CHANGE
     } else if tokens.take_words(&["RESET"]) {
-        tokens.parenthesized(|tokens| tokens.name("an option"))?;
+        let names = tokens.parenthesized(|tokens| tokens.name("an option"))?;
+        if names.iter().any(|name| name == "check_option") {
+            return Err(tokens.error(NO_CHECK_CHANGE));
+        }
         NO_CHANGE
     } else {
         return Err(tokens.expected("RENAME, SET, RESET or OWNER TO"));
@@ -115,6 +154,9 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         changes: vec![change],
     })))
 }
+
+const NO_CHECK_CHANGE: &str =
+    "not supported: check_option in ALTER VIEW; use CREATE OR REPLACE VIEW";
 
 /// SET and RESET of a view's options, which have no effect.
 const NO_CHANGE: TableChange = TableChange::NoEffect {

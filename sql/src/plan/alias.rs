@@ -121,7 +121,7 @@ impl VisitorMut for Alias<'_> {
             let relation = fold(relation);
             if relation == self.alias {
                 *expr = Expr::Identifier(column.clone());
-            } else if relation == self.table {
+            } else if relation == self.table && relation != "excluded" {
                 return ControlFlow::Break(hidden(self.table));
             }
         }

@@ -12,20 +12,28 @@ use super::context::Context;
 use super::draft::Plan;
 use super::returning::Returning;
 use super::rows::RowWriter;
-use super::{jobs, joined, references, rewrite, whole_views};
+use super::{jobs, joined, references, rewrite, view_writes};
 use crate::answer::Answer;
+use crate::catalog::Found;
 use crate::failure::{Failure, Result};
 use crate::permissions;
 use crate::query::{Keep, TargetRows, params};
 use crate::statement::Delete;
 
 pub(super) async fn plan(context: &Context<'_>, delete: &Delete) -> Result<Plan> {
-    let table = whole_views::target(context, &delete.table, "delete from")?;
+    let found = context.relation(&delete.table)?;
+    if found.record.view.is_none() {
+        return plan_for(context, found, delete).await;
+    }
+    let new = view_writes::delete(context, found, delete)?;
+    Box::pin(plan_for(context, new.table, &new.statement)).await
+}
+
+async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -> Result<Plan> {
     let mut writer = RowWriter::new(context, &table, permissions::DELETE)?;
     if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
         return Ok(plan);
     }
-    let delete = &*with_alias(delete, &table.record);
     params::check_count(highest_param(delete)?, context.params)?;
     if joined::delete_needs_query(delete) {
         return joined::delete(context, writer, delete).await;
@@ -98,19 +106,6 @@ fn needed(table: &Table, returning: Option<&Returning>) -> Keep {
         true => Keep::Rows,
         false => Keep::Keys,
     }
-}
-
-/// Gives the table its alias if the statement names a view.
-fn with_alias<'a>(delete: &'a Delete, table: &Table) -> Cow<'a, Delete> {
-    let own = delete.alias.as_deref();
-    let alias = whole_views::alias(&delete.table, own, table);
-    if alias == own {
-        return Cow::Borrowed(delete);
-    }
-    Cow::Owned(Delete {
-        alias: alias.map(str::to_owned),
-        ..delete.clone()
-    })
 }
 
 /// Removes the alias of the table from the statement, except from RETURNING.

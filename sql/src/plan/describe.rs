@@ -18,7 +18,7 @@ use types::{Error, ErrorCode};
 use super::context::{Context, Planner, may_act_as};
 use super::execute_as::highest_param;
 use super::with::{self, Step};
-use super::{delete, insert, merge, update, whole_views};
+use super::{delete, insert, merge, update, view_writes};
 use crate::answer::{Answer, ResultColumn, Rows};
 use crate::failure::Result;
 use crate::names::QualifiedName;
@@ -171,7 +171,7 @@ impl Planner {
         statement: &Statement,
         found: &mut Params,
     ) -> Result<Option<Vec<ResultColumn>>> {
-        match statement {
+        match &*view_writes::on_table(context, statement)? {
             Statement::Select(query) | Statement::SelectNext(query) => {
                 self.describe_query(context, query, found).await.map(Some)
             }
@@ -184,7 +184,7 @@ impl Planner {
                 found.reach(insert::highest_param(insert)?);
                 let relations = Relations {
                     table: &table,
-                    alias: whole_views::alias(&insert.table, insert.alias.as_deref(), &table),
+                    alias: insert.alias.as_deref(),
                     others: &[],
                 };
                 insert_params(context, insert, &relations, found)?;
@@ -197,7 +197,7 @@ impl Planner {
                 found.reach(update::highest_param(update)?);
                 let relations = Relations {
                     table: &table,
-                    alias: whole_views::alias(&update.table, update.alias.as_deref(), &table),
+                    alias: update.alias.as_deref(),
                     others: &update.from,
                 };
                 let values = assigned(&table, &update.assignments, found);
@@ -211,7 +211,7 @@ impl Planner {
                 found.reach(delete::highest_param(delete)?);
                 let relations = Relations {
                     table: &table,
-                    alias: whole_views::alias(&delete.table, delete.alias.as_deref(), &table),
+                    alias: delete.alias.as_deref(),
                     others: &delete.using,
                 };
                 let selection = delete.selection.as_ref();
@@ -346,7 +346,7 @@ fn target(
     (name, change): (&QualifiedName, &str),
     privileges: &[Privilege],
 ) -> Result<Arc<Table>> {
-    let table = whole_views::target(context, name, change)?.record;
+    let table = context.target(name, change)?.record;
     context.permissions().require(&table, privileges)?;
     Ok(table)
 }

@@ -11,7 +11,7 @@ use types::{Error, ErrorCode};
 
 use super::assignments::check_kind;
 use super::context::Context;
-use super::whole_views;
+use super::view_writes;
 use crate::answer::{Answer, ResultColumn, Rows};
 use crate::failure::Result;
 use crate::permissions;
@@ -24,6 +24,7 @@ pub(super) async fn answer(
     statement: &Statement,
     options: ExplainOptions,
 ) -> Result<Answer> {
+    let statement = &*view_writes::on_table(context, statement)?;
     let (name, change, privileges) = match statement {
         Statement::Insert(insert) => (&insert.table, "insert into", insert.privileges()),
         Statement::Update(update) => (&update.table, "update", permissions::UPDATE.to_vec()),
@@ -33,7 +34,7 @@ pub(super) async fn answer(
             return Err(Error::new(ErrorCode::InvalidSql, message).into());
         }
     };
-    let table = whole_views::target(context, name, change)?.record;
+    let table = context.target(name, change)?.record;
     if let Statement::Update(_) = statement {
         check_kind(&table)?;
     }
@@ -51,7 +52,7 @@ pub(super) async fn answer(
                     InsertValue::Expr(expr) if has_subquery(expr) => Some(expr),
                     _ => None,
                 });
-            let alias = whole_views::alias(name, update.alias.as_deref(), &table);
+            let alias = update.alias.as_deref();
             let selection = update.selection.as_ref();
             Some(joined(
                 &table,
@@ -62,7 +63,7 @@ pub(super) async fn answer(
             )?)
         }
         Statement::Delete(delete) => {
-            let alias = whole_views::alias(name, delete.alias.as_deref(), &table);
+            let alias = delete.alias.as_deref();
             let selection = delete.selection.as_ref();
             Some(joined(&table, alias, &delete.using, selection, Vec::new())?)
         }

@@ -16,53 +16,42 @@ use super::draft::Plan;
 use super::returning::{Returning, shows_query};
 use super::rows::RowWriter;
 use super::upsert::{self, Upsert};
-use super::{jobs, references, whole_views};
+use super::{jobs, references, view_writes};
 use crate::answer::Answer;
+use crate::catalog::Found;
 use crate::failure::Result;
 use crate::query::{has_subquery, is_with_part, params, result_item};
 use crate::statement::{Insert, InsertSource, InsertValue, Overriding, Statement};
 use crate::work;
 
 pub(super) async fn plan(context: &Context<'_>, insert: &Insert) -> Result<Plan> {
-    let table = whole_views::target(context, &insert.table, "insert into")?;
+    let found = context.relation(&insert.table)?;
+    if found.record.view.is_none() {
+        return plan_for(context, found, insert, false).await;
+    }
+    let mut new = view_writes::insert(context, found, insert)?;
+    new.checks.add_to(&mut new.statement.returning);
+    let is_implied = insert.columns.is_none();
+    let plan = Box::pin(plan_for(context, new.table, &new.statement, is_implied)).await?;
+    new.checks.verify(plan)
+}
+
+/// `is_implied` is true if the list of columns comes from a view, and not from the client.
+async fn plan_for(
+    context: &Context<'_>,
+    table: Found<Table>,
+    insert: &Insert,
+    is_implied: bool,
+) -> Result<Plan> {
     let mut writer = RowWriter::new(context, &table, &insert.privileges())?;
     if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
         return Ok(plan);
     }
     params::check_count(highest_param(insert)?, context.params)?;
-    let alias = whole_views::alias(&insert.table, insert.alias.as_deref(), &table.record);
+    let alias = insert.alias.as_deref();
     let returning = insert.returning.as_deref();
     let returning = Returning::new(context, &table.record, alias, returning)?;
-    let mut rows = match &insert.source {
-        InsertSource::Values(rows) => {
-            let width = rows.first().map_or(0, Vec::len);
-            let columns = target_columns(&table.record, insert, width)?;
-            let rows = without_ignored(&table.record, insert, &columns, rows);
-            check_given_in(&table.record, insert, &columns, &rows)?;
-            let found = subquery_values(context, &rows).await?;
-            literal_rows(&writer, &columns, &rows, found.into_iter())?
-        }
-        InsertSource::DefaultValues => vec![full_row(&writer, &[], Vec::new())?],
-        InsertSource::Query(query) => {
-            let engine = &context.planner.engine;
-            let read = Arc::clone(&context.read);
-            let selected = engine
-                .select(read, query, &context.session, context.params)
-                .await?;
-            check_count(selected.rows.len())?;
-            let columns = target_columns(&table.record, insert, selected.columns.len())?;
-            let check = |at: &usize| check_given(&table.record, *at, insert.overriding);
-            columns.iter().try_for_each(check)?;
-            let is_kept = |at: &usize| !ignores(&table.record, *at, insert.overriding);
-            let kept: Vec<usize> = columns.iter().copied().filter(is_kept).collect();
-            let rows = selected.rows.into_iter().map(|row| {
-                let given = columns.iter().copied().zip(row);
-                let given = given.filter(|(at, _)| is_kept(at));
-                full_row(&writer, &kept, given.map(|(_, value)| value).collect())
-            });
-            rows.collect::<Result<_>>()?
-        }
-    };
+    let mut rows = source_rows(context, &writer, &table.record, insert, is_implied).await?;
     writer.generate(&mut rows)?;
     let changes = match &insert.on_conflict {
         None => rows
@@ -100,6 +89,47 @@ pub(super) async fn plan(context: &Context<'_>, insert: &Insert) -> Result<Plan>
     let owner = writer.owner;
     let plan = writer.draft.into_plan(answer)?;
     references::enforce(context, &table.record, owner, changes, plan)
+}
+
+/// Returns the rows that the statement inserts, with the defaults of the other columns.
+async fn source_rows(
+    context: &Context<'_>,
+    writer: &RowWriter<'_>,
+    table: &Table,
+    insert: &Insert,
+    is_implied: bool,
+) -> Result<Vec<Vec<Value>>> {
+    Ok(match &insert.source {
+        InsertSource::Values(rows) => {
+            let width = rows.first().map_or(0, Vec::len);
+            let columns = target_columns(table, insert, width, is_implied)?;
+            let rows = without_ignored(table, insert, &columns, rows);
+            check_given_in(table, insert, &columns, &rows)?;
+            let found = subquery_values(context, &rows).await?;
+            literal_rows(writer, &columns, &rows, found.into_iter())?
+        }
+        InsertSource::DefaultValues => vec![full_row(writer, &[], Vec::new())?],
+        InsertSource::Query(query) => {
+            let engine = &context.planner.engine;
+            let read = Arc::clone(&context.read);
+            let selected = engine
+                .select(read, query, &context.session, context.params)
+                .await?;
+            check_count(selected.rows.len())?;
+            let width = selected.columns.len();
+            let columns = target_columns(table, insert, width, is_implied)?;
+            let check = |at: &usize| check_given(table, *at, insert.overriding);
+            columns.iter().try_for_each(check)?;
+            let is_kept = |at: &usize| !ignores(table, *at, insert.overriding);
+            let kept: Vec<usize> = columns.iter().copied().filter(is_kept).collect();
+            let rows = selected.rows.into_iter().map(|row| {
+                let given = columns.iter().copied().zip(row);
+                let given = given.filter(|(at, _)| is_kept(at));
+                full_row(writer, &kept, given.map(|(_, value)| value).collect())
+            });
+            rows.collect::<Result<_>>()?
+        }
+    })
 }
 
 impl Statement {
@@ -141,11 +171,17 @@ pub(super) fn highest_param(insert: &Insert) -> types::Result<usize> {
 /// Returns the positions of the columns that receive the `width` values of each row. Without a
 /// column list, these are the first columns of the table and the others get their defaults, as in
 /// PostgreSQL.
-fn target_columns(table: &Table, insert: &Insert, width: usize) -> types::Result<Vec<usize>> {
+fn target_columns(
+    table: &Table,
+    insert: &Insert,
+    width: usize,
+    is_implied: bool,
+) -> types::Result<Vec<usize>> {
     let Some(names) = &insert.columns else {
         check_width(width.max(table.columns.len()), table.columns.len())?;
         return Ok((0..width).collect());
     };
+    let names = names.get(..width).filter(|_| is_implied).unwrap_or(names);
     check_width(width, names.len())?;
     names
         .iter()

@@ -76,9 +76,9 @@ mod type_users;
 mod update;
 mod upsert;
 mod users;
+mod view_writes;
 mod views;
 mod whole;
-mod whole_views;
 mod with;
 
 #[cfg(test)]

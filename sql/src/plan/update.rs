@@ -14,21 +14,31 @@ use super::context::Context;
 use super::draft::Plan;
 use super::returning::Returning;
 use super::rows::RowWriter;
-use super::{jobs, joined, references, rewrite, whole_views};
+use super::{jobs, joined, references, rewrite, view_writes};
 use crate::answer::Answer;
+use crate::catalog::Found;
 use crate::failure::{Failure, Result};
 use crate::permissions;
 use crate::query::{Keep, TargetRows, params};
 use crate::statement::{InsertValue, Update};
 
 pub(super) async fn plan(context: &Context<'_>, update: &Update) -> Result<Plan> {
-    let table = whole_views::target(context, &update.table, "update")?;
+    let found = context.relation(&update.table)?;
+    if found.record.view.is_none() {
+        return plan_for(context, found, update).await;
+    }
+    let mut new = view_writes::update(context, found, update)?;
+    new.checks.add_to(&mut new.statement.returning);
+    let plan = Box::pin(plan_for(context, new.table, &new.statement)).await?;
+    new.checks.verify(plan)
+}
+
+async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -> Result<Plan> {
     check_kind(&table.record)?;
     let mut writer = RowWriter::new(context, &table, permissions::UPDATE)?;
     if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
         return Ok(plan);
     }
-    let update = &*with_alias(update, &table.record);
     params::check_count(highest_param(update)?, context.params)?;
     if joined::needs_query(update) {
         return joined::update(context, writer, update).await;
@@ -95,19 +105,6 @@ pub(super) async fn plan(context: &Context<'_>, update: &Update) -> Result<Plan>
         Ok(plan) => references::enforce(context, &table.record, owner, changes, plan),
         Err(error) => in_background(error),
     }
-}
-
-/// Gives the table its alias if the statement names a view.
-fn with_alias<'a>(update: &'a Update, table: &Table) -> Cow<'a, Update> {
-    let own = update.alias.as_deref();
-    let alias = whole_views::alias(&update.table, own, table);
-    if alias == own {
-        return Cow::Borrowed(update);
-    }
-    Cow::Owned(Update {
-        alias: alias.map(str::to_owned),
-        ..update.clone()
-    })
 }
 
 /// Removes the alias of the table from the statement, except from RETURNING.

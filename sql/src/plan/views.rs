@@ -22,7 +22,7 @@ use super::dependents::{drop_with_dependents, levels_above, named};
 use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::edits::Edits;
 use super::tables::{new_table, next_column_id};
-use super::{jobs, temporary, type_users};
+use super::{jobs, temporary, type_users, view_writes};
 use crate::answer::{Answer, ResultColumn};
 use crate::catalog::Found;
 use crate::failure::Result;
@@ -61,10 +61,7 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result
             return Err(failed(format!("\"{name}\" is not a view")).into());
         }
     }
-    check_text(create)?;
-    if uses_ctid(&create.query) {
-        return Err(failed("not supported: ctid in a view").into());
-    }
+    check_query(context, create)?;
     let engine = &context.planner.engine;
     let read = std::sync::Arc::clone(&context.read);
     time_zone::begin_definition();
@@ -90,6 +87,7 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result
         query: create.text.clone(),
         namespace: context.session.namespace.map(str::to_owned),
         sources: sources.used,
+        check_option: create.check_option,
     };
     if !sources.later.is_empty() || !types.is_empty() {
         view.query = recreate::query(&view, &sources.later, &types);
@@ -128,7 +126,13 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result
     Ok(draft.into_plan(Answer::done(format!("View {qualified} created")))?)
 }
 
-fn check_text(create: &CreateView) -> types::Result<()> {
+fn check_query(context: &Context<'_>, create: &CreateView) -> types::Result<()> {
+    if uses_ctid(&create.query) {
+        return Err(failed("not supported: ctid in a view"));
+    }
+    if create.check_option.is_some() {
+        view_writes::check_option(context, &create.query)?;
+    }
     if create.text.len() > VIEW_MAX_BYTES {
         let message = format!("the query of a view can have at most {VIEW_MAX_BYTES} bytes");
         return Err(invalid(message));

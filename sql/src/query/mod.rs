@@ -30,6 +30,7 @@
 //! - [`running`] runs queries, and [`streamed`] returns their rows piece by piece. [`new_tables`]
 //!   runs those whose results become tables.
 //! - [`parquet_writer`] writes results to files, and [`parquet_reader`] reads rows from files.
+//! - [`row_values`] finds the calls that prevent changes of a view.
 //! - [`pg_typeof`] names the types of expressions.
 //! - [`with_tables`] contains the rows of a statement's WITH queries that have already run.
 
@@ -64,6 +65,7 @@ mod planning;
 mod postgres;
 mod relations;
 mod rewrite;
+mod row_values;
 mod running;
 mod scan;
 mod streamed;
@@ -98,6 +100,7 @@ pub use streamed::{ArrowWriter, Portion, RowStream};
 pub(crate) use syntax::arrays::{is_with_part, with_part};
 pub(crate) use syntax::ctid::is_used as uses_ctid;
 pub(crate) use syntax::result_names::item as result_item;
+pub(crate) use syntax::result_names::of_expr as result_name;
 pub(crate) use syntax::set_functions::names_column;
 pub(crate) use syntax::using::constraint as join_constraint;
 pub use syntax::{params, row_subqueries};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use types::grant::{Grant, GrantObject, Grantee};
-use types::schema::{Table, View, ViewSource};
+use types::schema::{CheckOption, Table, View, ViewSource};
 
 use super::names::{FullName, identifier, identifiers};
 use super::objects::{NewNamespace, NewTable, NewTopic, Objects};
@@ -28,7 +28,9 @@ impl Objects<'_> {
             if let Some(query) = &view.original.view {
                 let columns = view.original.columns.iter();
                 let columns = identifiers(columns.map(|column| column.name.as_str()));
-                let query = texts::query(query, &self.relations(query)?, &self.type_names);
+                let option = query.check_option.map(CheckOption::as_str);
+                let mut query = texts::query(query, &self.relations(query)?, &self.type_names);
+                query.extend(option.map(|option| format!(" WITH {option} CHECK OPTION")));
                 additions.push(Addition {
                     what: format!("view {}", view.original.qualified_name()),
                     statement: format!("CREATE VIEW {} ({columns}) AS {query}", view.name),

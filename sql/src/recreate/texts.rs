@@ -310,6 +310,7 @@ mod tests {
                 query: text.to_owned(),
                 namespace: Some("shop".to_owned()),
                 sources: Vec::new(),
+                check_option: None,
             };
             assert_eq!(query(&view, &relations, &types), expected);
         }

@@ -1,6 +1,7 @@
 //! Statements about views.
 
 use datafusion::sql::sqlparser::ast;
+use types::schema::CheckOption;
 
 use crate::names::QualifiedName;
 
@@ -19,6 +20,8 @@ pub struct CreateView {
     pub columns: Vec<String>,
     /// True for CREATE RECURSIVE VIEW. The query then has a WITH clause with the name of the view.
     pub is_recursive: bool,
+    /// WITH CHECK OPTION.
+    pub check_option: Option<CheckOption>,
     /// The query.
     pub query: Box<ast::Query>,
     /// The query as it was written.

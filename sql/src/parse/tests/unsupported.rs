@@ -135,8 +135,6 @@ INCLUDE in constraints
   CREATE TABLE t (a INT, b INT, UNIQUE (a) INCLUDE (b))
 primary keys from an existing index
   ALTER TABLE t ADD PRIMARY KEY USING INDEX i
-WITH CHECK OPTION
-  CREATE VIEW v AS SELECT a FROM t WITH LOCAL CHECK OPTION
 defaults of views
   ALTER VIEW v ALTER a SET DEFAULT 1
 changes of an index

@@ -1,7 +1,7 @@
 //! The rows of the views in `information_schema`. Views that [`FILLED`] does not name are always
 //! empty.
 
-use types::schema::CheckTime;
+use types::schema::{CheckOption, CheckTime};
 use types::sequence::Sequence;
 
 use super::attributes::{self, Attribute};
@@ -266,7 +266,10 @@ fn views(rows: &mut Rows, objects: &Objects) {
                 ("table_schema", Cell::from(table.namespace.as_str())),
                 ("table_name", Cell::from(table.name.as_str())),
                 ("view_definition", Cell::from(format!(" {};", view.query))),
-                ("check_option", Cell::from("NONE")),
+                (
+                    "check_option",
+                    Cell::from(view.check_option.map_or("NONE", CheckOption::as_str)),
+                ),
                 ("is_updatable", Cell::from("NO")),
                 ("is_insertable_into", Cell::from("NO")),
                 ("is_trigger_updatable", Cell::from("NO")),

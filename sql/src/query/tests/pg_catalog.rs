@@ -87,6 +87,7 @@ fn database() -> Database {
     let mut view = in_app(table(12, "v", vec![column(1, "id", DataType::BigInt)]));
     view.primary_key = Vec::new();
     view.view = Some(View {
+        check_option: None,
         query: "SELECT id FROM app.users".to_owned(),
         namespace: None,
         sources: vec![ViewSource {

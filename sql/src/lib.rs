@@ -9,6 +9,7 @@
 //! caller, and knows nothing about the cluster, its leader or the log.
 
 pub mod answer;
+mod array_names;
 pub mod audit;
 pub mod catalog;
 mod erased;

@@ -9,12 +9,16 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType};
 
 use super::clauses::collation;
 use super::tokens::{Tokens, invalid};
+use crate::array_names;
 use crate::names::QualifiedName;
 use crate::unsupported;
 
 /// The precisions n for which FLOAT(n) is a DOUBLE, as in PostgreSQL. With a smaller n it is a
 /// REAL.
 const DOUBLE_PRECISIONS: std::ops::RangeInclusive<u8> = 25..=53;
+
+/// The length of a column of type NAME. PostgreSQL truncates longer values, and Duet refuses them.
+const NAME_LENGTH: u32 = 63;
 
 /// The fields to which PostgreSQL can restrict an INTERVAL, as in `INTERVAL DAY TO MINUTE`.
 const INTERVAL_FIELDS: [&str; 5] = ["YEAR", "MONTH", "DAY", "HOUR", "MINUTE"];
@@ -152,6 +156,18 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
         // BPCHAR(n) is another name of CHAR(n) in PostgreSQL. Without a length, BPCHAR would be a
         // different type.
         "BPCHAR" if tokens.at(&Token::LParen) => return char(tokens),
+        "BPCHAR" => {
+            tokens.step_back();
+            let message = "not supported: columns of type BPCHAR without a length; use CHAR(n) or \
+                           TEXT";
+            return Err(tokens.error(message));
+        }
+        "NAME" if !tokens.at(&Token::Period) => {
+            return Ok(ColumnType {
+                length: Some(TextLength::Varchar(NAME_LENGTH)),
+                ..DataType::Text.into()
+            });
+        }
         "DOUBLE" => {
             let _precision = tokens.take_words(&["PRECISION"]);
             DataType::Double
@@ -169,6 +185,9 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
             }
             Some(data_type) => data_type,
             None => {
+                if let Some(array) = named_array(&word) {
+                    return Ok(array);
+                }
                 tokens.step_back();
                 return user_type(tokens);
             }
@@ -183,6 +202,17 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     Ok(ColumnType {
         is_jsonb: word == "JSONB",
         ..data_type.into()
+    })
+}
+
+/// Returns the type for PostgreSQL's internal name of an array type, such as `_INT4`.
+fn named_array(word: &str) -> Option<ColumnType> {
+    let element = array_names::element(word)?;
+    let of = DataType::by_name(element).unwrap_or(DataType::Text);
+    Some(ColumnType {
+        is_jsonb: element == "JSONB",
+        length: (element == "NAME").then_some(TextLength::Varchar(NAME_LENGTH)),
+        ..DataType::Array(of.try_into().ok()?).into()
     })
 }
 

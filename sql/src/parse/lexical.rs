@@ -54,7 +54,8 @@ const OF_OTHERS: [Keyword; 26] = [
 /// - `ORDER BY x USING >` is `ORDER BY x DESC`;
 /// - `TRIM (BOTH FROM x)` is `TRIM (BOTH x)`;
 /// - `FROM ONLY t` is `FROM t`, because there is no table inheritance;
-/// - `inet '10.0.0.1'` is `'10.0.0.1'::inet`, as for all types in [`types::opaque`].
+/// - `inet '10.0.0.1'` is `'10.0.0.1'::inet`, as for all types in [`types::opaque`], `name` and
+///   `bpchar`.
 ///
 /// # Errors
 /// `INVALID_SQL` for a string literal directly after another one, for a number with letters after
@@ -107,7 +108,7 @@ pub(super) fn corrected(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
                 let message = format!("syntax error at or near \"'{text}'\"");
                 return Err(invalid(&message, token.span.start));
             }
-            (Some(before), Token::SingleQuotedString(_)) if is_opaque_type(before) => {
+            (Some(before), Token::SingleQuotedString(_)) if is_unknown_type(before) => {
                 let cast = cast_to(before, &token);
                 corrected.extend(cast);
                 (last, has_line_ended) = (corrected.len().checked_sub(1), false);
@@ -183,15 +184,14 @@ fn ends_operand(token: &Token) -> bool {
     }
 }
 
-/// Returns true for the name of a type in [`types::opaque`], which sqlparser does not know.
-fn is_opaque_type(token: &Token) -> bool {
-    let data_type = match token {
-        Token::Word(word) if word.quote_style.is_none() => {
-            DataType::by_name(&word.value.to_ascii_uppercase())
-        }
-        _ => None,
+/// Returns true for the name of a type that sqlparser does not accept before a literal.
+fn is_unknown_type(token: &Token) -> bool {
+    let name = match token {
+        Token::Word(word) if word.quote_style.is_none() => word.value.to_ascii_uppercase(),
+        _ => return false,
     };
-    matches!(data_type, Some(DataType::Opaque(_)))
+    matches!(name.as_str(), "NAME" | "BPCHAR")
+        || matches!(DataType::by_name(&name), Some(DataType::Opaque(_)))
 }
 
 /// Replaces the name of a type by the literal after it, and returns the tokens of the cast that

@@ -3,9 +3,8 @@
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use types::value::DataType;
-
 use super::tokens::{RESERVED, keyword};
+use crate::array_names;
 
 /// Words after which TABLE begins a query. It also does so at the start of a statement, and after a
 /// parenthesis.
@@ -101,8 +100,7 @@ fn element_type(token: &Token) -> Option<&str> {
     let Token::Word(word) = token else {
         return None;
     };
-    let element = word.value.strip_prefix('_')?;
-    DataType::by_name(&element.to_ascii_uppercase()).map(|_| element)
+    array_names::element(&word.value)
 }
 
 /// Returns true if TABLE can begin a query after this token. `first` is the first word of the

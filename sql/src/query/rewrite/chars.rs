@@ -77,9 +77,9 @@ pub fn text(expr: Expr, schema: &DFSchema) -> Expr {
 /// Returns `CAST(expr AS BPCHAR)`.
 ///
 /// # Errors
-/// Returns an error unless `expr` is NULL or a literal without blanks at the end. Other values need
-/// a type with a length.
-pub fn bpchar(expr: Expr) -> Result<Expr> {
+/// Returns an error unless `expr` is a CHAR(n), NULL or a literal without blanks at the end. Other
+/// values need a type with a length.
+pub fn bpchar(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     let has_no_blanks = match &expr {
         Expr::Literal(literal, _) => {
             let text = literal.try_as_str().flatten();
@@ -87,9 +87,9 @@ pub fn bpchar(expr: Expr) -> Result<Expr> {
         }
         _ => false,
     };
-    match has_no_blanks {
+    match has_no_blanks || length(&expr, schema).is_some() {
         true => Ok(expr),
-        false => plan_err!("type bpchar needs a length; cast the value to CHAR(n) or TEXT"),
+        false => plan_err!("not supported: BPCHAR without a length; cast to CHAR(n) or TEXT"),
     }
 }
 

@@ -43,7 +43,7 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
     let (given, wanted) = (convert::data_type(&from), convert::data_type(to));
     chars::check_cast(to)?;
     if modifier(to) == Some(Modifier::Bpchar) {
-        return chars::bpchar(expr);
+        return chars::bpchar(expr, schema);
     }
     let is_char = convert::char_length(&from).is_some();
     if is_char && wanted == DataType::Text && modifier(to).is_none() {

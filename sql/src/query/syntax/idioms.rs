@@ -31,6 +31,7 @@ use super::{
     arrays, catalog_queries, named_arguments, ordered_sets, other_names, row_subqueries, times,
     whole_rows,
 };
+use crate::array_names;
 use crate::names;
 use crate::query::postgres;
 use crate::query::values::array_text;
@@ -66,6 +67,9 @@ impl VisitorMut for Translator {
             return ControlFlow::Break(error);
         }
         times::unquote_field(expr);
+        if let Expr::Cast { data_type, .. } = expr {
+            array_names::write_out(data_type);
+        }
         let translated = match expr {
             Expr::Interval(literal) => times::interval_literal(literal),
             _ => Ok(translated(expr)),

@@ -366,7 +366,8 @@ impl Translator {
 
 /// Returns a column of `jsonb_to_recordset`, whose name and type are defined by the alias.
 fn field(record: &Expr, column: TableAliasColumnDef) -> types::Result<SelectItem> {
-    let data_type = column.data_type.ok_or_else(no_definition)?;
+    let mut data_type = column.data_type.ok_or_else(no_definition)?;
+    crate::array_names::write_out(&mut data_type);
     let function = match data_type {
         DataType::JSON | DataType::JSONB => "$json_field",
         DataType::Array(_) => "$json_field_array",

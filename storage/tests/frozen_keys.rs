@@ -165,6 +165,7 @@ fn values_in_keys_are_frozen() {
         (Value::Interval(Interval { months: 0, days: 0, micros: -1 }), "167fffffffffffffffffffffffffffffff"),
         (opaque(869, "10.1.2.3/8"), "1701040a00ff00ff00ff080a0102030001"),
         (opaque(829, "08:00:2b:01:02:03"), "17030800ff2b0102030001"),
+        (opaque(1266, "12:30:00.5+02"), "170400ff00ff00ff1636501b2000ff00ffc4e00001"),
     ];
     for (value, frozen) in values {
         let mut key = Vec::new();

@@ -32,10 +32,11 @@ use crate::schema::{PayloadMode, RowOp};
 ///   new options of constraints.
 /// - 9 lets the steps of an index build replace entries that exist already. Builds that support it
 ///   can also read NULLS NOT DISTINCT, GIN indexes, `ON DELETE SET NULL (columns)`, arrays with
-///   several dimensions, and the column types in [`crate::opaque`].
+///   several dimensions, and the types of network addresses.
 /// - 10 adds no command. Builds that support it can complete a job that changes the type of a
 ///   column which foreign keys use. They also normalize the values of JSONB columns, and their
 ///   EXTRACT returns a NUMERIC in indexes.
+///   They know TIME WITH TIME ZONE, and NUMERIC with a scale below 0 or above its precision.
 pub const APPLY_VERSION: u32 = 10;
 
 /// One entry of the log.

@@ -9,9 +9,17 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 mod network;
+mod time_tz;
+
+pub use time_tz::TimeTz;
 
 /// All types that a file in `opaque/` defines. Their order can change.
-pub const TYPES: &[&Definition] = &[&network::INET, &network::CIDR, &network::MACADDR];
+pub const TYPES: &[&Definition] = &[
+    &network::INET,
+    &network::CIDR,
+    &network::MACADDR,
+    &time_tz::TIMETZ,
+];
 
 /// Everything that the server knows about a type.
 pub struct Definition {
@@ -105,6 +113,15 @@ impl From<OpaqueType> for u8 {
 }
 
 impl OpaqueType {
+    /// The type TIME WITH TIME ZONE.
+    pub const TIMETZ: OpaqueType = {
+        let mut index = 0;
+        while TYPES[index].number != time_tz::TIMETZ.number {
+            index += 1;
+        }
+        OpaqueType::at(index)
+    };
+
     /// Returns the type at a position in [`TYPES`].
     pub(crate) const fn at(index: usize) -> OpaqueType {
         OpaqueType { index: index as u8 }
@@ -181,10 +198,21 @@ impl OpaqueValue {
         (self.of.definition().cast_to_text)(&self.bytes)
     }
 
+    /// Returns the value if it is a TIME WITH TIME ZONE.
+    pub fn time_tz(&self) -> Option<TimeTz> {
+        TimeTz::from_bytes(&self.bytes).filter(|_| self.of == OpaqueType::TIMETZ)
+    }
+
     /// Converts the value to another type. Returns `None` if there is no such cast.
     pub fn cast(&self, to: OpaqueType) -> Option<OpaqueValue> {
         let bytes = (to.definition().cast_from)(self.of.definition().sql, &self.bytes);
         bytes.map(|bytes| OpaqueValue::new(to, bytes))
+    }
+}
+
+impl From<TimeTz> for OpaqueValue {
+    fn from(time: TimeTz) -> OpaqueValue {
+        OpaqueValue::new(OpaqueType::TIMETZ, time.to_bytes())
     }
 }
 

@@ -11,6 +11,7 @@ use super::clauses::collation;
 use super::tokens::{Tokens, invalid};
 use crate::array_names;
 use crate::names::QualifiedName;
+use crate::query::datetime::time_tz::TIMETZ;
 use crate::unsupported;
 
 /// The precisions n for which FLOAT(n) is a DOUBLE, as in PostgreSQL. With a smaller n it is a
@@ -28,10 +29,6 @@ const ALL_INTERVAL_FIELDS: [&[&str]; 3] = [
     &["HOUR", "TO", "SECOND"],
     &["SECOND"],
 ];
-
-/// The error for the type TIMETZ. A TIME does not contain the zone of its values.
-pub const NO_TIMETZ: &str = "type time with time zone is not supported; use TIME, or TIMESTAMP \
-                             WITH TIME ZONE";
 
 /// The type of a column as it was declared.
 pub(super) struct ColumnType {
@@ -174,13 +171,12 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
         }
         "DECIMAL" | "NUMERIC" => decimal(tokens)?,
         "TIMESTAMP" | "TIME" => return time(tokens, &word),
-        "TIMETZ" => return Err(tokens.error(NO_TIMETZ)),
         "INTERVAL" => return interval(tokens),
         _ => match DataType::by_name(&word) {
-            Some(DataType::DateTime) => {
+            Some(time @ (DataType::DateTime | TIMETZ)) => {
                 return Ok(ColumnType {
                     second_digits: second_digits(tokens)?,
-                    ..DataType::DateTime.into()
+                    ..time.into()
                 });
             }
             Some(data_type) => data_type,
@@ -330,14 +326,12 @@ fn decimal(tokens: &mut Tokens<'_>) -> Result<DataType> {
 fn time(tokens: &mut Tokens<'_>, word: &str) -> Result<ColumnType> {
     let second_digits = second_digits(tokens)?;
     let data_type = match word {
-        "TIME" if tokens.take_words(&["WITH", "TIME", "ZONE"]) => {
-            return Err(tokens.error(NO_TIMETZ));
-        }
+        "TIME" if tokens.take_words(&["WITH", "TIME", "ZONE"]) => TIMETZ,
         "TIME" => DataType::Time,
         _ if tokens.take_words(&["WITH", "TIME", "ZONE"]) => DataType::DateTime,
         _ => DataType::Timestamp,
     };
-    if data_type != DataType::DateTime {
+    if matches!(data_type, DataType::Time | DataType::Timestamp) {
         let _default = tokens.take_words(&["WITHOUT", "TIME", "ZONE"]);
     }
     Ok(ColumnType {

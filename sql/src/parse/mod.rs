@@ -60,7 +60,6 @@ mod with;
 mod tests;
 
 pub use cache::{Parsed, ParsedText, StatementCache};
-pub(crate) use column_types::NO_TIMETZ;
 pub use copy::{CopyFormat, CopyOptions, CopyStatement, CopySubject, copy};
 pub use cursors::{CursorStatement, Movement, cursor};
 use datafusion::sql::sqlparser::ast::Query;

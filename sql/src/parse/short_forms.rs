@@ -23,7 +23,7 @@ const BEFORE_QUERY: [Keyword; 10] = [
 
 /// Functions that can have a number of digits as their argument, and the types of their results.
 const TIMES: [(Keyword, &str); 4] = [
-    (Keyword::CURRENT_TIME, "TIME"),
+    (Keyword::CURRENT_TIME, "TIMETZ"),
     (Keyword::CURRENT_TIMESTAMP, "TIMESTAMPTZ"),
     (Keyword::LOCALTIME, "TIME"),
     (Keyword::LOCALTIMESTAMP, "TIMESTAMP"),

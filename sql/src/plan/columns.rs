@@ -15,6 +15,7 @@ use super::type_users::{set_type, with_namespaces};
 use crate::failure::Result;
 use crate::names::{SYSTEM_COLUMNS, check_new};
 use crate::parse;
+use crate::query::datetime::time_tz::TIMETZ;
 use crate::query::{CompiledExpr, assign, enums, has_subquery};
 use crate::session::Session;
 use crate::statement::ColumnDefinition;
@@ -228,6 +229,7 @@ pub(super) fn is_assignable(from: DataType, to: DataType) -> bool {
             (Timestamp | DateTime, Timestamp | DateTime | Date | Time)
         )
         || matches!((from, to), (Date, Timestamp | DateTime))
+        || matches!((from, to), (Time | DateTime, TIMETZ) | (TIMETZ, Time))
 }
 
 /// Returns true if the column's default is NULL, or if it has none.

@@ -51,9 +51,9 @@ pub(super) fn create(context: &Context<'_>, create: &CreateDomain) -> Result<Pla
     }
     check_expressions(context, &domain)?;
     compile_new(context, &domain)?;
+    draft.require_version(DOMAIN_VERSION.max(domain.value.data_type.apply_version()));
     let definition = UserType::Domain(Arc::new(domain));
     let qualified = definition.qualified_name();
-    draft.require_version(DOMAIN_VERSION);
     put_new(context, &mut draft, namespace, definition);
     audit(context, &mut draft, "CREATE DOMAIN", &qualified);
     Ok(draft.into_plan(Answer::done(format!("Domain {qualified} created")))?)

@@ -36,6 +36,20 @@ fn domains_require_that_all_members_can_read_them() {
 }
 
 #[test]
+fn domains_require_that_all_members_can_read_their_base_types() {
+    let database = database();
+    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 10 });
+    database.others();
+    for sql in [
+        "CREATE DOMAIN a AS TIMETZ",
+        "CREATE DOMAIN b AS NUMERIC(3, -1)",
+    ] {
+        database.ok("root", sql);
+        assert!(database.others().contains(&required), "{sql}");
+    }
+}
+
+#[test]
 fn statements_that_were_planned_with_the_old_domain_are_planned_again() {
     let database = database();
     for (statement, change) in [

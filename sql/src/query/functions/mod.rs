@@ -43,6 +43,7 @@ use types::ids::WallTimeUs;
 use types::value::{DataType, Value};
 
 use super::postgres;
+use super::values::datetime::time_tz::TIMETZ;
 use super::values::{cast, convert, numerics};
 use crate::session::{Entropy, Session};
 
@@ -101,7 +102,8 @@ fn session_constant(name: &str, session: &Session<'_>) -> Option<(DataType, Valu
         | "clock_timestamp" => (DataType::DateTime, Value::DateTime(session.now)),
         "localtimestamp" => local(DataType::Timestamp),
         "current_date" | "today" => local(DataType::Date),
-        "current_time" | "localtime" => local(DataType::Time),
+        "current_time" => local(TIMETZ),
+        "localtime" => local(DataType::Time),
         // Clients parse the version to learn which features they can use.
         "version" => text(concat!(
             "PostgreSQL 15.0 (Duet ",
@@ -179,6 +181,7 @@ pub fn is_quick(name: &str) -> bool {
 pub fn constant(name: &str, data_type: DataType, value: &Value) -> Result<ScalarUDF> {
     Ok(ScalarUDF::new_from_impl(SessionConstant {
         name: name.to_owned(),
+        data_type,
         value: convert::to_scalar(data_type, value)?,
         signature: Signature::nullary(Volatility::Stable),
     }))
@@ -188,6 +191,7 @@ pub fn constant(name: &str, data_type: DataType, value: &Value) -> Result<Scalar
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct SessionConstant {
     name: String,
+    data_type: DataType,
     value: ScalarValue,
     signature: Signature,
 }
@@ -203,6 +207,10 @@ impl ScalarUDFImpl for SessionConstant {
 
     fn return_type(&self, _arg_types: &[ArrowType]) -> Result<ArrowType> {
         Ok(self.value.data_type())
+    }
+
+    fn return_field_from_args(&self, _args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        Ok(Arc::new(convert::field(&self.name, self.data_type, true)))
     }
 
     fn invoke_with_args(&self, _args: ScalarFunctionArgs) -> Result<ColumnarValue> {

@@ -221,8 +221,10 @@ fn type_cells(column: &Attribute<'_>) -> [(&'static str, Cell); 10] {
         _ => (None, None, None),
     };
     let fraction = match name {
-        "timestamp" | "timestamptz" | "time" | "interval" if column.modifier < 0 => Some(6),
-        "timestamp" | "timestamptz" | "time" => Some(column.modifier),
+        "timestamp" | "timestamptz" | "time" | "timetz" | "interval" if column.modifier < 0 => {
+            Some(6)
+        }
+        "timestamp" | "timestamptz" | "time" | "timetz" => Some(column.modifier),
         "interval" => Some(column.modifier & pg_types::INTERVAL_PRECISION),
         "date" => Some(0),
         _ => None,

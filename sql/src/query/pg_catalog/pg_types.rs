@@ -143,7 +143,7 @@ pub fn function_oid(name: &str) -> u32 {
 }
 
 /// Names in SQL that differ from the internal names.
-const SQL_NAMES: [(&str, &str); 12] = [
+const SQL_NAMES: [(&str, &str); 13] = [
     ("bool", "boolean"),
     ("bpchar", "character"),
     ("char", "\"char\""),
@@ -155,6 +155,7 @@ const SQL_NAMES: [(&str, &str); 12] = [
     ("time", "time without time zone"),
     ("timestamp", "timestamp without time zone"),
     ("timestamptz", "timestamp with time zone"),
+    ("timetz", "time with time zone"),
     ("varchar", "character varying"),
 ];
 
@@ -206,7 +207,7 @@ pub fn format(oid: i64, modifier: Option<i64>) -> String {
             let digits = modifier - 4;
             format!("{name}({},{})", (digits >> 16) & 0xffff, digits & 0xffff)
         }
-        ("time" | "timestamp" | "timestamptz", Some(digits @ 0..)) => {
+        ("time" | "timetz" | "timestamp" | "timestamptz", Some(digits @ 0..)) => {
             let (word, zone) = name.split_once(' ').unwrap_or((name, ""));
             format!("{word}({digits}) {zone}")
         }

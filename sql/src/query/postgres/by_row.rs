@@ -14,6 +14,7 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 
 use super::errors::external;
 use crate::query::limits::bounded;
+use crate::query::values::datetime::time_tz::TIMETZ;
 use crate::query::values::interval::is_interval;
 use crate::query::values::{cast, convert, enums, numerics};
 use crate::work;
@@ -50,6 +51,8 @@ pub enum Arg {
     Instant,
     Date,
     Time,
+    /// TIME WITH TIME ZONE. Enum types have the same Arrow type, so the function checks its values.
+    TimeTz,
     Interval,
     Bytes,
     Json,
@@ -84,6 +87,7 @@ impl Arg {
             Arg::Instant => matches!(given, ArrowType::Timestamp(..)),
             Arg::Date => matches!(given, ArrowType::Date32 | ArrowType::Date64),
             Arg::Time => matches!(given, ArrowType::Time32(_) | ArrowType::Time64(_)),
+            Arg::TimeTz => enums::is_enum(given),
             Arg::Interval => is_interval(given),
             Arg::Bytes => {
                 given.is_binary() && !enums::is_enum(given) && !numerics::is_numeric(given)
@@ -146,6 +150,7 @@ impl Arg {
             },
             Arg::Date => DataType::Date,
             Arg::Time => DataType::Time,
+            Arg::TimeTz => TIMETZ,
             Arg::Interval => DataType::Interval,
             Arg::Bytes => DataType::Bytes,
             Arg::Boolean => DataType::Boolean,

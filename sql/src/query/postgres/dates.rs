@@ -221,7 +221,7 @@ fn is_instant(types: &[ArrowType]) -> bool {
 }
 
 /// Finds a time zone by its name or abbreviation.
-fn zone(name: &str) -> Result<Zone> {
+pub fn zone(name: &str) -> Result<Zone> {
     zones::find(name).ok_or_else(|| unknown_zone(name))
 }
 
@@ -329,7 +329,7 @@ fn add_days(date: &Value, by: Option<i64>) -> Result<Value> {
 }
 
 /// Adds a TIME to the start of a date, or subtracts it if `sign` is -1.
-fn add_time(date: &Value, time: &Value, sign: i64) -> Result<Value> {
+pub fn add_time(date: &Value, time: &Value, sign: i64) -> Result<Value> {
     let Value::Time(micros) = time else {
         return Ok(Value::Null);
     };
@@ -378,7 +378,7 @@ fn is_time_field(field: &str) -> bool {
 
 /// Returns a field of an offset from UTC, such as `timezone_hour`. `offset` is in seconds. Returns
 /// `None` for other fields.
-fn zone_part(field: &str, offset: i64) -> Option<i64> {
+pub fn zone_part(field: &str, offset: i64) -> Option<i64> {
     let (hours, minutes) = (offset / 3_600, offset / 60 % 60);
     let parts = [
         ("timezone", offset),

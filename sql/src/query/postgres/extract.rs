@@ -9,6 +9,7 @@ use super::by_row::{Arg, Function, Returns};
 use super::dates;
 use super::decimal_math::quotient;
 use super::interval_math::{self, MICROS_PER_DAY};
+use super::time_tz;
 use crate::query::values::cast;
 use crate::query::values::interval::field_name;
 use crate::query::values::numerics::from_big;
@@ -38,12 +39,14 @@ pub const FUNCTIONS: &[Function] = &[
     overload(&[Arg::Text, Arg::Date]),
     overload(&[Arg::Text, Arg::Time]),
     overload(&[Arg::Text, Arg::Interval]),
+    overload(&[Arg::Text, Arg::TimeTz]),
 ];
 
 fn extract(field: &str, of: &Value) -> Result<Value> {
     let part = match of {
         Value::Date(_) => dates::part_of_date(field, of)?,
         Value::Time(_) => dates::part_of_time(field, of)?,
+        Value::Opaque(_) | Value::Enum(_) => time_tz::part(field, of)?,
         Value::Interval(interval) => Value::Double(interval_math::part(*interval, field)?),
         _ => dates::part_of_timestamp(field, of)?,
     };
@@ -59,7 +62,7 @@ fn extract(field: &str, of: &Value) -> Result<Value> {
         }
         ("epoch", Value::Interval(interval)) => (epoch_micros(*interval), SECOND_SCALE),
         ("julian", Value::Timestamp(_) | Value::DateTime(_)) => return julian_day(of),
-        ("second", _) => rounded(SECOND_SCALE),
+        ("second", _) | ("epoch", Value::Opaque(_)) => rounded(SECOND_SCALE),
         ("milliseconds", _) => rounded(3),
         _ => rounded(0),
     };

@@ -46,6 +46,7 @@ mod shown_text;
 mod text;
 mod time_fields;
 mod time_format;
+mod time_tz;
 
 use std::sync::Arc;
 
@@ -83,7 +84,7 @@ pub use shown_text::shown_text;
 const VARIADIC: &str = "$variadic_";
 
 /// All overloads of all functions.
-const FUNCTIONS: [&[Function]; 18] = [
+const FUNCTIONS: [&[Function]; 19] = [
     // These come before the functions of DOUBLE, which accept DECIMALs too.
     powers::FUNCTIONS,
     math::FUNCTIONS,
@@ -96,6 +97,7 @@ const FUNCTIONS: [&[Function]; 18] = [
     encoding::FUNCTIONS,
     bytes::FUNCTIONS,
     dates::FUNCTIONS,
+    time_tz::FUNCTIONS,
     extract::FUNCTIONS,
     time_format::FUNCTIONS,
     interval_format::FUNCTIONS,

@@ -24,6 +24,7 @@ use crate::query::expr_types::ExprTypes;
 use crate::query::functions::arithmetic::out_of_range;
 use crate::query::pg_catalog;
 use crate::query::postgres::{self, each_row};
+use crate::query::values::datetime::time_tz::TIMETZ;
 use crate::query::values::type_names::{Modifier, letter, modifier, without_modifier};
 use crate::query::values::{cast, convert, domains, enums, lists, wire_types};
 use crate::time_zone::{self, TimeZone};
@@ -387,7 +388,7 @@ impl ScalarUDFImpl for Conversion {
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
         // The time of day of an infinite timestamp is NULL.
-        let is_time = matches!(self.to.data_type(), ArrowType::Time64(_));
+        let is_time = matches!(convert::data_type(&self.to), DataType::Time | TIMETZ);
         let may_be_null = self.is_try || is_time;
         let nullable = may_be_null || args.arg_fields.iter().any(|field| field.is_nullable());
         let mut field = self.to.as_ref().clone().with_nullable(nullable);

@@ -29,10 +29,11 @@ fn enum_field(expr: &Expr, schema: &DFSchema) -> Option<FieldRef> {
 ///
 /// # Errors
 /// `TYPE_MISMATCH` if a literal is no value of the type.
-pub fn with_labels(name: &str, args: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
+pub fn with_labels(name: &str, mut args: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
     if !OF_ONE_TYPE.contains(&name) {
         return Ok(args);
     }
+    super::time_tz::convert_times(&mut args, schema);
     let is_opaque = |arg: &Expr| {
         let field = arg.field(schema);
         field.is_ok_and(|field| convert::opaque_type(&field).is_some())

@@ -20,6 +20,7 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::value::DataType;
 
 use super::comparable::{self, is_text_literal};
+use super::time_tz;
 use super::{
     array_calls, arrays, assigned_elements, dimensions, enums, interval_keys, kept_types,
     missing_functions, numerics, opaque, operands, parameters, subscripts, table_rows,
@@ -101,6 +102,9 @@ impl ExprPlanner for JsonSyntax {
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawBinaryExpr>> {
         parameters::type_operands(&mut expr, schema);
+        if let Some(planned) = time_tz::operator(&mut expr, schema) {
+            return Ok(PlannerResult::Planned(planned));
+        }
         if let Some(planned) = opaque::operator(&expr.left, &expr.op, &expr.right, schema)? {
             return Ok(PlannerResult::Planned(planned));
         }

@@ -21,6 +21,7 @@
 //!   assigns to their slices.
 //! - [`enum_arrays`] keeps the order of enum values in arrays, and [`distinct_lists`] implements
 //!   `array_agg(DISTINCT …)` for values that are compared by keys.
+//! - [`time_tz`] plans the operators of TIME WITH TIME ZONE.
 //! - [`set_operations`] converts the columns of UNION, INTERSECT and EXCEPT, and [`json_groups`]
 //!   compares their JSON by value, as it does for DISTINCT and GROUP BY.
 //! - [`multisets`], [`correlated`], [`correlated_rows`], [`expanded_rows`], [`guard`] and
@@ -77,6 +78,7 @@ mod set_operations;
 pub mod subquery_columns;
 mod subscripts;
 mod table_rows;
+mod time_tz;
 pub mod view_texts;
 pub mod volatile;
 pub mod whole_literals;
@@ -461,7 +463,8 @@ fn bounded_like(like: Like) -> Result<Expr> {
 }
 
 /// Rewrites `expr IN (a, b, …)`. A literal gets the type of the values next to it.
-fn rewrite_list(list: InList, schema: &DFSchema) -> Result<Expr> {
+fn rewrite_list(mut list: InList, schema: &DFSchema) -> Result<Expr> {
+    time_tz::convert_times(list.list.iter_mut().chain([&mut *list.expr]), schema);
     let InList {
         expr,
         list,
@@ -492,7 +495,9 @@ fn rewrite_list(list: InList, schema: &DFSchema) -> Result<Expr> {
     }))
 }
 
-fn rewrite_between(between: Between, schema: &DFSchema) -> Result<Expr> {
+fn rewrite_between(mut between: Between, schema: &DFSchema) -> Result<Expr> {
+    let values = [&mut *between.expr, &mut *between.low, &mut *between.high];
+    time_tz::convert_times(values, schema);
     let Between {
         expr,
         negated,

@@ -9,16 +9,22 @@ use types::cell::to_text;
 use types::ids::WallTimeUs;
 use types::value::{DataType, Value};
 
+use super::time_tz::depends_on_today;
 use crate::query::expr_types::ExprTypes;
 use crate::query::values::{convert, datetime};
 
 /// Replaces literals such as `'today'` if they are cast to a date or time, or stand next to one. If
-/// there are any, the result is marked as transformed, because it depends on the time `now`.
+/// there are any, the result is marked as transformed, because it depends on the time `now`. The
+/// same holds for AT TIME ZONE of a time of day.
 ///
 /// # Errors
 /// Returns no errors of its own.
 pub fn resolved(expr: Expr, schema: &DFSchema, now: WallTimeUs) -> Result<Transformed<Expr>> {
-    if !expr.exists(|expr| Ok(relative_text(expr).is_some()))? {
+    let is_relative = |expr: &Expr| match expr {
+        Expr::ScalarFunction(call) => depends_on_today(call, schema),
+        expr => relative_text(expr).is_some(),
+    };
+    if !expr.exists(|expr| Ok(is_relative(expr)))? {
         return Ok(Transformed::no(expr));
     }
     let type_of = |expr: &Expr| {
@@ -50,6 +56,7 @@ pub fn resolved(expr: Expr, schema: &DFSchema, now: WallTimeUs) -> Result<Transf
                 }
                 is_resolved
             }
+            Expr::ScalarFunction(call) => depends_on_today(call, schema),
             _ => false,
         };
         Ok(Transformed::new_transformed(expr, is_resolved))

@@ -33,7 +33,7 @@ fn mark(expr: Expr) -> Result<Transformed<Expr>> {
         Expr::Literal(value, None) => value.try_as_str().flatten(),
         _ => None,
     };
-    if !text.is_some_and(datetime::is_local) {
+    if !text.is_some_and(|text| datetime::is_local(text) || datetime::time_tz::is_local(text)) {
         return Ok(Transformed::no(expr));
     }
     let mark = BTreeMap::from([(KEY.to_owned(), String::new())]);

@@ -422,6 +422,7 @@ fn type_name(data_type: &DataType) -> String {
         T::Char(_) | T::Character(_) => "bpchar",
         T::Timestamp(_, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => "timestamptz",
         T::Timestamp(..) => "timestamp",
+        T::Time(_, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => "timetz",
         T::Time(..) => "time",
         T::Interval { .. } => "interval",
         // PostgreSQL names the column after the elements of an array.

@@ -17,6 +17,7 @@ use types::{Error, ErrorCode, Result, infinity};
 
 use super::datetime::infinite::{date_of, is_infinite, start_of_date};
 use super::datetime::iso::with_era;
+use super::datetime::time_tz::{self, TIMETZ};
 use super::datetime::zones;
 use super::interval::LastField;
 use super::numbers::{self, decimal_from_text};
@@ -92,15 +93,34 @@ pub fn cast(value: Value, to: DataType) -> Result<Value> {
             .map(Value::DateTime),
         (Value::Json(text), DataType::File) if is_object(&text) => Some(Value::File(text)),
         (Value::File(text), DataType::Json) => Some(Value::Json(text)),
-        (Value::Opaque(v), DataType::Opaque(of)) => {
-            let cast = v.cast(of).map(Value::Opaque);
-            return cast.ok_or_else(|| cast_error::cannot_cast(&Value::Opaque(v), to));
-        }
+        (value @ Value::Opaque(_), _) | (value, DataType::Opaque(_)) => return opaque(&value, to),
         (value, to) => {
             return number(&value, to).ok_or_else(|| cast_error::cannot_cast(&value, to));
         }
     };
     cast.ok_or_else(|| cast_error::out_of_range(to))
+}
+
+/// Converts a value from or to one of the types in [`types::opaque`].
+fn opaque(value: &Value, to: DataType) -> Result<Value> {
+    let cannot_cast = || cast_error::cannot_cast(value, to);
+    let time = match (value, to) {
+        (Value::Opaque(v), DataType::Opaque(of)) => {
+            return v.cast(of).map(Value::Opaque).ok_or_else(cannot_cast);
+        }
+        (Value::Opaque(v), DataType::Time) => {
+            let micros = v.time_tz().ok_or_else(cannot_cast)?.micros();
+            if micros == MICROS_PER_DAY {
+                return Err(cast_error::invalid_text("24:00", to));
+            }
+            Some(Value::Time(micros))
+        }
+        (Value::Time(micros), TIMETZ) => time_tz::of_time(*micros),
+        (Value::DateTime(_), TIMETZ) if is_infinite(value) => Some(Value::Null),
+        (Value::DateTime(instant), TIMETZ) => time_tz::of_instant(*instant),
+        _ => return Err(cannot_cast()),
+    };
+    time.ok_or_else(|| cast_error::out_of_range(to))
 }
 
 /// Converts `value` to the type and length of the column.
@@ -231,6 +251,11 @@ fn of_json(json: &str, to: DataType) -> Result<Value> {
 /// `TYPE_MISMATCH` for a time of day that would become 24:00, which TIME does not contain, and for
 /// an interval that would be out of range.
 pub fn rounded(value: Value, digits: u64) -> Result<Value> {
+    if let Some(time) = time_tz::of(&value) {
+        let micros = round_micros(time.micros(), digits);
+        let rounded = time_tz::value(micros, time_tz::offset_micros(time));
+        return rounded.ok_or_else(|| cast_error::out_of_range(TIMETZ));
+    }
     Ok(match value {
         infinite if is_infinite(&infinite) => infinite,
         Value::Timestamp(v) => Value::Timestamp(round_instant(v, digits)),
@@ -391,7 +416,7 @@ pub fn from_text(text: &str, to: DataType) -> Option<Value> {
             let number = Numeric::parse_any(trimmed).ok()?;
             numeric(&Value::Numeric(number), digits).map(Value::Numeric)
         }
-        DataType::Timestamp | DataType::DateTime | DataType::Date | DataType::Time => {
+        DataType::Timestamp | DataType::DateTime | DataType::Date | DataType::Time | TIMETZ => {
             datetime::parse(trimmed, to, None).ok()
         }
         DataType::Interval => {

@@ -15,10 +15,10 @@ use types::schema::{Column, TEXT_LENGTH_MAX, TextLength};
 use types::user_type::UserType;
 use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
+use super::datetime::time_tz::TIMETZ;
 use super::interval::LastField;
 use super::{convert, domains, enums, wire_types};
 use crate::names::QualifiedName;
-use crate::parse::NO_TIMETZ;
 use crate::user_types::UserTypes;
 
 /// Metadata key for the modifier of a type, such as the length in `VARCHAR(3)`.
@@ -133,12 +133,7 @@ impl TypePlanner for TypeNames {
                     &digits.to_string(),
                 )));
             }
-            Sql::Time(_, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
-                return plan_err!("{NO_TIMETZ}");
-            }
-            Sql::Time(Some(digits), _) => {
-                return Ok(Some(with_modifier(DataType::Time, &digits.to_string())));
-            }
+            Sql::Time(digits, zone) => return Ok(Some(time_type(*digits, *zone))),
             Sql::Interval {
                 fields: None,
                 precision: Some(digits),
@@ -152,7 +147,6 @@ impl TypePlanner for TypeNames {
             Sql::Timestamp(None, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz)
             | Sql::Datetime(None) => DataType::DateTime,
             Sql::Timestamp(None, _) => DataType::Timestamp,
-            Sql::Time(None, _) => DataType::Time,
             Sql::Float(ExactNumberInfo::None) => {
                 return Ok(Some(Arc::new(convert::float("", true))));
             }
@@ -213,6 +207,18 @@ fn declared(column: &Column) -> FieldRef {
         _ => return Arc::new(field),
     };
     modified(field, &modifier)
+}
+
+/// Returns the type TIME, with or without a time zone.
+fn time_type(digits: Option<u64>, zone: TimezoneInfo) -> FieldRef {
+    let time = match zone {
+        TimezoneInfo::WithTimeZone | TimezoneInfo::Tz => TIMETZ,
+        TimezoneInfo::None | TimezoneInfo::WithoutTimeZone => DataType::Time,
+    };
+    match digits {
+        Some(digits) => with_modifier(time, &digits.to_string()),
+        None => Arc::new(convert::field("", time, true)),
+    }
 }
 
 /// Returns the type INTERVAL with fields, such as `DAY TO SECOND(3)`.

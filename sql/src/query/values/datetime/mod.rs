@@ -5,7 +5,7 @@
 //! - For other texts, [`fields`] splits them, [`words`] finds the meaning of names, and [`parts`]
 //!   determines which field is the day, the month, the year and the time.
 //! - [`zones`] finds time zones, [`infinite`] has infinite dates and times, and [`invalid`] has the
-//!   errors.
+//!   errors. [`time_tz`] has the values of TIME WITH TIME ZONE.
 //!
 //! A text without a zone is in the time zone of the session, see [`crate::time_zone`]. TIME ignores
 //! the zone in a text, and so do TIMESTAMP and DATE for PostgreSQL clients. Otherwise the text is
@@ -16,6 +16,7 @@ pub mod infinite;
 mod invalid;
 pub mod iso;
 mod parts;
+pub mod time_tz;
 mod words;
 pub mod zones;
 
@@ -28,6 +29,7 @@ use types::value::{DataType, Value};
 
 pub use invalid::Invalid;
 use parts::Parts;
+use time_tz::TIMETZ;
 pub use words::is_relative;
 
 use crate::time_zone;
@@ -42,14 +44,17 @@ pub const FIRST_INSTANT: i64 = FIRST_DAY * MICROS_PER_DAY;
 pub fn is_time(of: DataType) -> bool {
     matches!(
         of,
-        DataType::Timestamp | DataType::DateTime | DataType::Date | DataType::Time
+        DataType::Timestamp | DataType::DateTime | DataType::Date | DataType::Time | TIMETZ
     )
 }
 
-/// Parses a text as a TIMESTAMP, DATETIME, DATE or TIME. `now` is the time to which texts such as
-/// `today` refer. Without it, they are refused.
+/// Parses a text as a TIMESTAMP, DATETIME, DATE, TIME or TIMETZ. `now` is the time to which texts
+/// such as `today` refer. Without it, they are refused.
 pub fn parse(text: &str, to: DataType, now: Option<WallTimeUs>) -> Result<Value, Invalid> {
     let text = text.trim();
+    if to == TIMETZ {
+        return time_tz::parse(text, now);
+    }
     if let Some(value) = infinite::parse(text, to) {
         return Ok(value);
     }

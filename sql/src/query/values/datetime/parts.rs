@@ -36,6 +36,8 @@ pub struct Parts {
     is_day_of_year: bool,
     /// True if the text contains the name of the month.
     has_month_name: bool,
+    /// True if the zone is an abbreviation such as `PST`.
+    has_abbreviation: bool,
     /// True if the year has one or two digits.
     has_short_year: bool,
     /// True if the year comes from a Julian day or from a word such as `today`. It needs no
@@ -91,7 +93,8 @@ impl Parts {
             parts.date()?;
         }
         // The offset of a named zone depends on the date.
-        let is_complete = has_date || !matches!(parts.zone, Some(Zone::Named(_)));
+        let is_complete =
+            has_date || parts.has_abbreviation || !matches!(parts.zone, Some(Zone::Named(_)));
         match parts.clock.is_some() && is_complete {
             true => Ok(parts),
             false => Err(Invalid::Syntax),
@@ -147,7 +150,8 @@ impl Parts {
         }
     }
 
-    fn has_date(&self) -> bool {
+    /// Returns true if the text contains a whole date.
+    pub fn has_date(&self) -> bool {
         self.year.is_some() && self.month.is_some() && self.day.is_some()
     }
 
@@ -202,8 +206,8 @@ impl Parts {
 
     fn add_word(&mut self, text: &str) -> Result<()> {
         if let Some(zone) = zones::abbreviation(text) {
-            // TIME ignores the zone. One of the time zone database would need a date.
-            return set(&mut self.zone, if self.is_time { UTC } else { zone });
+            self.has_abbreviation = true;
+            return set(&mut self.zone, zone);
         }
         let Some(word) = words::find(text) else {
             let zone = zones::named(text).ok_or(Invalid::Syntax)?;

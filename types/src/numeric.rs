@@ -7,13 +7,41 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::NUMERIC_DIGITS_MAX;
 
-/// The precision and scale of a NUMERIC(p, s) that has too many digits for a DECIMAL.
+/// The precision and scale of a NUMERIC(p, s) that a DECIMAL cannot represent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Digits {
     /// Total number of digits, at most [`NUMERIC_DIGITS_MAX`].
     pub precision: u16,
-    /// Number of digits after the decimal point, 0 to `precision`.
-    pub scale: u16,
+    /// Number of digits after the decimal point, at most [`NUMERIC_DIGITS_MAX`]. With a scale of
+    /// -3, values are rounded to thousands.
+    pub scale: i16,
+}
+
+impl Digits {
+    /// Returns the precision and scale of a NUMERIC(p, s).
+    ///
+    /// # Errors
+    /// Returns PostgreSQL's message if one of them is out of range.
+    pub fn new(precision: u64, scale: i64) -> Result<Digits, String> {
+        let most = NUMERIC_DIGITS_MAX;
+        let fits = |digits: u16| usize::from(digits) <= most;
+        let Some(precision) = u16::try_from(precision).ok().filter(|p| *p > 0 && fits(*p)) else {
+            return Err(format!(
+                "NUMERIC precision {precision} must be between 1 and {most}"
+            ));
+        };
+        match i16::try_from(scale) {
+            Ok(scale) if fits(scale.unsigned_abs()) => Ok(Digits { precision, scale }),
+            _ => Err(format!(
+                "NUMERIC scale {scale} must be between -{most} and {most}"
+            )),
+        }
+    }
+
+    /// Returns true if the scale is between 0 and the precision.
+    pub fn is_plain(self) -> bool {
+        u16::try_from(self.scale).is_ok_and(|scale| scale <= self.precision)
+    }
 }
 
 /// A decimal number with at most [`NUMERIC_DIGITS_MAX`] digits before the decimal point, and as

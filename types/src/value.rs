@@ -21,6 +21,8 @@ pub const INTERVAL_VERSION: u32 = 8;
 const INFINITY_VERSION: u32 = 8;
 /// The first version of apply whose builds know arrays with several dimensions.
 pub const DIMENSIONS_VERSION: u32 = 9;
+/// The first version of apply whose builds know a scale below 0 or above the precision.
+const ANY_SCALE_VERSION: u32 = 10;
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -338,6 +340,7 @@ impl DataType {
             | DataType::Json
             | DataType::Bytes
             | DataType::File => 1,
+            DataType::Numeric(Some(digits)) if !digits.is_plain() => ANY_SCALE_VERSION,
             DataType::Enum | DataType::Numeric(_) => 7,
             DataType::Interval => INTERVAL_VERSION,
             DataType::Array(of) => {

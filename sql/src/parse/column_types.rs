@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::tokenizer::Token;
 use types::Result;
-use types::limits::{ARRAY_DIMENSIONS_MAX, NUMERIC_DIGITS_MAX};
+use types::limits::ARRAY_DIMENSIONS_MAX;
 use types::numeric::Digits;
 use types::schema::{SECOND_DIGITS_MAX, TEXT_LENGTH_MAX, TextLength};
 use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType};
@@ -291,33 +291,26 @@ fn float(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     }
 }
 
-/// Parses `(precision)` or `(precision, scale)`. Without them, or with more digits than a DECIMAL
+/// Parses `(precision)` or `(precision, scale)`. Without them, or with digits that no DECIMAL
 /// has, the type is NUMERIC.
 fn decimal(tokens: &mut Tokens<'_>) -> Result<DataType> {
     let at = tokens.location();
     if !tokens.take(&Token::LParen) {
         return Ok(DataType::Numeric(None));
     }
-    let precision: u16 = tokens.number("a precision")?;
-    let scale: u16 = match tokens.take(&Token::Comma) {
-        true => tokens.number("a scale")?,
+    let precision: u32 = tokens.number("a precision")?;
+    let scale = match tokens.take(&Token::Comma) {
+        true if tokens.take(&Token::Minus) => -i64::from(tokens.number::<u32>("a scale")?),
+        true => i64::from(tokens.number::<u32>("a scale")?),
         false => 0,
     };
     tokens.expect(&Token::RParen)?;
-    if precision == 0 || usize::from(precision) > NUMERIC_DIGITS_MAX {
-        let message =
-            format!("NUMERIC precision {precision} must be between 1 and {NUMERIC_DIGITS_MAX}");
-        return Err(invalid(&message, at));
-    }
-    if scale > precision {
-        let message = format!("NUMERIC scale {scale} must be between 0 and precision {precision}");
-        return Err(invalid(&message, at));
-    }
+    let digits = Digits::new(precision.into(), scale).map_err(|message| invalid(&message, at))?;
     Ok(match (u8::try_from(precision), u8::try_from(scale)) {
-        (Ok(precision @ ..=DECIMAL_PRECISION_MAX), Ok(scale)) => {
+        (Ok(precision @ ..=DECIMAL_PRECISION_MAX), Ok(scale)) if digits.is_plain() => {
             DataType::Decimal { precision, scale }
         }
-        _ => DataType::Numeric(Some(Digits { precision, scale })),
+        _ => DataType::Numeric(Some(digits)),
     })
 }
 

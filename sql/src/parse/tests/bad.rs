@@ -114,9 +114,9 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
         "precision 1001 must be between 1 and 1000",
     ),
     (
-        "CREATE TABLE t (a DECIMAL(5,6))",
+        "CREATE TABLE t (a DECIMAL(5,1001))",
         (1, 26),
-        "scale 6 must be between 0 and precision 5",
+        "scale 1001 must be between -1000 and 1000",
     ),
     (
         "CREATE TABLE t (a TIMESTAMP(3)[])",

@@ -205,7 +205,9 @@ pub fn format(oid: i64, modifier: Option<i64>) -> String {
         ("bpchar" | "varchar", Some(length @ 4..)) => format!("{name}({})", length - 4),
         ("numeric", Some(modifier @ 4..)) => {
             let digits = modifier - 4;
-            format!("{name}({},{})", (digits >> 16) & 0xffff, digits & 0xffff)
+            // Extend the sign of the scale.
+            let scale = ((digits & NUMERIC_SCALE) ^ 0x400) - 0x400;
+            format!("{name}({},{scale})", (digits >> 16) & 0xffff)
         }
         ("time" | "timetz" | "timestamp" | "timestamptz", Some(digits @ 0..)) => {
             let (word, zone) = name.split_once(' ').unwrap_or((name, ""));
@@ -219,6 +221,8 @@ pub fn format(oid: i64, modifier: Option<i64>) -> String {
     }
 }
 
+/// The part of the modifier of NUMERIC(p, s) that contains s, as a signed number.
+const NUMERIC_SCALE: i64 = 0x7ff;
 /// The part of the modifier of INTERVAL(n) that contains n.
 pub const INTERVAL_PRECISION: i64 = 0xffff;
 /// The part of the modifier of INTERVAL(n) that contains the allowed fields. This value allows all
@@ -262,7 +266,10 @@ pub fn of(data_type: DataType) -> (u32, i64) {
         }
         _ => return (data_type.name().oid, -1),
     };
-    (data_type.name().oid, ((precision << 16) | scale) + 4)
+    (
+        data_type.name().oid,
+        ((precision << 16) | (scale & NUMERIC_SCALE)) + 4,
+    )
 }
 
 /// Returns the object id of the type of a result column or an expression.

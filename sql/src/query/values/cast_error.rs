@@ -134,11 +134,14 @@ pub fn out_of_range(to: DataType) -> Error {
              decimal point",
             precision - scale
         ),
-        DataType::Numeric(Some(Digits { precision, scale })) => format!(
-            "numeric field overflow: NUMERIC({precision},{scale}) allows {} digits before the \
-             decimal point",
-            precision - scale
-        ),
+        DataType::Numeric(Some(Digits { precision, scale })) => {
+            match i32::from(precision) - i32::from(scale) {
+                digits @ 0.. => format!(
+                    "numeric field overflow: {to} allows {digits} digits before the decimal point"
+                ),
+                power => format!("numeric field overflow: {to} allows values below 10^{power}"),
+            }
+        }
         DataType::Numeric(None) => format!(
             "value overflows numeric format, which has at most {NUMERIC_DIGITS_MAX} digits on each \
              side of the decimal point"

@@ -66,11 +66,10 @@ pub fn with_digits(number: &Numeric, digits: Digits) -> Option<Numeric> {
     }
     let scale = i64::from(digits.scale);
     let rounded = to_big(number)?.with_scale_round(scale, RoundingMode::HalfUp);
-    let rounded = from_big(&rounded).ok()?;
-    let whole = rounded.as_str().trim_start_matches('-');
-    let whole = whole.split_once('.').map_or(whole, |(whole, _)| whole);
-    let count = whole.trim_start_matches('0').len();
-    (count <= usize::from(digits.precision - digits.scale)).then_some(rounded)
+    if rounded.digits() > u64::from(digits.precision) {
+        return None;
+    }
+    from_big(&rounded.with_scale(scale.max(0))).ok()
 }
 
 /// Parses `[+-]digits[.digits][e[+-]digits]` and returns the unscaled value of a DECIMAL with this

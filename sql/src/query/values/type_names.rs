@@ -9,7 +9,6 @@ use datafusion::logical_expr::planner::TypePlanner;
 use datafusion::sql::sqlparser::ast::{
     CharacterLength, DataType as Sql, ExactNumberInfo, IntervalFields, ObjectName, TimezoneInfo,
 };
-use types::limits::NUMERIC_DIGITS_MAX;
 use types::numeric::Digits;
 use types::schema::{Column, TEXT_LENGTH_MAX, TextLength};
 use types::user_type::UserType;
@@ -65,7 +64,7 @@ pub enum Modifier {
     /// The maximum number of characters in `VARCHAR(n)` and `CHAR(n)`, or the number of decimal
     /// places of a second in `TIMESTAMP(n)`, `TIME(n)` and `INTERVAL(n)`.
     Length(u64),
-    /// The precision and scale of a NUMERIC that has too many digits for a DECIMAL.
+    /// The precision and scale of a NUMERIC that a DECIMAL cannot represent.
     Digits(Digits),
     /// JSONB, which is JSON in PostgreSQL's format. Names in an object are unique.
     Jsonb,
@@ -247,20 +246,9 @@ fn numeric_type(digits: ExactNumberInfo) -> Result<Option<FieldRef>> {
         ExactNumberInfo::Precision(precision) => (precision, 0),
         ExactNumberInfo::PrecisionAndScale(precision, scale) => (precision, scale),
     };
-    if precision <= DECIMAL_PRECISION_MAX.into() {
-        return Ok(None);
-    }
-    let most = u64::try_from(NUMERIC_DIGITS_MAX).unwrap_or(u64::MAX);
-    if precision > most {
-        return plan_err!("NUMERIC precision {precision} must be between 1 and {most}");
-    }
-    match u64::try_from(scale) {
-        Ok(scale) if scale <= precision => Ok(Some(with_modifier(
-            numeric,
-            &format!("{precision},{scale}"),
-        ))),
-        _ => plan_err!("NUMERIC scale {scale} must be between 0 and precision {precision}"),
-    }
+    let digits = Digits::new(precision, scale).map_err(DataFusionError::Plan)?;
+    let is_decimal = digits.is_plain() && digits.precision <= u16::from(DECIMAL_PRECISION_MAX);
+    Ok((!is_decimal).then(|| with_modifier(numeric, &format!("{precision},{scale}"))))
 }
 
 /// Returns the type CHAR(n). Without a length it is CHAR(1).

@@ -28,6 +28,7 @@ mod math;
 mod number_format;
 mod number_forms;
 mod numeric;
+mod numeric_series;
 mod overlaps;
 mod parse_time;
 mod patterns;

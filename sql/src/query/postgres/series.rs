@@ -25,10 +25,11 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
 use super::by_row::type_name;
 use super::errors::{external, failed};
+use super::numeric_series;
 use crate::query::limits::bounded;
 use crate::query::values::datetime::zones::{UTC, Zone};
 use crate::query::values::interval::{self, is_interval};
-use crate::query::values::{convert, lists, wire_types};
+use crate::query::values::{convert, lists, numerics, wire_types};
 use crate::{time_zone, work};
 
 /// The function that returns `generate_series(first, last, step)` as a list.
@@ -78,6 +79,9 @@ impl ScalarUDFImpl for Lists {
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         if self.name != SERIES {
+            return Ok(given.to_vec());
+        }
+        if matches!(given.len(), 2 | 3) && given.iter().all(numerics::is_numeric) {
             return Ok(given.to_vec());
         }
         let is_whole = |of: &ArrowType| of.is_integer() || of.is_null();
@@ -171,6 +175,9 @@ impl ScalarUDFImpl for Lists {
         let ArrowType::List(item) = args.return_field.data_type() else {
             return internal_err!("{} must return a list", self.name);
         };
+        if numerics::is_numeric(item.data_type()) {
+            return result(Arc::new(numeric_series::lists(&arrays, item)?), is_constant);
+        }
         let mut values = Vec::new();
         let mut lengths = Vec::with_capacity(rows);
         let mut valid = Vec::with_capacity(rows);
@@ -197,10 +204,7 @@ impl ScalarUDFImpl for Lists {
             values,
             Some(NullBuffer::from(valid)),
         )?;
-        Ok(match is_constant {
-            true => ColumnarValue::Scalar(ScalarValue::try_from_array(&lists, 0)?),
-            false => ColumnarValue::Array(Arc::new(lists)),
-        })
+        result(Arc::new(lists), is_constant)
     }
 }
 
@@ -303,6 +307,11 @@ fn or_empty(arrays: &[ArrayRef], is_constant: bool) -> Result<ColumnarValue> {
         }
         _ => Arc::clone(array),
     };
+    result(array, is_constant)
+}
+
+/// Returns the lists of all rows, or the only one if all arguments are constants.
+fn result(array: ArrayRef, is_constant: bool) -> Result<ColumnarValue> {
     Ok(match is_constant {
         true => ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?),
         false => ColumnarValue::Array(array),

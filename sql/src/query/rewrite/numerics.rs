@@ -9,7 +9,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, plan_err};
 use datafusion::logical_expr::expr::{
-    AggregateFunction, AggregateFunctionParams, ScalarFunction, Sort,
+    AggregateFunction, AggregateFunctionParams, Cast, ScalarFunction, Sort,
 };
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
@@ -26,10 +26,10 @@ use super::operators;
 use crate::query::expr_types::ExprTypes;
 use crate::query::functions::lenient::OF_PAIRS;
 use crate::query::functions::totals;
-use crate::query::postgres::{MINUS, NUMERIC_KEY, RANGE_KEY, type_name};
+use crate::query::postgres::{MINUS, NUMERIC_KEY, RANGE_KEY, SERIES, type_name};
 use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
 use crate::query::values::interval::is_interval;
-use crate::query::values::numerics;
+use crate::query::values::{convert, numerics};
 
 /// An extension of DataFusion's planner, which itself cannot determine the types of expressions
 /// with NUMERICs.
@@ -368,7 +368,9 @@ impl ExprPlanner for NumericSyntax {
         if func.name() == "coalesce" {
             args = comparable::keep_digits(args, schema);
         }
-        if let (name @ ("power" | "encode"), [first, second]) = (func.name(), args.as_slice()) {
+        if let (name @ ("power" | "div" | "encode"), [first, second]) =
+            (func.name(), args.as_slice())
+        {
             args = typed_literals(name, [first, second], schema).into();
         }
         if let ("round" | "trunc", [number, places]) = (func.name(), args.as_mut_slice())
@@ -377,6 +379,9 @@ impl ExprPlanner for NumericSyntax {
         {
             // All values of a DECIMAL have the same number of places.
             *number = to_type(std::mem::take(number), DataType::Numeric(None));
+        }
+        if func.name() == SERIES {
+            args = series_of_numerics(args, schema);
         }
         if func.name() == "nullif" {
             args = promoted(args, schema);
@@ -398,6 +403,29 @@ impl ExprPlanner for NumericSyntax {
         }
         Ok(PlannerResult::Original(RawScalarExpr { func, args }))
     }
+}
+
+/// Converts the arguments of `generate_series` to NUMERIC if one of them is a NUMERIC or DECIMAL,
+/// and the others are integers or literals.
+fn series_of_numerics(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
+    let is_fractional = |arg: &Expr| {
+        let of = arg.get_type(schema);
+        of.is_ok_and(|of| of.is_decimal() || numerics::is_numeric(&of))
+    };
+    let is_converted = |arg: &Expr| {
+        let of = arg.get_type(schema);
+        is_text_literal(arg) || of.is_ok_and(|of| of.is_integer() || of.is_null())
+    };
+    let fits = |arg: &Expr| is_fractional(arg) || is_converted(arg);
+    if !args.iter().any(is_fractional) || !args.iter().all(fits) {
+        return args;
+    }
+    let to = Arc::new(convert::field("", DataType::Numeric(None), true));
+    let converted = args.into_iter().map(|arg| match is_numeric(&arg, schema) {
+        true => arg,
+        false => Expr::Cast(Cast::new_from_field(Box::new(arg), Arc::clone(&to))),
+    });
+    converted.collect()
 }
 
 /// Converts the first argument of NULLIF to the type in which `=` compares it with the second one.
@@ -423,8 +451,8 @@ fn promoted(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     vec![first, second.clone()]
 }
 
-/// Gives string literals among the arguments of `power` and `encode` the types that they have in
-/// PostgreSQL, as in `power(x, '2')`.
+/// Gives string literals among the arguments of `power`, `div` and `encode` the types that they
+/// have in PostgreSQL, as in `power(x, '2')`.
 fn typed_literals(function: &str, args: [&Expr; 2], schema: &DFSchema) -> [Expr; 2] {
     let typed = |expr: &Expr, to: Option<DataType>| match to {
         Some(to) if is_text_literal(expr) => to_type(expr.clone(), to),
@@ -437,6 +465,7 @@ fn typed_literals(function: &str, args: [&Expr; 2], schema: &DFSchema) -> [Expr;
     };
     let [first, second] = args;
     match function {
+        "div" => args.map(|arg| typed(arg, Some(DataType::Numeric(None)))),
         "power" => [typed(first, beside(second)), typed(second, beside(first))],
         _ => [typed(first, Some(DataType::Bytes)), second.clone()],
     }

@@ -152,25 +152,6 @@ const FUNCTIONS: &[Function] = &[
             interval_math::make(parts).map(Datum::Interval)
         },
     ),
-    // Returns the first argument of `date_bin`, or an error unless it is a positive interval
-    // without months.
-    function(
-        "$interval_stride",
-        &[Kind::Interval],
-        Kind::Interval,
-        |args| {
-            let stride = interval_at(args, 0);
-            if stride.months != 0 {
-                let message =
-                    "timestamps cannot be binned into intervals containing months or years";
-                return Err(failed(message));
-            }
-            match stride.length() > 0 {
-                true => Ok(Datum::Interval(stride)),
-                false => Err(failed("stride must be greater than zero")),
-            }
-        },
-    ),
     // Returns a number with the same order as the interval. Comparisons use it.
     function("$interval_key", &[Kind::Interval], Kind::Key, |args| {
         Ok(Datum::Key(interval_at(args, 0).length()))

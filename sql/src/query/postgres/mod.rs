@@ -7,6 +7,7 @@ mod any_types;
 mod arrays;
 mod by_row;
 mod bytes;
+mod date_bin;
 mod dates;
 mod decimal_math;
 mod difference;
@@ -85,7 +86,7 @@ pub use shown_text::shown_text;
 const VARIADIC: &str = "$variadic_";
 
 /// All overloads of all functions.
-const FUNCTIONS: [&[Function]; 19] = [
+const FUNCTIONS: [&[Function]; 20] = [
     // These come before the functions of DOUBLE, which accept DECIMALs too.
     powers::FUNCTIONS,
     math::FUNCTIONS,
@@ -98,6 +99,7 @@ const FUNCTIONS: [&[Function]; 19] = [
     encoding::FUNCTIONS,
     bytes::FUNCTIONS,
     dates::FUNCTIONS,
+    date_bin::FUNCTIONS,
     time_tz::FUNCTIONS,
     extract::FUNCTIONS,
     time_format::FUNCTIONS,
@@ -145,9 +147,10 @@ pub const HIDDEN_ALIASES: [&str; 1] = ["date_format"];
 
 /// Functions that must not call DataFusion's function for arguments that they do not accept,
 /// because its results would be wrong.
-const ONLY_OURS: [&str; 7] = [
+const ONLY_OURS: [&str; 8] = [
     "to_char",
     "timezone",
+    "date_bin",
     "encode",
     "regexp_count",
     "regexp_instr",
@@ -230,12 +233,6 @@ pub fn to_jsonb(json: &str) -> types::Result<String> {
 /// As [`to_jsonb`].
 pub fn json_key(json: &str) -> types::Result<String> {
     json::sort_key(&json::Json::parse(json)?)
-}
-
-/// Adds a check to the first argument of `date_bin`: it must be a positive interval without months.
-pub fn interval_stride(interval: Expr) -> Option<Expr> {
-    let function = intervals::udf("$interval_stride")?;
-    Some(function.call(vec![interval]))
 }
 
 /// Returns an expression for a number with the same order as an interval.

@@ -3,17 +3,15 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef, IntervalUnit};
+use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::{DFSchema, Result, plan_err};
-use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 use types::value::DataType;
 
 use super::{conversion, whole_literals};
 use crate::query::expr_types::ExprTypes;
-use crate::query::postgres::{Arg, ByRow, finite, interval_stride, midnight, type_name};
-use crate::query::values::interval::is_interval;
+use crate::query::postgres::{Arg, ByRow, finite, midnight, type_name};
 use crate::query::values::{convert, enums, numerics};
 use crate::time_zone;
 
@@ -33,8 +31,7 @@ const OF_BYTES: [&str; 9] = [
 
 /// Functions of DataFusion that treat infinite times as ordinary numbers, and would return a wrong
 /// result for them.
-const OF_FINITE_TIMES: [&str; 7] = [
-    "date_bin",
+const OF_FINITE_TIMES: [&str; 6] = [
     "to_local_time",
     "to_timestamp_micros",
     "to_timestamp_millis",
@@ -99,7 +96,7 @@ pub fn with_times(name: &str, args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     args.into_iter().map(converted).collect()
 }
 
-/// If one argument of `age` or `date_bin` is a DATETIME, converts the other times to the same type.
+/// If one argument of `age` is a DATETIME, converts the other times to the same type.
 /// DataFusion would mix times in UTC with local times. This makes no difference if the time zone of
 /// the session is UTC.
 pub fn with_zone(name: &str, args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
@@ -107,33 +104,13 @@ pub fn with_zone(name: &str, args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
         let of = arg.get_type(schema);
         of.is_ok_and(|of| convert::is_instant(&of))
     };
-    if time_zone::is_utc() || !args.iter().any(is_instant) {
+    if name != "age" || time_zone::is_utc() || !args.iter().any(is_instant) {
         return args;
     }
     let instant = |arg| conversion::to_type(arg, DataType::DateTime);
-    let converted = |(at, arg): (usize, Expr)| match name {
-        // `age` counts months and days of local time.
-        "age" => conversion::to_type(instant(arg), DataType::Timestamp),
-        "date_bin" if at > 0 => instant(arg),
-        _ => arg,
-    };
-    args.into_iter().enumerate().map(converted).collect()
-}
-
-/// Checks the interval among the arguments of `date_bin`. DataFusion also accepts months, and
-/// returns other results than PostgreSQL for negative intervals.
-pub fn with_stride(mut args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
-    if let Some(first) = args.first_mut()
-        && let Ok(of) = first.get_type(schema)
-        && (is_interval(&of) || of.is_string())
-    {
-        let interval = ArrowType::Interval(IntervalUnit::MonthDayNano);
-        let stride = Expr::Cast(Cast::new(Box::new(first.clone()), interval));
-        if let Some(checked) = interval_stride(stride) {
-            *first = checked;
-        }
-    }
-    args
+    // `age` counts months and days of local time.
+    let local = |arg| conversion::to_type(instant(arg), DataType::Timestamp);
+    args.into_iter().map(local).collect()
 }
 
 /// Converts the arguments of one of our functions: DECIMAL to DOUBLE, INT literals to BIGINT, and

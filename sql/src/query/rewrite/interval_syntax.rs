@@ -83,6 +83,9 @@ impl ExprPlanner for IntervalSyntax {
         if matches!(func.name(), "age" | postgres::SERIES) {
             type_times(func.name(), &mut args, schema);
         }
+        if func.name() == "date_bin" {
+            type_bins(&mut args, schema);
+        }
         Ok(PlannerResult::Original(RawScalarExpr { func, args }))
     }
 
@@ -106,6 +109,23 @@ fn type_times(name: &str, args: &mut [Expr], schema: &DFSchema) {
     for arg in args.iter_mut().take(2).filter(|arg| is_text_literal(arg)) {
         let to = Arc::new(convert::field("", time, true));
         *arg = Expr::Cast(Cast::new_from_field(Box::new(std::mem::take(arg)), to));
+    }
+}
+
+/// Converts both times of `date_bin` to one type, and a literal before them to an interval.
+fn type_bins(args: &mut [Expr], schema: &DFSchema) {
+    let types = args
+        .iter()
+        .map(|arg| arg.get_type(schema).unwrap_or(ArrowType::Null));
+    let types: Vec<ArrowType> = types.collect();
+    let time = comparable::common_time(&types).unwrap_or(DataType::DateTime);
+    for (at, (arg, given)) in args.iter_mut().zip(&types).enumerate() {
+        let to = if at == 0 { DataType::Interval } else { time };
+        let is_time = at > 0 && matches!(given, ArrowType::Timestamp(..) | ArrowType::Date32);
+        if is_time || given.is_null() || is_text_literal(arg) {
+            let to = Arc::new(convert::field("", to, true));
+            *arg = Expr::Cast(Cast::new_from_field(Box::new(std::mem::take(arg)), to));
+        }
     }
 }
 

@@ -605,10 +605,6 @@ fn convert_arguments(function: ScalarFunction, schema: &DFSchema) -> Result<Scal
     }
     let args = arguments::as_taken(&func, args, schema)?;
     let args = arguments::with_times(func.name(), args, schema);
-    let args = match func.name() {
-        "date_bin" => arguments::with_stride(args, schema),
-        _ => args,
-    };
     let args = arguments::with_zone(func.name(), args, schema);
     Ok(ScalarFunction { func, args })
 }

@@ -5,6 +5,8 @@ use types::value::{DataType, Value};
 
 use super::by_row::{Arg, Function, Returns};
 use super::errors::failed;
+use super::patterns::{is_like, like};
+use crate::query::values::cast;
 
 const fn function(
     name: &'static str,
@@ -72,6 +74,16 @@ pub const FUNCTIONS: &[Function] = &[
         }
         Ok(Value::Bytes(changed))
     }),
+    function("$is_like", &[B, B], DataType::Boolean, |args| {
+        is_like(&letters(bytes(args, 0)), &letters(bytes(args, 1))).map(Value::Boolean)
+    }),
+    function("$like", &[B, B], DataType::Bytes, |args| {
+        with_backslashes(bytes(args, 0), bytes(args, 1))
+    }),
+    function("$like", &[B, Arg::Text], DataType::Bytes, |args| {
+        let escape = cast::cast(args[1].clone(), DataType::Bytes)?;
+        with_backslashes(bytes(args, 0), bytes(&[escape], 0))
+    }),
     function("bit_count", &[B], DataType::BigInt, |args| {
         let ones = bytes(args, 0)
             .iter()
@@ -85,6 +97,20 @@ fn bytes(args: &[Value], at: usize) -> &[u8] {
         Some(Value::Bytes(bytes)) => bytes,
         _ => &[],
     }
+}
+
+/// Returns a text with one character for each byte, so that LIKE can match it.
+fn letters(bytes: &[u8]) -> String {
+    bytes.iter().copied().map(char::from).collect()
+}
+
+/// Returns the same pattern of LIKE with a backslash as its escape character.
+fn with_backslashes(pattern: &[u8], escape: &[u8]) -> Result<Value> {
+    let pattern = like(&letters(pattern), &letters(escape))?;
+    let bytes = pattern
+        .chars()
+        .filter_map(|letter| u8::try_from(letter).ok());
+    Ok(Value::Bytes(bytes.collect()))
 }
 
 fn number(args: &[Value], at: usize) -> i64 {

@@ -9,7 +9,8 @@ use super::errors::failed;
 
 const DOUBLE: Returns = Returns::Always(DataType::Double);
 
-const fn double_function(name: &'static str, call: fn(&[Value]) -> Result<Value>) -> Function {
+/// Returns a function that takes one DOUBLE and returns one.
+pub const fn double_function(name: &'static str, call: fn(&[Value]) -> Result<Value>) -> Function {
     Function {
         name,
         args: &[Arg::Double],
@@ -116,7 +117,7 @@ pub fn width_bucket(args: &[Value]) -> Result<Value> {
 }
 
 /// Returns an argument of type DOUBLE.
-fn double(args: &[Value], at: usize) -> f64 {
+pub fn double(args: &[Value], at: usize) -> f64 {
     match args.get(at) {
         Some(Value::Double(v)) => *v,
         Some(Value::Float(v)) => f64::from(*v),

@@ -10,6 +10,7 @@ mod bytes;
 mod date_bin;
 mod dates;
 mod decimal_math;
+mod degrees;
 mod difference;
 mod dimensions;
 mod encoding;
@@ -42,6 +43,7 @@ mod regex_lists;
 mod regex_scan;
 mod regex_simulation;
 mod regex_syntax;
+mod send;
 mod series;
 mod shift;
 mod shown_text;
@@ -86,10 +88,12 @@ pub use shown_text::shown_text;
 const VARIADIC: &str = "$variadic_";
 
 /// All overloads of all functions.
-const FUNCTIONS: [&[Function]; 20] = [
+const FUNCTIONS: [&[Function]; 22] = [
     // These come before the functions of DOUBLE, which accept DECIMALs too.
     powers::FUNCTIONS,
     math::FUNCTIONS,
+    degrees::FUNCTIONS,
+    send::FUNCTIONS,
     numeric::FUNCTIONS,
     exact::FUNCTIONS,
     text::FUNCTIONS,

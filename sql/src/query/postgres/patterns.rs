@@ -87,7 +87,7 @@ pub fn is_simple(pattern: &str) -> bool {
 ///
 /// # Errors
 /// Those of [`work::step`].
-fn is_like(text: &str, pattern: &str) -> Result<bool> {
+pub fn is_like(text: &str, pattern: &str) -> Result<bool> {
     let (mut text, mut pattern) = (text.chars(), pattern.chars());
     // The text and the pattern after the last `%`, if that matches as little as possible.
     let mut last: Option<(Chars<'_>, Chars<'_>)> = None;
@@ -187,7 +187,7 @@ fn similar(pattern: &str, escape: Option<&str>) -> Result<String> {
 }
 
 /// Returns the same pattern of LIKE with a backslash as its escape character.
-fn like(pattern: &str, escape: &str) -> Result<String> {
+pub fn like(pattern: &str, escape: &str) -> Result<String> {
     let mut escapes = escape.chars();
     let escape = escapes.next();
     if escapes.next().is_some() {

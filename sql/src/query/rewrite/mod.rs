@@ -178,11 +178,7 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
         }
         Expr::InList(list) => rewrite_list(list, schema).map(Transformed::yes),
         Expr::Between(between) => rewrite_between(between, schema).map(Transformed::yes),
-        Expr::Like(mut like) => {
-            comparable::check_texts(&like.expr, "LIKE", &like.pattern, schema)?;
-            like.expr = Box::new(chars::padded(*like.expr, schema)?);
-            bounded_like(like).map(Transformed::yes)
-        }
+        Expr::Like(like) => rewrite_like(like, schema).map(Transformed::yes),
         Expr::Case(case) => {
             let case = Expr::Case(rewrite_case(case, schema)?);
             let case = kept_types::typed(case, schema);
@@ -437,7 +433,17 @@ fn rewrite_negative(inner: Expr, schema: &DFSchema) -> Result<Transformed<Expr>>
 }
 
 /// Replaces LIKE by a function, unless Arrow can match the pattern quickly.
-fn bounded_like(like: Like) -> Result<Expr> {
+fn rewrite_like(mut like: Like, schema: &DFSchema) -> Result<Expr> {
+    let of = [&like.expr, &like.pattern].map(|operand| Operand::of(operand, schema));
+    let is_of_bytes = !like.case_insensitive && of.iter().any(Operand::is_bytes);
+    if is_of_bytes {
+        comparable::check_operands(&like.expr, "LIKE", &like.pattern, schema)?;
+        *like.expr = operands::match_type(std::mem::take(&mut *like.expr), &of[1])?;
+        *like.pattern = operands::match_type(std::mem::take(&mut *like.pattern), &of[0])?;
+    } else {
+        comparable::check_texts(&like.expr, "LIKE", &like.pattern, schema)?;
+        *like.expr = chars::padded(std::mem::take(&mut *like.expr), schema)?;
+    }
     let is_simple = match &*like.pattern {
         Expr::Literal(literal, _) => {
             let pattern = literal.try_as_str().flatten();
@@ -445,7 +451,7 @@ fn bounded_like(like: Like) -> Result<Expr> {
         }
         _ => false,
     };
-    if is_simple {
+    if is_simple && !is_of_bytes {
         return Ok(Expr::Like(like));
     }
     let name = match like.case_insensitive {

@@ -450,8 +450,8 @@ pub fn to_interval(text: &str, last: Option<LastField>) -> Result<Interval> {
 /// Parses the same spellings of booleans as PostgreSQL.
 fn boolean(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
-        "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
-        "false" | "f" | "no" | "n" | "off" | "0" => Some(false),
+        "true" | "tru" | "tr" | "t" | "yes" | "ye" | "y" | "on" | "1" => Some(true),
+        "false" | "fals" | "fal" | "fa" | "f" | "no" | "n" | "off" | "of" | "0" => Some(false),
         _ => None,
     }
 }

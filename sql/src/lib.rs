@@ -29,6 +29,7 @@ pub mod shares;
 pub mod statement;
 pub mod temporary;
 pub mod time_zone;
+mod unicode_escapes;
 mod unsupported;
 pub mod uploads;
 pub mod user_types;

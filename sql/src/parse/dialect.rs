@@ -376,10 +376,6 @@ impl Dialect for BoundedDialect {
         self.postgres.prec_value(precedence)
     }
 
-    fn supports_unicode_string_literal(&self) -> bool {
-        true
-    }
-
     fn supports_string_escape_constant(&self) -> bool {
         true
     }

@@ -52,6 +52,7 @@ mod tokens;
 mod topics;
 mod transactions;
 mod truncate;
+mod unicode;
 mod users;
 mod views;
 mod with;

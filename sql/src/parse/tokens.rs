@@ -12,6 +12,7 @@ use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES};
 use types::{Error, ErrorCode, Result};
 
 use super::dialect::BoundedDialect;
+use super::unicode;
 use super::{depth, empty_lists, fetch, files, frames, json, lexical, locks, short_forms};
 use crate::names::QualifiedName;
 use crate::statement::{Given, param_number};
@@ -120,7 +121,9 @@ impl<'a> Tokens<'a> {
             .tokenize_with_location()
             .map_err(of_tokenizer)?;
         let tokens = files::with_plain_names(plain_user_functions(empty_lists::filled(tokens)));
-        let tokens = fetch::as_limit(json::operators(lexical::corrected(tokens)?));
+        let tokens = fetch::as_limit(json::operators(unicode::unescaped(lexical::corrected(
+            tokens,
+        )?)?));
         let tokens = lexical::substrings(locks::plain(tokens));
         let tokens = frames::plain_bounds(lexical::plain_sets(tokens));
         let tokens = lexical::join_names(short_forms::written_out(tokens));

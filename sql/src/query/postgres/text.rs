@@ -7,6 +7,7 @@ use types::value::{DataType, Value};
 
 use super::by_row::{Arg, Function, Returns};
 use super::errors::failed;
+use crate::unicode_escapes::unistr;
 
 const TEXT: Returns = Returns::Always(DataType::Text);
 
@@ -99,6 +100,9 @@ pub const FUNCTIONS: &[Function] = &[
     // DataFusion's function returns 'SS' for 'ß'.
     text_function("upper", &[Arg::Text], |args| {
         Ok(Value::Text(text(args, 0).chars().map(upper).collect()))
+    }),
+    text_function("unistr", &[Arg::Text], |args| {
+        unistr(text(args, 0)).map(Value::Text).map_err(failed)
     }),
     text_function("reverse", &[Arg::Text], |args| {
         Ok(Value::Text(text(args, 0).chars().rev().collect()))

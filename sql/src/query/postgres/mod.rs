@@ -40,6 +40,7 @@ mod records;
 mod regex;
 mod regex_groups;
 mod regex_lists;
+mod regex_options;
 mod regex_scan;
 mod regex_simulation;
 mod regex_syntax;

@@ -22,9 +22,10 @@ use types::{Error, Result};
 use super::by_row::{Arg, Function, Returns};
 use super::errors::failed;
 use super::regex_groups::Groups;
+use super::regex_options::Options;
 use super::regex_scan::{Scanner, whole_match};
 use super::regex_simulation::{Progress, Simulation, compile};
-use super::regex_syntax::{Options, Translated, refused, translate};
+use super::regex_syntax::{Translated, refused, translate};
 use crate::work;
 
 /// Maximum number of compiled regular expressions that a thread caches.

@@ -2,7 +2,7 @@
 
 use super::any_types::{AnyFunction, Made};
 use super::regex::{matches, options, split, text};
-use super::regex_syntax::Options;
+use super::regex_options::Options;
 
 const fn function(name: &'static str, result: Made) -> AnyFunction {
     AnyFunction {

@@ -539,7 +539,8 @@ fn prefix(text: &str, wanted: &str, ignores_case: bool) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::query::postgres::regex_syntax::{Options, translate};
+    use crate::query::postgres::regex_options::Options;
+    use crate::query::postgres::regex_syntax::translate;
 
     fn simulation(pattern: &str) -> Simulation {
         let translated = translate(pattern, Options::default()).unwrap();

@@ -12,6 +12,8 @@ use std::str::Chars;
 
 use types::{Error, ErrorCode, Result};
 
+use super::regex_options::Options;
+
 /// Maximum number of repetitions in `{m,n}`.
 const REPETITIONS_MAX: u32 = 255;
 /// Maximum number of nested parentheses. The `regex` crates have the same limit.
@@ -23,52 +25,6 @@ const CLASSES_MAX: usize = 1_000;
 pub const MARK_BYTES: [u8; 11] = [
     0xF5, 0xF6, 0xF7, 0xF8, 0xF9, 0xFA, 0xFB, 0xFC, 0xFD, 0xFE, 0xFF,
 ];
-
-/// The options of a regular expression. They come from an argument of the function, or from the
-/// start of the expression, as in `(?i)`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Options {
-    /// `i`: ignores case.
-    pub ignores_case: bool,
-    /// `p`: `.` and brackets such as `[^a]` do not match a newline.
-    pub stops_at_newline: bool,
-    /// `w`: `^` and `$` also match at each line. `n` stands for `p` and `w`.
-    pub by_line: bool,
-    /// `q`: the pattern is plain text.
-    pub is_literal: bool,
-    /// `g`: uses all matches instead of only the first one.
-    pub all: bool,
-}
-
-impl Options {
-    /// Adds the options with these letters.
-    ///
-    /// # Errors
-    /// Returns an error for a letter that is not an option in PostgreSQL, or that is not supported.
-    pub fn with(mut self, letters: &str) -> Result<Options> {
-        for letter in letters.chars() {
-            match letter {
-                'g' => self.all = true,
-                'i' => self.ignores_case = true,
-                'c' => self.ignores_case = false,
-                'm' | 'n' => (self.stops_at_newline, self.by_line) = (true, true),
-                'p' => (self.stops_at_newline, self.by_line) = (true, false),
-                's' => (self.stops_at_newline, self.by_line) = (false, false),
-                'w' => (self.stops_at_newline, self.by_line) = (false, true),
-                'q' => self.is_literal = true,
-                'e' | 't' => {}
-                'b' | 'x' => {
-                    return Err(invalid(format!("option \"{letter}\" is not supported")));
-                }
-                _ => {
-                    let message = format!("invalid regular expression option: \"{letter}\"");
-                    return Err(Error::new(ErrorCode::SqlExecutionError, message));
-                }
-            }
-        }
-        Ok(self)
-    }
-}
 
 /// The meaning of a byte of [`MARK_BYTES`] in a translated expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -274,7 +230,10 @@ struct Translator<'a> {
 impl Translator<'_> {
     fn all(&mut self) -> Result<()> {
         let mut repeatable = false;
-        while let Some(c) = self.rest.next() {
+        while let Some(c) = self.next_visible() {
+            if c == '{' {
+                self.options.skip_blanks(&mut self.rest);
+            }
             let is_count = c == '{' && self.rest.peek().is_some_and(char::is_ascii_digit);
             if is_count || matches!(c, '*' | '+' | '?') {
                 if !repeatable {
@@ -328,6 +287,12 @@ impl Translator<'_> {
         self.out.has_unclear_groups =
             both_kinds && self.out.is_complex && self.out.has_references();
         self.mark_repeated_groups()
+    }
+
+    /// Takes the next character, after white space and comments if the options allow them.
+    fn next_visible(&mut self) -> Option<char> {
+        self.options.skip_blanks(&mut self.rest);
+        self.rest.next()
     }
 
     /// Adds the quantifiers of the last character or group to those of the current parentheses.
@@ -501,7 +466,7 @@ impl Translator<'_> {
         if first == '{' {
             let mut bounds = String::new();
             loop {
-                match self.rest.next() {
+                match self.next_visible() {
                     Some('}') => break,
                     Some(c @ ('0'..='9' | ',')) => bounds.push(c),
                     _ => return Err(invalid("braces {} not balanced")),
@@ -756,7 +721,7 @@ mod tests {
             "a{3,2}",
             "a{1",
             "***a",
-            "(?x)a",
+            "(?b)a",
         ] {
             assert!(translate(pattern, Options::default()).is_err(), "{pattern}");
         }

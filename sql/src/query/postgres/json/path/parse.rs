@@ -10,7 +10,7 @@ use super::syntax::{Comparison, Condition, Operator, Path, Step};
 use super::tokens::{Placed, Token, invalid, split};
 use crate::query::postgres::errors::failed;
 use crate::query::postgres::regex;
-use crate::query::postgres::regex_syntax::Options;
+use crate::query::postgres::regex_options::Options;
 
 /// Keywords that are only valid in lower case.
 const LOWERCASE: [&str; 3] = ["null", "true", "false"];
@@ -400,6 +400,7 @@ fn regex_options(flags: &str) -> Result<Options> {
         ));
     }
     Ok(Options {
+        is_expanded: false,
         ignores_case: has('i'),
         stops_at_newline: !has('s'),
         by_line: has('m'),

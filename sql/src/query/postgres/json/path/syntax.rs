@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter, Write};
 
 use types::cell::push_json_string;
 
-use crate::query::postgres::regex_syntax::Options;
+use crate::query::postgres::regex_options::Options;
 
 /// A path, such as `strict $.items[*] ? (@.n > 1)`.
 #[derive(Debug, PartialEq)]

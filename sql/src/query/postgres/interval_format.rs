@@ -6,7 +6,7 @@ use types::value::{DataType, Value};
 
 use super::by_row::{Arg, Function, Returns};
 use super::errors::failed;
-use super::time_format::{format, fraction, unsupported};
+use super::time_format::{ROMAN, format, fraction, unsupported};
 
 pub const FUNCTIONS: &[Function] = &[
     Function {
@@ -37,11 +37,13 @@ fn to_char(args: &[Value]) -> Result<Value> {
         _ => return Ok(Value::Null),
     };
     let number = |keyword: &str| number(keyword, interval);
-    let name = |keyword: &str, is_lowercase: bool, _: bool| match keyword {
+    let name = |keyword: &str, is_lowercase: bool, is_padded: bool| match keyword {
         "AM" | "PM" | "A.M." | "P.M." => Ok(half_of_day(keyword, is_lowercase, interval)),
         "FX" => Ok(String::new()),
-        "CC" | "IDDD" | "IW" | "IYYY" | "IYY" | "IY" | "I" | "J" | "Q" | "RM" | "WW" | "W"
-        | "Y,YYY" => Err(unsupported(keyword, template)),
+        "RM" => Ok(roman_month(interval, is_lowercase, is_padded)),
+        "CC" | "IDDD" | "IW" | "IYYY" | "IYY" | "IY" | "I" | "J" | "Q" | "WW" | "W" | "Y,YYY" => {
+            Err(unsupported(keyword, template))
+        }
         _ => Err(failed(
             "invalid format specification for an interval value: intervals are not tied to \
              specific calendar dates",
@@ -73,6 +75,21 @@ fn number(keyword: &str, of: Interval) -> Option<(i64, usize)> {
     };
     // The minus sign does not count as a digit, except for days and fractions.
     Some((number, width + usize::from(number < 0)))
+}
+
+/// Returns the months of an interval as a Roman numeral. Negative ones count back from December.
+fn roman_month(of: Interval, is_lowercase: bool, is_padded: bool) -> String {
+    let index = match of.months {
+        0 => return String::new(),
+        1.. => (of.months - 1) % 12,
+        _ => of.months.rem_euclid(12),
+    };
+    let numeral = usize::try_from(index).map_or("", |index| ROMAN[index]);
+    let width = if is_padded { 4 } else { 0 };
+    match is_lowercase {
+        true => format!("{:<width$}", numeral.to_lowercase()),
+        false => format!("{:<width$}", numeral.to_uppercase()),
+    }
 }
 
 fn half_of_day(keyword: &str, is_lowercase: bool, of: Interval) -> String {

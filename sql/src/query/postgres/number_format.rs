@@ -1,12 +1,15 @@
 //! `to_char` for numbers, and `to_number`, with PostgreSQL's template patterns.
 
+use std::iter::Peekable;
+use std::str::Chars;
+
 use types::Result;
 use types::cell::to_text;
 use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 
 use super::by_row::{Arg, Function, Returns};
 use super::errors::failed;
-use super::number_forms::{self, not_finite};
+use super::number_forms;
 use super::time_format::unsupported;
 use crate::query::values::cast;
 
@@ -55,10 +58,7 @@ pub const FUNCTIONS: &[Function] = &[
         }),
         call: |args| match args {
             [Value::Text(text), Value::Text(template)] => {
-                let number = Template::parse(template)?.read(text);
-                number.map(Value::Text).ok_or_else(|| {
-                    failed(format!("'{text}' does not fit the template '{template}'"))
-                })
+                Template::parse(template)?.read(text).map(Value::Text)
             }
             _ => Ok(Value::Null),
         },
@@ -245,61 +245,40 @@ impl Template {
         }
     }
 
-    /// Parses a number that is written in the form of this template. Returns its digits with a sign
-    /// and a point, or None if the text does not match.
-    fn read(&self, text: &str) -> Option<String> {
-        let mut rest = text.trim();
-        let is_negative = rest.starts_with(['-', '<']) || rest.ends_with('-');
-        let has_sign = self.sign != Sign::Elsewhere || self.tokens.contains(&Token::Minus);
-        if is_negative && !has_sign {
-            return None;
-        }
-        rest = rest.trim_start_matches(['-', '+', '<']).trim_start();
-        rest = rest.trim_end_matches(['-', '+', '>']).trim_end();
-        let (mut number, mut places) = (String::new(), 0);
-        let (before, _) = self.digits();
-        let given = rest.find('.').unwrap_or(rest.len());
-        let given = rest[..given].bytes().filter(u8::is_ascii_digit).count();
-        // A number may have fewer digits than there are places before the point.
-        let mut skipped = before.saturating_sub(given);
+    /// Parses a number, and returns its digits with a sign and a point. As in PostgreSQL, most
+    /// tokens skip a character that they do not expect, and the text after the template is ignored.
+    fn read(&self, text: &str) -> Result<String> {
+        let (before, after) = self.digits();
+        let is_sign =
+            |token: &Token| matches!(token, Token::Minus | Token::Plus | Token::EitherSign);
+        let mut reader = Reader {
+            rest: text.chars().peekable(),
+            template: self,
+            places: self.tokens.contains(&Token::Point).then_some(after),
+            has_sign_token: self.tokens.iter().any(is_sign),
+            sign: None,
+            whole: String::new(),
+            fraction: None,
+        };
         for token in &self.tokens {
-            let skipped_chars = match token {
-                Token::Currency => 1,
-                Token::Ordinal { .. } => 2,
-                _ => 0,
-            };
-            if skipped_chars > 0 {
-                let is_data = |c: char| c.is_ascii_digit() || ".,+-".contains(c);
-                let chars = rest
-                    .chars()
-                    .take(skipped_chars)
-                    .take_while(|c| !is_data(*c));
-                rest = &rest[chars.map(char::len_utf8).sum::<usize>()..];
-                continue;
-            }
-            let next = rest.chars().next();
-            match (token, next) {
-                (Token::Digit { .. }, _) if skipped > 0 && places < before => {
-                    skipped -= 1;
-                    places += 1;
-                    continue;
-                }
-                (Token::Digit { .. }, Some(digit)) if digit.is_ascii_digit() => {
-                    number.push(digit);
-                    places += 1;
-                }
-                (Token::Point, Some('.')) => number.push('.'),
-                (Token::Comma, Some(',')) => {}
-                (Token::Literal(expected), Some(c)) if *expected == c => {}
-                (Token::Digit { .. } | Token::Point, None) => continue,
-                (Token::Comma | Token::Minus | Token::Plus | Token::EitherSign, _) => continue,
-                _ => return None,
-            }
-            rest = &rest[next.map_or(0, char::len_utf8)..];
+            reader.read(*token);
         }
-        let is_read = rest.is_empty() && number.contains(|c: char| c.is_ascii_digit());
-        let sign = if is_negative { "-" } else { "" };
-        is_read.then(|| format!("{sign}{number}"))
+        if !reader.has_digits() {
+            return Err(failed(format!(
+                "invalid input syntax for type numeric: \"{text}\" has no digits where the \
+                 template expects them"
+            )));
+        }
+        if reader.whole.trim_start_matches('0').len() > before {
+            return Err(failed(format!(
+                "numeric field overflow: the template has {before} digits before the decimal point"
+            )));
+        }
+        let (sign, fraction) = (
+            reader.sign.unwrap_or('+'),
+            reader.fraction.unwrap_or_default(),
+        );
+        Ok(format!("{sign}0{}.{fraction}", reader.whole))
     }
 
     fn format(&self, number: &Value) -> Result<String> {
@@ -354,13 +333,15 @@ impl Template {
                 Token::Currency => writer.out.push(' '),
                 Token::Ordinal { is_upper } => {
                     let has_point = self.tokens.contains(&Token::Point);
-                    if !is_negative && !has_point && !whole.starts_with('#') {
+                    let is_number = whole.starts_with(|c: char| c.is_ascii_digit());
+                    if !is_negative && !has_point && is_number {
                         writer.out.push_str(ordinal(&whole, *is_upper));
                     }
                 }
             }
         }
-        if !is_cut || self.sign == Sign::Brackets {
+        let is_word = whole.starts_with(char::is_alphabetic);
+        if !is_cut || (self.sign == Sign::Brackets && !is_word) {
             writer.end();
         }
         Ok(writer.out)
@@ -404,6 +385,97 @@ impl Template {
             shown[empty] = ' ';
         }
         shown
+    }
+}
+
+/// The state of `to_number`.
+struct Reader<'a> {
+    rest: Peekable<Chars<'a>>,
+    template: &'a Template,
+    /// The number of digits after the point in the template. `None` if it has no point.
+    places: Option<usize>,
+    /// True if the template contains `MI`, `PL` or `SG`.
+    has_sign_token: bool,
+    sign: Option<char>,
+    whole: String,
+    /// The digits after the point. `None` until the point is read.
+    fraction: Option<String>,
+}
+
+impl Reader<'_> {
+    fn has_digits(&self) -> bool {
+        !self.whole.is_empty() || self.fraction.as_ref().is_some_and(|of| !of.is_empty())
+    }
+
+    fn read(&mut self, token: Token) {
+        match token {
+            Token::Digit { .. } => self.place(true),
+            Token::Point => self.place(false),
+            Token::Comma if !self.template.is_bare => {
+                self.rest.next_if_eq(&',');
+            }
+            Token::Minus => self.sign_or_other("-"),
+            Token::Plus => self.sign_or_other("+"),
+            Token::EitherSign => self.sign_or_other("+-"),
+            Token::Currency => self.skip_other(),
+            Token::Ordinal { .. } if self.places.is_none() => {
+                self.skip_other();
+                self.skip_other();
+            }
+            Token::Literal(_) => {
+                self.rest.next();
+            }
+            Token::Comma | Token::Ordinal { .. } => {}
+        }
+    }
+
+    /// Reads one place of the template, which takes a digit or the point. A blank and the sign can
+    /// come with it.
+    fn place(&mut self, is_digit: bool) {
+        self.rest.next_if_eq(&' ');
+        if is_digit && self.sign.is_none() && !self.has_digits() {
+            let has_brackets = self.template.sign == Sign::Brackets;
+            let is_sign = |c: &char| matches!(c, '+' | '-') || (has_brackets && *c == '<');
+            self.sign = self
+                .rest
+                .next_if(is_sign)
+                .map(|c| if c == '+' { c } else { '-' });
+        }
+        let next = self.rest.next();
+        let is_read = match (next, self.fraction.as_mut()) {
+            (Some('0'..='9'), Some(fraction)) if Some(fraction.len()) == self.places => return,
+            (Some(digit @ '0'..='9'), fraction) => {
+                fraction.unwrap_or(&mut self.whole).push(digit);
+                true
+            }
+            (Some('.'), None) if self.places.is_some() => {
+                self.fraction = Some(String::new());
+                true
+            }
+            _ => false,
+        };
+        if self.sign.is_some() || !self.has_digits() {
+            return;
+        }
+        let is_sign = |c: &char| matches!(c, '+' | '-');
+        self.sign = match (self.template.sign, is_read) {
+            (Sign::Before | Sign::After, true) => self.rest.next_if(is_sign),
+            (Sign::Before | Sign::After, false) | (_, true) => None,
+            (_, false) => next.filter(|c| self.has_sign_token && is_sign(c)),
+        };
+    }
+
+    /// Reads one of these signs, or skips a character that is not part of a number.
+    fn sign_or_other(&mut self, signs: &str) {
+        match self.rest.next_if(|c| signs.contains(*c)) {
+            Some(sign) => self.sign = Some(sign),
+            None => self.skip_other(),
+        }
+    }
+
+    fn skip_other(&mut self) {
+        self.rest
+            .next_if(|c| !c.is_ascii_digit() && !".,+-".contains(*c));
     }
 }
 
@@ -468,9 +540,17 @@ fn split_digits(number: &Value, before: usize, after: usize) -> Result<(bool, St
         Value::Double(v) => Some((*v, DOUBLE_DIGITS)),
         _ => None,
     };
+    if let Some(word) = number_forms::not_finite(number) {
+        let (is_negative, word) = (word.starts_with('-'), word.trim_start_matches('-'));
+        let after = float.map_or(after, |(_, digits)| {
+            after.min(digits.saturating_sub(word.len()))
+        });
+        return Ok(match word.len() > before {
+            true => (is_negative, "#".repeat(before), "#".repeat(after)),
+            false => (is_negative, word.to_owned(), String::new()),
+        });
+    }
     let (text, after) = match (float, number) {
-        (Some((v, _)), _) if !v.is_finite() => return Err(not_finite()),
-        (_, Value::Numeric(number)) if !number.is_finite() => return Err(not_finite()),
         (Some((v, digits)), _) => {
             let whole = format!("{:.0}", v.abs()).len();
             let after = after.min(digits.saturating_sub(whole));

@@ -5,10 +5,10 @@ use std::num::NonZeroU64;
 use std::str::FromStr;
 
 use bigdecimal::{BigDecimal, RoundingMode, Zero};
+use types::Result;
 use types::cell::to_text;
 use types::numeric::Numeric;
 use types::value::{DataType, Value};
-use types::{Error, Result};
 
 use super::errors::failed;
 use crate::query::values::cast;
@@ -36,7 +36,7 @@ const PLACES_MAX: usize = 1_000;
 /// Returns the text of a number if the template has the pattern RN or EEEE, alone or after digits.
 ///
 /// # Errors
-/// `SQL_EXECUTION_ERROR` for NaN and infinity.
+/// `SQL_EXECUTION_ERROR` if the value is not a number.
 pub fn text(number: &Value, template: &str) -> Result<Option<String>> {
     let upper = template.to_ascii_uppercase();
     if matches!(upper.as_str(), "RN" | "FMRN") {
@@ -56,6 +56,10 @@ pub fn text(number: &Value, template: &str) -> Result<Option<String>> {
     let (whole, fraction) = digits.split_once(['.', 'D']).unwrap_or((digits, ""));
     let is_plain = |part: &str| part.chars().all(|c| matches!(c, '9' | '0'));
     match is_plain(whole) && is_plain(fraction) && fraction.len() <= PLACES_MAX {
+        true if not_finite(number).is_some() => {
+            let after = "#".repeat(fraction.len() + "EEEE".len());
+            Ok(Some(format!(" {}.{after}", "#".repeat(whole.len()))))
+        }
         true => scientific(number, fraction.len()).map(Some),
         false => Ok(None),
     }
@@ -81,9 +85,20 @@ pub fn shifted(number: &Value, template: &str) -> Option<(Value, String)> {
     Some((number, format!("{before}{after}")))
 }
 
-/// Returns the error for NaN and infinity.
-pub fn not_finite() -> Error {
-    failed("to_char does not support NaN and infinite numbers")
+/// Returns the word for NaN and infinite numbers, and `None` for other numbers.
+pub fn not_finite(number: &Value) -> Option<&'static str> {
+    let float = match number {
+        Value::Float(v) => f64::from(*v),
+        Value::Double(v) => *v,
+        Value::Numeric(v) if !v.is_finite() => v.as_str().parse().ok()?,
+        _ => return None,
+    };
+    match float {
+        _ if float.is_finite() => None,
+        _ if float.is_nan() => Some("NaN"),
+        _ if float < 0.0 => Some("-Infinity"),
+        _ => Some("Infinity"),
+    }
 }
 
 /// Returns a Roman numeral, or `#` in all places if there is none for the number.
@@ -113,10 +128,10 @@ fn scientific(number: &Value, places: usize) -> Result<String> {
         _ => None,
     };
     let text = match float {
-        Some(v) if !v.is_finite() => return Err(not_finite()),
         Some(v) => format!("{v:.places$e}"),
         None => {
-            let exact = BigDecimal::from_str(&to_text(number)).map_err(|_| not_finite())?;
+            let exact = BigDecimal::from_str(&to_text(number));
+            let exact = exact.map_err(|_| failed("to_char takes a number"))?;
             rounded(&exact, places)
         }
     };

@@ -15,7 +15,7 @@ use super::type_users::{set_type, with_namespaces};
 use crate::failure::Result;
 use crate::names::{SYSTEM_COLUMNS, check_new};
 use crate::parse;
-use crate::query::datetime::time_tz::TIMETZ;
+use crate::query::is_assignable;
 use crate::query::{CompiledExpr, assign, enums, has_subquery};
 use crate::session::Session;
 use crate::statement::ColumnDefinition;
@@ -211,25 +211,6 @@ pub(super) fn compile_default(
         compiled.data_type().name().postgres
     );
     Err(types::Error::new(types::ErrorCode::InvalidSql, message))
-}
-
-/// Returns true if PostgreSQL converts values of one type to the other when they are stored.
-pub(super) fn is_assignable(from: DataType, to: DataType) -> bool {
-    use DataType::{Bytes, Date, DateTime, File, Interval, Json, Text, Time, Timestamp};
-    if let (DataType::Array(from), DataType::Array(to)) = (from, to) {
-        return is_assignable(from.innermost(), to.innermost());
-    }
-    from == to
-        || (from.is_numeric() && to.is_numeric())
-        || (to == Text && from != Bytes)
-        || matches!((from, to), (Json, File) | (File, Json))
-        || matches!((from, to), (Time, Interval) | (Interval, Time))
-        || matches!(
-            (from, to),
-            (Timestamp | DateTime, Timestamp | DateTime | Date | Time)
-        )
-        || matches!((from, to), (Date, Timestamp | DateTime))
-        || matches!((from, to), (Time | DateTime, TIMETZ) | (TIMETZ, Time))
 }
 
 /// Returns true if the column's default is NULL, or if it has none.

@@ -11,7 +11,7 @@ use types::limits::TABLE_EXPRESSION_MAX_BYTES;
 use types::schema::{Check, Column, Index, Route, Table};
 use types::{Error, ErrorCode};
 
-use super::columns::{is_assignable, literal_default};
+use super::columns::literal_default;
 use super::context::{Context, invalid};
 use super::index_entries::PreparedIndex;
 use super::prepared::{Prepared, PreparedCheck};
@@ -20,6 +20,7 @@ use crate::catalog::Found;
 use crate::failure::Result;
 use crate::names::fold;
 use crate::parse;
+use crate::query::is_assignable;
 use crate::query::{CompiledExpr, enums, has_subquery};
 use crate::session::Session;
 use crate::statement::ColumnDefinition;

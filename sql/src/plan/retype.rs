@@ -15,7 +15,7 @@ use types::schema::{Column, ENUM_VERSION, Index, Table, TableRewrite};
 use types::value::DataType;
 use types::{Error, ErrorCode};
 
-use super::columns::{check_column, is_assignable};
+use super::columns::check_column;
 use super::context::{Context, failed, no_column};
 use super::dependents::readers_of_column;
 use super::draft::{Draft, json};
@@ -28,6 +28,7 @@ use crate::failure::Result;
 use crate::names::fold;
 use crate::parse::expression_text;
 use crate::query::cast::column_type;
+use crate::query::is_assignable;
 use crate::query::{StoredRow, enums};
 use crate::statement::TypeChange;
 

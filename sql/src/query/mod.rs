@@ -111,6 +111,7 @@ pub use tables::keys::key_of_result;
 pub use tables::stored_rows::{corrupt, owner};
 pub use values::array_text::to_text as array_text;
 pub use values::cast;
+pub(crate) use values::cast_pairs::is_assignable;
 pub use values::datetime::is_relative as is_relative_time;
 pub use values::numbers::number;
 pub(crate) use values::wire_types::of_column as column_pg_type;

@@ -14,6 +14,7 @@ use super::{arrays, parameters};
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
 use crate::query::syntax::arrays::VALUES;
+use crate::query::values::cast_pairs::is_assignable;
 use crate::query::values::{convert, lists};
 
 /// Plans a call of [`WITH_ELEMENT`].
@@ -108,21 +109,12 @@ fn assigned(value: &Expr, to: DataType, schema: &DFSchema) -> Result<Expr> {
     let from = lists::data_type(&given);
     let is_untyped = given.data_type().is_null()
         || (from == DataType::Text && matches!(value, Expr::Literal(..) | Expr::Placeholder(_)));
-    if !is_untyped && !is_assignable(from, to) {
+    let is_array = |of: DataType| matches!(of, DataType::Array(_));
+    if !is_untyped && (!is_assignable(from, to) || is_array(from) != is_array(to)) {
         let (from, to) = (from.name().postgres, to.name().postgres);
         return plan_err!(
             "subscripted assignment requires type {to} but expression is of type {from}"
         );
     }
     conversion(value, &Arc::new(field), false, schema)
-}
-
-fn is_assignable(from: DataType, to: DataType) -> bool {
-    use DataType::{Array, Date, DateTime, Text, Time, Timestamp};
-    match (from, to) {
-        (Array(from), Array(to)) => is_assignable(from.innermost(), to.innermost()),
-        (Array(_), _) => false,
-        (_, Text) | (Timestamp | DateTime | Date, Timestamp | DateTime | Date | Time) => true,
-        _ => from == to || (from.is_numeric() && to.is_numeric()),
-    }
 }

@@ -209,6 +209,14 @@ pub fn check_condition(what: &str, expr: &Expr, schema: &DFSchema) -> Result<()>
     }
 }
 
+/// Checks the FILTER of an aggregate; see [`check_condition`].
+pub fn check_filter(filter: Option<&Expr>, schema: &DFSchema) -> Result<()> {
+    match filter {
+        Some(filter) if !is_text_literal(filter) => check_condition("FILTER", filter, schema),
+        _ => Ok(()),
+    }
+}
+
 /// Checks the arguments of a function that compares them or converts them to one type.
 ///
 /// # Errors
@@ -238,6 +246,7 @@ pub fn check_arguments(mut call: ScalarFunction, schema: &DFSchema) -> Result<Sc
 /// # Errors
 /// The errors of [`of_one_type`].
 pub fn check_window(mut call: WindowFunction, schema: &DFSchema) -> Result<WindowFunction> {
+    check_filter(call.params.filter.as_deref(), schema)?;
     let name = call.fun.name().to_ascii_uppercase();
     if matches!(name.as_str(), "LAG" | "LEAD") && call.params.args.get(1).is_some_and(is_cast_null)
     {

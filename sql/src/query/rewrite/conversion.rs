@@ -24,6 +24,7 @@ use crate::query::expr_types::ExprTypes;
 use crate::query::functions::arithmetic::out_of_range;
 use crate::query::pg_catalog;
 use crate::query::postgres::{self, each_row};
+use crate::query::values::cast_pairs::is_castable;
 use crate::query::values::datetime::time_tz::TIMETZ;
 use crate::query::values::type_names::{Modifier, letter, modifier, without_modifier};
 use crate::query::values::{cast, convert, domains, enums, lists, wire_types};
@@ -138,6 +139,23 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
         _ => expr,
     };
     Ok(converted(expr, Arc::clone(to), modifier, is_try))
+}
+
+/// Checks that there is a cast between the types, so that it also fails if there are no rows.
+///
+/// # Errors
+/// PostgreSQL's: `cannot cast type date to integer`.
+pub fn check_cast(expr: &Expr, to: &Field, schema: &DFSchema) -> Result<()> {
+    let Ok(from) = expr.field(schema) else {
+        return Ok(());
+    };
+    let (given, wanted) = (convert::data_type(&from), convert::data_type(to));
+    let is_nested = from.data_type().is_nested() || to.data_type().is_nested();
+    if is_nested || is_castable(given, wanted) {
+        return Ok(());
+    }
+    let (given, wanted) = (given.name().postgres, wanted.name().postgres);
+    plan_err!("cannot cast type {given} to {wanted}")
 }
 
 /// Converts a text or an array to an array with this type of elements.

@@ -15,7 +15,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use types::Error;
 use types::user_type::Domain;
 
-use super::conversion::conversion;
+use super::conversion::{check_cast, conversion};
 use crate::query::postgres::external;
 use crate::query::values::domains;
 use crate::time_zone::TimeZone;
@@ -38,8 +38,10 @@ pub type Compile<'a> = &'a dyn Fn(&Domain) -> types::Result<Vec<Constraint>>;
 /// Returns an error if there is no such conversion.
 pub fn cast(expr: Expr, to: &FieldRef, schema: &DFSchema, compile: Compile<'_>) -> Result<Expr> {
     let Some((domain, base)) = domains::of(to) else {
+        check_cast(&expr, to, schema)?;
         return conversion(expr, to, false, schema);
     };
+    check_cast(&expr, &base, schema)?;
     let converted = conversion(expr, &base, false, schema)?;
     let function = ScalarUDF::new_from_impl(Constrained {
         constraints: compile(&domain).map_err(external)?,

@@ -259,6 +259,7 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
 }
 
 fn rewrite_aggregate(mut call: AggregateFunction, schema: &DFSchema) -> Result<AggregateFunction> {
+    comparable::check_filter(call.params.filter.as_deref(), schema)?;
     chars::check_aggregate(call.func.name(), &call.params.args, schema)?;
     missing_functions::check_aggregate(call.func.name(), &call.params.args, schema)?;
     array_calls::extreme(&mut call, schema)?;

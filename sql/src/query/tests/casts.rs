@@ -164,7 +164,6 @@ fn casts_round_in_results_and_conditions() {
         "SELECT 99999::smallint",
         "SELECT 'x'::int",
         "SELECT 1234.5::numeric(4, 2)",
-        "SELECT 5::timestamp",
     ] {
         assert_eq!(
             database.code(sql, &[]),
@@ -172,6 +171,8 @@ fn casts_round_in_results_and_conditions() {
             "{sql}"
         );
     }
+    let no_cast = "SELECT 5::timestamp";
+    assert_eq!(database.code(no_cast, &[]), ErrorCode::InvalidSql);
 }
 
 #[test]

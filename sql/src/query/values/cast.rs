@@ -205,7 +205,8 @@ pub fn column_type(column: &Column) -> String {
 }
 
 /// Converts `value` to the type `to`, as CAST does. In addition to the conversions of [`cast`], it
-/// converts between integers and BOOLEAN, and JSON to the number or boolean that it contains.
+/// converts between integers and BOOLEAN, BYTES to TEXT, and JSON to the number or boolean that it
+/// contains.
 ///
 /// # Errors
 /// The errors of [`cast`].
@@ -220,11 +221,26 @@ pub fn explicit(value: Value, to: DataType) -> Result<Value> {
         (Value::SmallInt(_) | Value::Int(_) | Value::BigInt(_), DataType::Boolean) => {
             Ok(Value::Boolean(true))
         }
+        (Value::Bytes(_), DataType::Text) => Ok(Value::Text(format!("\\x{}", to_text(&value)))),
         (Value::Json(json), to) if to.is_numeric() || to == DataType::Boolean => {
             of_json(json.trim(), to)
         }
+        (Value::Array(_), DataType::Array(element)) => {
+            cast(explicit_elements(value, element.innermost())?, to)
+        }
         _ => cast(value, to),
     }
+}
+
+/// Converts the values in all dimensions of an array with [`explicit`].
+fn explicit_elements(value: Value, to: DataType) -> Result<Value> {
+    let Value::Array(elements) = value else {
+        return explicit(value, to);
+    };
+    let elements = elements
+        .into_iter()
+        .map(|element| explicit_elements(element, to));
+    elements.collect::<Result<_>>().map(Value::Array)
 }
 
 /// Converts a JSON number or boolean to the type `to`.

@@ -14,6 +14,7 @@ pub mod array_text;
 pub mod bytes;
 pub mod cast;
 pub mod cast_error;
+pub mod cast_pairs;
 pub mod convert;
 pub mod datetime;
 pub mod dimensions;

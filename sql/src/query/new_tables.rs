@@ -14,7 +14,7 @@ use types::{Error, ErrorCode};
 
 use super::engine::{QueryEngine, result_columns};
 use super::postgres::RECORD;
-use super::rewrite::conversion::is_conversion;
+use super::rewrite::conversion::{is_conversion, is_jsonb};
 use super::syntax::params;
 use super::tables::provider::StoredTable;
 use super::values::convert::{self, TYPE_KEY};
@@ -136,6 +136,12 @@ fn declared(plan: &LogicalPlan, at: usize, of: DataType) -> Option<Declared> {
             let mut expr = &projection.expr[at];
             while let Expr::Alias(alias) = expr {
                 expr = &alias.expr;
+            }
+            if of == DataType::Json && is_jsonb(expr) {
+                return Some(Declared {
+                    is_jsonb: true,
+                    ..Declared::default()
+                });
             }
             expr.try_as_col()?.clone()
         }

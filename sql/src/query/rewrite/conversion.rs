@@ -318,6 +318,18 @@ pub fn is_conversion(expr: &Expr) -> bool {
     }
 }
 
+/// Returns true for a cast to JSONB, and for a call of a function such as `jsonb_set`, if the
+/// expression has the type JSON.
+pub fn is_jsonb(expr: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = expr else {
+        return false;
+    };
+    match call.func.inner().downcast_ref::<Conversion>() {
+        Some(conversion) => conversion.modifier == Some(Modifier::Jsonb),
+        None => call.func.name().contains("jsonb"),
+    }
+}
+
 /// Returns true if an expression converts a DATETIME to text. In PostgreSQL, this text depends on
 /// the time zone of the session.
 pub fn shows_instant(expr: &Expr, schema: &DFSchema) -> Result<bool> {

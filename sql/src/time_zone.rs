@@ -45,13 +45,16 @@ impl TimeZone {
     /// or an interval. Abbreviations such as `PST` are refused, as in PostgreSQL.
     ///
     /// # Errors
-    /// `INVALID_PARAMETER`.
+    /// `INVALID_PARAMETER`, or `INVALID_SQL` for a zone with rules for summer time.
     pub fn parse(value: &str) -> Result<TimeZone> {
         let known = match value.len() <= PG_SETTING_MAX_BYTES {
             true => known(value),
             false => None,
         };
         let (name, zone) = known.ok_or_else(|| {
+            if let Some(message) = zones::unsupported(value) {
+                return Error::new(ErrorCode::InvalidSql, message);
+            }
             let shown: String = value.chars().take(PG_SETTING_MAX_BYTES).collect();
             let message = format!("invalid value for parameter \"TimeZone\": \"{shown}\"");
             Error::new(ErrorCode::InvalidParameter, message)

@@ -26,9 +26,20 @@ const LEVELS: &[&str] = &["read committed", "read uncommitted"];
 /// that value.
 const SAME: &[(&str, &[&str])] = &[
     ("client_encoding", &["utf-8", "unicode"]),
-    ("datestyle", &["iso", "iso,mdy", "mdy", "us"]),
+    (
+        "datestyle",
+        &["iso", "iso,mdy", "iso,us", "mdy", "mdy,iso", "us", "us,iso"],
+    ),
     ("default_transaction_isolation", LEVELS),
     ("transaction_isolation", LEVELS),
+];
+
+/// Settings for which PostgreSQL has more formats than Duet.
+const FORMATS: [&str; 4] = [
+    "bytea_output",
+    "datestyle",
+    INTERVAL_STYLE,
+    "standard_conforming_strings",
 ];
 
 /// The setting that lets COPY FROM commit its rows in parts. Its name is valid in PostgreSQL, too.
@@ -294,8 +305,8 @@ impl Settings {
     /// Changes a setting.
     ///
     /// # Errors
-    /// INVALID_PARAMETER if the setting cannot have this value, and VALUE_TOO_LARGE if the
-    /// connection would have too many settings.
+    /// INVALID_PARAMETER if the setting cannot have this value, INVALID_SQL for a format that is
+    /// not supported, and VALUE_TOO_LARGE if the connection would have too many settings.
     pub fn set(&mut self, name: &str, value: Option<String>) -> Result<()> {
         let Some(value) = value.filter(|value| !value.eq_ignore_ascii_case("default")) else {
             self.0.remove(name);
@@ -317,6 +328,11 @@ impl Settings {
             let mut known = vec![*fixed];
             known.extend(others.map(|(_, other)| *other));
             let known = known.join(" or ");
+            if FORMATS.contains(&name) {
+                let message =
+                    format!("not supported: this value of {name}; it can only be {known}");
+                return Err(Error::new(ErrorCode::InvalidSql, message));
+            }
             let message = format!("invalid value for parameter \"{name}\": it can only be {known}");
             return Err(Error::new(ErrorCode::InvalidParameter, message));
         }
@@ -403,7 +419,7 @@ fn is_same(name: &str, fixed: &str, value: &str) -> bool {
     let others = SAME.iter().find(|(known, _)| *known == name);
     value == fixed.to_ascii_lowercase()
         || (switch(fixed).is_some() && switch(fixed) == switch(&value))
-        || others.is_some_and(|(_, others)| others.contains(&value.as_str()))
+        || others.is_some_and(|(_, others)| others.contains(&value.replace(", ", ",").as_str()))
 }
 
 /// Parses a boolean setting, such as `on` or `false`.

@@ -226,6 +226,9 @@ pub fn zone(name: &str) -> Result<Zone> {
 }
 
 fn unknown_zone(name: &str) -> Error {
+    if let Some(message) = zones::unsupported(name) {
+        return failed(message);
+    }
     failed(format!(
         "time zone \"{name}\" not recognized: use a name such as 'Europe/Berlin' or 'UTC'"
     ))

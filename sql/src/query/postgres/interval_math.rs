@@ -117,6 +117,11 @@ pub fn with_days(mut of: Interval) -> Result<Interval> {
 
 /// Converts hours to days and days to months, and gives all parts the same sign.
 pub fn justified(mut of: Interval) -> Result<Interval> {
+    if i64::from(of.days.signum()) == of.micros.signum() {
+        // Make room for the days of the time.
+        of.months = sum(of.months, of.days / DAYS_PER_MONTH)?;
+        of.days %= DAYS_PER_MONTH;
+    }
     of.days = sum(of.days, whole_days(of))?;
     of.micros %= MICROS_PER_DAY;
     of.months = sum(of.months, of.days / DAYS_PER_MONTH)?;

@@ -26,6 +26,7 @@ use super::by_row::type_name;
 use super::errors::{external, failed};
 use super::interval_math::{self, MICROS_PER_DAY};
 use super::json;
+use crate::query::values::cast_error::LONG_INTERVAL;
 use crate::query::values::convert;
 use crate::query::values::interval::{self, is_interval};
 
@@ -275,7 +276,7 @@ impl Kind {
                     .map(|result| match result {
                         Some(Datum::Interval(result)) => {
                             let result = interval::to_arrow(result);
-                            let out_of_range = || external(interval_math::out_of_range());
+                            let out_of_range = || external(failed(LONG_INTERVAL));
                             result.map(Some).ok_or_else(out_of_range)
                         }
                         _ => Ok(None),

@@ -371,7 +371,7 @@ fn add_instants(
         .or(infinity::of_time(last))
         .is_some()
     {
-        let message = "generate_series does not support infinite timestamps";
+        let message = "not supported: infinite timestamps in generate_series; use a finite bound";
         return Err(external(failed(message)));
     }
     let utc: Tz = "+00:00".parse()?;

@@ -18,7 +18,8 @@ use types::infinity;
 use types::value::DataType;
 
 use super::dates;
-use super::errors::external;
+use super::errors::{external, failed};
+use crate::query::values::cast_error::LATE_YEARS;
 use crate::query::values::datetime::FIRST_INSTANT;
 use crate::query::values::datetime::zones::{UTC, Zone};
 use crate::query::values::{convert, interval};
@@ -116,6 +117,10 @@ impl Shift {
             true => interval::negated(interval::from_arrow(by)).and_then(|by| zone.after(at, by)),
             false => zone.after(at, interval::from_arrow(by)),
         };
+        if shifted.is_none() && (interval::from_arrow(by).length() < 0) == self.is_back {
+            let message = format!("timestamp out of range; {LATE_YEARS}");
+            return Err(external(failed(message)));
+        }
         let shifted = shifted.filter(|at| *at >= FIRST_INSTANT);
         shifted.ok_or_else(|| external(dates::out_of_range()))
     }

@@ -10,6 +10,11 @@ use types::{Error, ErrorCode};
 use super::datetime::{self, Invalid};
 use super::interval::{self, LastField};
 
+/// The end of the error for a time that is too late.
+pub const LATE_YEARS: &str = "years after 262142 are not supported";
+/// The error for an interval whose time does not fit into Arrow's type.
+pub const LONG_INTERVAL: &str = "interval out of range; more than 2562047 hours besides months and \
+                                 days are not supported";
 /// Maximum number of characters that an error quotes from a value.
 const QUOTED_MAX_CHARS: usize = 40;
 
@@ -53,7 +58,8 @@ pub fn invalid_text(text: &str, to: DataType) -> Error {
 pub fn invalid_interval(text: &str, last: Option<LastField>) -> Error {
     let quoted = shortened(text);
     match interval::parse_as(text, last) {
-        Ok(_) | Err(Invalid::Range) => out_of_range(DataType::Interval),
+        Ok(_) => mismatch(LONG_INTERVAL.to_owned()),
+        Err(Invalid::Range) => out_of_range(DataType::Interval),
         Err(Invalid::Field) => mismatch(format!("interval field value out of range: \"{quoted}\"")),
         Err(_) => mismatch(format!(
             "invalid input syntax for type interval: \"{quoted}\""
@@ -80,6 +86,16 @@ fn invalid_time(invalid: &Invalid, quoted: &str, to: DataType) -> String {
         Invalid::Zone(zone) => format!("time zone \"{}\" not recognized", shortened(zone)),
         Invalid::Range if to == DataType::Date => format!("date out of range: \"{quoted}\""),
         Invalid::Range => format!("timestamp out of range: \"{quoted}\""),
+        Invalid::Year(year) => {
+            let message = invalid_time(&Invalid::Range, quoted, to);
+            match (to, *year) {
+                // PostgreSQL has these years.
+                (DataType::Date, ..=5_874_897) | (_, ..=294_276) => {
+                    format!("{message}; {LATE_YEARS}")
+                }
+                _ => message,
+            }
+        }
         Invalid::EndOfDay => {
             format!("24:00 is not supported as a value of type time: \"{quoted}\"")
         }

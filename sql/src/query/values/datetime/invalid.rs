@@ -13,6 +13,8 @@ pub enum Invalid {
     Zone(String),
     /// The date is before the first date or after the last date that is supported.
     Range,
+    /// This year is after the last one that is supported.
+    Year(i32),
     /// The time is 24:00, which TIME does not contain.
     EndOfDay,
     /// The text means another date or time each day, such as `today`.

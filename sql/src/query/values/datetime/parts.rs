@@ -132,6 +132,9 @@ impl Parts {
             }
             NaiveDate::from_ymd_opt(year, month, day)
         };
+        if year > NaiveDate::MAX.year() {
+            return Err(Invalid::Year(year));
+        }
         date.ok_or(Invalid::Range)
     }
 

@@ -286,6 +286,17 @@ pub fn posix(name: &str) -> Option<Zone> {
     Some(Zone::Offset(-sign * seconds))
 }
 
+/// Returns the error message for a zone as in POSIX that has summer time, such as `CET-1CEST`.
+/// Returns `None` for other names.
+pub fn unsupported(name: &str) -> Option<&'static str> {
+    let standard = name.split(',').next().unwrap_or(name);
+    let without_summer = standard.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let has_summer = standard.len() >= without_summer.len() + 3 && posix(without_summer).is_some();
+    has_summer.then_some(
+        "not supported: time zones with rules for summer time; use a name such as 'Europe/Berlin'",
+    )
+}
+
 /// Parses an offset from UTC, such as `-8`, `+0530` or `-08:30:15`.
 pub fn offset(text: &str) -> Result<Zone, Invalid> {
     let (sign, digits) = signed(text).ok_or(Invalid::Syntax)?;

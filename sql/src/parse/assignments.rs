@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Subscript};
-use datafusion::sql::sqlparser::tokenizer::Token;
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, Subscript};
+use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use types::Result;
 use types::limits::{ASSIGNED_SUBSCRIPTS_MAX, SQL_MAX_BYTES};
 
 use super::column_sequences::calls;
-use super::dialect::size;
+use super::dialect::{BoundedDialect, size};
 use super::dml::{query, value};
 use super::tokens::{Tokens, invalid};
 use crate::names::CHANGING_FUNCTIONS;
@@ -124,11 +124,18 @@ fn several(tokens: &mut Tokens<'_>) -> Result<Vec<Assignment>> {
     tokens.expect(&Token::LParen)?;
     let mut words = ["SELECT", "VALUES", "WITH"].iter();
     let is_query = !is_row && words.any(|word| tokens.peek_words(&[*word]));
-    let values = match is_query {
+    let mut values = match is_query {
         true => columns_of_query(tokens, columns.len())?,
         false => tokens.list(value)?,
     };
     tokens.expect(&Token::RParen)?;
+    if is_row && let [InsertValue::Expr(all @ Expr::QualifiedWildcard(..))] = values.as_slice() {
+        let query = query(&mut Tokens::new(
+            &format!("SELECT {all}"),
+            &BoundedDialect::new(),
+        )?)?;
+        values = columns_of(tokens, &query, columns.len(), at)?;
+    }
     if values.len() == 1 && !is_row && !is_query {
         let message =
             "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
@@ -148,20 +155,29 @@ fn several(tokens: &mut Tokens<'_>) -> Result<Vec<Assignment>> {
 fn columns_of_query(tokens: &mut Tokens<'_>, count: usize) -> Result<Vec<InsertValue>> {
     let at = tokens.location();
     let query = query(tokens)?;
-    if calls(&query, &CHANGING_FUNCTIONS) {
+    columns_of(tokens, &query, count, at)
+}
+
+fn columns_of(
+    tokens: &Tokens<'_>,
+    query: &Query,
+    count: usize,
+    at: Location,
+) -> Result<Vec<InsertValue>> {
+    if calls(query, &CHANGING_FUNCTIONS) {
         let message = "not supported: a subquery for several columns that calls a function such as \
                        random() or nextval()";
         return Err(invalid(message, at));
     }
-    if count.saturating_mul(text_length(&query)) > COPIED_MAX_BYTES {
+    if count.saturating_mul(text_length(query)) > COPIED_MAX_BYTES {
         return Err(invalid(
             "the subquery is too long for so many columns; assign long texts separately",
             at,
         ));
     }
     // Each subquery has a copy of the query and of the names.
-    tokens.charge(count.saturating_mul(size(&query) + count / 4))?;
-    let columns = row_subqueries::columns_of(&query, count);
+    tokens.charge(count.saturating_mul(size(query) + count / 4))?;
+    let columns = row_subqueries::columns_of(query, count);
     let columns = columns.ok_or_else(|| invalid("the subquery has no columns", at))?;
     Ok(columns.into_iter().map(InsertValue::Expr).collect())
 }

@@ -164,6 +164,13 @@ impl CompiledExpr {
         &self.name
     }
 
+    /// Gives the expression the name that a result column with `written` has.
+    #[must_use]
+    pub(super) fn named_after(mut self, written: &ast::Expr) -> CompiledExpr {
+        self.name = result_names::of_expr(written);
+        self
+    }
+
     /// Returns true if the value depends on the session or the time, or is random. Such an
     /// expression must not be stored for later use.
     pub fn depends_on_session(&self) -> bool {
@@ -301,9 +308,9 @@ impl QueryEngine {
     ) -> Result<CompiledExpr> {
         let mut replaced = expr.clone();
         whole_rows::replace_names_in(&mut replaced, &scope.schema, other_row);
-        let mut compiled = self.compile_in(scope, &replaced, session, params)?;
-        compiled.name = result_names::of_expr(expr);
-        Ok(compiled)
+        Ok(self
+            .compile_in(scope, &replaced, session, params)?
+            .named_after(expr))
     }
 
     /// Compiles an expression of ON CONFLICT DO UPDATE, like [`QueryEngine::compile`]. Its rows

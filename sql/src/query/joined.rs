@@ -23,6 +23,7 @@ use super::eval::CompiledExpr;
 use super::expressions::Scope;
 use super::failure::{Phase, refusal};
 use super::over_rows::Relation;
+use super::syntax::listed_rows::SingleValues;
 use super::syntax::{calls, result_names};
 use super::tables::stored_rows::ROW_ID;
 use super::values::convert;
@@ -64,6 +65,7 @@ pub struct JoinedColumns {
     scope: Scope,
     relations: Vec<Option<TableReference>>,
     columns: Vec<ResultColumn>,
+    functions: SingleValues,
 }
 
 impl JoinedColumns {
@@ -73,7 +75,12 @@ impl JoinedColumns {
     /// Returns an error if DataFusion refuses the columns. It accepts those of every valid query.
     pub fn behind(&self, first: usize) -> types::Result<JoinedColumns> {
         let first = first.min(self.columns.len());
-        columns_of(self.relations[first..].to_vec(), &self.columns[first..])
+        let functions = self.functions.clone();
+        columns_of(
+            self.relations[first..].to_vec(),
+            &self.columns[first..],
+            functions,
+        )
     }
 
     /// The columns.
@@ -262,7 +269,7 @@ impl QueryEngine {
             qualified.remove(at);
             kept.remove(at);
         }
-        let scope = columns_of(qualified, &kept)?;
+        let scope = columns_of(qualified, &kept, SingleValues::of(query))?;
         let rows = self
             .run(planned.logical, planned.physical, columns, session.user)
             .await?;
@@ -289,13 +296,17 @@ impl QueryEngine {
         session: &Session<'_>,
         params: &[Param],
     ) -> types::Result<CompiledExpr> {
-        self.compile_with_rows(&columns.scope, None, expr, session, params)
+        let mut replaced = expr.clone();
+        columns.functions.replace(&mut replaced)?;
+        let compiled = self.compile_with_rows(&columns.scope, None, &replaced, session, params)?;
+        Ok(compiled.named_after(expr))
     }
 }
 
 fn columns_of(
     relations: Vec<Option<TableReference>>,
     columns: &[ResultColumn],
+    functions: SingleValues,
 ) -> types::Result<JoinedColumns> {
     let field = |column: &ResultColumn| -> FieldRef { Arc::new(convert::result_field(column)) };
     let fields = relations.iter().cloned().zip(columns.iter().map(field));
@@ -306,6 +317,7 @@ fn columns_of(
         scope: Scope::joined(schema, types),
         relations,
         columns: columns.to_vec(),
+        functions,
     })
 }
 

@@ -16,10 +16,10 @@ use super::failure::{Phase, failure};
 use super::limits::{expansion, recursion, results, tables, windows};
 use super::rewrite::correlated::{self, Subqueries};
 use super::rewrite::{
-    self, expanded_rows, grouping_id, guard, implicit_times, json_groups, multisets, records,
-    subquery_columns, volatile,
+    self, expanded_rows, grouping_id, guard, implicit_times, json_groups, lateral_functions,
+    multisets, records, subquery_columns, volatile,
 };
-use super::syntax::{ctid, params, result_names, set_functions};
+use super::syntax::{ctid, params, result_names};
 use super::tables::index_order;
 use super::{locked_tables, pg_catalog, pg_typeof, relations};
 use crate::failure::Result;
@@ -132,7 +132,7 @@ impl QueryEngine {
             Some(catalog) => pg_catalog::show_names(plan, catalog)?,
             None => plan,
         };
-        let plan = expanded_rows::plan(set_functions::plan(multisets::plan(plan)?)?)?;
+        let plan = expanded_rows::plan(lateral_functions::plan(multisets::plan(plan)?)?)?;
         let plan = subquery_columns::plan(grouping_id::hide(plan)?)?;
         let plan = correlated::plan(plan, subqueries)?;
         // The analyzer determines the final types of columns, because those of a UNION or CASE

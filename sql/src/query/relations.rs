@@ -13,8 +13,8 @@ use super::limits::{expansion, grouping_sets, recursion, repeated_queries, table
 use super::rewrite::{outer_aggregates, outer_rows};
 use super::syntax::{
     calls, cast_names, distinct_on, empty_lists, group_by, hidden_names, idioms, lag_defaults,
-    outer_names, recursive_queries, repeated_columns, result_names, set_functions, table_names,
-    using, value_lists, whole_rows, with_ties,
+    listed_rows, outer_names, recursive_queries, repeated_columns, result_names, set_functions,
+    table_names, using, value_lists, whole_rows, with_ties,
 };
 use crate::work;
 
@@ -22,7 +22,34 @@ use crate::work;
 /// names. Its expressions do not behave as in PostgreSQL until the module `rewrite` has changed
 /// them.
 pub fn plan(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
-    let refused = |error: types::Error| DataFusionError::External(Box::new(error));
+    let columns = |query: ast::Query| {
+        let plan = plan_listed(query, context).ok()?;
+        let fields = plan.schema().fields().iter();
+        Some(
+            fields
+                .map(|field| field.name().clone())
+                .collect::<Vec<String>>(),
+        )
+    };
+    let uses = listed_rows::Uses::of(&bound);
+    let second = uses.has_plain_rows().then(|| bound.clone());
+    uses.list(&mut bound, &columns, false).map_err(refused)?;
+    match (plan_listed(bound, context), second) {
+        // A name that is no column may be that of a table in an outer query.
+        (Err(error), Some(mut bound)) if whole_rows::is_missing(&error) => {
+            uses.list(&mut bound, &columns, true).map_err(refused)?;
+            plan_listed(bound, context)
+        }
+        (planned, _) => planned,
+    }
+}
+
+fn refused(error: types::Error) -> DataFusionError {
+    DataFusionError::External(Box::new(error))
+}
+
+/// Does the same as [`plan`], after [`listed_rows`] has rewritten the query.
+fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
     tables::check(&bound)?;
     with_queries::check(&bound)?;
     hidden_names::rename(&mut bound);

@@ -19,6 +19,7 @@
 //!   zones than UTC.
 //! - [`array_calls`] plans `array_fill` and MIN and MAX of arrays. [`array_parts`] fills arrays and
 //!   assigns to their slices.
+//! - [`lateral_functions`] plans joins with set-returning functions.
 //! - [`enum_arrays`] keeps the order of enum values in arrays, and [`distinct_lists`] implements
 //!   `array_agg(DISTINCT …)` for values that are compared by keys.
 //! - [`time_tz`] plans the operators of TIME WITH TIME ZONE.
@@ -58,6 +59,7 @@ pub mod interval_syntax;
 pub mod json_groups;
 pub mod json_syntax;
 pub mod kept_types;
+pub mod lateral_functions;
 mod members;
 pub mod missing_functions;
 pub mod multisets;

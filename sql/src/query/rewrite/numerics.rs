@@ -28,6 +28,7 @@ use crate::query::functions::lenient::OF_PAIRS;
 use crate::query::functions::totals;
 use crate::query::postgres::{MINUS, NUMERIC_KEY, RANGE_KEY, SERIES, type_name};
 use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
+use crate::query::syntax::whole_rows::ROW_OF;
 use crate::query::values::interval::is_interval;
 use crate::query::values::{convert, numerics};
 
@@ -398,7 +399,7 @@ impl ExprPlanner for NumericSyntax {
             let name = func.name().to_ascii_uppercase();
             args = comparable::of_one_type(&name, args, schema)?;
         }
-        if !matches!(func.name(), MAKE_ARRAY | MAKE_CELLS) {
+        if !matches!(func.name(), MAKE_ARRAY | MAKE_CELLS | ROW_OF) {
             args = accepted(&func, args, schema)?;
         }
         Ok(PlannerResult::Original(RawScalarExpr { func, args }))

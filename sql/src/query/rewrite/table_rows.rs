@@ -41,19 +41,31 @@ pub fn plan_call(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
         ] if schema.fields_with_unqualified_name(name).is_empty() => name.as_str(),
         [value] => return Ok(value.clone()),
         [_, Expr::Literal(name, _)] => name.try_as_str().flatten().unwrap_or_default(),
-        _ => return plan_err!("a row has exactly one table"),
+        [written, listed @ ..] => return listed_row(written, listed, schema),
+        [] => return plan_err!("a row has exactly one table"),
     };
     let columns = columns_of(name, schema);
     if columns.is_empty() {
         return plan_err!("missing FROM-clause entry for table \"{name}\"");
     }
-    // As in PostgreSQL, `g.*` is the value itself for a function such as `generate_series(1, 2) g`,
-    // whose only column has the name of the table.
-    if let [_, Expr::Column(only)] = columns.as_slice()
-        && only.name == name
-    {
-        return Ok(Expr::Column(only.clone()));
+    record(columns)
+}
+
+/// Returns the row or the value that a call lists, unless the name in the statement is a column.
+fn listed_row(written: &Expr, listed: &[Expr], schema: &DFSchema) -> Result<Expr> {
+    let is_column = match written {
+        Expr::Column(column) => !schema.fields_with_unqualified_name(&column.name).is_empty(),
+        other => !matches!(other, Expr::Literal(..)),
+    };
+    match listed {
+        _ if is_column => Ok(written.clone()),
+        [value] => Ok(value.clone()),
+        columns => record(columns.to_vec()),
     }
+}
+
+/// Returns the row whose columns have these names and values.
+fn record(columns: Vec<Expr>) -> Result<Expr> {
     // `lowered` copies the columns up to three times.
     work::allocate(4 * columns.len() * size_of::<Expr>())
         .map_err(|error| DataFusionError::External(Box::new(error)))?;

@@ -158,9 +158,9 @@ impl Checker {
                     "percentile value {fraction} is not a constant between 0 and 1"
                 ))
             }
-            ("row", args @ [_, _, ..]) if args.iter().any(is_wildcard) => Some(
-                "not supported: table.* next to other values in ROW; list the columns".to_owned(),
-            ),
+            ("row", args @ [_, _, ..]) if args.iter().any(is_wildcard) => {
+                Some("not supported: table.* in ROW for this table; list the columns".to_owned())
+            }
             ("nth_value", [_, number]) if is_below_one(number) => {
                 Some("argument of nth_value must be greater than zero".to_owned())
             }

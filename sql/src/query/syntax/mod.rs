@@ -25,7 +25,8 @@
 //!   [`with_ties`] implements FETCH … WITH TIES.
 //! - [`distinct_on`] matches DISTINCT ON with ORDER BY, and [`lag_defaults`] lets the default of
 //!   `lag` and `lead` use columns.
-//! - [`whole_rows`] finds rows of tables that are used as values.
+//! - [`whole_rows`] finds rows of tables that are used as values, and [`listed_rows`] lists their
+//!   columns where the planner cannot.
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
 //! - [`copies`] limits the size of what these rewrites create.
 
@@ -43,6 +44,7 @@ pub mod hidden_names;
 pub mod idioms;
 pub mod lag_defaults;
 pub mod list_aggregates;
+pub mod listed_rows;
 pub mod literal;
 pub mod named_arguments;
 pub mod numbered_names;

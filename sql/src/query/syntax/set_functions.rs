@@ -4,17 +4,11 @@
 //! For each column of such a function, another function returns the column's values as a list. The
 //! query is rewritten to unnest these lists: `FROM jsonb_object_keys(x) k` becomes `FROM LATERAL
 //! (SELECT unnest("$json_names"(x)) AS k) k`. DataFusion cannot run such a lateral join, so
-//! [`plan`] replaces it.
+//! `rewrite::lateral_functions` replaces it.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{
-    DFSchema, DataFusionError, NullHandling, Result, ScalarValue, SchemaError, plan_err,
-};
-use datafusion::logical_expr::logical_plan::{Join, Projection, Subquery, SubqueryAlias, Unnest};
-use datafusion::logical_expr::{Expr as Planned, JoinType, LogicalPlan, LogicalPlanBuilder};
+use datafusion::common::{DataFusionError, Result, SchemaError};
 use datafusion::sql::sqlparser::ast::{
     CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
     FunctionArguments, Ident, ObjectName, ObjectNamePart, Query, SelectItem, SetExpr, TableAlias,
@@ -29,7 +23,7 @@ use super::outer_names::MAKE_CELLS;
 use super::{named_arguments, numbered_names};
 use crate::names;
 use crate::query::postgres::{POSITIONS, SERIES, SUBSCRIPTS};
-use crate::visitors::{transform_plan, visit_expressions, visit_mut};
+use crate::visitors::{visit_expressions, visit_mut};
 
 /// A set-returning function.
 struct SetFunction {
@@ -154,6 +148,52 @@ fn named(name: &str) -> Option<&'static SetFunction> {
 /// Returns true if there is a set-returning function of this name.
 pub fn returns_rows(name: &str) -> bool {
     named(name).is_some()
+}
+
+/// Returns the name of the only column of a function in FROM that returns single values instead of
+/// rows. Returns `None` for other tables.
+pub fn only_column(factor: &TableFactor) -> Option<String> {
+    let (name, alias, count) = match factor {
+        TableFactor::UNNEST {
+            alias,
+            array_exprs,
+            with_ordinality: false,
+            ..
+        } => ("unnest".to_owned(), alias, array_exprs.len()),
+        TableFactor::Table {
+            name,
+            alias,
+            args: Some(TableFunctionArgs { args, .. }),
+            with_ordinality: false,
+            ..
+        }
+        | TableFactor::Function {
+            name,
+            alias,
+            args,
+            with_ordinality: false,
+            ..
+        } => (names::fold(name.0.last()?.as_ident()?), alias, args.len()),
+        _ => return None,
+    };
+    let own = match named(&name).map(|function| function.columns) {
+        // The functions of the catalog have more columns than those that are implemented.
+        _ if name.contains("record")
+            || name.contains("pg_")
+            || (name == "unnest" && count != 1) =>
+        {
+            return None;
+        }
+        Some([column]) => column.name,
+        Some(_) => return None,
+        None => None,
+    };
+    let given = alias.as_ref().and_then(|alias| alias.columns.first());
+    let given = given.map(|column| names::fold(&column.name));
+    let called = alias
+        .as_ref()
+        .map_or(name, |alias| names::fold(&alias.name));
+    Some(given.or(own.map(str::to_owned)).unwrap_or(called))
 }
 
 /// A function in FROM whose alias also stands for its only column, such as `elements` in `SELECT
@@ -680,117 +720,4 @@ impl VisitorMut for ColumnNamer<'_> {
         name_column_of(expr, self.plain);
         ControlFlow::Continue(())
     }
-}
-
-// ---- Joins ------------------------------------------------------------------------------------
-
-/// Plans LATERAL joins with set-returning functions.
-///
-/// # Errors
-/// The errors of [`joined`].
-pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let planned = transform_plan(plan, |node| match &node {
-        LogicalPlan::Join(join) => Ok(match joined(join)? {
-            Some(rows) => Transformed::yes(rows),
-            None => Transformed::no(node),
-        }),
-        _ => Ok(Transformed::no(node)),
-    })?;
-    Ok(planned.data)
-}
-
-/// Plans `outer JOIN LATERAL function(outer.column)`. The plan calls the function for each outer
-/// row, and unnests the resulting lists. Returns `None` for other joins.
-///
-/// # Errors
-/// Returns an error for a LEFT JOIN with a condition, which the plan cannot check.
-fn joined(join: &Join) -> Result<Option<LogicalPlan>> {
-    let (alias, right) = match &*join.right {
-        LogicalPlan::SubqueryAlias(SubqueryAlias { alias, input, .. }) => (Some(alias), &**input),
-        right => (None, right),
-    };
-    let LogicalPlan::Subquery(Subquery { subquery, .. }) = right else {
-        return Ok(None);
-    };
-    let LogicalPlan::Projection(Projection {
-        expr: shown, input, ..
-    }) = &**subquery
-    else {
-        return Ok(None);
-    };
-    let LogicalPlan::Unnest(Unnest {
-        input,
-        exec_columns,
-        options,
-        ..
-    }) = &**input
-    else {
-        return Ok(None);
-    };
-    let LogicalPlan::Projection(Projection {
-        expr: lists, input, ..
-    }) = &**input
-    else {
-        return Ok(None);
-    };
-    if !matches!(&**input, LogicalPlan::EmptyRelation(_)) || !join.on.is_empty() {
-        return Ok(None);
-    }
-    let is_left = match join.join_type {
-        JoinType::Inner => false,
-        JoinType::Left => true,
-        _ => return Ok(None),
-    };
-    let filter = join.filter.as_ref().filter(|filter| !is_always(filter));
-    if is_left && filter.is_some() {
-        return plan_err!("not supported: LEFT JOIN with a set-returning function, except ON true");
-    }
-    let outer = || join.left.schema().columns().into_iter().map(Planned::from);
-    let lists = lists.iter().cloned();
-    let lists: Result<Vec<Planned>> = lists
-        .map(|list| outer_to_column(list, join.left.schema()))
-        .collect();
-    let mut options = options.clone();
-    if is_left {
-        options.null_handling = NullHandling::PreserveAndExpandEmpty;
-    }
-    let shown = shown.iter().map(|expr| {
-        let name = expr.schema_name().to_string();
-        expr.clone().unalias().alias_qualified(alias.cloned(), name)
-    });
-    let rows = LogicalPlanBuilder::from(Arc::clone(&join.left))
-        .project(outer().chain(lists?))?
-        .unnest_columns_with_options(exec_columns.clone(), options)?
-        .project(outer().chain(shown))?;
-    let rows = match filter {
-        Some(filter) => rows.filter(filter.clone())?,
-        None => rows,
-    };
-    rows.build().map(Some)
-}
-
-/// Returns true for the conditions `true` and `1 = 1`.
-fn is_always(filter: &Planned) -> bool {
-    match filter {
-        Planned::Literal(value, _) => *value == ScalarValue::from(true),
-        Planned::BinaryExpr(compared) => {
-            let is_value = matches!(&*compared.left, Planned::Literal(of, _) if !of.is_null());
-            is_value && *filter == Planned::eq(*compared.left.clone(), *compared.left.clone())
-        }
-        _ => false,
-    }
-}
-
-/// Replaces references to columns of the outer query with the columns themselves, if they are in
-/// the schema `beside`.
-fn outer_to_column(expr: Planned, beside: &DFSchema) -> Result<Planned> {
-    let inner = expr.transform_up(|expr| {
-        Ok(match expr {
-            Planned::OuterReferenceColumn(_, column) if beside.has_column(&column) => {
-                Transformed::yes(Planned::Column(column))
-            }
-            expr => Transformed::no(expr),
-        })
-    })?;
-    Ok(inner.data)
 }

@@ -19,6 +19,8 @@ use crate::visitors::{visit, visit_expressions_mut, visit_mut};
 
 /// The function whose argument is the name of a table in FROM, and whose result is the row.
 /// `$row_of(t)` is the column `t` if there is one. `$row_of(NULL, 't')` is always the row.
+/// With the names and values of columns instead of `'t'`, the row consists of them. With a single
+/// value, the result is this value.
 pub const ROW_OF: &str = "$row_of";
 
 /// The name of the row proposed for insertion in ON CONFLICT DO UPDATE.
@@ -71,6 +73,11 @@ fn row_of(table: &ObjectName) -> Option<Expr> {
     let args = [Value::Null, Value::SingleQuotedString(names::fold(name))];
     let args = args.map(|arg| unnamed(Expr::Value(arg.into())));
     Some(call(ROW_OF, args.into()))
+}
+
+/// Returns true for the error of a row whose table the planner does not find.
+pub fn is_missing(error: &DataFusionError) -> bool {
+    matches!(error.find_root(), DataFusionError::Plan(text) if text.starts_with("missing FROM"))
 }
 
 /// Replaces the names of tables that stand for rows, if the error says that there is no column with

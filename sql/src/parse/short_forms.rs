@@ -47,13 +47,24 @@ pub(super) fn written_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
     // The new tokens, each pair with the position after which it belongs.
     let mut added: Vec<(usize, [Token; 2])> = Vec::new();
     let (mut queries, mut arrays) = (Vec::new(), Vec::new());
-    let mut first = Keyword::NoKeyword;
+    let (mut first, mut is_in_definitions) = (Keyword::NoKeyword, false);
     for (nth, at) in code.iter().enumerate() {
         let word = keyword(&tokens[*at].token);
         let before = nth.checked_sub(1).and_then(token);
         if matches!(before, None | Some(Token::SemiColon)) {
             first = word;
         }
+        // The columns in `AS t(a _int4)` can have such types, too.
+        match &tokens[*at].token {
+            Token::LParen => {
+                let second = nth.checked_sub(2).and_then(token);
+                is_in_definitions = second.is_some_and(|second| keyword(second) == Keyword::AS)
+                    && nth.checked_sub(3).and_then(token) == Some(&Token::RParen);
+            }
+            Token::RParen => is_in_definitions = false,
+            _ => {}
+        }
+        let is_in_definitions = is_in_definitions && matches!(before, Some(Token::Word(_)));
         let time = TIMES.iter().find(|(function, _)| *function == word);
         let after = (token(nth + 1), token(nth + 2));
         if word == Keyword::TABLE && begins_query(first, before) && after.0.is_some_and(is_name) {
@@ -63,7 +74,7 @@ pub(super) fn written_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
             (time, after)
         {
             added.push((*at, [Token::DoubleColon, Token::make_keyword(to)]));
-        } else if before == Some(&Token::DoubleColon)
+        } else if (before == Some(&Token::DoubleColon) || is_in_definitions)
             && let Some(element) = element_type(&tokens[*at].token)
         {
             arrays.push((*at, Token::make_word(element, None)));

@@ -116,7 +116,9 @@ const FUNCTIONS: [&[Function]; 22] = [
 ];
 
 /// All functions that accept arguments of any type.
-const ANY_FUNCTIONS: [&[AnyFunction]; 10] = [
+const ANY_FUNCTIONS: [&[AnyFunction]; 12] = [
+    json::LAX_FUNCTIONS,
+    json::WRITTEN_FUNCTIONS,
     json::ANY_FUNCTIONS,
     json::ASSIGNING_FUNCTIONS,
     json::CHOOSING_FUNCTIONS,
@@ -267,7 +269,10 @@ pub fn takes_any_types(function: &ScalarUDF) -> bool {
 
 /// Returns the positions of the arguments that one of our functions takes as JSON.
 pub fn json_arguments(function: &ScalarUDF, args: &[Expr], schema: &DFSchema) -> Vec<usize> {
-    if OF_JSON.contains(&function.name()) {
+    if function.name() == "jsonb_set_lax" {
+        return vec![0, 2];
+    }
+    if OF_JSON.contains(&function.name()) || function.name().starts_with("$written_") {
         return vec![0];
     }
     let types: Result<Vec<ArrowType>> = args.iter().map(|arg| arg.get_type(schema)).collect();

@@ -21,7 +21,9 @@ use crate::query::values::{array_text, lists};
 
 /// Functions that accept arrays with several dimensions, in addition to those in
 /// [`super::array_functions`].
-const KNOWN: [&str; 17] = [
+const KNOWN: [&str; 19] = [
+    "json_object",
+    "jsonb_object",
     OR_EMPTY,
     POSITIONS,
     SUBSCRIPTS,

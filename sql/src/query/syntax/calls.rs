@@ -4,8 +4,8 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Query,
-    TableFactor, UnaryOperator, Value, Visitor,
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
+    ObjectName, Query, TableFactor, UnaryOperator, Value, Visitor,
 };
 use types::{Error, ErrorCode, Result};
 
@@ -160,6 +160,13 @@ impl Checker {
             }
             ("row", args @ [_, _, ..]) if args.iter().any(is_wildcard) => {
                 Some("not supported: table.* in ROW for this table; list the columns".to_owned())
+            }
+            ("json_object_agg" | "jsonb_object_agg", _)
+                if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) =>
+            {
+                Some(format!(
+                    "not supported: DISTINCT in {name}; use SELECT DISTINCT in a subquery"
+                ))
             }
             ("nth_value", [_, number]) if is_below_one(number) => {
                 Some("argument of nth_value must be greater than zero".to_owned())

@@ -14,7 +14,7 @@ enum Omitted {
     /// The argument is required.
     Refused,
     Boolean(bool),
-    EmptyObject,
+    Text(&'static str),
     Zero,
 }
 
@@ -36,6 +36,13 @@ const OF_JSONB_SET: &[Parameter] = &[
     ("replacement", Omitted::Refused),
     ("create_if_missing", Omitted::Boolean(true)),
 ];
+const OF_JSONB_SET_LAX: &[Parameter] = &[
+    ("jsonb_in", Omitted::Refused),
+    ("path", Omitted::Refused),
+    ("replacement", Omitted::Refused),
+    ("create_if_missing", Omitted::Boolean(true)),
+    ("null_value_treatment", Omitted::Text("use_json_null")),
+];
 const OF_JSONB_INSERT: &[Parameter] = &[
     ("jsonb_in", Omitted::Refused),
     ("path", Omitted::Refused),
@@ -45,7 +52,7 @@ const OF_JSONB_INSERT: &[Parameter] = &[
 const OF_PATHS: &[Parameter] = &[
     ("target", Omitted::Refused),
     ("path", Omitted::Refused),
-    ("vars", Omitted::EmptyObject),
+    ("vars", Omitted::Text("{}")),
     ("silent", Omitted::Boolean(false)),
 ];
 
@@ -54,6 +61,7 @@ fn parameters(function: &str) -> Option<&'static [Parameter]> {
     Some(match function.strip_suffix("_tz").unwrap_or(function) {
         "make_interval" => OF_INTERVALS,
         "jsonb_set" => OF_JSONB_SET,
+        "jsonb_set_lax" => OF_JSONB_SET_LAX,
         "jsonb_insert" => OF_JSONB_INSERT,
         "jsonb_path_exists"
         | "jsonb_path_match"
@@ -69,7 +77,7 @@ impl Omitted {
         Some(match self {
             Omitted::Refused => return None,
             Omitted::Boolean(value) => Value::Boolean(value),
-            Omitted::EmptyObject => Value::SingleQuotedString("{}".to_owned()),
+            Omitted::Text(text) => Value::SingleQuotedString(text.to_owned()),
             Omitted::Zero => Value::Number("0".to_owned(), false),
         })
     }

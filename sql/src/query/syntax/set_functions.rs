@@ -66,6 +66,32 @@ const fn path_items(list: &'static str) -> SetColumn {
 
 const FUNCTIONS: &[SetFunction] = &[
     SetFunction {
+        name: "json_array_elements",
+        columns: &[json("value", "$written_elements")],
+    },
+    SetFunction {
+        name: "json_array_elements_text",
+        columns: &[column(Some("value"), "$written_element_texts")],
+    },
+    SetFunction {
+        name: "json_object_keys",
+        columns: &[column(None, "$written_names")],
+    },
+    SetFunction {
+        name: "json_each",
+        columns: &[
+            column(Some("key"), "$written_names"),
+            json("value", "$written_values"),
+        ],
+    },
+    SetFunction {
+        name: "json_each_text",
+        columns: &[
+            column(Some("key"), "$written_names"),
+            column(Some("value"), "$written_value_texts"),
+        ],
+    },
+    SetFunction {
         name: "jsonb_array_elements",
         columns: &[json("value", "$json_elements")],
     },
@@ -131,8 +157,7 @@ const ONE_VALUE: [&str; 4] = ["current_database", "current_schema", "now", "vers
 /// Name of the column that numbers the rows, for WITH ORDINALITY.
 const ORDINALITY: &str = "ordinality";
 
-/// Finds a function by its name. A function whose name begins with `json_` is the same as the one
-/// with `jsonb_`.
+/// Finds a function by its name.
 fn known(name: &ObjectName) -> Option<&'static SetFunction> {
     let [name] = name.0.as_slice() else {
         return None;
@@ -141,7 +166,6 @@ fn known(name: &ObjectName) -> Option<&'static SetFunction> {
 }
 
 fn named(name: &str) -> Option<&'static SetFunction> {
-    let name = name.replacen("json_", "jsonb_", 1);
     FUNCTIONS.iter().find(|function| function.name == name)
 }
 

@@ -5,6 +5,7 @@ use types::cell::push_json_string;
 use types::value::{DataType, Value};
 
 use super::tree::Json;
+use super::written;
 use crate::query::postgres::any_types::{AnyFunction, Made, Texts};
 use crate::query::postgres::errors::failed;
 use crate::query::postgres::{arrays, json_text};
@@ -42,8 +43,8 @@ const fn strict(name: &'static str, result: Made) -> AnyFunction {
     }
 }
 
-/// A function that takes one or two arrays.
-const fn of_lists(name: &'static str, result: Made) -> AnyFunction {
+/// A function that takes one or two arguments.
+const fn of_one_or_two(name: &'static str, result: Made) -> AnyFunction {
     AnyFunction {
         name,
         args: 1..=2,
@@ -59,10 +60,10 @@ pub const FUNCTIONS: &[AnyFunction] = &[
         "to_jsonb",
         Made::Value(DataType::Json, |args| normal(value(args)?)),
     ),
-    strict("row_to_json", Made::Value(DataType::Json, value)),
-    strict(
+    of_one_or_two("row_to_json", Made::Value(DataType::Json, with_lines)),
+    of_one_or_two(
         "array_to_json",
-        Made::Value(DataType::Json, |args| match value(args)? {
+        Made::Value(DataType::Json, |args| match with_lines(args)? {
             Value::Json(list) if list.starts_with('[') => Ok(Value::Json(list)),
             _ => Err(failed("function array_to_json takes an array")),
         }),
@@ -80,8 +81,8 @@ pub const FUNCTIONS: &[AnyFunction] = &[
         DataType::Json,
         |args| normal(object(args, ",", ":")?),
     ),
-    of_lists("json_object", Made::Value(DataType::Json, of_texts)),
-    of_lists(
+    of_one_or_two("json_object", Made::Value(DataType::Json, of_texts)),
+    of_one_or_two(
         "jsonb_object",
         Made::Value(DataType::Json, |args| normal(of_texts(args)?)),
     ),
@@ -204,6 +205,36 @@ fn value(args: &[Value]) -> Result<Value> {
     Ok(Value::Json(out))
 }
 
+/// Converts the first argument to JSON, with a line for each part if the second one is true.
+fn with_lines(args: &[Value]) -> Result<Value> {
+    let (first, pretty) = args.split_at(args.len().min(1));
+    match (value(first)?, pretty) {
+        (Value::Json(json), [Value::Boolean(true)]) => written::with_lines(&json).map(Value::Json),
+        (json, [] | [Value::Boolean(_)]) => Ok(json),
+        _ => Err(failed("the argument pretty must be a boolean")),
+    }
+}
+
+/// Returns the values of an array of texts with two dimensions, whose rows are names and values.
+/// Returns `None` for other arguments.
+fn values_of_pairs(array: &Value) -> Option<Result<Vec<Option<String>>>> {
+    let rows: Vec<Vec<Option<String>>> = match array {
+        Value::Json(json) => serde_json::from_str(json).ok()?,
+        Value::Text(literal) if array_text::count_dimensions(literal) == Some(2) => {
+            let all = array_text::parse_values(literal).ok()?;
+            let width = all
+                .len()
+                .checked_div(array_text::parse_all(literal).ok()?.len())?;
+            all.chunks(width.max(1)).map(<[_]>::to_vec).collect()
+        }
+        _ => return None,
+    };
+    Some(match rows.iter().all(|row| row.len() == 2) {
+        true => Ok(rows.concat()),
+        false => Err(failed("array must have two columns")),
+    })
+}
+
 fn array(args: &[Value]) -> Result<Value> {
     let mut out = String::from("[");
     for (at, value) in args.iter().enumerate() {
@@ -319,7 +350,10 @@ fn members(args: &[Value], colon: &str) -> Result<Value> {
 /// Returns a JSON object of texts. Its names and values alternate in one array, or are in two.
 fn of_texts(args: &[Value]) -> Result<Value> {
     let texts = |list: &Value| match list {
-        Value::Json(_) | Value::Text(_) => arrays::texts(list),
+        Value::Json(_) | Value::Text(_) => match values_of_pairs(list) {
+            Some(all) if args.len() == 1 => all,
+            _ => arrays::texts(list),
+        },
         _ => Err(failed("json_object takes arrays of texts")),
     };
     let lists: Result<Vec<_>> = args.iter().map(texts).collect();

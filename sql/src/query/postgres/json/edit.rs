@@ -87,6 +87,8 @@ pub fn without_element(value: Json<'_>, position: i64) -> Result<Json<'_>> {
 /// Removes the value at the end of the path.
 pub fn without_path<'a>(value: Json<'a>, path: &[Option<String>]) -> Result<Json<'a>> {
     match value {
+        // As in PostgreSQL, the path is not checked if there is nothing to remove.
+        Json::Array(elements) if elements.is_empty() => Ok(Json::Array(elements)),
         Json::Array(_) | Json::Object(_) => change(value, path, 0, &Json::Null, How::Delete),
         _ => Err(failed("cannot delete path in scalar")),
     }

@@ -10,10 +10,12 @@ mod edit;
 mod path;
 mod sort_key;
 mod tree;
+mod written;
 
 use types::Result;
 use types::value::{DataType, Value};
 
+use super::any_types::{AnyFunction, Made};
 use super::by_row::{Arg, Function, Returns};
 use super::errors::failed;
 use crate::work;
@@ -24,6 +26,7 @@ pub use choose::{FUNCTIONS as CHOOSING_FUNCTIONS, most, unless_equal};
 pub use path::{FUNCTIONS as PATH_FUNCTIONS, LISTS as PATH_LISTS};
 pub use sort_key::sort_key;
 pub use tree::Json;
+pub use written::FUNCTIONS as WRITTEN_FUNCTIONS;
 
 const JSON: Returns = Returns::Always(DataType::Json);
 const TEXT: Returns = Returns::Always(DataType::Text);
@@ -153,6 +156,41 @@ pub const FUNCTIONS: &[Function] = &[
         json(args, 0)?.pretty().map(Value::Text)
     }),
 ];
+
+/// The functions of JSON that accept NULL.
+pub const LAX_FUNCTIONS: &[AnyFunction] = &[AnyFunction {
+    name: "jsonb_set_lax",
+    args: 5..=5,
+    is_strict: false,
+    is_of_texts: false,
+    result: Made::Value(DataType::Json, set_lax),
+}];
+
+/// Does the same as `jsonb_set`, but its last argument says what happens if the new value is NULL.
+fn set_lax(args: &[Value]) -> Result<Value> {
+    const TREATMENTS: &str = "null_value_treatment must be \"delete_key\", \"return_target\", \
+                              \"use_json_null\", or \"raise_exception\"";
+    let [target, path, new, creates, treatment] = args else {
+        return Ok(Value::Null);
+    };
+    if target.is_null() || path.is_null() || creates.is_null() {
+        return Ok(Value::Null);
+    }
+    let (Value::Json(_) | Value::Text(_), Value::Boolean(creates)) = (path, creates) else {
+        return Err(failed(
+            "jsonb_set_lax takes an array of texts as its path, and a boolean",
+        ));
+    };
+    match text(args, 4) {
+        _ if treatment.is_null() => Err(failed(TREATMENTS)),
+        _ if !new.is_null() => set(args, *creates),
+        "use_json_null" => set(args, *creates),
+        "delete_key" => written(&edit::without_path(json(args, 0)?, &texts(args, 1)?)?),
+        "return_target" => written(&json(args, 0)?),
+        "raise_exception" => Err(failed("JSON value must not be null")),
+        _ => Err(failed(TREATMENTS)),
+    }
+}
 
 fn json(args: &[Value], at: usize) -> Result<Json<'_>> {
     match args.get(at) {

@@ -408,6 +408,37 @@ fn plain_number(number: &str) -> Result<Cow<'_, str>> {
     Ok(Cow::Owned(format!("{sign}{whole}{dot}{fraction}")))
 }
 
+/// An element of an array, or a member of an object with its name. The value is its text.
+pub type Part<'a> = (Option<Cow<'a, str>>, &'a str);
+
+/// Returns the elements or members of a value as they are written. A scalar has none.
+///
+/// # Errors
+/// Those of [`Json::parse`].
+pub fn written_parts(text: &str) -> Result<Vec<Part<'_>>> {
+    let (is_object, close) = match Json::parse(text)? {
+        Json::Object(_) => (true, b'}'),
+        Json::Array(_) => (false, b']'),
+        _ => return Ok(Vec::new()),
+    };
+    // The text is valid, so it needs no further checks.
+    let mut reader = Reader { text, at: 0 };
+    reader.skip_blanks();
+    reader.at += 1;
+    let mut parts = Vec::new();
+    while !reader.take(close) {
+        reader.take(b',');
+        reader.skip_blanks();
+        let name = is_object.then(|| reader.string()).transpose()?;
+        reader.take(b':');
+        reader.skip_blanks();
+        let start = reader.at;
+        reader.value(1)?;
+        parts.push((name, &text[start..reader.at]));
+    }
+    Ok(parts)
+}
+
 /// Parses JSON.
 struct Reader<'a> {
     text: &'a str,

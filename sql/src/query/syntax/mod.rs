@@ -28,6 +28,7 @@
 //! - [`whole_rows`] finds rows of tables that are used as values, and [`listed_rows`] lists their
 //!   columns where the planner cannot.
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
+//! - [`sorted_sets`] lets ORDER BY and DISTINCT ON use set-returning functions.
 //! - [`copies`] limits the size of what these rewrites create.
 
 pub mod arrays;
@@ -59,6 +60,7 @@ pub mod result_names;
 pub mod row_limit;
 pub mod row_subqueries;
 pub mod set_functions;
+pub mod sorted_sets;
 pub mod table_names;
 pub mod times;
 pub mod using;

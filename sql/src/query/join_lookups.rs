@@ -3,19 +3,24 @@
 //! Tables have no statistics, so [`JoinLookup`] decides while the query runs. It first reads one
 //! side of a hash join. If that side has few rows, the scans of the other side read only the rows
 //! with the same join keys. The join itself does not change, and still compares the keys.
+//!
+//! The same is done for a filter such as `id = (SELECT …)`, once the subquery has its value.
 
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinType, NullEquality, Result, ScalarValue, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{CastExpr, Column};
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column};
+use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
@@ -50,18 +55,25 @@ const UNCHANGING: [&str; 5] = [
     "Unordered",
 ];
 
-/// Puts a [`JoinLookup`] above each hash join that may profit from it. It must be the last rule.
+/// Puts a [`JoinLookup`] above each hash join and filter that may profit from it. It must be the
+/// last rule.
 #[derive(Debug)]
 pub struct LookUpJoins;
 
 impl PhysicalOptimizerRule for LookUpJoins {
     fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
         plan.transform_up(|plan| {
-            let Some(join) = plan.downcast_ref::<HashJoinExec>() else {
+            let keys = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+                [indexed_keys(join, LEFT), indexed_keys(join, RIGHT)].concat()
+            } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+                let columns = subquery_keys(filter).map(|(column, _)| column);
+                columns
+                    .filter_map(|column| indexed_name(filter.input(), column))
+                    .collect()
+            } else {
                 return Ok(Transformed::no(plan));
             };
             checkpoints::check()?;
-            let keys = [indexed_keys(join, LEFT), indexed_keys(join, RIGHT)].concat();
             Ok(match keys.is_empty() {
                 true => Transformed::no(plan),
                 false => Transformed::yes(Arc::new(JoinLookup { input: plan, keys })),
@@ -79,10 +91,10 @@ impl PhysicalOptimizerRule for LookUpJoins {
     }
 }
 
-/// Runs the hash join below it, with narrower scans if possible.
+/// Runs the hash join or filter below it, with narrower scans if possible.
 #[derive(Clone, Debug)]
 struct JoinLookup {
-    /// The join, or the checkpoint above it.
+    /// The join or filter, or the checkpoint above it.
     input: Plan,
     /// The columns by which rows can be looked up, for EXPLAIN.
     keys: Vec<String>,
@@ -92,8 +104,13 @@ struct JoinLookup {
 /// is narrowed to their keys if they are few.
 async fn prepared(plan: Plan, context: Arc<TaskContext>) -> Result<Plan> {
     let (operator, _) = checkpoints::counted(&plan);
+    if let Some(filter) = operator.downcast_ref::<FilterExec>() {
+        let input = vec![with_subquery_values(filter)?];
+        let filter = replace_children_if_necessary(Arc::clone(operator), input)?;
+        return checkpoints::with_operator(&plan, filter);
+    }
     let Some(join) = operator.downcast_ref::<HashJoinExec>() else {
-        return internal_err!("the input of a lookup must be a hash join");
+        return internal_err!("the input of a lookup must be a hash join or a filter");
     };
     // Choose the side only now, because a lookup higher in the plan may have narrowed a scan.
     let Some(first) = first_side(join) else {
@@ -181,14 +198,50 @@ fn key_pairs(join: &HashJoinExec, side: usize) -> impl Iterator<Item = (&Key, &K
 /// Returns the names of the columns by which the rows of `side` can be looked up.
 fn indexed_keys(join: &HashJoinExec, side: usize) -> Vec<String> {
     let input = join.children()[side];
-    let indexed = |(key, _): (&Key, &Key)| {
-        let (mut plan, mut column) = (input, column_of(key, &input.schema())?);
-        while let Some((child, below)) = source(plan, column) {
-            (plan, column) = (plan.children()[child], below);
-        }
-        plan.downcast_ref::<TableScan>()?.indexed_name(column)
-    };
+    let indexed = |(key, _): (&Key, &Key)| indexed_name(input, column_of(key, &input.schema())?);
     key_pairs(join, side).filter_map(indexed).collect()
+}
+
+/// Returns the name of a column of a plan, if its rows can be looked up by this column.
+fn indexed_name(mut plan: &Plan, mut column: usize) -> Option<String> {
+    while let Some((child, below)) = source(plan, column) {
+        (plan, column) = (plan.children()[child], below);
+    }
+    plan.downcast_ref::<TableScan>()?.indexed_name(column)
+}
+
+/// Returns the columns that a filter requires to be equal to the value of a subquery, each with the
+/// expression for this value. It is the same for all rows.
+fn subquery_keys(filter: &FilterExec) -> impl Iterator<Item = (usize, &Key)> {
+    let is_value = |expr: &Key| {
+        let has_subquery =
+            expr.exists(|part| Ok(part.downcast_ref::<ScalarSubqueryExpr>().is_some()));
+        has_subquery.unwrap_or(false) && collect_columns(expr).is_empty() && !is_volatile(expr)
+    };
+    let conditions = split_conjunction(filter.predicate()).into_iter();
+    let equal = conditions.filter_map(|condition| condition.downcast_ref::<BinaryExpr>());
+    let equal = equal.filter(|compared| *compared.op() == Operator::Eq);
+    let pairs =
+        equal.flat_map(|equal| [(equal.left(), equal.right()), (equal.right(), equal.left())]);
+    let pairs = pairs.filter(move |(_, value)| is_value(value));
+    pairs.filter_map(move |(key, value)| Some((column_of(key, &filter.input().schema())?, value)))
+}
+
+/// Returns the input of a filter, with scans that may skip the rows that differ from the values of
+/// its subqueries. DataFusion runs the subqueries before it starts the operators that use them.
+fn with_subquery_values(filter: &FilterExec) -> Result<Plan> {
+    let options = RecordBatchOptions::new().with_row_count(Some(1));
+    let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?;
+    let mut plan = Arc::clone(filter.input());
+    for (column, value) in subquery_keys(filter) {
+        // The filter itself reports an error, and only if a row needs the value.
+        let Ok(value) = value.evaluate(&row).and_then(|value| value.into_array(1)) else {
+            continue;
+        };
+        let value = Some(ScalarValue::try_from_array(&value, 0)?).filter(|value| !value.is_null());
+        plan = narrowed(&plan, column, value.as_slice())?;
+    }
+    Ok(plan)
 }
 
 /// Returns the plan of `side`, with scans that may skip the rows that match none of `rows`. `rows`

@@ -67,6 +67,10 @@ fn joins_read_only_the_partners_of_few_rows() {
             1 + 5,
         ),
         (
+            "SELECT n FROM {p} WHERE id = (SELECT max(p) FROM {c} WHERE id = 1)",
+            2 + 1,
+        ),
+        (
             "SELECT n FROM {p} WHERE id IN (SELECT p FROM {c} WHERE id = 1)",
             2 + 2,
         ),

@@ -71,6 +71,7 @@ mod temporary;
 mod topics;
 mod transaction;
 mod truncate;
+mod type_cascade;
 mod type_texts;
 mod type_users;
 mod update;
@@ -186,7 +187,7 @@ impl Planner {
             Statement::Do(block) => do_block::plan(context, block).await,
             Statement::ExecuteAs(execute) => execute_as::plan(context, execute).await,
             Statement::CreateNamespace(create) => namespaces::create(context, create).await,
-            Statement::DropNamespace(drop) => namespaces::drop(context, drop),
+            Statement::DropNamespace(drop) => type_cascade::drop_namespace(context, drop),
             Statement::CreateTable(create) => tables::create(context, create),
             Statement::CreateTableAs(create) => create_as::plan(context, create).await,
             Statement::DropTables(drop) => tables::drop(context, drop),
@@ -201,10 +202,10 @@ impl Planner {
             Statement::DropSequence(drop) => sequences::drop(context, drop),
             Statement::CreateType(create) => enum_types::create(context, create),
             Statement::AlterType(alter) => enum_types::alter(context, alter),
-            Statement::DropType(drop) => enum_types::drop(context, drop, "DROP TYPE"),
+            Statement::DropType(drop) => type_cascade::drop_type(context, drop),
             Statement::CreateDomain(create) => domains::create(context, create),
             Statement::AlterDomain(alter) => domains::alter(context, alter),
-            Statement::DropDomain(drop) => domains::drop(context, drop),
+            Statement::DropDomain(drop) => type_cascade::drop_domain(context, drop),
             Statement::CreateUser(create) => users::create(context, create),
             Statement::AlterUser(alter) => users::alter(context, alter),
             Statement::DropUsers(drop) => users::drop(context, drop).await,

@@ -63,12 +63,19 @@ pub(super) fn names_type_of_namespace(table: &Table) -> types::Result<bool> {
 /// Returns a description of the first part of a definition that names this type, such as
 /// `constraint c on table demo.t`. Returns `None` if there is none.
 pub(super) fn part_with(table: &Table, of: &UserType) -> types::Result<Option<String>> {
-    let home = home(table);
-    search(table, |expr| {
-        cast_type(expr).is_some_and(|named| {
-            let namespace = named.namespace.as_deref().or(home);
-            named.name == of.name() && namespace == Some(of.namespace())
-        })
+    search(table, |expr| is_cast_to(table, expr, of))
+}
+
+/// Returns true if an expression in the definition of a table names this type.
+pub(super) fn is_named_in(table: &Table, text: &str, of: &UserType) -> types::Result<bool> {
+    let mut is_found = |expr: &Expr| is_cast_to(table, expr, of);
+    Ok(contains(&parse::expression(text)?, &mut is_found))
+}
+
+fn is_cast_to(table: &Table, expr: &Expr, of: &UserType) -> bool {
+    cast_type(expr).is_some_and(|named| {
+        let namespace = named.namespace.as_deref().or(home(table));
+        named.name == of.name() && namespace == Some(of.namespace())
     })
 }
 

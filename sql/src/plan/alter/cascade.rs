@@ -1,5 +1,6 @@
 //! Finds the constraints that are dropped together with a column or another constraint.
 
+use types::ids::ColumnId;
 use types::schema::{ForeignKey, Table};
 
 use crate::answer::Answer;
@@ -7,18 +8,31 @@ use crate::failure::Result;
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, Plan};
 use crate::plan::edits::Edits;
+use crate::plan::expressions::columns_in;
 use crate::plan::foreign_keys::referencing;
 use crate::statement::TableChange;
 
 /// Returns true if a change drops a column of the primary key.
 pub fn drops_key_column(table: &Table, changes: &[TableChange]) -> bool {
     changes.iter().any(|change| match change {
-        TableChange::Drop { column, .. } => {
-            let column = table.column_named(column);
-            column.is_some_and(|column| table.primary_key.contains(&column.id))
-        }
+        TableChange::Drop {
+            column, cascade, ..
+        } => drops_one_of(table, (column, *cascade), &table.primary_key),
         _ => false,
     })
+}
+
+/// Returns true if DROP COLUMN drops one of `columns`. With CASCADE, it also drops the generated
+/// columns that use the named one.
+fn drops_one_of(table: &Table, (name, cascade): (&str, bool), columns: &[ColumnId]) -> bool {
+    let Some(dropped) = table.column_named(name) else {
+        return false;
+    };
+    let uses_it = |text: &str| columns_in(table, text).is_ok_and(|of| of.contains(&dropped.id));
+    let mut generated = columns
+        .iter()
+        .filter_map(|id| table.column(*id)?.generated.as_deref());
+    columns.contains(&dropped.id) || (cascade && generated.any(uses_it))
 }
 
 /// Returns the implied DROP CONSTRAINT if the statement drops a column of the primary key, but does
@@ -78,10 +92,7 @@ fn cascades_to(table: &Table, change: &TableChange, key: &ForeignKey) -> bool {
             column,
             cascade: true,
             ..
-        } => {
-            let column = table.column_named(column);
-            column.is_some_and(|column| key.parent_columns.contains(&column.id))
-        }
+        } => drops_one_of(table, (column, true), &key.parent_columns),
         TableChange::DropConstraint {
             name,
             cascade: true,

@@ -132,7 +132,7 @@ fn a_domain_in_the_definition_of_a_table_does_not_change() {
             let error = database.refused("root", sql);
             assert_error(&error, ErrorCode::SqlExecutionError, "a cast to it");
         }
-        let error = database.refused("root", "DROP DOMAIN positive CASCADE");
+        let error = database.refused("root", "DROP DOMAIN positive");
         assert_error(&error, ErrorCode::SqlExecutionError, "depend on it");
         database.ok("root", drop);
     }

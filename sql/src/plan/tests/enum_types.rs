@@ -104,10 +104,9 @@ fn a_type_is_dropped_only_if_nothing_depends_on_it() {
     database.ok("root", "ALTER TABLE people DROP COLUMN mood");
     refused("DROP TYPE mood", "view demo.v");
     database.ok("root", "DROP VIEW v; CREATE TABLE other.t (a demo.mood)");
-    refused("DROP NAMESPACE demo CASCADE", "table other.t");
-    database.ok("root", "DROP TABLE other.t");
     refused("DROP NAMESPACE demo", "1 type(s)");
     database.ok("root", "DROP NAMESPACE demo CASCADE");
+    database.ok("root", "ALTER TABLE other.t ADD a INT");
     assert!(database.under(&Kind::Type.prefix()).is_empty());
 }
 

@@ -34,6 +34,13 @@ pub(super) fn check(tokens: &mut Tokens<'_>, name: Option<String>) -> Result<Che
     })
 }
 
+/// Takes NOT VALID after a CHECK constraint, if it is next. NO INHERIT can also come after it.
+pub(super) fn not_valid(tokens: &mut Tokens<'_>) -> bool {
+    let is_next = tokens.take_words(&["NOT", "VALID"]);
+    let _always = is_next && tokens.take_words(&["NO", "INHERIT"]);
+    is_next
+}
+
 /// Parses a foreign key after the word REFERENCES.
 pub(super) fn references(
     tokens: &mut Tokens<'_>,
@@ -148,6 +155,10 @@ pub(super) fn unique(
         Some(column) => vec![column.to_owned()],
         None => tokens.parenthesized(|tokens| tokens.name("a column"))?,
     };
+    let included = match column.is_none() && tokens.take_words(&["INCLUDE"]) {
+        true => tokens.parenthesized(|tokens| tokens.name("a column"))?,
+        false => Vec::new(),
+    };
     index_storage(tokens)?;
     if tokens.peek_words(&["USING", "INDEX", "TABLESPACE"]) {
         tokens.expect_words(&["USING", "INDEX"])?;
@@ -163,6 +174,7 @@ pub(super) fn unique(
     Ok(UniqueConstraint {
         name,
         columns,
+        included,
         nulls_not_distinct,
         deferrable: deferrable.is_some(),
     })
@@ -228,11 +240,16 @@ pub(super) fn generated(tokens: &mut Tokens<'_>) -> Result<Box<Expr>> {
 /// Parses the constraint of ALTER TABLE … ADD. Returns `None` if a column is next.
 pub(super) fn added_constraint(tokens: &mut Tokens<'_>) -> Result<Option<TableConstraint>> {
     let name = constraint_name(tokens)?;
-    let mut constraint = if tokens.take_words(&["PRIMARY", "KEY"]) {
-        TableConstraint::PrimaryKey(primary_key(tokens, name, None)?)
-    } else if tokens.take_words(&["UNIQUE", "USING", "INDEX"]) {
+    let is_primary = tokens.take_words(&["PRIMARY", "KEY", "USING", "INDEX"]);
+    let mut constraint = if is_primary || tokens.take_words(&["UNIQUE", "USING", "INDEX"]) {
         let index = tokens.name("an index")?;
-        TableConstraint::UniqueIndex { name, index }
+        TableConstraint::UniqueIndex {
+            name,
+            index,
+            is_primary,
+        }
+    } else if tokens.take_words(&["PRIMARY", "KEY"]) {
+        TableConstraint::PrimaryKey(primary_key(tokens, name, None)?)
     } else if tokens.take_words(&["UNIQUE"]) {
         TableConstraint::Unique(unique(tokens, name, None)?)
     } else if tokens.take_words(&["CHECK"]) {
@@ -245,7 +262,7 @@ pub(super) fn added_constraint(tokens: &mut Tokens<'_>) -> Result<Option<TableCo
         return Ok(None);
     };
     let at = tokens.location();
-    if tokens.take_words(&["NOT", "VALID"]) {
+    if not_valid(tokens) {
         match &mut constraint {
             TableConstraint::Check(check) => check.not_valid = true,
             TableConstraint::ForeignKey(key) => key.not_valid = true,

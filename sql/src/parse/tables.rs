@@ -13,7 +13,7 @@ use types::schema::{AccessLevel, DefaultExpr, TableKind};
 use super::clauses::{drop_relations, if_not_exists, on_commit};
 use super::column_types::{ColumnType, collation_of, column_type};
 use super::constraints::{
-    check, constraint_name, foreign_key, generated, primary_key, references, unique,
+    check, constraint_name, foreign_key, generated, not_valid, primary_key, references, unique,
 };
 use super::expressions::expression_text;
 use super::likes::like;
@@ -159,10 +159,13 @@ fn element(tokens: &mut Tokens<'_>, elements: &mut Elements) -> Result<()> {
     }
     if tokens.take_words(&["CHECK"]) {
         elements.checks.push(check(tokens, constraint)?);
+        // NOT VALID has no effect here, because a new table has no rows.
+        let _always = not_valid(tokens);
         return Ok(());
     }
     if tokens.take_words(&["FOREIGN", "KEY"]) {
         elements.foreign_keys.push(foreign_key(tokens, constraint)?);
+        let _always = tokens.take_words(&["NOT", "VALID"]);
         return Ok(());
     }
     if constraint.is_some() {
@@ -223,7 +226,7 @@ fn column(tokens: &mut Tokens<'_>, elements: &mut Elements) -> Result<()> {
                 let message = format!("multiple default values specified for column \"{name}\"");
                 return Err(invalid(&message, at));
             }
-            default = Some(default_value(tokens)?);
+            default = Some(declared_default(tokens)?);
         } else if let Some(identity) = column_sequences::identity(tokens)? {
             if sequence.replace(identity).is_some() {
                 let message = format!("multiple identity specifications for column \"{name}\"");
@@ -324,14 +327,29 @@ pub(super) fn unsupported_constraint(tokens: &Tokens<'_>) -> Result<()> {
 /// clause also gets NULL.
 pub(super) fn default_value(tokens: &mut Tokens<'_>) -> Result<Option<DefaultExpr>> {
     let at = tokens.location();
-    let expr = tokens.operation()?;
-    if let Some(sequence) = column_sequences::next_call(&expr) {
+    default_of(&tokens.operation()?, at)
+}
+
+/// Does the same as [`default_value`] in the definition of a column, where PostgreSQL accepts IN,
+/// BETWEEN and LIKE only in parentheses.
+fn declared_default(tokens: &mut Tokens<'_>) -> Result<Option<DefaultExpr>> {
+    let at = tokens.location();
+    match tokens.operation()? {
+        Expr::InList { .. } | Expr::Between { .. } | Expr::Like { .. } | Expr::ILike { .. } => {
+            Err(invalid("syntax error: this default needs parentheses", at))
+        }
+        expr => default_of(&expr, at),
+    }
+}
+
+fn default_of(expr: &Expr, at: Location) -> Result<Option<DefaultExpr>> {
+    if let Some(sequence) = column_sequences::next_call(expr) {
         return Ok(Some(DefaultExpr::NextVal(sequence)));
     }
-    if let Some(function) = default_function(&expr) {
+    if let Some(function) = default_function(expr) {
         return Ok(Some(function));
     }
-    match &expr {
+    match expr {
         Expr::Value(value) if value.value == Value::Null => Ok(None),
         expr if is_literal(expr) => Ok(Some(DefaultExpr::Literal(expression_text(expr)?))),
         expr => match default_problem(expr) {

@@ -82,7 +82,12 @@ pub(super) fn plan(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
 fn plan_changes(context: &Context<'_>, alter: &AlterTable, table: &Table) -> Result<Plan> {
     let implied = cascade::dropped_key(table, &alter.changes);
     let mut changes: Vec<&TableChange> = implied.iter().chain(&alter.changes).collect();
-    changes.sort_by_key(|change| pass(change));
+    // USING reads the old row, so a column that it names is dropped after the changes of types.
+    let read = cascade::read_by_using(&alter.changes);
+    changes.sort_by_key(|change| match change {
+        TableChange::Drop { column, .. } if read.contains(column) => (TYPES_PASS, 1),
+        change => (pass(change), 0),
+    });
     let is_type = |change: &TableChange| matches!(change, TableChange::Type(_));
     let steps: Vec<_> = changes.chunk_by(|a, b| is_type(a) && is_type(b)).collect();
     let references = cascade::drop_references(context, table, &alter.changes)?;
@@ -221,6 +226,9 @@ fn altered(context: &Context<'_>, alter: &AlterTable) -> Result<Found<Table>> {
     Err(failed(format!("\"{}\" is not a {expected}", alter.table)).into())
 }
 
+/// The result of [`pass`] for ALTER COLUMN … TYPE.
+const TYPES_PASS: u8 = 1;
+
 /// Returns the position of a change in the order in which PostgreSQL makes the changes of one
 /// statement. For example, a statement can drop a column and add another one with the same name,
 /// because columns are dropped first.
@@ -235,7 +243,7 @@ fn pass(change: &TableChange) -> u8 {
             ..
         }
         | TableChange::Nullable { nullable: true, .. } => 0,
-        TableChange::Type(_) => 1,
+        TableChange::Type(_) => TYPES_PASS,
         TableChange::Add { .. } => 2,
         TableChange::Nullable { .. } => 3,
         TableChange::AddConstraint(_)
@@ -265,6 +273,9 @@ fn details(change: &TableChange) -> String {
                 TableConstraint::Check(check) => (&check.name, "CHECK"),
                 TableConstraint::ForeignKey(key) => (&key.name, "FOREIGN KEY"),
                 TableConstraint::Unique(unique) => (&unique.name, "UNIQUE"),
+                TableConstraint::UniqueIndex { name, .. } if is_key(constraint) => {
+                    (name, "PRIMARY KEY")
+                }
                 TableConstraint::UniqueIndex { name, .. } => (name, "UNIQUE"),
                 TableConstraint::PrimaryKey(key) => (&key.name, "PRIMARY KEY"),
             };
@@ -324,7 +335,14 @@ fn adds_key(change: &TableChange) -> bool {
 }
 
 fn is_key(constraint: &TableConstraint) -> bool {
-    matches!(constraint, TableConstraint::PrimaryKey(_))
+    matches!(
+        constraint,
+        TableConstraint::PrimaryKey(_)
+            | TableConstraint::UniqueIndex {
+                is_primary: true,
+                ..
+            }
+    )
 }
 
 fn set_or_drop(is_set: bool) -> &'static str {

@@ -115,6 +115,18 @@ pub(super) fn contains_null_error(table: &Table, column: &str) -> Error {
     Error::new(ErrorCode::NotNullViolation, message)
 }
 
+/// Returns `INVALID_SQL` if the table does not have a column after INCLUDE.
+pub(super) fn check_included(table: &Table, constraint: &UniqueConstraint) -> types::Result<()> {
+    let mut included = constraint.included.iter();
+    match included.find(|name| table.column_named(name).is_none()) {
+        Some(name) => {
+            let message = format!("column \"{name}\" named in key does not exist");
+            Err(Error::new(ErrorCode::InvalidSql, message))
+        }
+        None => Ok(()),
+    }
+}
+
 /// Returns the name for the index of a UNIQUE constraint. This is the given name, or the one that
 /// PostgreSQL would choose.
 pub(super) fn index_name(
@@ -122,6 +134,7 @@ pub(super) fn index_name(
     table: &Table,
     constraint: &UniqueConstraint,
 ) -> Result<String> {
+    check_included(table, constraint)?;
     if let Some(name) = &constraint.name {
         check_new("constraint name", name)?;
         if is_index_name_taken(context, table, name)? {
@@ -133,7 +146,9 @@ pub(super) fn index_name(
         }
         return Ok(name.clone());
     }
-    let columns = constraint.columns.join("_");
+    let columns = [&*constraint.columns, &*constraint.included]
+        .concat()
+        .join("_");
     free_index_name(context, table, |number| {
         generated(&table.name, Some(&columns), "key", number)
     })

@@ -152,6 +152,7 @@ fn copy_keys(table: &Table, create: &mut CreateTable) -> types::Result<()> {
         UniqueConstraint {
             name: None,
             columns: columns.map(|column| column.name.clone()).collect(),
+            included: Vec::new(),
             nulls_not_distinct,
             deferrable,
         }

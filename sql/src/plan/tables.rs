@@ -100,6 +100,7 @@ fn definition(
         on_commit: create.on_commit,
         ..new_table(context, id, &namespace.record, &create.name.name, columns)
     };
+    key.map_or(Ok(()), |key| constraints::check_included(&table, key))?;
     let key_name = key.and_then(|key| key.name.as_deref());
     table.key_name = constraints::key_name(&table, key_name)?;
     check_options(create, &table)?;

@@ -150,6 +150,8 @@ pub struct UniqueConstraint {
     pub name: Option<String>,
     /// Its columns.
     pub columns: Vec<String>,
+    /// INCLUDE: columns that PostgreSQL stores with the keys. They only affect the default name.
+    pub included: Vec<String>,
     /// True for NULLS NOT DISTINCT.
     pub nulls_not_distinct: bool,
     /// True for DEFERRABLE.
@@ -211,12 +213,14 @@ pub enum TableConstraint {
     ForeignKey(ForeignKeyConstraint),
     /// UNIQUE.
     Unique(UniqueConstraint),
-    /// UNIQUE USING INDEX.
+    /// UNIQUE USING INDEX, or PRIMARY KEY USING INDEX.
     UniqueIndex {
         /// The name after CONSTRAINT, which also becomes the name of the index.
         name: Option<String>,
         /// The index to use.
         index: String,
+        /// True for PRIMARY KEY.
+        is_primary: bool,
     },
     /// PRIMARY KEY.
     PrimaryKey(UniqueConstraint),

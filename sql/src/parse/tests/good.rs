@@ -235,12 +235,14 @@ fn table_options_and_constraints() {
             UniqueConstraint {
                 name: None,
                 columns: vec!["B".to_owned()],
+                included: Vec::new(),
                 nulls_not_distinct: false,
                 deferrable: false,
             },
             UniqueConstraint {
                 name: Some("pair".to_owned()),
                 columns: vec!["B".to_owned(), "a".to_owned()],
+                included: Vec::new(),
                 nulls_not_distinct: false,
                 deferrable: false,
             },

@@ -131,10 +131,6 @@ tablespaces
 compression of columns
   CREATE TABLE t (a TEXT COMPRESSION lz4)
   ALTER TABLE t ALTER a SET COMPRESSION pglz
-INCLUDE in constraints
-  CREATE TABLE t (a INT, b INT, UNIQUE (a) INCLUDE (b))
-primary keys from an existing index
-  ALTER TABLE t ADD PRIMARY KEY USING INDEX i
 defaults of views
   ALTER VIEW v ALTER a SET DEFAULT 1
 changes of an index

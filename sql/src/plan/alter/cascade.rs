@@ -1,16 +1,22 @@
 //! Finds the constraints that are dropped together with a column or another constraint.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::Expr;
 use types::ids::ColumnId;
 use types::schema::{ForeignKey, Table};
 
 use crate::answer::Answer;
 use crate::failure::Result;
+use crate::names::fold;
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, Plan};
 use crate::plan::edits::Edits;
 use crate::plan::expressions::columns_in;
 use crate::plan::foreign_keys::referencing;
 use crate::statement::TableChange;
+use crate::visitors::visit_expressions;
 
 /// Returns true if a change drops a column of the primary key.
 pub fn drops_key_column(table: &Table, changes: &[TableChange]) -> bool {
@@ -106,4 +112,24 @@ fn cascades_to(table: &Table, change: &TableChange, key: &ForeignKey) -> bool {
         },
         _ => false,
     }
+}
+
+/// Returns the columns that the statement reads in USING, except those that get another type.
+pub fn read_by_using(changes: &[TableChange]) -> BTreeSet<String> {
+    let (mut read, mut retyped) = (BTreeSet::new(), BTreeSet::new());
+    for change in changes {
+        let TableChange::Type(change) = change else {
+            continue;
+        };
+        retyped.insert(change.column.clone());
+        let _: ControlFlow<()> = visit_expressions(&change.using, |expr| {
+            match expr {
+                Expr::Identifier(name) => read.extend([fold(name)]),
+                Expr::CompoundIdentifier(parts) => read.extend(parts.last().map(fold)),
+                _ => {}
+            }
+            ControlFlow::Continue(())
+        });
+    }
+    &read - &retyped
 }

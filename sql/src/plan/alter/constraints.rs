@@ -78,7 +78,14 @@ impl Edit<'_> {
             TableConstraint::Check(check) => self.add_check(check),
             TableConstraint::ForeignKey(key) => self.add_foreign_key(key),
             TableConstraint::Unique(unique) => self.add_unique(unique),
-            TableConstraint::UniqueIndex { name, index } => self.use_index(name.as_deref(), index),
+            TableConstraint::UniqueIndex {
+                name,
+                index,
+                is_primary,
+            } => match is_primary {
+                true => self.use_as_key(name.as_deref(), index),
+                false => self.use_index(name.as_deref(), index),
+            },
             TableConstraint::PrimaryKey(key) => self.add_primary_key(key),
         }
     }
@@ -313,8 +320,9 @@ impl Edit<'_> {
         Ok(name)
     }
 
-    /// Turns an index of CREATE UNIQUE INDEX into a constraint. Returns its name.
-    fn use_index(&mut self, name: Option<&str>, index: &str) -> Result<String> {
+    /// Removes an index of CREATE UNIQUE INDEX from the definition, so that a constraint can take
+    /// its place. Returns it with its position.
+    fn take_index(&mut self, index: &str) -> Result<(usize, Index)> {
         let at = self.table.indexes.iter().position(|i| i.name == index);
         let at = at.ok_or_else(|| failed(format!("index \"{index}\" does not exist")))?;
         let used = self.table.indexes.remove(at);
@@ -330,6 +338,34 @@ impl Edit<'_> {
         if !problem.is_empty() {
             return Err(failed(format!("index \"{index}\" {problem}")).into());
         }
+        Ok((at, used))
+    }
+
+    /// Replaces an index of CREATE UNIQUE INDEX with a primary key. Returns the name of the key.
+    fn use_as_key(&mut self, name: Option<&str>, index: &str) -> Result<String> {
+        let (_, used) = self.take_index(index)?;
+        if used.built_by.is_some() {
+            self.waits_for = used.built_by;
+            return Ok(used.name);
+        }
+        check_unused(self.context, &self.table, &used)?;
+        indexes::remove(&mut self.draft, &self.table, &used);
+        // If a job failed, the table would have neither the index nor the key.
+        self.large = Large::AtOnce;
+        let columns = used.columns.iter().filter_map(|id| self.table.column(*id));
+        let key = UniqueConstraint {
+            name: Some(name.unwrap_or(index).to_owned()),
+            columns: columns.map(|column| column.name.clone()).collect(),
+            included: Vec::new(),
+            nulls_not_distinct: false,
+            deferrable: false,
+        };
+        self.add_primary_key(&key)
+    }
+
+    /// Turns an index of CREATE UNIQUE INDEX into a constraint. Returns its name.
+    fn use_index(&mut self, name: Option<&str>, index: &str) -> Result<String> {
+        let (at, used) = self.take_index(index)?;
         let name = name.unwrap_or(index);
         if has_constraint(&self.table, name) {
             let table = &self.table.name;

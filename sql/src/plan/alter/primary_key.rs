@@ -6,7 +6,7 @@ use types::{Error, ErrorCode};
 
 use super::Edit;
 use crate::failure::Result;
-use crate::plan::constraints::key_name;
+use crate::plan::constraints::{check_included, key_name};
 use crate::plan::context::failed;
 use crate::plan::foreign_keys;
 use crate::plan::retype::Retyping;
@@ -29,6 +29,7 @@ impl Edit<'_> {
             let message = format!("multiple primary keys for table \"{name}\" are not allowed");
             return Err(Error::new(ErrorCode::InvalidSql, message).into());
         }
+        check_included(table, constraint)?;
         let key = AddedKey {
             columns: key_columns(&table.columns, &constraint.columns, "primary key")?,
             name: key_name(table, constraint.name.as_deref())?,

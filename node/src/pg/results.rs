@@ -431,7 +431,7 @@ fn notices(message: &str) -> Vec<String> {
 /// Returns the kind of object that a statement creates, changes or drops.
 fn object(text: &str) -> Option<&'static str> {
     // USER comes last because of CREATE USER TABLE.
-    const OBJECTS: [&str; 12] = [
+    const OBJECTS: [&str; 13] = [
         "TABLE",
         "INDEX",
         "VIEW",
@@ -442,6 +442,7 @@ fn object(text: &str) -> Option<&'static str> {
         "TYPE",
         "DOMAIN",
         "EXTENSION",
+        "STATISTICS",
         "USER",
         "ROLE",
     ];

@@ -10,9 +10,11 @@ use super::clauses::{collation, drop_objects, if_exists, if_not_exists};
 use super::constraints::nulls_not_distinct;
 use super::options::{index_storage, tablespace};
 use super::tokens::Tokens;
+use super::tuning::index_change;
 use crate::names::{fold, has_no_effect};
 use crate::statement::{
-    ConflictTarget, CreateIndex, IndexKey, IndexedValue, RenameIndex, Statement,
+    ConflictTarget, CreateIndex, IndexKey, IndexedValue, NamedObject, NoEffect, RenameIndex,
+    Statement,
 };
 
 /// PostgreSQL's operator classes for sorting texts by their bytes. They have no effect, because all
@@ -166,6 +168,13 @@ pub(super) fn conflict_target(tokens: &mut Tokens<'_>) -> Result<Option<Conflict
 pub(super) fn alter_index(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let if_exists = if_exists(tokens)?;
     let name = tokens.qualified_name("an index")?;
+    if index_change(tokens)? {
+        return Ok(Statement::NoEffect(NoEffect {
+            kind: "ALTER INDEX",
+            objects: Vec::from_iter((!if_exists).then_some(NamedObject::Index(name))),
+            message: "options of indexes are not stored, skipping".to_owned(),
+        }));
+    }
     tokens.expect_words(&["RENAME", "TO"])?;
     Ok(Statement::RenameIndex(RenameIndex {
         name,

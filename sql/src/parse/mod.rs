@@ -52,6 +52,7 @@ mod tokens;
 mod topics;
 mod transactions;
 mod truncate;
+mod tuning;
 mod unicode;
 mod users;
 mod views;
@@ -230,10 +231,12 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
         domains::create(tokens)
     } else if tokens.take_words(&["EXTENSION"]) {
         no_effect::create_extension(tokens)
+    } else if tokens.take_words(&["STATISTICS"]) {
+        tuning::create_statistics(tokens)
     } else {
         Err(tokens.expected(
-            "NAMESPACE, [USER|SHARED|STREAM|TEMPORARY] TABLE, [UNIQUE] INDEX, VIEW, SEQUENCE, TYPE, \
-             DOMAIN, TOPIC or USER",
+            "NAMESPACE, [USER|SHARED|STREAM|TEMPORARY] TABLE, [UNIQUE] INDEX, VIEW, SEQUENCE, \
+             TYPE, DOMAIN, TOPIC or USER",
         ))
     }
 }
@@ -264,6 +267,8 @@ fn drop_object(tokens: &mut Tokens<'_>) -> Result<Statement> {
         enum_types::drop(tokens)
     } else if tokens.take_words(&["DOMAIN"]) {
         domains::drop(tokens)
+    } else if tokens.take_words(&["STATISTICS"]) {
+        tuning::drop_statistics(tokens)
     } else {
         let known = "NAMESPACE, TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC, CONSUMER GROUP \
                      or USER";
@@ -288,6 +293,8 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         indexes::alter_index(tokens)
     } else if tokens.take_words(&["VIEW"]) {
         views::alter(tokens)
+    } else if tokens.take_words(&["STATISTICS"]) {
+        tuning::alter_statistics(tokens)
     } else if tokens.take_words(&["NAMESPACE"]) || tokens.take_words(&["SCHEMA"]) {
         no_effect::alter_namespace(tokens)
     } else {

@@ -7,6 +7,7 @@ use types::Result;
 use super::clauses::{if_exists, if_not_exists};
 use super::options::{Options, is_of_storage};
 use super::tokens::{Tokens, invalid};
+use super::tuning::{compression, parameters, statistics_target};
 use crate::names::QualifiedName;
 use crate::statement::{
     ChangeOwner, NamedObject, NoEffect, OwnedKind, Statement, TableChange, TablePart,
@@ -103,8 +104,8 @@ pub(super) fn comment(tokens: &mut Tokens<'_>) -> Result<Statement> {
     }))
 }
 
-/// Parses the object of a comment. Returns `None` for a database or extension, which is not looked
-/// up.
+/// Parses the object of a comment. Returns `None` for a database, an extension or a statistics
+/// object, which is not looked up.
 fn commented(tokens: &mut Tokens<'_>) -> Result<Option<NamedObject>> {
     if tokens.take_words(&["COLUMN"]) {
         return column(tokens).map(Some);
@@ -130,6 +131,7 @@ fn commented(tokens: &mut Tokens<'_>) -> Result<Option<NamedObject>> {
         ("NAMESPACE", Some(OwnedKind::Namespace)),
         ("SCHEMA", Some(OwnedKind::Namespace)),
         ("SEQUENCE", Some(OwnedKind::Relation)),
+        ("STATISTICS", None),
         ("TABLE", Some(OwnedKind::Relation)),
         ("TYPE", Some(OwnedKind::Type)),
         ("VIEW", Some(OwnedKind::Relation)),
@@ -267,11 +269,15 @@ pub(super) fn table_change(tokens: &mut Tokens<'_>) -> Result<Option<TableChange
 /// Parses a change of ALTER COLUMN that has no effect, if it is next. Returns the name of the
 /// change.
 pub(super) fn column_change(tokens: &mut Tokens<'_>) -> Result<Option<&'static str>> {
-    if tokens.take_words(&["SET", "STATISTICS"]) {
-        // -1 stands for the default.
-        let _default = tokens.take(&Token::Minus);
-        let _target: u16 = tokens.number("a statistics target")?;
+    if statistics_target(tokens)? {
         return Ok(Some("SET STATISTICS"));
+    }
+    if parameters(tokens, &["n_distinct", "n_distinct_inherited"])? {
+        return Ok(Some("SET options of a column"));
+    }
+    if tokens.peek_words(&["SET", "COMPRESSION"]) {
+        tokens.expect_words(&["SET"])?;
+        return Ok(compression(tokens)?.then_some("SET COMPRESSION"));
     }
     if !tokens.take_words(&["SET", "STORAGE"]) {
         return Ok(None);

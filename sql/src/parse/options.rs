@@ -123,7 +123,7 @@ impl Options {
 }
 
 /// Options that PostgreSQL has for the storage of indexes.
-const OF_INDEXES: [&str; 7] = [
+pub(super) const OF_INDEXES: [&str; 7] = [
     "autosummarize",
     "buffering",
     "deduplicate_items",

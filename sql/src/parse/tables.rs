@@ -19,6 +19,7 @@ use super::expressions::expression_text;
 use super::likes::like;
 use super::options::{OptionValue, Options, tablespace};
 use super::tokens::{Tokens, invalid};
+use super::tuning::compression;
 use super::{column_sequences, create_as};
 use crate::statement::{
     CheckConstraint, ColumnDefinition, CreateTable, ForeignKeyConstraint, LikeClause, SequenceKind,
@@ -239,7 +240,7 @@ fn column(tokens: &mut Tokens<'_>, elements: &mut Elements) -> Result<()> {
                 return Err(invalid(&message, at));
             }
             generation = Some(generated(tokens)?);
-        } else if collation_of(tokens, declared.data_type)? {
+        } else if collation_of(tokens, declared.data_type)? || compression(tokens)? {
             continue;
         } else if tokens.take_words(&["PRIMARY", "KEY"]) {
             let key = primary_key(tokens, constraint, Some(&name))?;

@@ -121,20 +121,12 @@ GiST and SP-GiST indexes
 access methods
   CREATE ACCESS METHOD m TYPE INDEX HANDLER f
   CREATE TABLE t (a INT) USING columnar
-extended statistics
-  CREATE STATISTICS s ON a, b FROM t
-  ALTER TABLE t ALTER a SET (n_distinct = 5)
 tablespaces
   CREATE TABLESPACE s LOCATION '/data'
   ALTER TABLE t SET TABLESPACE s
   ALTER INDEX i SET TABLESPACE s
-compression of columns
-  CREATE TABLE t (a TEXT COMPRESSION lz4)
-  ALTER TABLE t ALTER a SET COMPRESSION pglz
 defaults of views
   ALTER VIEW v ALTER a SET DEFAULT 1
-changes of an index
-  ALTER INDEX i SET (fillfactor = 70)
 moving types and domains
   ALTER TYPE mood SET SCHEMA s
 renaming schemas

@@ -10,6 +10,7 @@
 //! as they are, except those of a join with a name: after `USING (k) AS j`, `j.k` is the merged
 //! column.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::common::{Column, DataFusionError, Result, not_impl_err, plan_err};
@@ -23,6 +24,7 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 
+use super::numbered_names::numbered;
 use super::outer_names;
 use super::set_functions::unnamed;
 use crate::names::{self, JOIN_NAME};
@@ -183,10 +185,10 @@ impl Rewriter<'_> {
     }
 
     fn select(&mut self, select: &mut Select, order_by: Option<&mut OrderBy>) -> Result<()> {
-        let is_merging = select.from.iter().any(merges_columns);
         for table in &mut select.from {
             self.relations(table)?;
         }
+        let is_merging = select.from.iter().any(merges_columns);
         // If this query merges no columns, its own columns matter only because they can hide the
         // merged columns of an enclosing query.
         let matters = is_merging || self.scopes.iter().flatten().any(|c| c.is_merged);
@@ -210,6 +212,7 @@ impl Rewriter<'_> {
     fn relations(&mut self, table: &mut TableWithJoins) -> Result<()> {
         let joined = table.joins.iter_mut().map(|join| &mut join.relation);
         for factor in std::iter::once(&mut table.relation).chain(joined) {
+            aliased_as_subquery(factor)?;
             match factor {
                 TableFactor::Derived { subquery, .. } => self.query(subquery)?,
                 TableFactor::NestedJoin {
@@ -397,11 +400,6 @@ impl Rewriter<'_> {
                 table_with_joins,
                 alias: None,
             } => self.joined(table_with_joins),
-            TableFactor::NestedJoin {
-                table_with_joins, ..
-            } if merges_columns(table_with_joins) => {
-                not_impl_err!("an alias for parenthesized joins with USING or NATURAL")
-            }
             TableFactor::Derived { lateral: true, .. } => {
                 not_impl_err!("USING or NATURAL in the same FROM as LATERAL; use JOIN … ON")
             }
@@ -434,6 +432,30 @@ impl Rewriter<'_> {
             });
         Ok(columns.collect())
     }
+}
+
+/// Replaces `(a JOIN b USING (k)) AS j` with `(SELECT * FROM a JOIN b USING (k)) AS j`.
+fn aliased_as_subquery(factor: &mut TableFactor) -> Result<()> {
+    if let TableFactor::NestedJoin {
+        table_with_joins,
+        alias: alias @ Some(_),
+    } = factor
+        && merges_columns(table_with_joins)
+    {
+        let mut subquery = parser("SELECT * FROM relation")?.parse_query()?;
+        if let SetExpr::Select(select) = &mut *subquery.body
+            && let Some(table) = select.from.first_mut()
+        {
+            std::mem::swap(table, table_with_joins);
+        }
+        *factor = TableFactor::Derived {
+            lateral: false,
+            subquery,
+            alias: alias.take(),
+            sample: None,
+        };
+    }
+    Ok(())
 }
 
 /// The side of a join that determines the value of a merged column.
@@ -515,22 +537,34 @@ fn expand_wildcards(
     columns: &[ScopeColumn],
     named: &[NamedJoin],
 ) -> Result<()> {
-    let selected = |column: &ScopeColumn| match column.is_merged {
-        true => SelectItem::ExprWithAlias {
+    // The planner refuses a merged column beside another one with its name, so number them.
+    let merged = columns.iter().filter(|column| column.is_merged);
+    let mut counts: BTreeMap<&str, usize> = merged.map(|of| (of.name.as_str(), 0)).collect();
+    for column in columns {
+        counts.entry(&column.name).and_modify(|count| *count += 1);
+    }
+    let mut number = items.len();
+    let mut selected = |column: &ScopeColumn| {
+        number += 1;
+        let name = match counts.get(column.name.as_str()) {
+            Some(2..) => numbered(&column.name, number),
+            _ if column.is_merged => column.name.clone(),
+            _ => return SelectItem::UnnamedExpr(column.value.clone()),
+        };
+        SelectItem::ExprWithAlias {
             expr: column.value.clone(),
-            alias: Ident::with_quote('"', column.name.clone()),
-        },
-        false => SelectItem::UnnamedExpr(column.value.clone()),
+            alias: Ident::with_quote('"', name),
+        }
     };
     let mut written = Vec::with_capacity(items.len());
     for item in items.drain(..) {
         if let Some(join) = named.iter().find(|join| is_all_of(&item, &join.name)) {
-            written.extend(join.columns.iter().map(selected));
+            written.extend(join.columns.iter().map(&mut selected));
             continue;
         }
         match item {
             SelectItem::Wildcard(options) if options == WildcardAdditionalOptions::default() => {
-                written.extend(columns.iter().map(selected));
+                written.extend(columns.iter().map(&mut selected));
             }
             SelectItem::Wildcard(_) => {
                 return not_impl_err!("options after * in a query with a USING or NATURAL join");

@@ -106,10 +106,16 @@ fn unprotected(
         let is_name = tokens.peek_words(&[word, end]);
         !is_name && tokens.take_words(&[word])
     };
-    if take_kind(tokens, "SEQUENCE") {
+    // Of all relations, only sequences have the privilege USAGE.
+    let has_usage = privileges.is_some_and(|names| names.contains(&"USAGE"));
+    let kinds = ["ALL", "DATABASE", "NAMESPACE", "SCHEMA", "TOPIC"];
+    let is_implied = has_usage
+        && are_of(&["SELECT", "UPDATE", "USAGE"])
+        && !kinds.iter().any(|kind| tokens.peek_words(&[kind]));
+    if take_kind(tokens, "SEQUENCE") || is_implied {
+        let _optional = is_implied && take_kind(tokens, "TABLE");
         let names = tokens.list(|tokens| tokens.qualified_name("a sequence"))?;
-        let of_name = |name| NamedObject::Other(OwnedKind::Relation, name);
-        return Ok(Some(names.into_iter().map(of_name).collect()));
+        return Ok(Some(names.into_iter().map(NamedObject::Sequence).collect()));
     }
     if take_kind(tokens, "DATABASE") {
         if !is_grant || !are_of(&["CONNECT", "TEMPORARY", "TEMP"]) {

@@ -8,6 +8,7 @@ use types::limits::GRANTS_MAX;
 use types::schema::{Role, Table, TableKind};
 use types::{Error, ErrorCode};
 
+use super::column_sequences;
 use super::context::{Context, failed, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::users::no_user;
@@ -50,6 +51,7 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeGrants) -> Result<Pla
     }
     if !is_changed {
         let reason = match change.is_grant {
+            _ if objects.is_empty() => "there are no objects with such privileges",
             true => "the privileges were granted before",
             false => "the privileges are not granted",
         };
@@ -94,6 +96,11 @@ fn objects(
         }
         GrantTargets::Tables(names) => {
             for name in names {
+                // Privileges on sequences have no effect.
+                if context.find(name)?.is_none() && column_sequences::find(context, name)?.is_some()
+                {
+                    continue;
+                }
                 let found = context.relation(name)?;
                 obstacle(&found.record).map_or(Ok(()), Err)?;
                 draft.expect_unchanged(&found);

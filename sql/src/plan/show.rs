@@ -11,7 +11,7 @@ use types::{Error, ErrorCode};
 
 use super::constraints::has_constraint;
 use super::context::{Context, failed, no_column, no_namespace, not_found};
-use super::{indexes, owner};
+use super::{column_sequences, indexes, owner};
 use crate::answer::{Answer, ResultColumn, Rows};
 use crate::failure::Result;
 use crate::names::{QualifiedName, SYSTEM_NAMESPACE};
@@ -74,6 +74,11 @@ fn check_exists(context: &Context<'_>, object: &NamedObject) -> Result<()> {
             let table = indexes::table_of(context, name)?;
             table.is_none().then(|| not_found("relation", name))
         }
+        NamedObject::Sequence(name) => match column_sequences::find(context, name)? {
+            Some(_) => None,
+            None if context.find(name)?.is_none() => Some(not_found("relation", name)),
+            None => Some(failed(format!("\"{name}\" is not a sequence"))),
+        },
         NamedObject::Other(kind, name) => owner::missing(context, *kind, name)?,
     };
     missing.map_or(Ok(()), |missing| Err(missing.into()))

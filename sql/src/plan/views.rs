@@ -353,6 +353,12 @@ impl Sources {
         let exists = found.is_some();
         if let Some(found) = found {
             self.add(found, called, names);
+        } else if (name.namespace.is_some() || !names.with.contains(&name.name))
+            && catalog
+                .sequence(context.snapshot(), namespace, &name.name)?
+                .is_some()
+        {
+            return Err(failed("not supported: a sequence in a view; use pg_sequences").into());
         }
         Ok(exists)
     }
@@ -420,6 +426,8 @@ impl Sources {
 struct Names {
     /// The relations in FROM, each with the name or alias that qualifies its columns.
     relations: Vec<(QualifiedName, String)>,
+    /// The names that WITH clauses define.
+    with: BTreeSet<String>,
     /// The names of columns that are not qualified.
     bare: BTreeSet<String>,
     /// The names of qualified columns, each after its relation.
@@ -462,6 +470,13 @@ fn last(name: &ObjectName) -> Option<String> {
 
 impl Visitor for Names {
     type Break = std::convert::Infallible;
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Self::Break> {
+        let tables = query.with.iter().flat_map(|with| &with.cte_tables);
+        self.with
+            .extend(tables.map(|table| fold(&table.alias.name)));
+        ControlFlow::Continue(())
+    }
 
     fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Self::Break> {
         select.from.iter().for_each(|table| self.joins(table));

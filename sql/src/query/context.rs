@@ -40,7 +40,7 @@ use super::limits::recursion;
 use super::pg_catalog::{self, PG_CATALOG, PgCatalog};
 use super::postgres;
 use super::rewrite::{arrays, enums, missing_functions, parameters};
-use super::system::{self, SystemFacts};
+use super::system::{self, SystemFacts, sequence_row};
 use super::tables::keys::TableKeys;
 use super::tables::provider::StoredTable;
 use super::tables::stored_rows::{ROW_ID, owner, with_ctid, with_row_ids};
@@ -222,6 +222,11 @@ impl<'a> QueryContext<'a> {
         {
             return self.stored(source, name, found);
         }
+        if let (TableReference::Bare { table }, Some(own)) = (name, own)
+            && let Some(found) = self.sequence(source, own, table)?
+        {
+            return Ok(found);
+        }
         let namespace = match name {
             TableReference::Bare { table } if pg_catalog::is_table(table) => PG_CATALOG,
             TableReference::Bare { table } => return self.find(source, name, table),
@@ -294,13 +299,25 @@ impl<'a> QueryContext<'a> {
         if let Some(table) = found.map_err(storage_error)? {
             return self.stored(source, name, table).map(Some);
         }
-        let read = source.read.as_ref();
-        let sequence = source.catalog.sequence(read, namespace, name.table());
-        if sequence.map_err(storage_error)?.is_some() {
-            let message = "not supported: reading a sequence as a table; use pg_sequences";
-            return Err(external(ErrorCode::InvalidSql, message));
-        }
-        Ok(None)
+        self.sequence(source, namespace, name.table())
+    }
+
+    /// Returns a sequence as a table, or `None` if the namespace does not have it. Views cannot
+    /// read sequences.
+    fn sequence(
+        &self,
+        source: &Source<'_>,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Arc<dyn TableProvider>>> {
+        let (read, catalog) = (source.read.as_ref(), source.catalog);
+        let found = catalog
+            .sequence(read, namespace, name)
+            .map_err(storage_error)?;
+        let found = found.filter(|_| source.within.is_empty());
+        let row =
+            found.map(|found| sequence_row::table(read, catalog, self.session, &found.record));
+        row.transpose().map_err(boxed)
     }
 
     /// Returns a provider for the rows of a stored table or view. `name` is its name in the

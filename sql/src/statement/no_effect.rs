@@ -29,6 +29,8 @@ pub enum NamedObject {
     },
     /// An index.
     Index(QualifiedName),
+    /// A sequence.
+    Sequence(QualifiedName),
     /// An object of another kind.
     Other(OwnedKind, QualifiedName),
 }

@@ -9,6 +9,7 @@ mod constraints;
 mod grants;
 pub mod rows;
 mod schemas;
+pub mod sequence_row;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -19,6 +19,21 @@ pub const SYSTEM_COLUMNS: [&str; 6] = ["cmax", "cmin", "ctid", "tableoid", "xmax
 /// contains a control character.
 pub const JOIN_NAME: char = '\u{1f}';
 
+/// The name of the field that stands for all fields, as in `(value).*`.
+pub const ALL_FIELDS: &str = "*";
+
+/// The functions that convert JSON to rows.
+pub const RECORD_FUNCTIONS: [&str; 8] = [
+    "json_populate_record",
+    "json_populate_recordset",
+    "json_to_record",
+    "json_to_recordset",
+    "jsonb_populate_record",
+    "jsonb_populate_recordset",
+    "jsonb_to_record",
+    "jsonb_to_recordset",
+];
+
 /// Returns the error message for a type that does not exist.
 pub fn no_type(name: &str) -> String {
     let last = name.rsplit('.').next().unwrap_or(name);

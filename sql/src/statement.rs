@@ -1,6 +1,7 @@
 //! Parsed statements. The names in them have not been looked up yet.
 
 mod advisory;
+mod composite_types;
 mod do_block;
 mod domains;
 mod enum_types;
@@ -23,6 +24,7 @@ use types::ids::{Offset, PartitionId};
 use types::schema::{PayloadMode, Role, RowOp};
 
 pub use self::advisory::*;
+pub use self::composite_types::*;
 pub use self::do_block::*;
 pub use self::domains::*;
 pub use self::enum_types::*;
@@ -97,6 +99,10 @@ pub enum Statement {
     CreateType(CreateType),
     /// ALTER TYPE.
     AlterType(AlterType),
+    /// CREATE TYPE for a composite type.
+    CreateComposite(CreateComposite),
+    /// ALTER TYPE for the fields of a composite type.
+    AlterComposite(AlterComposite),
     /// DROP TYPE.
     DropType(DropObject),
     /// CREATE DOMAIN.
@@ -222,8 +228,8 @@ impl Statement {
             Statement::CreateSequence(_) => "CREATE SEQUENCE",
             Statement::AlterSequence(_) => "ALTER SEQUENCE",
             Statement::DropSequence(_) => "DROP SEQUENCE",
-            Statement::CreateType(_) => "CREATE TYPE",
-            Statement::AlterType(_) => "ALTER TYPE",
+            Statement::CreateType(_) | Statement::CreateComposite(_) => "CREATE TYPE",
+            Statement::AlterType(_) | Statement::AlterComposite(_) => "ALTER TYPE",
             Statement::DropType(_) => "DROP TYPE",
             Statement::CreateDomain(_) => "CREATE DOMAIN",
             Statement::AlterDomain(_) => "ALTER DOMAIN",

@@ -1,13 +1,15 @@
-//! Finds the enum types and domains that expressions use by name.
+//! Finds the types that statements have created, and that expressions use by name.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use storage::Snapshot;
-use types::user_type::UserType;
+use storage::{Read, Snapshot};
+use types::ids::TypeId;
+use types::user_type::{Composite, UserType};
 
 use crate::catalog::Catalog;
 
-/// The enum types and domains in a snapshot.
+/// The enum types, domains and composite types in a snapshot.
 #[derive(Clone)]
 pub struct UserTypes {
     read: Arc<dyn Snapshot>,
@@ -23,6 +25,11 @@ impl UserTypes {
         }
     }
 
+    /// Returns the snapshot and its catalog.
+    pub fn source(&self) -> (&dyn Read, &Catalog) {
+        (self.read.as_ref(), &self.catalog)
+    }
+
     /// Returns the type with this name, or `None` if it does not exist.
     ///
     /// # Errors
@@ -33,6 +40,24 @@ impl UserTypes {
             .user_type(self.read.as_ref(), namespace, name)?;
         Ok(found.map(|found| found.record.definition.clone()))
     }
+}
+
+/// Returns at least the types that the fields of a composite type use, directly or through other
+/// composite types.
+///
+/// # Errors
+/// If the storage fails.
+pub fn used_types(
+    read: &dyn Read,
+    catalog: &Catalog,
+    of: &Composite,
+) -> storage::Result<BTreeMap<TypeId, UserType>> {
+    if of.used_types().is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let all = catalog.all_user_types(read)?.into_iter();
+    let all = all.map(|found| found.record.definition.clone());
+    Ok(all.map(|of| (of.id(), of)).collect())
 }
 
 impl std::fmt::Debug for UserTypes {

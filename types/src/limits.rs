@@ -256,6 +256,11 @@ pub const EXPIRY_PAUSE_MS: u64 = 50;
 pub const EXPIRY_RESTART_MS: u64 = 600_000;
 /// Maximum number of columns of a table. Beyond: 400 `INVALID_INPUT`.
 pub const COLUMNS_MAX: usize = 512;
+/// Maximum number of fields of a composite type, including those of the composite types in it.
+/// Beyond: 400 `INVALID_INPUT`.
+pub const COMPOSITE_FIELDS_MAX: usize = 2_000;
+/// Maximum number of composite types that contain each other. Beyond: 400 `INVALID_INPUT`.
+pub const COMPOSITE_DEPTH_MAX: usize = 8;
 /// Maximum number of labels of an enum type. Beyond: 400 `INVALID_INPUT`.
 pub const ENUM_LABELS_MAX: usize = 1_000;
 /// Longest label of an enum type, as in PostgreSQL. Beyond: 400 `INVALID_INPUT`.

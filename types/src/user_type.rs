@@ -1,4 +1,4 @@
-//! The types that statements have created: enum types and domains.
+//! The types that statements have created: enum types, domains and composite types.
 
 use std::sync::Arc;
 
@@ -10,6 +10,8 @@ use crate::schema::{Check, Column, DefaultExpr};
 
 /// The first version of apply whose builds can read domains.
 pub const DOMAIN_VERSION: u32 = 8;
+/// The first version of apply whose builds can read composite types.
+pub const COMPOSITE_VERSION: u32 = 10;
 
 /// A domain: another type with a default and constraints of its own. The definition of each column
 /// contains its domain, so a write needs no other record to check the constraints.
@@ -28,9 +30,44 @@ pub struct Domain {
     pub nullable: bool,
     /// CHECK constraints. Values for which the condition is false are refused.
     pub checks: Vec<Check>,
+    /// The base type, if it is a composite type. The type of `value` then has no meaning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub composite: Option<Arc<Composite>>,
 }
 
-/// An enum type or a domain.
+/// A composite type: a row with named fields. Only expressions can have this type.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Composite {
+    /// Id of the type.
+    pub id: TypeId,
+    /// Name of the namespace.
+    pub namespace: String,
+    /// Name, unique among the types of the namespace.
+    pub name: String,
+    /// The fields, in order.
+    pub attributes: Vec<Attribute>,
+}
+
+/// A field of a composite type.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attribute {
+    /// The name of the field, and its type unless `user_type` is set.
+    pub column: Column,
+    /// The enum type, domain or composite type of the field.
+    pub user_type: Option<TypeId>,
+    /// True if the field is an array of the type that `user_type` or `column` names.
+    pub is_array: bool,
+}
+
+impl Composite {
+    /// Returns the ids of the types that statements have created and that the fields have.
+    pub fn used_types(&self) -> Vec<TypeId> {
+        let attributes = self.attributes.iter();
+        attributes.filter_map(|of| of.user_type).collect()
+    }
+}
+
+/// An enum type, a domain or a composite type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum UserType {
@@ -38,6 +75,8 @@ pub enum UserType {
     Enum(Arc<EnumType>),
     /// A domain.
     Domain(Arc<Domain>),
+    /// A composite type.
+    Composite(Arc<Composite>),
 }
 
 /// The record of a type in the catalog.
@@ -60,6 +99,7 @@ impl UserType {
         match self {
             UserType::Enum(of) => of.id,
             UserType::Domain(of) => of.id,
+            UserType::Composite(of) => of.id,
         }
     }
 
@@ -68,6 +108,7 @@ impl UserType {
         match self {
             UserType::Enum(of) => &of.namespace,
             UserType::Domain(of) => &of.namespace,
+            UserType::Composite(of) => &of.namespace,
         }
     }
 
@@ -76,6 +117,16 @@ impl UserType {
         match self {
             UserType::Enum(of) => &of.name,
             UserType::Domain(of) => &of.name,
+            UserType::Composite(of) => &of.name,
+        }
+    }
+
+    /// Returns the ids of the types that the definition of this type names.
+    pub fn used_types(&self) -> Vec<TypeId> {
+        match self {
+            UserType::Enum(_) => Vec::new(),
+            UserType::Domain(of) => of.composite.iter().map(|base| base.id).collect(),
+            UserType::Composite(of) => of.used_types(),
         }
     }
 

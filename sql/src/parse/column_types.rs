@@ -61,6 +61,24 @@ impl From<DataType> for ColumnType {
 /// Parses a type, which may be an array: `INT[]`, `INT[3]`, `INT ARRAY` or `INT[][]`.
 pub(super) fn column_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     let element = element_type(tokens)?;
+    with_brackets(tokens, element)
+}
+
+/// Parses the type of a field of a composite type. Also returns true for an array of CHAR(n) or of
+/// a type that is not built in. The type is then that of the elements.
+pub(super) fn attribute_type(tokens: &mut Tokens<'_>) -> Result<(ColumnType, bool)> {
+    let element = element_type(tokens)?;
+    if matches!(element.length, Some(TextLength::Char(_))) && dimension(tokens)? {
+        return Ok((element, true));
+    }
+    let declared = with_brackets(tokens, element)?;
+    let is_array = matches!(declared.data_type, DataType::Array(_));
+    let is_array = is_array && declared.type_name.is_some();
+    Ok((declared, is_array))
+}
+
+/// Parses the brackets after the type of an array's elements, if there are any.
+fn with_brackets(tokens: &mut Tokens<'_>, element: ColumnType) -> Result<ColumnType> {
     let at = tokens.location();
     let is_array = match tokens.take_words(&["ARRAY"]) {
         true => {

@@ -4,14 +4,19 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use types::Result;
 
 use super::clauses::{drop_objects, if_not_exists};
+use super::composite_types;
 use super::no_effect::owner;
 use super::tokens::Tokens;
 use crate::statement::{AlterType, CreateType, LabelPlace, OwnedKind, Statement, TypeAlteration};
 
 pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let name = tokens.qualified_name("a type")?;
-    if !tokens.take_words(&["AS", "ENUM"]) {
-        return Err(tokens.expected("AS ENUM; other kinds of types are not supported"));
+    let has_as = tokens.take_words(&["AS"]);
+    if has_as && tokens.at(&Token::LParen) {
+        return composite_types::create(tokens, name);
+    }
+    if !(has_as && tokens.take_words(&["ENUM"])) {
+        return Err(tokens.expected("AS ENUM or AS (…); other kinds of types are not supported"));
     }
     let labels = match tokens.at(&Token::LParen) {
         true => labels(tokens)?,
@@ -35,6 +40,9 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let name = tokens.qualified_name("a type")?;
     if let Some(change) = owner(tokens, OwnedKind::Type, (&name, false))? {
         return Ok(change);
+    }
+    if composite_types::at_change(tokens) {
+        return composite_types::alter(tokens, name);
     }
     let change = if tokens.take_words(&["ADD", "VALUE"]) {
         let if_not_exists = if_not_exists(tokens)?;

@@ -12,6 +12,7 @@ use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES};
 use types::{Error, ErrorCode, Result};
 
 use super::dialect::BoundedDialect;
+use super::row_fields::plain_rows;
 use super::unicode;
 use super::{depth, empty_lists, fetch, files, frames, json, lexical, locks, short_forms};
 use crate::names::QualifiedName;
@@ -127,6 +128,7 @@ impl<'a> Tokens<'a> {
         let tokens = lexical::substrings(locks::plain(tokens));
         let tokens = frames::plain_bounds(lexical::plain_sets(tokens));
         let tokens = lexical::join_names(short_forms::written_out(tokens));
+        let tokens = plain_rows(tokens);
         depth::check(&tokens)?;
         dialect.allow(tokens.len());
         let end = tokens

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use storage::keys::catalog as keys;
 use types::limits::{CHECKS_MAX, ROWS_AT_ONCE_MAX};
 use types::schema::{Check, DefaultExpr, Role, Table};
-use types::user_type::{DOMAIN_VERSION, Domain, TypeRecord, UserType};
-use types::value::Value;
+use types::user_type::{Composite, DOMAIN_VERSION, Domain, TypeRecord, UserType};
+use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
 use super::columns::{check_column, new_column};
@@ -19,25 +19,34 @@ use super::enum_types::{self, audit, described};
 use super::expressions::expression_text;
 use super::prepared::first_violation;
 use super::type_texts::{names_user_type, part_with};
-use super::type_users::{check_new_type, find, no_type, put_new};
+use super::type_users::{
+    check_new_type, find, no_type, of_column, put_new, touch_type, unsupported,
+};
 use super::{jobs, whole};
 use crate::answer::Answer;
 use crate::catalog::Found;
 use crate::failure::Result;
 use crate::names::{QualifiedName, check_new, generated};
 use crate::query::CompiledExpr;
-use crate::statement::{AlterDomain, CheckConstraint, CreateDomain, DomainChange, DropObject};
+use crate::statement::{
+    AlterDomain, CheckConstraint, ColumnDefinition, CreateDomain, DomainChange, DropObject,
+};
 use crate::{parse, time_zone};
 
 pub(super) fn create(context: &Context<'_>, create: &CreateDomain) -> Result<Plan> {
     context.require(Role::Dba, "CREATE DOMAIN")?;
     let namespace = check_new_type(context, &create.name)?;
-    let mut value = new_column(context, &create.value, 1, &namespace.record.name)?;
+    let mut draft = Draft::default();
+    let mut declared = create.value.clone();
+    let composite = composite_base(context, &mut draft, &declared)?;
+    if composite.is_some() {
+        (declared.data_type, declared.type_name) = (DataType::Text, None);
+    }
+    let mut value = new_column(context, &declared, 1, &namespace.record.name)?;
     if value.user_type().is_some() {
         return Err(unsupported("domains over enum types or over other domains").into());
     }
     let nullable = std::mem::replace(&mut value.nullable, true);
-    let mut draft = Draft::default();
     let mut domain = Domain {
         id: draft.next_id(context.snapshot(), keys::COUNTER_TYPE)?,
         namespace: namespace.record.name.clone(),
@@ -45,6 +54,7 @@ pub(super) fn create(context: &Context<'_>, create: &CreateDomain) -> Result<Pla
         value,
         nullable,
         checks: Vec::new(),
+        composite,
     };
     for constraint in &create.checks {
         add_check(&mut domain, constraint)?;
@@ -59,8 +69,29 @@ pub(super) fn create(context: &Context<'_>, create: &CreateDomain) -> Result<Pla
     Ok(draft.into_plan(Answer::done(format!("Domain {qualified} created")))?)
 }
 
-fn unsupported(what: &str) -> Error {
-    Error::new(ErrorCode::InvalidSql, format!("not supported: {what}"))
+/// Returns the base type of a new domain if it is a composite type.
+///
+/// # Errors
+/// `INVALID_SQL` if its fields have types that can change, because the domain contains a copy.
+fn composite_base(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    value: &ColumnDefinition,
+) -> Result<Option<Arc<Composite>>> {
+    let name = value.type_name.as_ref();
+    let Some(name) = name.filter(|_| value.data_type == DataType::Enum) else {
+        return Ok(None);
+    };
+    let found = of_column(context, name)?;
+    let UserType::Composite(base) = found.record.definition.clone() else {
+        return Ok(None);
+    };
+    if !base.used_types().is_empty() {
+        let what = "a domain over a composite type whose fields have other than built-in types";
+        return Err(unsupported(what).into());
+    }
+    touch_type(draft, found);
+    Ok(Some(base))
 }
 
 /// Adds a constraint to a domain. A constraint without a name gets the name that PostgreSQL would
@@ -107,6 +138,9 @@ fn has_check(domain: &Domain, name: &str) -> bool {
 fn check_expressions(context: &Context<'_>, domain: &Domain) -> types::Result<()> {
     if !parse::default_sequences(domain.value.default.as_ref())?.is_empty() {
         return Err(unsupported("a domain with DEFAULT nextval('…')"));
+    }
+    if domain.composite.is_some() && domain.value.default.is_some() {
+        return Err(unsupported("a default for a domain over a composite type"));
     }
     let default = match &domain.value.default {
         Some(DefaultExpr::Literal(text) | DefaultExpr::Expression(text)) => Some(text),
@@ -348,7 +382,7 @@ fn check_rows(
 pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     context.require(Role::Dba, "DROP DOMAIN")?;
     if let Some(found) = find(context, &drop.name)?
-        && let UserType::Enum(_) = found.record.definition
+        && !matches!(found.record.definition, UserType::Domain(_))
     {
         return Err(failed(format!("\"{}\" is not a domain", drop.name.name)).into());
     }

@@ -10,7 +10,7 @@ use storage::keys::catalog as keys;
 use types::enum_type::EnumType;
 use types::limits::{ENUM_LABEL_MAX_BYTES, ENUM_LABELS_MAX};
 use types::schema::{DefaultExpr, ENUM_VERSION, Role, Table};
-use types::user_type::{TypeRecord, UserType};
+use types::user_type::{Composite, TypeRecord, UserType};
 use types::value::Value;
 
 use super::columns::literal_default;
@@ -18,7 +18,7 @@ use super::context::{Context, failed, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::jobs;
 use super::type_texts::{part_with, search};
-use super::type_users::{check_new_type, find, no_type, put_new};
+use super::type_users::{check_new_type, containing_type, find, no_type, put_new};
 use crate::answer::Answer;
 use crate::catalog::Found;
 use crate::failure::Result;
@@ -74,6 +74,17 @@ fn check_label(of: &EnumType, label: &str) -> types::Result<()> {
 pub(super) fn alter(context: &Context<'_>, alter: &AlterType) -> Result<Plan> {
     context.require(Role::Dba, "ALTER TYPE")?;
     let found = find(context, &alter.name)?.ok_or_else(|| no_type(&alter.name))?;
+    if let UserType::Composite(before) = &found.record.definition
+        && let TypeAlteration::RenameType(to) = &alter.change
+    {
+        let renamed = Composite {
+            name: to.clone(),
+            ..Composite::clone(before)
+        };
+        check_new_name(context, &found.record.definition, to)?;
+        let renamed = UserType::Composite(Arc::new(renamed));
+        return altered(context, Draft::default(), found, renamed);
+    }
     let UserType::Enum(before) = &found.record.definition else {
         return Err(failed(format!("{} is not an enum", alter.name.name)).into());
     };
@@ -128,9 +139,19 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterType) -> Result<Plan> {
         }
         change_table(context, &mut draft, table, &definition)?;
     }
+    altered(context, draft, found, UserType::Enum(definition))
+}
+
+/// Completes the plan of ALTER TYPE with the new definition of the type.
+pub(super) fn altered(
+    context: &Context<'_>,
+    mut draft: Draft,
+    found: Found<TypeRecord>,
+    definition: UserType,
+) -> Result<Plan> {
     let qualified = found.record.definition.qualified_name();
     let record = TypeRecord {
-        definition: UserType::Enum(definition),
+        definition,
         ..TypeRecord::clone(&found.record)
     };
     put(&mut draft, found, &record);
@@ -235,6 +256,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject, action: &str) -> Re
         };
     };
     check_unused(context, &found.record, |_| true)?;
+    check_not_contained(context, &found.record.definition, |_| true)?;
     let qualified = found.record.definition.qualified_name();
     let mut draft = Draft::default();
     remove(context, &mut draft, found)?;
@@ -286,13 +308,31 @@ pub(super) fn check_unused(
         let Some(user) = user else {
             continue;
         };
-        return Err(failed(format!(
-            "cannot drop type {name} because other objects depend on it: {user} depends on type \
-             {name}; drop it first"
-        ))
-        .into());
+        return Err(depends(&user, name).into());
     }
     Ok(())
+}
+
+/// Checks that no other type depends on a type. Ignores the types for which `counts` returns false.
+///
+/// # Errors
+/// `SQL_EXECUTION_ERROR` with the name of the first type that does.
+pub(super) fn check_not_contained(
+    context: &Context<'_>,
+    of: &UserType,
+    counts: impl Fn(&TypeRecord) -> bool,
+) -> Result<()> {
+    match containing_type(context, of, counts)? {
+        Some(user) => Err(depends(&user, of.name()).into()),
+        None => Ok(()),
+    }
+}
+
+fn depends(user: &str, name: &str) -> types::Error {
+    failed(format!(
+        "cannot drop type {name} because other objects depend on it: {user} depends on type \
+         {name}; drop it first"
+    ))
 }
 
 /// Returns the kind and the name of a table or view.

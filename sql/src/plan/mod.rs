@@ -15,6 +15,7 @@ mod assignments;
 mod changes;
 mod column_sequences;
 mod columns;
+mod composite_types;
 mod constraints;
 mod context;
 mod create_as;
@@ -202,6 +203,8 @@ impl Planner {
             Statement::DropSequence(drop) => sequences::drop(context, drop),
             Statement::CreateType(create) => enum_types::create(context, create),
             Statement::AlterType(alter) => enum_types::alter(context, alter),
+            Statement::CreateComposite(create) => composite_types::create(context, create),
+            Statement::AlterComposite(alter) => composite_types::alter(context, alter),
             Statement::DropType(drop) => type_cascade::drop_type(context, drop),
             Statement::CreateDomain(create) => domains::create(context, create),
             Statement::AlterDomain(alter) => domains::alter(context, alter),

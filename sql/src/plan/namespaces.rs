@@ -150,6 +150,9 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropNamespace) -> Result<Plan> 
     for user_type in user_types {
         let is_outside = |table: &Table| table.namespace_id != namespace.record.id;
         enum_types::check_unused(context, &user_type.record, is_outside)?;
+        enum_types::check_not_contained(context, &user_type.record.definition, |user| {
+            user.namespace_id != namespace.record.id
+        })?;
         enum_types::remove(context, &mut draft, user_type)?;
     }
     for topic in topics {

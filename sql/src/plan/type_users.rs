@@ -19,7 +19,7 @@ use super::context::{Context, failed};
 use super::draft::{Draft, json, touch};
 use super::type_texts::{cast_type, is_built_in, named_types};
 use crate::catalog::Found;
-use crate::failure::Result;
+use crate::failure::{Failure, Result};
 use crate::names::{self, QualifiedName, check_new_dotted};
 use crate::query::quote_ident;
 use crate::recreate::{FullName, TypeNames};
@@ -172,6 +172,61 @@ pub(super) fn put_new(
     touch(draft, namespace);
 }
 
+/// Returns the error for a feature that types do not have.
+pub(super) fn unsupported(what: &str) -> Error {
+    Error::new(ErrorCode::InvalidSql, format!("not supported: {what}"))
+}
+
+fn no_composite_columns() -> Error {
+    unsupported("columns of composite types; use JSON, or a column for each field")
+}
+
+/// Returns the type that the definition of a column or field names.
+///
+/// # Errors
+/// `INVALID_SQL` if there is no such type.
+pub(super) fn of_column(context: &Context<'_>, name: &QualifiedName) -> Result<Found<TypeRecord>> {
+    if let Some(found) = find_selected(context, name)? {
+        return Ok(found);
+    }
+    let error = match is_table(context, name)? {
+        true => no_composite_columns(),
+        false => Error::new(ErrorCode::InvalidSql, names::no_type(&name.to_string())),
+    };
+    Err(error.into())
+}
+
+/// Returns true if a name is that of a table or view, and therefore also of its row type.
+fn is_table(context: &Context<'_>, name: &QualifiedName) -> storage::Result<bool> {
+    match context.find(name) {
+        Ok(found) => Ok(found.is_some()),
+        Err(Failure::Storage(error)) => Err(error),
+        Err(Failure::Refused(_)) => Ok(false),
+    }
+}
+
+/// Writes the record of a type again, because another type starts to use it. A statement that drops
+/// or changes the type at the same time then sees this use.
+pub(super) fn touch_type(draft: &mut Draft, found: Found<TypeRecord>) {
+    if !draft.changes(&found.key) {
+        draft.expect_unchanged(&found);
+        draft.put(found.key, json(&*found.record));
+    }
+}
+
+/// Returns a description of the first type whose definition names `of`, such as `type demo.pair`.
+/// Ignores the types for which `counts` returns false.
+pub(super) fn containing_type(
+    context: &Context<'_>,
+    of: &UserType,
+    counts: impl Fn(&TypeRecord) -> bool,
+) -> Result<Option<String>> {
+    let all = context.catalog().all_user_types(context.snapshot())?;
+    let mut all = all.iter().map(|found| &*found.record);
+    let user = all.find(|user| counts(user) && user.definition.used_types().contains(&of.id()));
+    Ok(user.map(|user| format!("type {}", user.definition.qualified_name())))
+}
+
 /// Gives a column the enum type or domain with this name. Does nothing if `name` is `None`, as it
 /// is for built-in types.
 ///
@@ -185,10 +240,7 @@ pub(super) fn set_type(
     let Some(name) = name else {
         return Ok(());
     };
-    let found = find_selected(context, name)?.ok_or_else(|| {
-        let message = names::no_type(&name.to_string());
-        Error::new(ErrorCode::InvalidSql, message)
-    })?;
+    let found = of_column(context, name)?;
     if matches!(column.data_type, DataType::Array(_))
         && !matches!(found.record.definition, UserType::Enum(_))
     {
@@ -198,6 +250,8 @@ pub(super) fn set_type(
     }
     match &found.record.definition {
         UserType::Enum(of) => column.enum_type = Some(Arc::clone(of)),
+        UserType::Composite(_) => return Err(no_composite_columns().into()),
+        UserType::Domain(of) if of.composite.is_some() => return Err(no_composite_columns().into()),
         UserType::Domain(of) => {
             column.data_type = of.value.data_type;
             column.is_float = of.value.is_float;
@@ -228,10 +282,33 @@ pub(super) fn register(context: &Context<'_>, draft: &mut Draft, table: &Table) 
     }
     for (namespace, name) in named_types(table)? {
         if let Some(found) = catalog.user_type(read, &namespace, &name)? {
+            // The planner keeps compiled expressions, although the types of fields can change.
+            if table.view.is_none() && is_composite(&found.record.definition) {
+                let what = "composite types in the definition of a table; use the fields";
+                return Err(unsupported(what).into());
+            }
             add_user(context, draft, found, table.id)?;
+            continue;
+        }
+        for namespace in [Some(namespace), None] {
+            let name = name.clone();
+            if is_table(context, &QualifiedName { namespace, name })? {
+                let what = "the row type of a table in the definition of a table or view; use \
+                            CREATE TYPE";
+                return Err(unsupported(what).into());
+            }
         }
     }
     Ok(())
+}
+
+/// Returns true for composite types and for domains over them.
+fn is_composite(of: &UserType) -> bool {
+    match of {
+        UserType::Enum(_) => false,
+        UserType::Domain(of) => of.composite.is_some(),
+        UserType::Composite(_) => true,
+    }
 }
 
 /// Adds a table or view to the record of a type.

@@ -473,6 +473,9 @@ impl ContextProvider for QueryContext<'_> {
         Some(Arc::new(TypeNames {
             types,
             namespaces: namespaces.map(str::to_owned).collect(),
+            temporary: self.session.temporary_namespace().map(str::to_owned),
+            user: self.session.user.to_owned(),
+            role: self.session.role,
         }))
     }
 

@@ -30,6 +30,7 @@ use super::limits::disk::QueryDisk;
 use super::limits::memory::QueryMemory;
 use super::limits::sorted_joins::SortJoins;
 use super::limits::{bounded, checkpoints};
+use super::rewrite::composite_syntax::CompositeSyntax;
 use super::rewrite::interval_syntax::IntervalSyntax;
 use super::rewrite::json_syntax::JsonSyntax;
 use super::rewrite::numerics::NumericSyntax;
@@ -250,6 +251,7 @@ fn session_state(mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>) -
         // because they accept subscripts of any type.
         .with_expr_planners(vec![
             Arc::new(checkpoints::PlannerCheckpoint),
+Arc::new(CompositeSyntax),
             Arc::new(NumericSyntax),
             Arc::new(JsonSyntax),
             Arc::new(IntervalSyntax),

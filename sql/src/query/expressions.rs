@@ -28,6 +28,7 @@ use super::rewrite::{self, conversion, guard, implicit_times, records, relative_
 use super::syntax::whole_rows::EXCLUDED;
 use super::syntax::{copies, idioms, params};
 use super::tables::stored_rows;
+use super::values::composites::Shape;
 use super::values::{convert, domains};
 use crate::session::{Entropy, Param, Session};
 use crate::visitors::visit_expressions_mut;
@@ -179,7 +180,7 @@ impl Scope {
 
     /// Returns a scope whose only column is a value of the domain.
     pub fn domain(domain: &Domain) -> Result<Scope> {
-        let value = Arc::new(convert::column_field(&domain.value, false));
+        let value = Arc::new(Shape::base_of(domain)?.field(&domain.value.name));
         let schema = DFSchema::new_with_metadata(vec![(None, value)], HashMap::new());
         let schema = schema.map_err(|error| refusal(error, Phase::Planning))?;
         Ok(Scope::joined(schema, vec![domain.value.data_type]))

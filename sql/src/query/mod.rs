@@ -4,7 +4,7 @@
 //! determines the types of expressions, and [`failure`] converts DataFusion's errors, with the
 //! texts in [`messages`]:
 //!
-//! - [`values`] converts values between types.
+//! - [`values`] converts values between types, and [`assignment`] does so for columns.
 //! - [`limits`] limits the time and memory of queries.
 //! - [`postgres`] and [`functions`] implement functions.
 //! - [`tables`] reads stored tables.
@@ -115,7 +115,7 @@ pub(crate) use values::cast_pairs::is_assignable;
 pub use values::datetime::is_relative as is_relative_time;
 pub use values::numbers::number;
 pub(crate) use values::wire_types::of_column as column_pg_type;
-pub(crate) use values::{datetime, enums, interval};
+pub(crate) use values::{composites, datetime, enums, interval};
 pub use with_tables::WithTables;
 
 #[cfg(test)]

@@ -11,17 +11,41 @@ use datafusion::sql::sqlparser::ast;
 use super::grouped_keys::{self, KeyContext};
 use super::limits::{expansion, grouping_sets, recursion, repeated_queries, tables, with_queries};
 use super::rewrite::{outer_aggregates, outer_rows};
+use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{
-    calls, cast_names, distinct_on, empty_lists, group_by, hidden_names, idioms, lag_defaults,
-    listed_rows, outer_names, recursive_queries, repeated_columns, result_names, set_functions,
-    table_names, using, value_lists, whole_rows, with_ties,
+    calls, cast_names, copies, distinct_on, empty_lists, group_by, hidden_names, idioms,
+    lag_defaults, listed_rows, outer_names, recursive_queries, repeated_columns, result_names,
+    set_functions, table_names, using, value_lists, whole_rows, with_ties,
 };
 use crate::work;
 
 /// Returns DataFusion's plan for a query. The plan contains the queries of views instead of their
 /// names. Its expressions do not behave as in PostgreSQL until the module `rewrite` has changed
 /// them.
-pub fn plan(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
+pub fn plan(bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
+    if !row_fields::is_used(&bound) {
+        return plan_expanded(bound, context);
+    }
+    let refused = |error: types::Error| DataFusionError::External(Box::new(error));
+    calls::check(&bound).map_err(refused)?;
+    let mut known = row_fields::Known::new();
+    // Each attempt that fails finds the fields of one more value.
+    loop {
+        work::step(copies::count_parts(&bound)).map_err(refused)?;
+        let mut expanded = bound.clone();
+        row_fields::expand(&mut expanded, &known).map_err(refused)?;
+        let planned = plan_expanded(expanded, context);
+        match planned.as_ref().err().and_then(row_fields::names_in) {
+            Some(FieldNames(number, names)) if !known.contains_key(&number) => {
+                known.insert(number, names);
+            }
+            _ => return planned,
+        }
+    }
+}
+
+/// Same as [`plan`], after [`row_fields::expand`].
+fn plan_expanded(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
     let columns = |query: ast::Query| {
         let plan = plan_listed(query, context).ok()?;
         let fields = plan.schema().fields().iter();

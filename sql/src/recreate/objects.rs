@@ -150,6 +150,7 @@ impl<'a> Objects<'a> {
         }
         objects.select_default_sequences()?;
         objects.select_column_types();
+        objects.select_field_types()?;
         objects.rename_types()?;
         Ok(objects)
     }
@@ -276,6 +277,27 @@ impl<'a> Objects<'a> {
                 self.types.insert(of.id(), (name, of));
             }
         }
+    }
+
+    /// Adds the types from other namespaces that the selected types use. The new types get their
+    /// own copies of them.
+    fn select_field_types(&mut self) -> Result<()> {
+        let all = self.catalog.all_user_types(self.read)?.into_iter();
+        let all = all.map(|found| found.record.definition.clone());
+        let mut all: BTreeMap<TypeId, UserType> = all.map(|of| (of.id(), of)).collect();
+        all.retain(|id, _| !self.types.contains_key(id));
+        let mut users: Vec<(FullName, UserType)> = self.types.values().cloned().collect();
+        while let Some((user, of)) = users.pop() {
+            for used in of.used_types().iter().filter_map(|id| all.remove(id)) {
+                let base = format!("{}_{}", used.namespace(), used.name());
+                let name = unused(&user.namespace, &base, |name| {
+                    self.types.values().any(|(other, _)| other == name)
+                });
+                self.types.insert(used.id(), (name.clone(), used.clone()));
+                users.push((name, used));
+            }
+        }
+        Ok(())
     }
 
     /// Replaces the names of types in the expressions of the tables with the new names.

@@ -1,9 +1,11 @@
 //! Creates the statements that create namespaces, types, sequences, tables, indexes and topics.
 
-use types::ids::ColumnId;
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::ids::{ColumnId, TypeId};
 use types::schema::{Column, DefaultExpr, Index, Table, Topic};
 use types::sequence::Sequence;
-use types::user_type::UserType;
+use types::user_type::{Attribute, UserType};
 use types::value::Value;
 
 use super::names::{FullName, identifier, identifiers, literal, missing};
@@ -22,8 +24,10 @@ impl Objects<'_> {
         if let Some(namespace) = &self.namespace {
             schema.push(format!("CREATE NAMESPACE {}", identifier(&namespace.name)));
         }
-        let types = self.types.values();
-        schema.extend(types.map(|(name, of)| create_type(name, of)));
+        let mut created = BTreeSet::new();
+        for id in self.types.keys() {
+            self.create_types(*id, &mut created, &mut schema);
+        }
         for sequence in self.sequences.values() {
             let (name, original) = (&sequence.name, &sequence.original);
             let options = options(original);
@@ -41,6 +45,19 @@ impl Objects<'_> {
         let topics = self.topics.iter();
         schema.extend(topics.map(|topic| create_topic(&topic.name, &topic.original)));
         Ok(schema)
+    }
+
+    /// Adds the statement for a type unless it is in `created`, after those for the types that it
+    /// uses. The recursion is as deep as composite types are nested, which has a limit.
+    fn create_types(&self, id: TypeId, created: &mut BTreeSet<TypeId>, schema: &mut Vec<String>) {
+        if let Some((name, of)) = self.types.get(&id)
+            && created.insert(id)
+        {
+            for used in of.used_types() {
+                self.create_types(used, created, schema);
+            }
+            schema.push(create_type(name, of, &self.types));
+        }
     }
 
     // ---- Sequences ----------------------------------------------------------------------------
@@ -228,15 +245,36 @@ fn options(sequence: &Sequence) -> String {
     format!("INCREMENT BY {increment} MINVALUE {min} MAXVALUE {max} START WITH {start} {cycle}")
 }
 
-fn create_type(name: &FullName, of: &UserType) -> String {
+fn create_type(
+    name: &FullName,
+    of: &UserType,
+    types: &BTreeMap<TypeId, (FullName, UserType)>,
+) -> String {
+    let type_name = |id: Option<TypeId>, column: &Column| match id.and_then(|id| types.get(&id)) {
+        Some((name, _)) => name.to_string(),
+        None => column_type(column),
+    };
     let domain = match of {
         UserType::Enum(of) => {
             let labels: Vec<String> = of.labels.iter().map(|l| literal(&l.label)).collect();
             return format!("CREATE TYPE {name} AS ENUM ({})", labels.join(", "));
         }
+        UserType::Composite(of) => {
+            let field = |of: &Attribute| {
+                let brackets = if of.is_array { "[]" } else { "" };
+                let (name, of) = (
+                    identifier(&of.column.name),
+                    type_name(of.user_type, &of.column),
+                );
+                format!("{name} {of}{brackets}")
+            };
+            let fields: Vec<String> = of.attributes.iter().map(field).collect();
+            return format!("CREATE TYPE {name} AS ({})", fields.join(", "));
+        }
         UserType::Domain(domain) => domain,
     };
-    let mut text = format!("CREATE DOMAIN {name} AS {}", column_type(&domain.value));
+    let base = type_name(domain.composite.as_ref().map(|of| of.id), &domain.value);
+    let mut text = format!("CREATE DOMAIN {name} AS {base}");
     if let Value::Text(default) = column_default(&domain.value) {
         text += &format!(" DEFAULT {default}");
     }

@@ -78,7 +78,7 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
         "expected PRESERVE ROWS",
     ),
     ("CREATE TABLE t (a mood(3))", (1, 23), "type modifier"),
-    ("CREATE TYPE mood AS (a INT)", (1, 18), "composite types"),
+    ("CREATE TYPE mood AS (a)", (1, 23), "a type"),
     ("CREATE TYPE mood AS ENUM (a)", (1, 27), "a label"),
     ("ALTER TYPE mood RENAME m", (1, 17), "RENAME VALUE"),
     (

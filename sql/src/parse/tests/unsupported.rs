@@ -96,9 +96,7 @@ XML
   SELECT xmlelement(name a)
   SELECT XMLPARSE(DOCUMENT a) FROM t
   SELECT xml '<a/>' IS DOCUMENT
-composite types
-  CREATE TYPE c AS (a INT, b TEXT)
-  ALTER TYPE c ADD ATTRIBUTE d INT
+tables of a composite type
   CREATE TABLE t OF c
 base types
   CREATE TYPE b (INPUT = f, OUTPUT = g)

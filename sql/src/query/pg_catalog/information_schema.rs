@@ -3,6 +3,7 @@
 
 use types::schema::{CheckOption, CheckTime};
 use types::sequence::Sequence;
+use types::user_type::UserType;
 
 use super::attributes::{self, Attribute};
 use super::definitions::Definition;
@@ -245,6 +246,20 @@ fn type_cells(column: &Attribute<'_>) -> [(&'static str, Cell); 10] {
 
 fn domains(rows: &mut Rows, objects: &Objects) {
     for domain in objects.domains() {
+        if let Some(base) = &domain.composite {
+            let base = objects.user_types().find(|of| of.id() == base.id);
+            rows.add([
+                ("domain_catalog", Cell::from(DATABASE)),
+                ("domain_schema", Cell::from(domain.namespace.as_str())),
+                ("domain_name", Cell::from(domain.name.as_str())),
+                ("data_type", Cell::from("USER-DEFINED")),
+                ("udt_catalog", Cell::from(DATABASE)),
+                ("udt_schema", Cell::from(base.map(UserType::namespace))),
+                ("udt_name", Cell::from(base.map(UserType::name))),
+                ("dtd_identifier", Cell::from("1")),
+            ]);
+            continue;
+        }
         let value = attributes::of_column(1, &domain.value, !domain.nullable);
         let base = pg_types::format(value.type_oid.into(), None);
         rows.add(type_cells(&value).into_iter().chain([

@@ -364,7 +364,7 @@ impl Objects {
     /// Returns the domains.
     pub fn domains(&self) -> impl Iterator<Item = &Domain> {
         self.user_types().filter_map(|of| match of {
-            UserType::Enum(_) => None,
+            UserType::Enum(_) | UserType::Composite(_) => None,
             UserType::Domain(of) => Some(&**of),
         })
     }

@@ -10,6 +10,7 @@ use types::opaque;
 use types::schema::{Column, TextLength};
 use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
+use crate::query::values::composites::RowType;
 use crate::query::values::{convert, enums, lists, wire_types};
 
 /// A type of PostgreSQL.
@@ -279,7 +280,9 @@ pub fn of_field(field: &Field) -> u32 {
     }
     match field.data_type() {
         ArrowType::Null => 705,
-        ArrowType::Struct(_) => 2249,
+        ArrowType::Struct(fields) => RowType::of(fields)
+            .and_then(|of| of.id)
+            .map_or(2249, enums::oid),
         _ if convert::char_length(field).is_some() => 1042,
         _ => of(lists::data_type(field)).0,
     }

@@ -82,6 +82,7 @@ fn schemas(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result
 }
 
 fn classes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
+    user_types::classes(rows, objects);
     for relation in &objects.relations {
         let (kind, method) = match &relation.kind {
             RelationKind::Table(table) if table.view.is_none() => ("r", oids::HEAP),
@@ -152,6 +153,7 @@ fn count(count: usize) -> i64 {
 }
 
 fn all_attributes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
+    user_types::attributes(rows, objects);
     for relation in &objects.relations {
         for of in attributes::of(relation) {
             let data_type = pg_types::by_oid(of.type_oid);

@@ -1,8 +1,9 @@
-//! The rows of enum types and domains in `pg_type`, and those of `pg_enum`.
+//! The rows of the types that statements have created in `pg_type` and `pg_enum`, and those of
+//! composite types in `pg_class` and `pg_attribute`.
 
 use types::enum_type::EnumType;
 use types::schema::Check;
-use types::user_type::{Domain, UserType};
+use types::user_type::{Composite, Domain, UserType};
 
 use super::objects::{Objects, PgCatalog};
 use super::rows::{Cell, Rows};
@@ -11,11 +12,13 @@ use crate::query::values::enums;
 
 /// Maximum number of labels of a type that get distinct object ids.
 const LABELS_OF_TYPE: i64 = 1 << 10;
+/// Object id of the type `CHAR(n)[]`.
+const CHAR_ARRAY: u32 = 1014;
 
-/// Adds the enum types and domains to `pg_type`.
+/// Adds the enum types, domains and composite types to `pg_type`.
 pub fn types(rows: &mut Rows, objects: &Objects) {
     for of in objects.user_types() {
-        if let UserType::Enum(of) = of {
+        if !matches!(of, UserType::Domain(_)) {
             add_array(rows, of, objects);
         }
         let shared = [
@@ -40,19 +43,29 @@ pub fn types(rows: &mut Rows, objects: &Objects) {
                 ("typstorage", Cell::from("p")),
                 ("typtypmod", Cell::from(-1_i64)),
             ])),
+            UserType::Composite(_) => rows.add(shared.into_iter().chain([
+                ("typlen", Cell::from(-1_i64)),
+                ("typtype", Cell::from("c")),
+                ("typrelid", Cell::from(enums::oid(of.id()))),
+                ("typarray", Cell::from(enums::array_oid(of.id()))),
+                ("typcategory", Cell::from("C")),
+                ("typalign", Cell::from("d")),
+                ("typstorage", Cell::from("x")),
+                ("typtypmod", Cell::from(-1_i64)),
+            ])),
             UserType::Domain(domain) => rows.add(shared.into_iter().chain(base(domain))),
         }
     }
 }
 
-/// Adds the type of the arrays of an enum type.
-fn add_array(rows: &mut Rows, of: &EnumType, objects: &Objects) {
+/// Adds the type of the arrays of an enum type or composite type.
+fn add_array(rows: &mut Rows, of: &UserType, objects: &Objects) {
     rows.add([
-        ("oid", Cell::from(enums::array_oid(of.id))),
-        ("typname", Cell::from(format!("_{}", of.name))),
+        ("oid", Cell::from(enums::array_oid(of.id()))),
+        ("typname", Cell::from(format!("_{}", of.name()))),
         (
             "typnamespace",
-            Cell::from(objects.schema_oid(&of.namespace)),
+            Cell::from(objects.schema_oid(of.namespace())),
         ),
         ("typowner", Cell::from(oids::ROOT)),
         ("typisdefined", Cell::from(true)),
@@ -60,7 +73,7 @@ fn add_array(rows: &mut Rows, of: &EnumType, objects: &Objects) {
         ("typlen", Cell::from(-1_i64)),
         ("typtype", Cell::from("b")),
         ("typcategory", Cell::from("A")),
-        ("typelem", Cell::from(enums::oid(of.id))),
+        ("typelem", Cell::from(enums::oid(of.id()))),
         ("typalign", Cell::from("i")),
         ("typstorage", Cell::from("x")),
         ("typtypmod", Cell::from(-1_i64)),
@@ -69,7 +82,10 @@ fn add_array(rows: &mut Rows, of: &EnumType, objects: &Objects) {
 
 /// Returns the cells in `pg_type` that describe the base type of a domain.
 fn base(of: &Domain) -> impl Iterator<Item = (&'static str, Cell)> {
-    let (oid, modifier) = pg_types::of_column(&of.value);
+    let (oid, modifier) = match &of.composite {
+        Some(base) => (enums::oid(base.id), -1),
+        None => pg_types::of_column(&of.value),
+    };
     let base = pg_types::by_oid(oid).map(|base| {
         let [_, output, _, send] = base.functions.map(pg_types::function_oid);
         [
@@ -91,6 +107,66 @@ fn base(of: &Domain) -> impl Iterator<Item = (&'static str, Cell)> {
         ("typdefault", Cell::from(shown::default(&of.value))),
     ];
     base.into_iter().flatten().chain(own)
+}
+
+fn composites(objects: &Objects) -> impl Iterator<Item = &Composite> {
+    objects.user_types().filter_map(|of| match of {
+        UserType::Composite(of) => Some(&**of),
+        _ => None,
+    })
+}
+
+/// Adds the composite types to `pg_class`. They have the same object ids as in `pg_type`.
+pub fn classes(rows: &mut Rows, objects: &Objects) {
+    for of in composites(objects) {
+        let count = i64::try_from(of.attributes.len()).unwrap_or(i64::MAX);
+        rows.add([
+            ("oid", Cell::from(enums::oid(of.id))),
+            ("relname", Cell::from(of.name.as_str())),
+            (
+                "relnamespace",
+                Cell::from(objects.schema_oid(&of.namespace)),
+            ),
+            ("reltype", Cell::from(enums::oid(of.id))),
+            ("relowner", Cell::from(oids::ROOT)),
+            ("reltuples", Cell::from(-1_i64)),
+            ("relpersistence", Cell::from("p")),
+            ("relkind", Cell::from("c")),
+            ("relnatts", Cell::from(count)),
+            ("relispopulated", Cell::from(true)),
+            ("relreplident", Cell::from("n")),
+        ]);
+    }
+}
+
+/// Adds the fields of composite types to `pg_attribute`.
+pub fn attributes(rows: &mut Rows, objects: &Objects) {
+    for of in composites(objects) {
+        for (number, attribute) in (1_i64..).zip(&of.attributes) {
+            let (oid, modifier) = match (attribute.user_type, attribute.is_array) {
+                (Some(id), true) => (enums::array_oid(id), -1),
+                (Some(id), false) => (enums::oid(id), -1),
+                (None, true) => (CHAR_ARRAY, pg_types::of_column(&attribute.column).1),
+                (None, false) => pg_types::of_column(&attribute.column),
+            };
+            let base = pg_types::by_oid(oid);
+            rows.add([
+                ("attrelid", Cell::from(enums::oid(of.id))),
+                ("attname", Cell::from(attribute.column.name.as_str())),
+                ("atttypid", Cell::from(oid)),
+                ("attlen", Cell::from(base.map_or(-1, |of| of.length))),
+                ("attnum", Cell::from(number)),
+                ("atttypmod", Cell::from(modifier)),
+                ("attalign", Cell::from(base.map_or("i", |of| of.align))),
+                ("attstorage", Cell::from(base.map_or("x", |of| of.storage))),
+                ("attislocal", Cell::from(true)),
+                (
+                    "attcollation",
+                    Cell::from(base.map_or(0, |of| of.collation)),
+                ),
+            ]);
+        }
+    }
 }
 
 /// Lists the labels of all enum types.

@@ -16,6 +16,7 @@ use types::value::{DataType, Value};
 use super::by_row::{Growth, type_name};
 use super::errors::{external, failed};
 use super::json_text;
+use crate::query::values::composites::field_names;
 use crate::query::values::{convert, dimensions, lists};
 
 /// A function that accepts arguments of any type.
@@ -312,6 +313,10 @@ fn values(array: &ArrayRef, field: &Field) -> Result<Vec<Value>> {
 fn push_nested(array: &ArrayRef, field: &Field, row: usize, out: &mut String) -> Result<()> {
     match (field.data_type(), array.data_type()) {
         _ if array.is_null(row) => out.push_str("null"),
+        _ if lists::element_of(field).is_some_and(|of| of.innermost() == DataType::Json) => {
+            let values = convert::to_values(&array.slice(row, 1), lists::data_type(field))?;
+            json_text::push(out, values.first().unwrap_or(&Value::Null)).map_err(external)?;
+        }
         (ArrowType::List(item), ArrowType::List(_)) => {
             let items = array.as_list::<i32>().value(row);
             out.push('[');
@@ -323,10 +328,10 @@ fn push_nested(array: &ArrayRef, field: &Field, row: usize, out: &mut String) ->
         }
         (ArrowType::Struct(fields), ArrowType::Struct(_)) => {
             out.push('{');
-            for (at, (field, column)) in fields.iter().zip(array.as_struct().columns()).enumerate()
-            {
+            let columns = fields.iter().zip(array.as_struct().columns());
+            for (at, (name, (field, column))) in field_names(fields).zip(columns).enumerate() {
                 out.push_str(if at > 0 { "," } else { "" });
-                json_text::push_name(out, &convert::member_name(at, field.name()));
+                json_text::push_name(out, &name);
                 push_nested(column, field, row, out)?;
             }
             out.push('}');
@@ -335,7 +340,7 @@ fn push_nested(array: &ArrayRef, field: &Field, row: usize, out: &mut String) ->
             return plan_err!("values of type {nested} cannot be converted to JSON");
         }
         _ => {
-            let values = convert::to_values(&array.slice(row, 1), convert::data_type(field))?;
+            let values = convert::shown_values(&array.slice(row, 1), field)?;
             let value = values.first().unwrap_or(&Value::Null);
             json_text::push(out, value).map_err(external)?;
         }

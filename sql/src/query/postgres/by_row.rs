@@ -14,6 +14,7 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 
 use super::errors::external;
 use crate::query::limits::bounded;
+use crate::query::values::composites::RowType;
 use crate::query::values::datetime::time_tz::TIMETZ;
 use crate::query::values::interval::is_interval;
 use crate::query::values::{cast, convert, enums, numerics};
@@ -436,6 +437,10 @@ pub fn type_name(arrow: &ArrowType) -> String {
         ArrowType::Time32(_) | ArrowType::Time64(_) => "time without time zone",
         ArrowType::Interval(_) | ArrowType::Duration(_) => "interval",
         ArrowType::Null => "unknown",
+        ArrowType::Struct(fields) => match RowType::of(fields) {
+            Some(of) => return of.name,
+            None => "record",
+        },
         label if enums::is_enum(label) => "enum",
         number if numerics::is_numeric(number) => "numeric",
         text if text.is_string() => "text",

@@ -132,10 +132,7 @@ const ANY_FUNCTIONS: [&[AnyFunction]; 12] = [
 ];
 
 /// Functions of [`ANY_FUNCTIONS`] whose first argument is JSON.
-const OF_JSON: [&str; 12] = [
-    "$json_field",
-    "$json_field_array",
-    "$json_field_text",
+const OF_JSON: [&str; 9] = [
     "jsonb_extract_path",
     "jsonb_extract_path_text",
     "$json_elements",

@@ -11,10 +11,13 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
+use types::value::Value;
 
 use super::errors::external;
-use crate::query::values::array_text;
+use crate::query::limits::bounded;
 use crate::query::values::convert::{self, TYPE_KEY};
+use crate::query::values::{array_text, lists};
+use crate::work;
 
 /// Type of a row as text, in the metadata of its field. Tables cannot have such columns.
 pub const RECORD: &str = "record";
@@ -88,11 +91,20 @@ fn text(array: &ArrayRef, field: &Field, row: usize) -> Result<Option<String>> {
             for (at, (field, column)) in fields.iter().zip(columns).enumerate() {
                 out.push_str(if at > 0 { "," } else { "" });
                 if let Some(value) = text(column, field, row)? {
+                    // Each level of rows and arrays can double the length, because of the quotes.
+                    let most = bounded::check_size((out.len() + 2 * value.len()) as u64)?;
+                    work::allocate(most).map_err(external)?;
                     push_value(&mut out, &value);
                 }
             }
             out.push(')');
             Ok(Some(out))
+        }
+        (ArrowType::List(_), _) if lists::element_of(field).is_some() => {
+            match convert::shown_values(&array.slice(row, 1), field)?.first() {
+                Some(Value::Array(all)) => array_text::to_text(all).map(Some).map_err(external),
+                _ => Ok(None),
+            }
         }
         (ArrowType::List(item), ArrowType::List(_))
             if !matches!(item.data_type(), ArrowType::List(_)) =>
@@ -108,7 +120,7 @@ fn text(array: &ArrayRef, field: &Field, row: usize) -> Result<Option<String>> {
             exec_err!("a row with values of type {nested} is not supported as a result")
         }
         _ => {
-            let values = convert::to_values(&array.slice(row, 1), convert::data_type(field))?;
+            let values = convert::shown_values(&array.slice(row, 1), field)?;
             match values.first() {
                 Some(value) => array_text::element(value).map_err(external),
                 None => Ok(None),

@@ -19,6 +19,7 @@ use crate::names::OF_ONE_TYPE;
 use crate::query::expr_types::ExprTypes;
 use crate::query::pg_catalog;
 use crate::query::postgres::type_name;
+use crate::query::values::composites::{has_plain_equality, has_row_type};
 use crate::query::values::{convert, enums, lists, numerics};
 
 /// Types of the same kind can be compared with each other.
@@ -61,6 +62,10 @@ fn kind_of(field: &Field) -> Option<Kind> {
 
 /// Returns true if values of both types cannot be compared, and cannot be in one column.
 fn are_different(left: &Field, right: &Field) -> bool {
+    let (of_left, of_right) = (left.data_type(), right.data_type());
+    if has_row_type(of_left) || has_row_type(of_right) {
+        return of_left != of_right && !of_left.is_null() && !of_right.is_null();
+    }
     if have_other_dimensions(left, right) {
         return true;
     }
@@ -109,6 +114,12 @@ pub fn name_of(field: &Field) -> String {
 /// # Errors
 /// PostgreSQL's: `operator does not exist: text = integer`.
 pub fn check(left: &Field, op: &str, right: &Field) -> Result<()> {
+    // Arrow would sort NULL fields first, and would find 1.5 different from 1.50.
+    let is_ordered = matches!(op, "<" | "<=" | ">" | ">=");
+    if has_row_type(left.data_type()) && (is_ordered || !has_plain_equality(left)) {
+        let of = name_of(left);
+        return not_impl_err!("operator {op} for type {of}; compare the fields");
+    }
     if !are_different(left, right) {
         return Ok(());
     }

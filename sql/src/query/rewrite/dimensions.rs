@@ -21,7 +21,7 @@ use crate::query::values::{array_text, lists};
 
 /// Functions that accept arrays with several dimensions, in addition to those in
 /// [`super::array_functions`].
-const KNOWN: [&str; 19] = [
+const KNOWN: [&str; 20] = [
     "json_object",
     "jsonb_object",
     OR_EMPTY,
@@ -39,6 +39,7 @@ const KNOWN: [&str; 19] = [
     "num_nulls",
     "pg_typeof",
     "row_to_json",
+    "struct",
     "to_json",
     "to_jsonb",
 ];

@@ -3,7 +3,7 @@
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use datafusion::arrow::array::{AsArray, RecordBatch};
+use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::{DFSchema, Result, internal_err};
 use datafusion::logical_expr::expr::ScalarFunction;
@@ -105,23 +105,33 @@ impl ScalarUDFImpl for Constrained {
             ColumnarValue::Scalar(_) => 1,
             ColumnarValue::Array(array) => array.len(),
         };
-        let name = self.domain.value.name.as_str();
-        let batch = RecordBatch::try_from_iter([(name, value.to_array(rows)?)])?;
-        let _utc = TimeZone::UTC.enter();
-        let mut first: Option<(usize, &Error)> = None;
-        for constraint in &self.constraints {
-            let results = constraint.condition.evaluate(&batch)?.into_array(rows)?;
-            // A condition that is always NULL has no boolean results, and refuses no value.
-            let mut results = results.as_boolean_opt().into_iter().flatten();
-            if let Some(row) = results.position(|holds| holds == Some(false))
-                && first.is_none_or(|(earlier, _)| row < earlier)
-            {
-                first = Some((row, &constraint.violation));
-            }
+        check(&self.domain, &self.constraints, &value.to_array(rows)?)?;
+        Ok(value)
+    }
+}
+
+/// Checks that values satisfy the constraints of a domain.
+///
+/// # Errors
+/// The violation for the first value that does not.
+pub fn check(domain: &Domain, constraints: &[Constraint], values: &ArrayRef) -> Result<()> {
+    let rows = values.len();
+    let name = domain.value.name.as_str();
+    let batch = RecordBatch::try_from_iter([(name, Arc::clone(values))])?;
+    let _utc = TimeZone::UTC.enter();
+    let mut first: Option<(usize, &Error)> = None;
+    for constraint in constraints {
+        let results = constraint.condition.evaluate(&batch)?.into_array(rows)?;
+        // A condition that is always NULL has no boolean results, and refuses no value.
+        let mut results = results.as_boolean_opt().into_iter().flatten();
+        if let Some(row) = results.position(|holds| holds == Some(false))
+            && first.is_none_or(|(earlier, _)| row < earlier)
+        {
+            first = Some((row, &constraint.violation));
         }
-        match first {
-            Some((_, violation)) => Err(external(violation.clone())),
-            None => Ok(value),
-        }
+    }
+    match first {
+        Some((_, violation)) => Err(external(violation.clone())),
+        None => Ok(()),
     }
 }

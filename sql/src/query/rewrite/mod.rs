@@ -23,6 +23,8 @@
 //! - [`enum_arrays`] keeps the order of enum values in arrays, and [`distinct_lists`] implements
 //!   `array_agg(DISTINCT …)` for values that are compared by keys.
 //! - [`time_tz`] plans the operators of TIME WITH TIME ZONE.
+//! - [`composites`] makes values of composite types with [`composite_values`], and
+//!   [`composite_syntax`] plans their fields.
 //! - [`set_operations`] converts the columns of UNION, INTERSECT and EXCEPT, and [`json_groups`]
 //!   compares their JSON by value, as it does for DISTINCT and GROUP BY.
 //! - [`multisets`], [`correlated`], [`correlated_rows`], [`expanded_rows`], [`guard`] and
@@ -41,6 +43,9 @@ pub mod arrays;
 mod assigned_elements;
 mod chars;
 mod comparable;
+pub mod composite_syntax;
+mod composite_values;
+mod composites;
 pub mod conversion;
 pub mod correlated;
 mod correlated_checks;
@@ -109,6 +114,7 @@ use super::functions::{arithmetic, lenient};
 use super::limits::{bounded, checkpoints};
 use super::postgres;
 use super::syntax::cast_names::NAMED_CAST;
+use super::values::composites::has_row_type;
 use super::values::numerics::is_numeric;
 use crate::query::expr_types::ExprTypes;
 
@@ -199,6 +205,9 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
         }
         Expr::ScalarFunction(function) => {
             checkpoints::check()?;
+            if let Some(completed) = composites::completed(&function, compile)? {
+                return Ok(Transformed::yes(completed));
+            }
             if let Some(updated) = arrays::updated(&function, schema)? {
                 return Ok(Transformed::yes(updated));
             }
@@ -249,6 +258,10 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
         Expr::AggregateFunction(call) => {
             let call = rewrite_aggregate(call, schema)?;
             Ok(Transformed::yes(Expr::AggregateFunction(call)))
+        }
+        Expr::IsNull(_) | Expr::IsNotNull(_) => Ok(composite_syntax::null_test(expr, schema)),
+        Expr::Cast(Cast { expr, field }) if has_row_type(field.data_type()) => {
+            composites::cast(*expr, &field, schema, compile).map(Transformed::yes)
         }
         Expr::Cast(Cast { expr, field }) => {
             domains::cast(*expr, &field, schema, compile).map(Transformed::yes)

@@ -27,31 +27,32 @@ use crate::names::OF_ONE_TYPE;
 use crate::query::expr_types::ExprTypes;
 use crate::query::syntax::cast_names::NAMED_CAST;
 use crate::query::syntax::params::MARKER;
+use crate::query::syntax::row_fields;
 use crate::query::syntax::whole_rows::ROW_OF;
 use crate::query::values::{convert, lists};
 use crate::time_zone;
 
-/// Returns the function of this name if it marks a parameter or a cast. Such a function returns its
-/// first argument.
+/// Returns the function of this name if it marks a parameter or a cast, or if the planner replaces
+/// its calls. Such a function returns its first argument.
 pub fn marker(name: &str) -> Option<ScalarUDF> {
-    let name = [MARKER, NAMED_CAST, ROW_OF]
-        .into_iter()
-        .find(|known| *known == name)?;
+    if ![MARKER, NAMED_CAST, ROW_OF].contains(&name) && !row_fields::is_planned(name) {
+        return None;
+    }
     Some(ScalarUDF::new_from_impl(Marker {
-        name,
+        name: name.to_owned(),
         signature: Signature::variadic_any(Volatility::Immutable),
     }))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Marker {
-    name: &'static str,
+    name: String,
     signature: Signature,
 }
 
 impl ScalarUDFImpl for Marker {
     fn name(&self) -> &str {
-        self.name
+        &self.name
     }
 
     fn signature(&self) -> &Signature {

@@ -4,14 +4,14 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
-    ObjectName, Query, TableFactor, UnaryOperator, Value, Visitor,
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query,
+    TableFactor, UnaryOperator, Value, Visitor,
 };
 use types::{Error, ErrorCode, Result};
 
 use super::{empty_lists, ordered_sets, set_functions};
+use crate::names;
 use crate::visitors::visit;
-use crate::{names, unsupported};
 
 const IN_CASE: &str = "set-returning functions are not allowed in CASE";
 const IN_COALESCE: &str = "set-returning functions are not allowed in COALESCE";
@@ -81,9 +81,6 @@ impl Visitor for Checker {
             return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
         }
         if has_arguments(factor) {
-            if let TableFactor::Table { name, .. } | TableFactor::Function { name, .. } = factor {
-                check_row_type(name)?;
-            }
             self.places.push(Some(IN_FROM));
         }
         ControlFlow::Continue(())
@@ -97,9 +94,6 @@ impl Visitor for Checker {
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Error> {
-        if let Expr::Function(function) = expr {
-            check_row_type(&function.name)?;
-        }
         if let Expr::Function(function) = expr
             && let Some(name) = name_of(function)
             && let Some(message) = self.problem(function, &name)
@@ -181,18 +175,6 @@ fn name_of(function: &Function) -> Option<String> {
         return None;
     };
     name.as_ident().map(names::fold)
-}
-
-/// Refuses `jsonb_populate_record` and its variants. Their first argument has the type of a table's
-/// rows, so the planner would report that this type does not exist.
-fn check_row_type(function: &ObjectName) -> ControlFlow<Error> {
-    let name = function.0.last().and_then(|name| name.as_ident());
-    let name = name.map(names::fold);
-    let name = name.filter(|name| name.contains("_populate_record"));
-    match name.and_then(|name| unsupported::of_name(&name)) {
-        Some(message) => ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message)),
-        None => ControlFlow::Continue(()),
-    }
 }
 
 fn is_wildcard(arg: &FunctionArg) -> bool {

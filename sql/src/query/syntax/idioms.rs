@@ -25,6 +25,7 @@ use types::{Error, Result};
 use super::copies::{Copies, count_copied};
 use super::list_aggregates::{self, argument};
 use super::params::MARKER;
+use super::row_fields::with_calls;
 use super::row_subqueries::row;
 use super::set_functions::{call, unnamed};
 use super::{
@@ -237,6 +238,7 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
             whole_rows::replace_arguments(function);
             translated_call(function)
         }
+        Expr::CompoundFieldAccess { root, access_chain } => with_calls(root, access_chain),
         Expr::UnaryOp { op, expr } => unary(op, expr),
         Expr::AtTimeZone {
             timestamp,

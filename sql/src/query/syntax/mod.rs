@@ -29,6 +29,7 @@
 //!   columns where the planner cannot.
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
 //! - [`sorted_sets`] lets ORDER BY and DISTINCT ON use set-returning functions.
+//! - [`row_fields`] finds the fields of rows, and the columns of functions that return rows.
 //! - [`copies`] limits the size of what these rewrites create.
 
 pub mod arrays;
@@ -57,6 +58,7 @@ pub mod params;
 pub mod recursive_queries;
 pub mod repeated_columns;
 pub mod result_names;
+pub mod row_fields;
 pub mod row_limit;
 pub mod row_subqueries;
 pub mod set_functions;

@@ -12,6 +12,7 @@ use types::{Error, ErrorCode, Result};
 
 use super::numbered_names::REPEATED;
 pub use super::numbered_names::{numbered, shown, without_numbers};
+use super::row_fields::is_expansion;
 use super::{row_subqueries, set_functions};
 use crate::names;
 use crate::visitors::{visit_expressions, visit_mut};
@@ -25,10 +26,11 @@ pub fn rename(query: &Query, columns: &mut [String]) {
         return;
     };
     let wildcard = |item: &SelectItem| {
-        matches!(
-            item,
-            SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)
-        )
+        is_expansion(item)
+            || matches!(
+                item,
+                SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)
+            )
     };
     let (count, width) = (items.len(), columns.len());
     // A wildcard stands for any number of columns, so count from the nearer end.
@@ -144,10 +146,11 @@ impl VisitorMut for Namer {
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
         let items = &mut select.projection;
         let has_wildcard = items.iter().any(|item| {
-            matches!(
-                item,
-                SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)
-            )
+            is_expansion(item)
+                || matches!(
+                    item,
+                    SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)
+                )
         });
         // The planner computes the results of set-returning functions beside the columns of the
         // tables, which can have the same names as result columns.

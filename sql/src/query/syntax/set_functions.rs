@@ -16,12 +16,11 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
-use types::{Error, ErrorCode};
 
-use super::copies::{Copies, count_copied, count_parts};
+use super::copies::{Copies, count_copied};
 use super::outer_names::MAKE_CELLS;
 use super::{named_arguments, numbered_names};
-use crate::names;
+use crate::names::{self, RECORD_FUNCTIONS};
 use crate::query::postgres::{POSITIONS, SERIES, SUBSCRIPTS};
 use crate::visitors::{visit_expressions, visit_mut};
 
@@ -155,7 +154,7 @@ const FUNCTIONS: &[SetFunction] = &[
 const ONE_VALUE: [&str; 4] = ["current_database", "current_schema", "now", "version"];
 
 /// Name of the column that numbers the rows, for WITH ORDINALITY.
-const ORDINALITY: &str = "ordinality";
+pub const ORDINALITY: &str = "ordinality";
 
 /// Finds a function by its name.
 fn known(name: &ObjectName) -> Option<&'static SetFunction> {
@@ -171,7 +170,7 @@ fn named(name: &str) -> Option<&'static SetFunction> {
 
 /// Returns true if there is a set-returning function of this name.
 pub fn returns_rows(name: &str) -> bool {
-    named(name).is_some()
+    named(name).is_some() || (RECORD_FUNCTIONS.contains(&name) && name.ends_with("set"))
 }
 
 /// Returns the name of the only column of a function in FROM that returns single values instead of
@@ -292,12 +291,8 @@ impl VisitorMut for Translator {
             *args = all;
         }
         let Some(function) = known(name) else {
-            if !is_numbered {
-                match self.other(name, alias.as_ref(), args) {
-                    Ok(Some(table)) => *factor = table,
-                    Ok(None) => {}
-                    Err(error) => return ControlFlow::Break(error),
-                }
+            if !is_numbered && let Some(table) = one_value(name, alias.as_ref(), args) {
+                *factor = table;
             }
             return ControlFlow::Continue(());
         };
@@ -381,93 +376,34 @@ impl Translator {
         let lateral = args.iter().any(names_column);
         derived(items.collect(), alias, lateral)
     }
-
-    /// Returns a subquery for a function that is not in [`FUNCTIONS`], if it can be used in FROM.
-    fn other(
-        &mut self,
-        name: &ObjectName,
-        alias: Option<&TableAlias>,
-        args: &[FunctionArg],
-    ) -> types::Result<Option<TableFactor>> {
-        let [ObjectNamePart::Identifier(name)] = name.0.as_slice() else {
-            return Ok(None);
-        };
-        let name = names::fold(name);
-        let mut alias = alias.cloned().unwrap_or_else(|| TableAlias {
-            explicit: true,
-            name: Ident::with_quote('"', &name),
-            columns: Vec::new(),
-            at: None,
-        });
-        let columns = std::mem::take(&mut alias.columns);
-        let items = if ONE_VALUE.contains(&name.as_str()) {
-            let column = columns.into_iter().next().map(|column| column.name);
-            vec![SelectItem::ExprWithAlias {
-                expr: call(&name, args.to_vec()),
-                alias: column.unwrap_or_else(|| alias.name.clone()),
-            }]
-        } else if let ("jsonb_to_record" | "jsonb_to_recordset", [FunctionArg::Unnamed(of)]) =
-            (name.replacen("json_", "jsonb_", 1).as_str(), args)
-            && let FunctionArgExpr::Expr(of) = of
-        {
-            self.copies
-                .add(columns.len() * args.iter().map(count_parts).sum::<usize>())?;
-            let record = match (name.ends_with("set"), named("jsonb_array_elements")) {
-                (true, Some(SetFunction { columns: [all], .. })) => all.rows(args.to_vec()),
-                _ => of.clone(),
-            };
-            let fields = columns.into_iter().map(|column| field(&record, column));
-            fields.collect::<types::Result<Vec<_>>>()?
-        } else {
-            return Ok(None);
-        };
-        if items.is_empty() {
-            return Err(no_definition());
-        }
-        Ok(derived(items, alias, args.iter().any(names_column)))
-    }
 }
 
-/// Returns a column of `jsonb_to_recordset`, whose name and type are defined by the alias.
-fn field(record: &Expr, column: TableAliasColumnDef) -> types::Result<SelectItem> {
-    let mut data_type = column.data_type.ok_or_else(no_definition)?;
-    crate::array_names::write_out(&mut data_type);
-    let function = match data_type {
-        DataType::JSON | DataType::JSONB => "$json_field",
-        DataType::Array(_) => "$json_field_array",
-        DataType::Varchar(Some(_))
-        | DataType::CharacterVarying(Some(_))
-        | DataType::CharVarying(Some(_))
-        | DataType::Char(_)
-        | DataType::Character(_) => {
-            let message = "not supported: lengths of texts in the columns of a record; use TEXT";
-            return Err(Error::new(ErrorCode::InvalidSql, message));
-        }
-        _ => "$json_field_text",
+/// Returns a subquery for a function of [`ONE_VALUE`], or `None` for other functions.
+fn one_value(
+    name: &ObjectName,
+    alias: Option<&TableAlias>,
+    args: &[FunctionArg],
+) -> Option<TableFactor> {
+    let [ObjectNamePart::Identifier(name)] = name.0.as_slice() else {
+        return None;
     };
-    let name = Value::SingleQuotedString(names::fold(&column.name));
-    let value = call(
-        function,
-        vec![unnamed(record.clone()), unnamed(Expr::Value(name.into()))],
-    );
-    Ok(SelectItem::ExprWithAlias {
-        expr: Expr::Cast {
-            kind: CastKind::Cast,
-            expr: Box::new(value),
-            data_type,
-            format: None,
-        },
-        alias: column.name,
-    })
-}
-
-fn no_definition() -> Error {
-    let message = "a column definition list is required for functions returning \"record\"";
-    Error::new(ErrorCode::InvalidSql, message)
+    let name = Some(names::fold(name)).filter(|name| ONE_VALUE.contains(&name.as_str()))?;
+    let mut alias = alias.cloned().unwrap_or_else(|| TableAlias {
+        explicit: true,
+        name: Ident::with_quote('"', &name),
+        columns: Vec::new(),
+        at: None,
+    });
+    let column = std::mem::take(&mut alias.columns).into_iter().next();
+    let item = SelectItem::ExprWithAlias {
+        expr: call(&name, args.to_vec()),
+        alias: column.map_or_else(|| alias.name.clone(), |column| column.name),
+    };
+    derived(vec![item], alias, args.iter().any(names_column))
 }
 
 /// Returns `(SELECT items) AS alias`.
-fn derived(items: Vec<SelectItem>, alias: TableAlias, lateral: bool) -> Option<TableFactor> {
+pub fn derived(items: Vec<SelectItem>, alias: TableAlias, lateral: bool) -> Option<TableFactor> {
     let mut subquery = Parser::new(&PostgreSqlDialect {})
         .try_with_sql("SELECT 1")
         .and_then(|mut parser| parser.parse_query())
@@ -588,7 +524,7 @@ fn lateral_values(factor: &mut TableFactor) -> Option<TableFactor> {
 
 /// Returns an expression that numbers the rows into which a list is unnested. The numbers are
 /// BIGINTs.
-fn row_numbers(list: FunctionArg) -> Expr {
+pub fn row_numbers(list: FunctionArg) -> Expr {
     let positions = call(POSITIONS, vec![list]);
     Expr::Cast {
         kind: CastKind::Cast,

@@ -568,6 +568,17 @@ pub fn to_values(array: &ArrayRef, data_type: DataType) -> Result<Vec<Value>> {
     }
 }
 
+/// Returns the values of an array as clients see them, which is with the blanks of a CHAR(n).
+///
+/// # Errors
+/// Those of [`to_values`].
+pub fn shown_values(array: &ArrayRef, field: &Field) -> Result<Vec<Value>> {
+    match char_length(field).filter(|_| *array.data_type() == ArrowType::Utf8) {
+        Some(length) => to_values(&with_blanks(array, length), DataType::Text),
+        None => to_values(array, lists::data_type(field)),
+    }
+}
+
 /// Returns the array with another type.
 ///
 /// # Errors

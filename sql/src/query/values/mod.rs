@@ -7,6 +7,7 @@
 //!   that are defined outside of this crate. [`domains`] describes the constraints of domains.
 //! - [`array_text`] parses and writes arrays, [`lists`] converts them to Arrow, and [`dimensions`]
 //!   checks their rows.
+//! - [`composites`] describes composite types and the row types of tables.
 //! - [`type_names`] has the types that expressions name, and [`wire_types`] those that only
 //!   PostgreSQL's protocol has.
 
@@ -15,6 +16,7 @@ pub mod bytes;
 pub mod cast;
 pub mod cast_error;
 pub mod cast_pairs;
+pub mod composites;
 pub mod convert;
 pub mod datetime;
 pub mod dimensions;

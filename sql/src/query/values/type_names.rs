@@ -1,24 +1,26 @@
 //! Types that expressions name, such as `CAST(x AS UUID)` and `x::varchar(3)`.
 
-use std::slice;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{Field, FieldRef};
+use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DataFusionError, Result, plan_err};
 use datafusion::logical_expr::planner::TypePlanner;
 use datafusion::sql::sqlparser::ast::{
     CharacterLength, DataType as Sql, ExactNumberInfo, IntervalFields, ObjectName, TimezoneInfo,
 };
 use types::numeric::Digits;
-use types::schema::{Column, TEXT_LENGTH_MAX, TextLength};
+use types::schema::{Column, Role, TEXT_LENGTH_MAX, TextLength};
 use types::user_type::UserType;
 use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
+use super::composites::{self, RowType, Shape};
 use super::datetime::time_tz::TIMETZ;
 use super::interval::LastField;
-use super::{convert, domains, enums, wire_types};
+use super::{convert, domains, enums, lists, wire_types};
 use crate::names::QualifiedName;
-use crate::user_types::UserTypes;
+use crate::permissions::Permissions;
+use crate::temporary::PG_TEMP;
+use crate::user_types::{UserTypes, used_types};
 
 /// Metadata key for the modifier of a type, such as the length in `VARCHAR(3)`.
 const MODIFIER_KEY: &str = "duet.modifier";
@@ -32,30 +34,148 @@ pub struct TypeNames {
     pub types: Option<UserTypes>,
     /// The namespaces in which unqualified names of types are looked up, in order.
     pub namespaces: Vec<String>,
+    /// The namespace with the temporary tables of the session.
+    pub temporary: Option<String>,
+    /// The user who logged in.
+    pub user: String,
+    /// The role of that user.
+    pub role: Role,
 }
 
 impl TypeNames {
-    /// Returns a field for the enum type or domain with this name, or `None` if there is none.
+    /// Returns a field for the type that a statement has created with this name, or for the rows of
+    /// a table. Returns `None` if there is no such type.
     fn user_type(&self, name: &ObjectName) -> Result<Option<FieldRef>> {
         let (Some(types), Some(name)) = (&self.types, QualifiedName::of(name)) else {
             return Ok(None);
         };
-        let namespaces: &[String] = match &name.namespace {
-            Some(written) => slice::from_ref(written),
-            None => &self.namespaces,
+        let own = self.temporary.as_ref();
+        let namespaces: Vec<&String> = match &name.namespace {
+            Some(written) if written == PG_TEMP => own.into_iter().collect(),
+            Some(written) => vec![written],
+            None => own.into_iter().chain(&self.namespaces).collect(),
         };
+        for namespace in &namespaces {
+            if let Some(of) = types.find(namespace, &name.name).map_err(external)? {
+                return field_of(types, &of).map(Some);
+            }
+        }
+        let (read, catalog) = types.source();
         for namespace in namespaces {
-            let found = types.find(namespace, &name.name);
-            let found = found.map_err(|error| DataFusionError::External(Box::new(error)))?;
-            if let Some(of) = found {
-                return Ok(Some(match of {
-                    UserType::Enum(of) => Arc::new(enums::field("", &of, true)),
-                    UserType::Domain(of) => domains::field(&of, &declared(&of.value)),
-                }));
+            let found = catalog.table(read, namespace, &name.name);
+            let mut found: Vec<_> = found.map_err(external)?.into_iter().collect();
+            // The type would show the columns of a table that the catalog hides from the user.
+            if Some(namespace) != own && !found.is_empty() {
+                let permissions = Permissions::of_user(read, catalog, &self.user, self.role);
+                found = permissions.visible(found).map_err(external)?;
+            }
+            if let Some(table) = found.first() {
+                return with_fields(&Shape::of_table(&table.record)).map(Some);
             }
         }
         Ok(None)
     }
+}
+
+fn external(error: impl std::error::Error + Send + Sync + 'static) -> DataFusionError {
+    DataFusionError::External(Box::new(error))
+}
+
+/// Returns the field for a cast to a type that a statement has created.
+fn field_of(types: &UserTypes, of: &UserType) -> Result<FieldRef> {
+    Ok(match of {
+        UserType::Enum(of) => Arc::new(enums::field("", of, true)),
+        UserType::Domain(of) if of.composite.is_some() => {
+            domains::field(of, &with_fields(&Shape::base_of(of).map_err(external)?)?)
+        }
+        UserType::Domain(of) => domains::field(of, &declared(&of.value)),
+        UserType::Composite(of) => {
+            let (read, catalog) = types.source();
+            let used = used_types(read, catalog, of).map_err(external)?;
+            with_fields(&Shape::of_composite(of, &used).map_err(external)?)?
+        }
+    })
+}
+
+/// Returns the field for a type of rows.
+///
+/// # Errors
+/// If the rows have no fields, because Arrow's struct could not describe the type.
+fn with_fields(of: &Shape) -> Result<FieldRef> {
+    match of {
+        Shape::Row(row) if row.fields.is_empty() => {
+            plan_err!(
+                "not supported: values of type {}, which has no fields",
+                row.name
+            )
+        }
+        of => Ok(Arc::new(of.field(""))),
+    }
+}
+
+/// Returns the type of an expression or a cast, as the type of a value in a row.
+///
+/// # Errors
+/// For the few types that a row cannot have.
+pub fn shape(field: &Field) -> Result<Shape> {
+    if let Some((domain, _)) = domains::of(field) {
+        let base = Shape::base_of(&domain).map_err(external)?;
+        return Ok(Shape::Domain(Arc::new(domain), Box::new(base)));
+    }
+    let (item, dimensions) = lists::innermost(field);
+    let has_no_column = matches!(item.data_type(), ArrowType::Struct(_))
+        || domains::is_used(item)
+        || convert::char_length(item).is_some();
+    match (field.data_type(), dimensions) {
+        (ArrowType::Struct(fields), _) => Ok(Shape::Row(match RowType::of(fields) {
+            Some(row) => row,
+            None => {
+                let named = composites::field_names(fields).zip(fields.iter());
+                let named = named.map(|(name, field)| shape(field).map(|of| (name, of)));
+                RowType {
+                    id: None,
+                    name: "record".to_owned(),
+                    fields: named.collect::<Result<_>>()?,
+                }
+            }
+        })),
+        (_, 1) if has_no_column => Ok(Shape::List(Box::new(shape(item)?))),
+        (_, 2..) if has_no_column => plan_err!("{NO_FIELD_TYPE}"),
+        _ => column(field).map(|column| Shape::Plain(Box::new(column))),
+    }
+}
+
+/// The error for a type that [`shape`] cannot describe.
+const NO_FIELD_TYPE: &str = "not supported: a field of this type in a row; use TEXT and a cast";
+
+/// Returns a column with the type of an expression or a cast.
+fn column(field: &Field) -> Result<Column> {
+    let (item, dimensions) = lists::innermost(field);
+    let mut column = composites::column_of(lists::data_type(field));
+    column.enum_type = enums::of(field)
+        .or_else(|| lists::enum_of(field))
+        .map(Arc::new);
+    column.is_float = convert::is_float(field);
+    column.length = convert::char_length(field).map(TextLength::Char);
+    match modifier(item) {
+        None if column.data_type == DataType::Enum && column.enum_type.is_none() => {
+            return plan_err!("{NO_FIELD_TYPE}");
+        }
+        None | Some(Modifier::Bpchar) => {}
+        Some(Modifier::Jsonb) => column.is_jsonb = true,
+        Some(Modifier::Length(length)) if item.data_type().is_string() => {
+            let length = TextLength::Varchar(u32::try_from(length).unwrap_or(u32::MAX));
+            column.length = column.length.or(Some(length));
+        }
+        Some(Modifier::Length(digits)) if dimensions == 0 => {
+            column.second_digits = u8::try_from(digits).ok();
+        }
+        Some(Modifier::Digits(digits)) if dimensions == 0 => {
+            column.data_type = DataType::Numeric(Some(digits));
+        }
+        Some(_) => return plan_err!("{NO_FIELD_TYPE}"),
+    }
+    Ok(column)
 }
 
 /// A detail of a type that its Arrow type does not contain, such as a length in parentheses.

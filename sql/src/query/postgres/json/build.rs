@@ -119,25 +119,6 @@ pub const FUNCTIONS: &[AnyFunction] = &[
             })
         },
     ),
-    // Return a column of `jsonb_to_recordset`. The second argument is its name.
-    of_any("$json_field", (2, 2), DataType::Json, |args| {
-        field(args, |value| value.to_text().map(Value::Json))
-    }),
-    of_any("$json_field_text", (2, 2), DataType::Text, |args| {
-        field(args, |value| {
-            let text = value.to_plain_text()?;
-            Ok(text.map_or(Value::Null, Value::Text))
-        })
-    }),
-    of_any("$json_field_array", (2, 2), DataType::Text, |args| {
-        field(args, |value| {
-            let text = match value {
-                Json::Array(elements) => Some(array_literal(elements)?),
-                other => other.to_plain_text()?,
-            };
-            Ok(text.map_or(Value::Null, Value::Text))
-        })
-    }),
     // Convert the lists that `array_agg` returns to the results of `json_agg` and similar
     // functions.
     strict(
@@ -279,42 +260,6 @@ fn extract(args: &[Value], found: fn(&Json<'_>) -> Result<Value>) -> Result<Valu
         .map(|step| json_text::plain(step).map(Some))
         .collect();
     parsed(args)?.at_path(&path?).map_or(Ok(Value::Null), found)
-}
-
-fn field(args: &[Value], found: fn(&Json<'_>) -> Result<Value>) -> Result<Value> {
-    let [Value::Json(_) | Value::Text(_), Value::Text(name)] = args else {
-        return Ok(Value::Null);
-    };
-    let record = parsed(args)?;
-    if !matches!(record, Json::Object(_)) {
-        let message = "argument of jsonb_to_recordset must be an array of objects";
-        return Err(failed(message));
-    }
-    match record.member(name) {
-        None | Some(Json::Null) => Ok(Value::Null),
-        Some(value) => found(value),
-    }
-}
-
-/// Returns the elements of a JSON array as the literal of an SQL array: `{1,2}` for `[1, 2]`. The
-/// recursion is bounded by the depth limit of JSON.
-fn array_literal(elements: &[Json<'_>]) -> Result<String> {
-    if elements
-        .iter()
-        .all(|element| matches!(element, Json::Array(_)))
-    {
-        let arrays = elements.iter().filter_map(|element| match element {
-            Json::Array(inner) => Some(array_literal(inner)),
-            _ => None,
-        });
-        return Ok(format!(
-            "{{{}}}",
-            arrays.collect::<Result<Vec<_>>>()?.join(",")
-        ));
-    }
-    let texts = elements.iter().map(Json::to_plain_text);
-    let texts: Vec<Option<String>> = texts.collect::<Result<_>>()?;
-    Ok(array_text::literal(texts.iter().map(Option::as_deref)))
 }
 
 /// Returns a JSON array of the elements in a list, which are JSON texts.

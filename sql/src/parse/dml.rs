@@ -12,10 +12,12 @@ use types::Result;
 use super::assignments::assignments;
 use super::clauses::table_name;
 use super::column_sequences::changes_sequences;
+use super::dialect::BoundedDialect;
 use super::indexes::conflict_target;
 use super::insert_targets::Targets;
 use super::tokens::{Tokens, invalid};
 use super::{advisory, select_into};
+use crate::query::{has_set_function, result_item};
 use crate::statement::{
     ConflictAction, Delete, ExecuteAs, Insert, InsertSource, InsertValue, OnConflict, Overriding,
     Statement, Update,
@@ -180,12 +182,38 @@ fn insert_source(tokens: &mut Tokens<'_>) -> Result<InsertSource> {
     }
     if tokens.take_words(&["VALUES"]) {
         let rows = tokens.list(|tokens| tokens.parenthesized(value))?;
-        return Ok(InsertSource::Values(rows));
+        return match rows.as_slice() {
+            [row] if row.iter().any(returns_rows) => selected(row, tokens).map(InsertSource::Query),
+            _ => Ok(InsertSource::Values(rows)),
+        };
     }
     if tokens.at_query() {
         return Ok(InsertSource::Query(locking_query(tokens)?));
     }
     Err(tokens.expected("VALUES, DEFAULT VALUES or a query"))
+}
+
+fn returns_rows(value: &InsertValue) -> bool {
+    match value {
+        // Most values are literals, so do not search them.
+        InsertValue::Expr(Expr::Value(_)) | InsertValue::Default => false,
+        InsertValue::Expr(expr) => has_set_function(expr),
+    }
+}
+
+/// Returns a query for the only row of VALUES, in which set-returning functions create more rows.
+fn selected(row: &[InsertValue], tokens: &Tokens<'_>) -> Result<Box<Query>> {
+    let items = row.iter().enumerate().map(|(at, value)| match value {
+        InsertValue::Expr(expr) => Ok(result_item(at, expr.clone())),
+        InsertValue::Default => Err(tokens.error(
+            "not supported: DEFAULT next to a set-returning function; leave out the column",
+        )),
+    });
+    let mut query = Tokens::new("SELECT 1", &BoundedDialect::new())?.query()?;
+    if let SetExpr::Select(select) = &mut *query.body {
+        select.projection = items.collect::<Result<_>>()?;
+    }
+    Ok(query)
 }
 
 pub(super) fn value(tokens: &mut Tokens<'_>) -> Result<InsertValue> {

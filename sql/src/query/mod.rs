@@ -102,6 +102,7 @@ pub(crate) use syntax::ctid::is_used as uses_ctid;
 pub(crate) use syntax::result_names::item as result_item;
 pub(crate) use syntax::result_names::of_expr as result_name;
 pub(crate) use syntax::set_functions::names_column;
+pub(crate) use syntax::sorted_sets::has_rows as has_set_function;
 pub(crate) use syntax::using::constraint as join_constraint;
 pub use syntax::{params, row_subqueries};
 pub(crate) use system::rows::access_level;

@@ -15,7 +15,7 @@ use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{
     calls, cast_names, copies, distinct_on, empty_lists, group_by, hidden_names, idioms,
     lag_defaults, listed_rows, outer_names, recursive_queries, repeated_columns, result_names,
-    set_functions, table_names, using, value_lists, whole_rows, with_ties,
+    set_functions, sorted_sets, table_names, using, value_lists, whole_rows, with_ties,
 };
 use crate::work;
 
@@ -79,6 +79,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     hidden_names::rename(&mut bound);
     with_ties::translate(&mut bound).map_err(refused)?;
     distinct_on::translate(&mut bound).map_err(refused)?;
+    sorted_sets::translate(&mut bound);
     lag_defaults::translate(&mut bound).map_err(refused)?;
     group_by::expand(&mut bound).map_err(refused)?;
     grouping_sets::check(&bound)?;
@@ -91,7 +92,8 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     calls::check(&bound).map_err(refused)?;
     table_names::check(&bound).map_err(refused)?;
     idioms::translate(&mut bound).map_err(refused)?;
-    let plain_rows = set_functions::translate(&mut bound)?;
+    let is_scalar = |name: &str| context.get_function_meta(name).is_some();
+    let plain_rows = set_functions::translate(&mut bound, &is_scalar)?;
     if is_recursive {
         recursion::type_literals(&mut bound);
     }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, StructArray};
+use datafusion::arrow::array::{Array, ArrayRef, StructArray};
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef, Fields};
 use datafusion::common::{
     Column, DFSchema, DataFusionError, Result, ScalarValue, internal_err, plan_err,
@@ -48,7 +48,7 @@ pub fn plan_call(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
     if columns.is_empty() {
         return plan_err!("missing FROM-clause entry for table \"{name}\"");
     }
-    record(columns)
+    record(columns, false)
 }
 
 /// Returns the row or the value that a call lists, unless the name in the statement is a column.
@@ -60,16 +60,17 @@ fn listed_row(written: &Expr, listed: &[Expr], schema: &DFSchema) -> Result<Expr
     match listed {
         _ if is_column => Ok(written.clone()),
         [value] => Ok(value.clone()),
-        columns => record(columns.to_vec()),
+        columns => record(columns.to_vec(), *written == lit(true)),
     }
 }
 
 /// Returns the row whose columns have these names and values.
-fn record(columns: Vec<Expr>) -> Result<Expr> {
+fn record(columns: Vec<Expr>, needs_first: bool) -> Result<Expr> {
     // `lowered` copies the columns up to three times.
     work::allocate(4 * columns.len() * size_of::<Expr>())
         .map_err(|error| DataFusionError::External(Box::new(error)))?;
     let record = Arc::new(ScalarUDF::new_from_impl(Record {
+        needs_first,
         signature: Signature::variadic_any(Volatility::Immutable),
     }));
     Ok(Expr::ScalarFunction(ScalarFunction::new_udf(
@@ -158,6 +159,8 @@ pub fn lowered(expr: &Expr, is_filled: impl Fn(&[Expr]) -> bool) -> Option<Expr>
 /// The function that makes a row. Unlike DataFusion's `named_struct`, it keeps types such as JSON.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Record {
+    /// True if the row is NULL where its first value is NULL.
+    needs_first: bool,
     signature: Signature,
 }
 
@@ -183,7 +186,7 @@ impl ScalarUDFImpl for Record {
             value.with_name(name.unwrap_or_default())
         });
         let fields: Fields = fields.collect();
-        Ok(Field::new(RECORD, ArrowType::Struct(fields), false).into())
+        Ok(Field::new(RECORD, ArrowType::Struct(fields), self.needs_first).into())
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -193,7 +196,9 @@ impl ScalarUDFImpl for Record {
         let values = args.args.iter().skip(1).step_by(2);
         let values = values.map(|value| value.to_array(args.number_rows));
         let values: Vec<ArrayRef> = values.collect::<Result<_>>()?;
-        let rows = StructArray::try_new(fields.clone(), values, None)?;
+        let first = values.first().filter(|_| self.needs_first);
+        let nulls = first.and_then(|first| first.logical_nulls());
+        let rows = StructArray::try_new(fields.clone(), values, nulls)?;
         Ok(ColumnarValue::Array(Arc::new(rows)))
     }
 }

@@ -150,8 +150,11 @@ const FUNCTIONS: &[SetFunction] = &[
     },
 ];
 
-/// Functions with a single value that clients call in FROM.
-const ONE_VALUE: [&str; 4] = ["current_database", "current_schema", "now", "version"];
+/// The function whose argument is the name of a table in FROM, and whose result is the row.
+/// `$row_of(t)` is the column `t` if there is one. `$row_of(NULL, 't')` is always the row. With the
+/// names and values of columns instead of `'t'`, the row consists of them. With a single value, the
+/// result is this value. With TRUE instead of NULL, the row is NULL if its first value is NULL.
+pub const ROW_OF: &str = "$row_of";
 
 /// Name of the column that numbers the rows, for WITH ORDINALITY.
 pub const ORDINALITY: &str = "ordinality";
@@ -227,11 +230,13 @@ pub struct PlainRows {
 }
 
 /// Rewrites the functions in a query. Returns those whose alias also stands for their column.
+/// `is_scalar` returns false for the names of aggregates and window functions.
 ///
 /// # Errors
 /// `SQL_EXECUTION_ERROR` if this would create too many expressions.
-pub fn translate(query: &mut Query) -> Result<Vec<PlainRows>> {
+pub fn translate(query: &mut Query, is_scalar: &dyn Fn(&str) -> bool) -> Result<Vec<PlainRows>> {
     let mut translator = Translator {
+        is_scalar,
         plain: Vec::new(),
         copies: Copies::default(),
     };
@@ -247,12 +252,13 @@ pub fn translate(query: &mut Query) -> Result<Vec<PlainRows>> {
     Ok(plain)
 }
 
-struct Translator {
+struct Translator<'a> {
+    is_scalar: &'a dyn Fn(&str) -> bool,
     plain: Vec<PlainRows>,
     copies: Copies,
 }
 
-impl VisitorMut for Translator {
+impl VisitorMut for Translator<'_> {
     type Break = types::Error;
 
     fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<types::Error> {
@@ -291,7 +297,9 @@ impl VisitorMut for Translator {
             *args = all;
         }
         let Some(function) = known(name) else {
-            if !is_numbered && let Some(table) = one_value(name, alias.as_ref(), args) {
+            if !is_numbered
+                && let Some(table) = one_value(name, alias.as_ref(), args, self.is_scalar)
+            {
                 *factor = table;
             }
             return ControlFlow::Continue(());
@@ -311,13 +319,32 @@ impl VisitorMut for Translator {
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<types::Error> {
         if let Expr::Function(call) = expr
             && let Some(function) = known(&call.name)
-            && let [column] = function.columns
             && let FunctionArguments::List(list) = &mut call.args
         {
-            *expr = column.rows(std::mem::take(&mut list.args));
+            let args = std::mem::take(&mut list.args);
+            *expr = match function.columns {
+                [column] => column.rows(args),
+                columns => {
+                    if let Err(error) = self.copies.add(args.iter().map(count_copied).sum()) {
+                        return ControlFlow::Break(error);
+                    }
+                    as_records(columns, &args)
+                }
+            };
         }
         ControlFlow::Continue(())
     }
+}
+
+/// Returns an expression that returns the rows of a function with several columns as records.
+/// The first column is only NULL where another function returns more rows. The record is NULL then.
+fn as_records(columns: &[SetColumn], args: &[FunctionArg]) -> Expr {
+    let columns = columns.iter().flat_map(|column| {
+        let name = Value::SingleQuotedString(column.name.unwrap_or_default().to_owned());
+        [Expr::Value(name.into()), column.rows(args.to_vec())]
+    });
+    let args = std::iter::once(Expr::Value(Value::Boolean(true).into())).chain(columns);
+    call(ROW_OF, args.map(unnamed).collect())
 }
 
 impl SetColumn {
@@ -331,7 +358,7 @@ impl SetColumn {
     }
 }
 
-impl Translator {
+impl Translator<'_> {
     /// Returns a subquery that returns the rows of the function.
     fn table(
         &mut self,
@@ -378,16 +405,22 @@ impl Translator {
     }
 }
 
-/// Returns a subquery for a function of [`ONE_VALUE`], or `None` for other functions.
+/// Returns a subquery for a function that returns one value, or `None` for other functions.
 fn one_value(
     name: &ObjectName,
     alias: Option<&TableAlias>,
     args: &[FunctionArg],
+    is_scalar: &dyn Fn(&str) -> bool,
 ) -> Option<TableFactor> {
     let [ObjectNamePart::Identifier(name)] = name.0.as_slice() else {
         return None;
     };
-    let name = Some(names::fold(name)).filter(|name| ONE_VALUE.contains(&name.as_str()))?;
+    let name = names::fold(name);
+    // Names with `$` are internal, and DataFusion's function `range` returns rows.
+    let is_other = name.starts_with('$') || name.contains("record") || name == "range";
+    if is_other || alias.is_some_and(|alias| alias.columns.len() > 1) || !is_scalar(&name) {
+        return None;
+    }
     let mut alias = alias.cloned().unwrap_or_else(|| TableAlias {
         explicit: true,
         name: Ident::with_quote('"', &name),

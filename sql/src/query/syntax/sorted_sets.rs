@@ -5,14 +5,14 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     Distinct, Expr, Ident, OrderByKind, Query, SelectItem, SetExpr, TableAliasColumnDef,
-    TableFactor, Value, VisitorMut,
+    TableFactor, Value, Visit, Visitor, VisitorMut,
 };
 
 use super::result_names::of_expr;
 use super::row_subqueries::selected;
-use super::set_functions::has_rows;
+use super::set_functions::returns_rows;
 use crate::names;
-use crate::visitors::visit_mut;
+use crate::visitors::{visit, visit_mut};
 
 /// Rewrites a query and its subqueries.
 pub fn translate(query: &mut Query) {
@@ -156,4 +156,35 @@ fn sorted(query: &Query) -> Option<Query> {
         });
     (select.projection, select.distinct) = (items.collect(), distinct);
     Some(outer)
+}
+
+/// Returns true if an expression calls a set-returning function outside of its subqueries.
+pub fn has_rows(part: &impl Visit) -> bool {
+    /// Nesting depth of the visited subquery; 0 outside of subqueries.
+    struct Search(usize);
+    impl Visitor for Search {
+        type Break = ();
+
+        fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+            self.0 += 1;
+            ControlFlow::Continue(())
+        }
+
+        fn post_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+            self.0 -= 1;
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+            let name = match expr {
+                Expr::Function(call) if self.0 == 0 => call.name.0.last(),
+                _ => None,
+            };
+            match name.and_then(|name| name.as_ident()).map(names::fold) {
+                Some(name) if name == "unnest" || returns_rows(&name) => ControlFlow::Break(()),
+                _ => ControlFlow::Continue(()),
+            }
+        }
+    }
+    visit(part, &mut Search(0)).is_break()
 }

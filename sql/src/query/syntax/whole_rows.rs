@@ -13,15 +13,10 @@ use datafusion::sql::sqlparser::ast::{
     TableFactor, Value, Visitor, VisitorMut,
 };
 
+pub use super::set_functions::ROW_OF;
 use super::set_functions::{call, unnamed};
 use crate::names;
 use crate::visitors::{visit, visit_expressions_mut, visit_mut};
-
-/// The function whose argument is the name of a table in FROM, and whose result is the row.
-/// `$row_of(t)` is the column `t` if there is one. `$row_of(NULL, 't')` is always the row.
-/// With the names and values of columns instead of `'t'`, the row consists of them. With a single
-/// value, the result is this value.
-pub const ROW_OF: &str = "$row_of";
 
 /// The name of the row proposed for insertion in ON CONFLICT DO UPDATE.
 pub const EXCLUDED: &str = "excluded";

@@ -52,6 +52,9 @@ pub struct CopyOptions {
     pub quote: u8,
     /// In CSV, the byte that is written before a quote within a value.
     pub escape: u8,
+    /// FORCE_QUOTE: in CSV, the columns whose values are always quoted. An empty list stands for
+    /// all columns.
+    pub force_quote: Option<Vec<String>>,
 }
 
 /// The formats of PostgreSQL.
@@ -102,6 +105,9 @@ pub fn copy(text: &str) -> Result<CopyStatement> {
     if !tokens.at_end() {
         return Err(tokens.expected("the end of the statement"));
     }
+    if is_from && given.force_quote.is_some() {
+        return Err(error("COPY force quote only available using COPY TO"));
+    }
     Ok(CopyStatement {
         subject,
         is_from,
@@ -139,12 +145,20 @@ struct Given {
     has_header: bool,
     quote: Option<u8>,
     escape: Option<u8>,
+    force_quote: Option<Vec<String>>,
 }
 
 impl Given {
     /// Parses an option in parentheses: a name, which a value can follow.
     fn option(&mut self, tokens: &mut Tokens<'_>) -> Result<()> {
         let name = tokens.name_or_string_any("an option")?.to_ascii_lowercase();
+        if name == "force_quote" {
+            self.force_quote = Some(match tokens.take(&Token::Mul) {
+                true => Vec::new(),
+                false => tokens.parenthesized(|tokens| tokens.name("a column"))?,
+            });
+            return Ok(());
+        }
         let value = match tokens.at_number() {
             true => Some(tokens.number::<u64>(&name)?.to_string()),
             // An option without a value is followed by a comma or a parenthesis.
@@ -156,6 +170,18 @@ impl Given {
     /// Parses an option of the syntax before PostgreSQL 9.0, which many clients still use.
     fn old_option(&mut self, tokens: &mut Tokens<'_>) -> Result<()> {
         let name = tokens.name_or_string_any("an option")?.to_ascii_lowercase();
+        if name == "force" {
+            if !tokens.take_words(&["QUOTE"]) {
+                return Err(error(
+                    "not supported: FORCE NULL and FORCE NOT NULL of COPY",
+                ));
+            }
+            self.force_quote = Some(match tokens.take(&Token::Mul) {
+                true => Vec::new(),
+                false => tokens.list(|tokens| tokens.name("a column"))?,
+            });
+            return Ok(());
+        }
         if matches!(name.as_str(), "csv" | "binary") {
             return self.set("format", Some(name));
         }
@@ -219,6 +245,9 @@ impl Given {
                 "COPY quote and escape are available only in CSV mode",
             ));
         }
+        if !is_csv && self.force_quote.is_some() {
+            return Err(error("COPY force quote available only in CSV mode"));
+        }
         let quote = self.quote.unwrap_or(b'"');
         let options = CopyOptions {
             format,
@@ -227,6 +256,7 @@ impl Given {
             has_header: self.has_header,
             quote,
             escape: self.escape.unwrap_or(quote),
+            force_quote: self.force_quote,
         };
         let (delimiter, null) = (options.delimiter, options.null.as_bytes());
         // Refuse delimiters that can be part of an escape sequence, such as the `n` in `\n`.
@@ -312,6 +342,7 @@ mod tests {
             has_header: true,
             quote: b'\'',
             escape: b'\\',
+            force_quote: None,
         };
         for text in [
             "COPY t FROM STDIN (FORMAT csv, DELIMITER ';', NULL 'NULL', HEADER, QUOTE '''', \

@@ -100,6 +100,7 @@ impl Csv {
             has_header: false,
             quote: b'"',
             escape: b'"',
+            force_quote: None,
         };
         Csv {
             input,

@@ -72,14 +72,17 @@ where
         Source::Table { copied, .. } => *copied,
     };
     let count = i16::try_from(columns).unwrap_or(i16::MAX);
+    let names: Vec<&str> = fields.iter().take(columns).map(FieldInfo::name).collect();
+    let mut writer = Writer::new(options, count);
+    writer
+        .find_quoted(&names)
+        .map_err(|error| errors::of(&error))?;
     let formats = vec![i16::from(is_binary); columns];
     let response = CopyOutResponse::new(is_binary.into(), count, formats);
     client
         .feed(PgWireBackendMessage::CopyOutResponse(response))
         .await?;
-    let writer = Writer::new(options, count);
-    let names = fields.iter().take(columns).map(FieldInfo::name);
-    let mut header = writer.header(names);
+    let mut header = writer.header(names.into_iter());
     if !is_binary {
         send_data(client, header.take()).await?;
     }

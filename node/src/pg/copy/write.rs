@@ -1,8 +1,11 @@
 //! Writes the rows of a result for COPY TO, in the formats of PostgreSQL's manual.
 
+use std::collections::BTreeSet;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use pgwire::messages::data::DataRow;
 use sql::parse::{CopyFormat, CopyOptions};
+use types::{Error, ErrorCode};
 
 use super::read::SIGNATURE;
 
@@ -11,12 +14,38 @@ pub struct Writer {
     options: CopyOptions,
     /// Number of columns. Rows can have more values, which are left out.
     columns: i16,
+    /// For each column, true if its values are always quoted. Empty without FORCE_QUOTE.
+    is_quoted: Vec<bool>,
 }
 
 impl Writer {
     /// Creates a writer of rows with this number of columns.
     pub fn new(options: CopyOptions, columns: i16) -> Writer {
-        Writer { options, columns }
+        let is_quoted = Vec::new();
+        Writer {
+            options,
+            columns,
+            is_quoted,
+        }
+    }
+
+    /// Finds the columns of FORCE_QUOTE among the names of all columns.
+    ///
+    /// # Errors
+    /// `INVALID_SQL` if one of them is not copied.
+    pub fn find_quoted(&mut self, names: &[&str]) -> types::Result<()> {
+        let Some(forced) = &self.options.force_quote else {
+            return Ok(());
+        };
+        let known: BTreeSet<&str> = names.iter().copied().collect();
+        let forced: BTreeSet<&str> = forced.iter().map(String::as_str).collect();
+        if let Some(name) = forced.difference(&known).next() {
+            let message = format!("FORCE_QUOTE column \"{name}\" not referenced by COPY");
+            return Err(Error::new(ErrorCode::InvalidSql, message));
+        }
+        let is_quoted = |name: &&str| forced.is_empty() || forced.contains(name);
+        self.is_quoted = names.iter().map(is_quoted).collect();
+        Ok(())
     }
 
     /// Returns the data before the first row.
@@ -27,7 +56,7 @@ impl Writer {
             // There are no flags and no extension.
             out.put_u64(0);
         } else if self.options.has_header {
-            self.push_line(&mut out, names.map(|name| Some(name.as_bytes())));
+            self.push_line(&mut out, names.map(|name| Some(name.as_bytes())), &[]);
         }
         (!out.is_empty()).then(|| out.freeze())
     }
@@ -44,7 +73,7 @@ impl Writer {
                 out.put_slice(value.unwrap_or_default());
             }
         } else {
-            self.push_line(&mut out, values);
+            self.push_line(&mut out, values, &self.is_quoted);
         }
         out.freeze()
     }
@@ -55,14 +84,21 @@ impl Writer {
         is_binary.then(|| Bytes::from_static(&[0xff, 0xff]))
     }
 
-    fn push_line<'a>(&self, out: &mut BytesMut, values: impl Iterator<Item = Option<&'a [u8]>>) {
+    fn push_line<'a>(
+        &self,
+        out: &mut BytesMut,
+        values: impl Iterator<Item = Option<&'a [u8]>>,
+        is_quoted: &[bool],
+    ) {
         for (at, value) in values.enumerate() {
             if at > 0 {
                 out.put_u8(self.options.delimiter);
             }
             match value {
                 None => out.put_slice(self.options.null.as_bytes()),
-                Some(value) if self.options.format == CopyFormat::Csv => self.push_csv(out, value),
+                Some(value) if self.options.format == CopyFormat::Csv => {
+                    self.push_csv(out, value, is_quoted.get(at) == Some(&true));
+                }
                 Some(value) => self.push_text(out, value),
             }
         }
@@ -89,7 +125,7 @@ impl Writer {
         }
     }
 
-    fn push_csv(&self, out: &mut BytesMut, value: &[u8]) {
+    fn push_csv(&self, out: &mut BytesMut, value: &[u8], is_quoted: bool) {
         let CopyOptions {
             delimiter,
             quote,
@@ -100,7 +136,7 @@ impl Writer {
             |byte: &u8| [delimiter, quote, b'\n', b'\r'].contains(byte) || *byte == escape;
         // Without quotes, the value would be read as NULL or as the end of the data.
         let is_taken = value == self.options.null.as_bytes() || value == b"\\.";
-        if !is_taken && !value.iter().any(is_special) {
+        if !is_quoted && !is_taken && !value.iter().any(is_special) {
             out.put_slice(value);
             return;
         }
@@ -146,7 +182,8 @@ mod tests {
 
     fn written(statement: &str, values: &[Option<&str>]) -> String {
         let options = sql::parse::copy(statement).expect(statement).options;
-        let writer = Writer::new(options, 2);
+        let mut writer = Writer::new(options, 2);
+        writer.find_quoted(&["a", "b"]).expect(statement);
         let header = writer.header(["a", "b"].into_iter()).unwrap_or_default();
         let row = writer.row(&row(values));
         String::from_utf8([header, row].concat()).expect("is text")
@@ -168,6 +205,14 @@ mod tests {
             written(csv, &[Some("\\."), Some("1\n2")]),
             "\"\\.\",\"1\n2\"\n"
         );
+    }
+
+    #[test]
+    fn force_quote_applies_to_values_that_are_not_null() {
+        let one = "COPY t TO STDOUT CSV HEADER FORCE QUOTE b";
+        assert_eq!(written(one, &[Some("x"), Some("y")]), "a,b\nx,\"y\"\n");
+        let all = "COPY t TO STDOUT (FORMAT csv, FORCE_QUOTE *)";
+        assert_eq!(written(all, &[Some("x"), None]), "\"x\",\n");
     }
 
     #[test]

@@ -121,8 +121,11 @@ fn change(tokens: &mut Tokens<'_>) -> Result<DomainChange> {
         DomainChange::RenameCheck { name, to }
     } else if tokens.take_words(&["RENAME", "TO"]) {
         DomainChange::Rename(tokens.name("a domain")?)
+    } else if tokens.take_words(&["SET", "SCHEMA"]) {
+        DomainChange::SetNamespace(tokens.name("a namespace")?)
     } else {
-        let known = "SET or DROP DEFAULT, SET or DROP NOT NULL, ADD, DROP CONSTRAINT or RENAME";
+        let known = "SET or DROP DEFAULT, SET or DROP NOT NULL, ADD, DROP CONSTRAINT, RENAME or \
+                     SET SCHEMA";
         return Err(tokens.expected(known));
     })
 }

@@ -68,8 +68,10 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         TypeAlteration::Rename { label, to }
     } else if tokens.take_words(&["RENAME", "TO"]) {
         TypeAlteration::RenameType(tokens.name("a type")?)
+    } else if tokens.take_words(&["SET", "SCHEMA"]) {
+        TypeAlteration::SetNamespace(tokens.name("a namespace")?)
     } else {
-        return Err(tokens.expected("ADD VALUE, RENAME VALUE or RENAME TO"));
+        return Err(tokens.expected("ADD VALUE, RENAME VALUE, RENAME TO or SET SCHEMA"));
     };
     Ok(Statement::AlterType(AlterType { name, change }))
 }

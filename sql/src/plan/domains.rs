@@ -205,7 +205,7 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterDomain) -> Result<Plan> 
         definition: UserType::Domain(after),
         ..TypeRecord::clone(&found.record)
     };
-    enum_types::put(&mut draft, found, &record);
+    enum_types::put(context, &mut draft, found, record)?;
     audit(context, &mut draft, "ALTER DOMAIN", &qualified);
     Ok(draft.into_plan(Answer::done(format!("Domain {qualified} altered")))?)
 }
@@ -242,6 +242,7 @@ fn change(context: &Context<'_>, domain: &mut Domain, change: &DomainChange) -> 
             check_new_type(context, &new)?;
             domain.name.clone_from(to);
         }
+        DomainChange::SetNamespace(to) => domain.namespace.clone_from(to),
     }
     Ok(())
 }
@@ -253,6 +254,7 @@ fn check_not_named(context: &Context<'_>, of: &UserType, change: &DomainChange) 
     let in_views = match change {
         // Casts do not use the default.
         DomainChange::Default(_) => return Ok(()),
+        DomainChange::SetNamespace(to) => return enum_types::check_move(context, of, to),
         DomainChange::Rename(_) => true,
         _ => false,
     };

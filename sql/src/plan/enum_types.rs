@@ -15,7 +15,7 @@ use types::value::Value;
 
 use super::columns::literal_default;
 use super::context::{Context, failed, invalid, skipping};
-use super::draft::{AuditEntry, Draft, Plan, json};
+use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::jobs;
 use super::type_texts::{part_with, search};
 use super::type_users::{check_new_type, containing_type, find, no_type, put_new};
@@ -75,14 +75,9 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterType) -> Result<Plan> {
     context.require(Role::Dba, "ALTER TYPE")?;
     let found = find(context, &alter.name)?.ok_or_else(|| no_type(&alter.name))?;
     if let UserType::Composite(before) = &found.record.definition
-        && let TypeAlteration::RenameType(to) = &alter.change
+        && let TypeAlteration::RenameType(to) | TypeAlteration::SetNamespace(to) = &alter.change
     {
-        let renamed = Composite {
-            name: to.clone(),
-            ..Composite::clone(before)
-        };
-        check_new_name(context, &found.record.definition, to)?;
-        let renamed = UserType::Composite(Arc::new(renamed));
+        let renamed = with_new_name(context, before, &alter.change, to)?;
         return altered(context, Draft::default(), found, renamed);
     }
     let UserType::Enum(before) = &found.record.definition else {
@@ -123,8 +118,12 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterType) -> Result<Plan> {
             }
         }
         TypeAlteration::RenameType(to) => {
-            check_new_name(context, &found.record.definition, to)?;
+            check_new_name(context, &found.record.definition, (&before.namespace, to))?;
             definition.name.clone_from(to);
+        }
+        TypeAlteration::SetNamespace(to) => {
+            check_move(context, &found.record.definition, to)?;
+            definition.namespace.clone_from(to);
         }
     }
     let mut draft = Draft::default();
@@ -142,6 +141,25 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterType) -> Result<Plan> {
     altered(context, draft, found, UserType::Enum(definition))
 }
 
+/// Returns a composite type after RENAME TO or SET SCHEMA. `to` is the name in the statement.
+fn with_new_name(
+    context: &Context<'_>,
+    before: &Arc<Composite>,
+    change: &TypeAlteration,
+    to: &str,
+) -> Result<UserType> {
+    let of = UserType::Composite(Arc::clone(before));
+    let mut after = Composite::clone(before);
+    if let TypeAlteration::RenameType(_) = change {
+        check_new_name(context, &of, (&before.namespace, to))?;
+        to.clone_into(&mut after.name);
+    } else {
+        check_move(context, &of, to)?;
+        to.clone_into(&mut after.namespace);
+    }
+    Ok(UserType::Composite(Arc::new(after)))
+}
+
 /// Completes the plan of ALTER TYPE with the new definition of the type.
 pub(super) fn altered(
     context: &Context<'_>,
@@ -154,16 +172,20 @@ pub(super) fn altered(
         definition,
         ..TypeRecord::clone(&found.record)
     };
-    put(&mut draft, found, &record);
+    put(context, &mut draft, found, record)?;
     audit(context, &mut draft, "ALTER TYPE", &qualified);
     Ok(draft.into_plan(Answer::done(format!("Type {qualified} altered")))?)
 }
 
 /// Checks that a type can get this name. The SQL texts in the definitions of tables and views would
 /// still contain the old one.
-fn check_new_name(context: &Context<'_>, of: &UserType, to: &str) -> Result<()> {
+fn check_new_name(
+    context: &Context<'_>,
+    of: &UserType,
+    (namespace, to): (&str, &str),
+) -> Result<()> {
     let new = QualifiedName {
-        namespace: Some(of.namespace().to_owned()),
+        namespace: Some(namespace.to_owned()),
         name: to.to_owned(),
     };
     check_new_type(context, &new)?;
@@ -181,16 +203,35 @@ fn check_new_name(context: &Context<'_>, of: &UserType, to: &str) -> Result<()> 
     Ok(())
 }
 
-/// Stores the new record of a type, whose name may have changed.
-pub(super) fn put(draft: &mut Draft, found: Found<TypeRecord>, record: &TypeRecord) {
+/// Checks that a type can be moved to this namespace.
+pub(super) fn check_move(context: &Context<'_>, of: &UserType, to: &str) -> Result<()> {
+    match of.namespace() == to {
+        true => Ok(()),
+        false => check_new_name(context, of, (to, of.name())),
+    }
+}
+
+/// Stores the new record of a type, whose name or namespace may have changed.
+pub(super) fn put(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    found: Found<TypeRecord>,
+    mut record: TypeRecord,
+) -> Result<()> {
     draft.expect_unchanged(&found);
+    if record.definition.namespace() != found.record.definition.namespace() {
+        let namespace = context.writable_namespace(record.definition.namespace())?;
+        record.namespace_id = namespace.record.id;
+        touch(draft, namespace);
+    }
     let key = keys::user_type(record.namespace_id, record.definition.name());
     if key == found.key {
-        draft.put(key, json(record));
+        draft.put(key, json(&record));
     } else {
         draft.delete(found.key);
-        draft.put_new(key, json(record));
+        draft.put_new(key, json(&record));
     }
+    Ok(())
 }
 
 /// Writes the definition of a table with the new definition of a type. Existing messages keep the

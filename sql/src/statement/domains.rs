@@ -50,4 +50,6 @@ pub enum DomainChange {
     },
     /// RENAME TO.
     Rename(String),
+    /// SET SCHEMA.
+    SetNamespace(String),
 }

@@ -41,6 +41,8 @@ pub enum TypeAlteration {
     },
     /// RENAME TO: renames the type.
     RenameType(String),
+    /// SET SCHEMA: moves the type to this namespace.
+    SetNamespace(String),
 }
 
 /// The place of a new label.

@@ -87,11 +87,6 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
         "not possible for domains",
     ),
     ("CREATE DOMAIN d TEXT COLLATE x", (1, 30), "not supported"),
-    (
-        "ALTER DOMAIN d SET SCHEMA x",
-        (1, 16),
-        "moving types and domains",
-    ),
     ("CREATE TABLE t (a INT, a TEXT)", (1, 24), "more than once"),
     (
         "CREATE TABLE t (a TEXT(10))",

@@ -125,8 +125,6 @@ tablespaces
   ALTER INDEX i SET TABLESPACE s
 defaults of views
   ALTER VIEW v ALTER a SET DEFAULT 1
-moving types and domains
-  ALTER TYPE mood SET SCHEMA s
 renaming schemas
   ALTER SCHEMA a RENAME TO b
 owners of schemas

@@ -324,6 +324,11 @@ impl Settings {
                 self.0.remove(name);
                 return Ok(());
             }
+            if matches!(name, "role" | "session_authorization") {
+                let message = "not supported: SET ROLE and SET SESSION AUTHORIZATION; use EXECUTE \
+                               AS USER, or connect as the other user";
+                return Err(Error::new(ErrorCode::InvalidSql, message));
+            }
             let others = OTHER_VALUES.iter().filter(|(known, _)| *known == name);
             let mut known = vec![*fixed];
             known.extend(others.map(|(_, other)| *other));

@@ -167,8 +167,8 @@ pub(super) fn unique(
     let at = tokens.location();
     let deferrable = deferrable(tokens)?;
     if deferrable == Some(CheckTime::Deferred) {
-        let message = "INITIALLY DEFERRED is only supported for foreign keys; use DEFERRABLE, \
-                       which checks the keys after each statement";
+        let message = "not supported: INITIALLY DEFERRED for UNIQUE and PRIMARY KEY; leave it out, \
+                       and change the rows in one statement";
         return Err(invalid(message, at));
     }
     Ok(UniqueConstraint {
@@ -197,7 +197,10 @@ pub(super) fn primary_key(
     let at = tokens.location();
     let key = unique(tokens, name, column)?;
     match key.deferrable {
-        true => Err(invalid("a primary key cannot be DEFERRABLE", at)),
+        true => Err(invalid(
+            "not supported: DEFERRABLE for a primary key; leave it out",
+            at,
+        )),
         false => Ok(key),
     }
 }

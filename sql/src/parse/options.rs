@@ -101,8 +101,12 @@ impl Options {
         if let Some(entry) = self.take("security_invoker")
             && entry.boolean() != Some(true)
         {
-            let what = "true, because a view always has the permissions of the user who reads it";
-            return Err(entry.expected(what));
+            let message = "not supported: security_invoker = false; a view has the permissions of \
+                           its reader, so use GRANT on its tables";
+            return Err(match entry.boolean() {
+                Some(_) => invalid(message, entry.at),
+                None => entry.expected("true"),
+            });
         }
         match self.take("security_barrier") {
             Some(entry) if entry.boolean().is_none() => Err(entry.expected("true or false")),

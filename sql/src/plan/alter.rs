@@ -218,7 +218,12 @@ fn altered(context: &Context<'_>, alter: &AlterTable) -> Result<Found<Table>> {
                 | TableChange::NoEffect { part: None, .. }
         )
     };
+    let is_default = |change: &TableChange| matches!(change, TableChange::Default { .. });
     let expected = match found.record.view {
+        Some(_) if alter.changes.iter().all(is_default) => {
+            let message = "not supported: defaults of views; set them in the table";
+            return Err(failed(message).into());
+        }
         None if alter.kind == RelationKind::View => "view",
         Some(_) if !alter.changes.iter().all(is_for_views) => "table",
         _ => return Ok(found),

@@ -15,7 +15,7 @@ use crate::erased::Erased;
 use crate::failure::{Failure, Result};
 use crate::names::{QualifiedName, SYSTEM_NAMESPACE, check_new};
 use crate::permissions::Permissions;
-use crate::query::{QueryEngine, WithTables, is_pg_schema};
+use crate::query::{QueryEngine, WithTables, is_pg_schema, is_pg_table};
 use crate::sequences::SequenceCounters;
 use crate::session::{Inject, Param, Session};
 
@@ -178,6 +178,10 @@ impl Context<'_> {
     /// Returns a table or view. System tables are refused.
     pub fn relation(&self, name: &QualifiedName) -> Result<Found<Table>> {
         let found = self.find(name)?;
+        if found.is_none() && name.namespace.is_none() && is_pg_table(&name.name) {
+            let message = format!("not supported: the system table {name} in this statement");
+            return Err(Error::new(ErrorCode::InvalidSql, message).into());
+        }
         Ok(found.ok_or_else(|| not_found("relation", name))?)
     }
 

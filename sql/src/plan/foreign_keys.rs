@@ -5,6 +5,7 @@ use std::sync::Arc;
 use types::ids::{ColumnId, IndexId};
 use types::limits::{FOREIGN_KEYS_MAX, INDEXES_MAX, REFERENCING_TABLES_MAX};
 use types::schema::{Column, ForeignKey, Index, ReferenceAction, Table, TableKind};
+use types::value::DataType;
 use types::{Error, ErrorCode};
 
 use super::constraints::{free_index_name, new_name};
@@ -217,6 +218,13 @@ fn delete_columns(
     Ok(own.filter(|id| listed.contains(id)).collect())
 }
 
+fn is_fraction(of: DataType) -> bool {
+    matches!(
+        of,
+        DataType::Decimal { .. } | DataType::Numeric(_) | DataType::Float | DataType::Double
+    )
+}
+
 /// Checks that equal values of both columns are encoded as equal keys.
 fn check_types(
     table: &Table,
@@ -231,6 +239,15 @@ fn check_types(
         let (from, to) = (column.data_type, other.data_type);
         let is_same = from == to && enums::id_of(column) == enums::id_of(other);
         let is_comparable = is_same || from.is_whole() && to.is_whole();
+        if !is_comparable && from.is_whole() && is_fraction(to) {
+            let message = format!(
+                "not supported: a foreign key from an integer to type {}; give column \"{}\" this \
+                 type",
+                enums::type_name(other),
+                column.name
+            );
+            return Err(Error::new(ErrorCode::InvalidSql, message));
+        }
         if !is_comparable {
             let message = format!(
                 "foreign key constraint \"{constraint}\" cannot be implemented: key columns \

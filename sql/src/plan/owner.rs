@@ -31,8 +31,8 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeOwner) -> Result<Answ
         let user = user.ok_or_else(|| no_user(owner))?;
         if user.record.role < Role::Dba {
             let message = format!(
-                "\"{owner}\" cannot be the owner, because only users with role dba have the rights \
-                 of an owner; use GRANT"
+                "not supported: \"{owner}\" as the owner, because only users with role dba have \
+                 the rights of an owner; use GRANT"
             );
             return Err(failed(message).into());
         }

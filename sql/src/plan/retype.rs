@@ -270,7 +270,10 @@ fn check(
 fn check_generated(table: &Table, column: &Column) -> Result<()> {
     let name = &column.name;
     if column.generated.is_some() {
-        let message = format!("cannot alter type of generated column \"{name}\"");
+        let message = format!(
+            "not supported: another type for the generated column \"{name}\"; drop it and add \
+             it again"
+        );
         return Err(failed(message).into());
     }
     for other in &table.columns {

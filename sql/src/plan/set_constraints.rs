@@ -74,8 +74,8 @@ fn add_named(
         return match time {
             CheckTime::Immediate => Ok(true),
             CheckTime::Deferred => Err(failed(format!(
-                "constraint \"{}\" cannot be deferred: UNIQUE constraints are always checked after \
-                 each statement",
+                "not supported: deferring the UNIQUE constraint \"{}\"; change the rows in one \
+                 statement, after which it is checked",
                 unique.name
             ))),
         };

@@ -52,6 +52,7 @@ use crate::names::SYSTEM_NAMESPACE;
 use crate::permissions::Permissions;
 use crate::session::{Entropy, Session};
 use crate::temporary;
+use crate::unsupported;
 use crate::user_types::UserTypes;
 use crate::work;
 
@@ -415,6 +416,10 @@ fn external(code: ErrorCode, message: impl Into<String>) -> DataFusionError {
 }
 
 fn not_found(name: &str) -> DataFusionError {
+    let plain = name.strip_prefix("pg_catalog.").unwrap_or(name);
+    if let Some(message) = unsupported::of_name(plain).filter(|_| plain.starts_with("pg_")) {
+        return external(ErrorCode::InvalidSql, message);
+    }
     external(
         ErrorCode::TableNotFound,
         format!("relation \"{name}\" does not exist"),

@@ -178,8 +178,9 @@ fn schema_error(error: &SchemaError) -> Error {
                 _ if is_repeated(field, valid_fields) => {
                     format!("column reference \"{}\" is ambiguous", field.name)
                 }
-                _ if SYSTEM_COLUMNS.contains(&field.name.as_str()) => {
-                    format!("{missing}: tables have no system columns")
+                // Tables have a ctid, so it is missing only where PostgreSQL lacks it too.
+                _ if field.name != "ctid" && SYSTEM_COLUMNS.contains(&field.name.as_str()) => {
+                    format!("not supported: the system column {column}; use ordinary columns")
                 }
                 true => missing,
                 false => format!("{missing}; columns are {}", names.join(", ")),

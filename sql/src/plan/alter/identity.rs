@@ -104,7 +104,7 @@ impl Edit<'_> {
             full_name(&record.namespace, &record.name) == name && !self.draft.changes(&found.key)
         });
         // The sequence is missing here if the statement has changed it already.
-        let twice = "changes twice in one statement; use several statements";
+        let twice = "changes twice in one statement, which is not supported; use two statements";
         Ok(found.pop().ok_or_else(|| self.not_possible(at, twice))?)
     }
 

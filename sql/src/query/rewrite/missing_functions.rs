@@ -33,6 +33,10 @@ pub fn check(function: &ScalarUDF, args: &[Expr], schema: &DFSchema) -> Result<(
     if set_functions::returns_rows(name) {
         return not_impl_err!("{name} in this position; use it in FROM");
     }
+    if let Some(of) = name.strip_prefix("$reg") {
+        // Casts to these types need the catalog, which only queries can read.
+        return not_impl_err!("casts to reg{of} outside of queries; compare the names as texts");
+    }
     if let Some(message) = unsupported::of_name(name) {
         return plan_err!("{message}");
     }

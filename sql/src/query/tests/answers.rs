@@ -431,7 +431,7 @@ fn outer_tables_may_be_named_like_inner_columns() {
     assert_eq!(error.message, message);
     let error = shop().select("SELECT id FROM bill WHERE xmax = 0", &[]);
     let error = error.expect_err("a system column of PostgreSQL");
-    let message = "column \"xmax\" does not exist: tables have no system columns";
+    let message = "not supported: the system column \"xmax\"; use ordinary columns";
     assert_eq!(error.message, message);
 }
 

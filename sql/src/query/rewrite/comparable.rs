@@ -132,6 +132,18 @@ pub fn check(left: &Field, op: &str, right: &Field) -> Result<()> {
     )
 }
 
+/// Refuses to sort values of a composite type, because Arrow would put NULL fields first.
+///
+/// # Errors
+/// If one of the keys has such a type.
+pub fn check_order<'a>(keys: impl IntoIterator<Item = &'a Expr>, schema: &DFSchema) -> Result<()> {
+    let is_row = |key: &Expr| key.get_type(schema).is_ok_and(|of| has_row_type(&of));
+    match keys.into_iter().any(is_row) {
+        true => not_impl_err!("sorting by a composite type; sort by its fields"),
+        false => Ok(()),
+    }
+}
+
 /// Returns true for a string literal, which takes the type of the value that it is compared with.
 pub fn is_text_literal(expr: &Expr) -> bool {
     match expr {
@@ -244,6 +256,9 @@ pub fn check_arguments(mut call: ScalarFunction, schema: &DFSchema) -> Result<Sc
         }
         return Ok(call);
     }
+    if matches!(name, "greatest" | "least") {
+        check_order(&call.args, schema)?;
+    }
     if OF_ONE_TYPE.contains(&name) {
         let name = name.to_ascii_uppercase();
         call.args = of_one_type(&name, call.args, schema)?;
@@ -258,6 +273,7 @@ pub fn check_arguments(mut call: ScalarFunction, schema: &DFSchema) -> Result<Sc
 /// The errors of [`of_one_type`].
 pub fn check_window(mut call: WindowFunction, schema: &DFSchema) -> Result<WindowFunction> {
     check_filter(call.params.filter.as_deref(), schema)?;
+    check_order(call.params.order_by.iter().map(|key| &key.expr), schema)?;
     let name = call.fun.name().to_ascii_uppercase();
     if matches!(name.as_str(), "LAG" | "LEAD") && call.params.args.get(1).is_some_and(is_cast_null)
     {

@@ -27,6 +27,7 @@ use crate::query::expr_types::ExprTypes;
 use crate::query::syntax::row_fields::{
     COLUMN_LIST, FIELD, FIELD_NAMES, FieldNames, populating_function,
 };
+use crate::query::syntax::set_functions::SINGLE_VALUES;
 use crate::query::values::composites::{self, RowType, Shape};
 use crate::query::values::{convert, type_names};
 
@@ -53,6 +54,12 @@ impl ExprPlanner for CompositeSyntax {
                 let names = FieldNames(number.unwrap_or_default(), names);
                 return Err(DataFusionError::External(Box::new(names)));
             }
+            (SINGLE_VALUES, [array]) => match array.get_type(schema) {
+                Ok(of) if composites::has_row_type(&of) => {
+                    return not_impl_err!("unnest of rows in FROM; use SELECT (unnest(array)).*");
+                }
+                _ => array.clone(),
+            },
             (COLUMN_LIST, columns) => column_list(columns, schema)?,
             (name, args) => match populating_function(name) {
                 Some(function) => populated(function, args, schema)?,

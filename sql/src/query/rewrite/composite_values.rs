@@ -156,7 +156,7 @@ fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T> {
 /// Other fields keep the value that they have in `base`, which is a row or NULL.
 ///
 /// # Errors
-/// Those of [`converted`], and `SQL_EXECUTION_ERROR` if the JSON does not have the form of the type.
+/// Those of [`converted`], and `SQL_EXECUTION_ERROR` if the JSON has another form than the type.
 pub fn populated(json: &str, base: &Value, row: &RowType) -> Result<Value> {
     let members: Members<'_> = match json.trim_start().as_bytes().first() {
         Some(b'{') => parse(json)?,

@@ -30,6 +30,7 @@ use super::{
 };
 use crate::query::expr_types::ExprTypes;
 use crate::query::functions::intervals;
+use crate::query::values::composites::{has_plain_equality, has_row_type};
 use crate::query::values::lists;
 use crate::visitors::transform_plan;
 
@@ -73,6 +74,12 @@ fn key_of_text(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
         return numerics::key(expr).map(Some);
     }
     let field = expr.field(schema).ok();
+    if let Some(of) = field.as_ref().filter(|of| has_row_type(of.data_type())) {
+        return match has_plain_equality(of) {
+            true => Ok(None),
+            false => not_impl_err!("grouping by this composite type; group by its fields"),
+        };
+    }
     if let Some(ArrowType::Struct(fields)) = field.as_ref().map(|field| field.data_type()) {
         return key_of_row(expr, fields, schema);
     }

@@ -32,7 +32,6 @@ use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
 use crate::query::syntax::result_names;
 use crate::query::syntax::whole_rows::{EXCLUDED, ROW_OF};
 use crate::query::tables::stored_rows::ROW_ID;
-use crate::query::values::composites::has_row_type;
 use crate::query::values::{convert, wire_types};
 use crate::unsupported;
 
@@ -412,9 +411,7 @@ pub fn json_key(of: Expr) -> Result<Expr> {
 /// Returns the key by which JSON, a NUMERIC or an interval is sorted. Other expressions stay
 /// unchanged.
 pub fn sort_key(expr: Expr, schema: &DFSchema) -> Result<Expr> {
-    if expr.get_type(schema).is_ok_and(|of| has_row_type(&of)) {
-        return plan_err!("not supported: sorting by a composite type; sort by its fields");
-    }
+    comparable::check_order([&expr], schema)?;
     if interval_keys::is_interval(&expr, schema) {
         return interval_keys::key(expr);
     }

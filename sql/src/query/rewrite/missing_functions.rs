@@ -10,6 +10,7 @@ use datafusion::logical_expr::{
 use super::comparable;
 use crate::query::expr_types::ExprTypes;
 use crate::query::syntax::set_functions;
+use crate::query::values::composites::has_row_type;
 use crate::unsupported;
 
 /// Returns a placeholder for a function that does not exist. [`check`] reports it.
@@ -53,6 +54,10 @@ pub fn check_aggregate(name: &str, args: &[Expr], schema: &DFSchema) -> Result<(
         Ok(of) => of.is_string() || of.is_null(),
         Err(_) => true,
     };
+    let is_row = |arg: &Expr| arg.get_type(schema).is_ok_and(|of| has_row_type(&of));
+    if matches!(name, "min" | "max") && args.iter().any(is_row) {
+        return missing(name, args, schema);
+    }
     match name == "string_agg" && !args.first().is_none_or(is_text) {
         true => missing(name, args, schema),
         false => Ok(()),

@@ -277,6 +277,7 @@ fn rewrite_aggregate(mut call: AggregateFunction, schema: &DFSchema) -> Result<A
     comparable::check_filter(call.params.filter.as_deref(), schema)?;
     chars::check_aggregate(call.func.name(), &call.params.args, schema)?;
     missing_functions::check_aggregate(call.func.name(), &call.params.args, schema)?;
+    comparable::check_order(call.params.order_by.iter().map(|key| &key.expr), schema)?;
     array_calls::extreme(&mut call, schema)?;
     numerics::convert_aggregated(call.func.name(), &mut call.params.args, schema);
     call.func = lenient::strict_aggregate(call.func);

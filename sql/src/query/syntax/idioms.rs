@@ -251,6 +251,14 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
         } if name.to_string().eq_ignore_ascii_case("jsonpath") => {
             Some(call_of("$jsonpath", [expr]))
         }
+        // DataFusion accepts `(a, b)` only if it begins with a column or a literal.
+        Expr::Cast { expr, .. } => {
+            if let Expr::Tuple(values) = &mut **expr {
+                let values = std::mem::take(values).into_iter().map(unnamed);
+                **expr = call("row", values.collect());
+            }
+            None
+        }
         // For a row, IS NULL and IS NOT NULL are both false if only some of its values are NULL.
         Expr::IsNull(inner) => each_value(&row(inner)?, Expr::IsNull),
         Expr::IsNotNull(inner) => each_value(&row(inner)?, Expr::IsNotNull),

@@ -19,7 +19,9 @@ use types::{Error, ErrorCode, Result};
 
 use super::copies::{Copies, count_copied};
 use super::ordered_sets::cast;
-use super::set_functions::{ORDINALITY, call, derived, names_column, row_numbers, unnamed};
+use super::set_functions::{
+    ORDINALITY, SINGLE_VALUES, call, derived, names_column, row_numbers, unnamed,
+};
 use crate::names::{self, ALL_FIELDS, RECORD_FUNCTIONS};
 use crate::visitors::{visit, visit_mut};
 
@@ -68,7 +70,8 @@ pub fn populating_function(name: &str) -> Option<&'static str> {
 
 /// Returns true for the name of a function that only the planner knows.
 pub fn is_planned(name: &str) -> bool {
-    [FIELD, FIELD_NAMES, COLUMN_LIST].contains(&name) || populating_function(name).is_some()
+    [FIELD, FIELD_NAMES, COLUMN_LIST, SINGLE_VALUES].contains(&name)
+        || populating_function(name).is_some()
 }
 
 fn record_function(name: &ObjectName) -> Option<&'static str> {
@@ -303,6 +306,13 @@ impl Expander<'_> {
         };
         let mut alias = alias.take().unwrap_or_else(|| named(function));
         let columns = std::mem::take(&mut alias.columns);
+        if let Some(FunctionArg::Unnamed(first)) = args.first_mut()
+            && let FunctionArgExpr::QualifiedWildcard(table) = first
+            && let Some(table) = table.0.last().and_then(|name| name.as_ident())
+        {
+            // The name of a table also stands for its row.
+            *first = FunctionArgExpr::Expr(Expr::Identifier(table.clone()));
+        }
         let is_lateral = args.iter().any(names_column);
         let (base, json, names) = arguments(function, args, &columns)?;
         let table = match names.map_or_else(|| self.names(&base), Ok) {
@@ -430,12 +440,6 @@ fn arguments(
                     )));
                 }
             }
-        }
-        (true, [_, _]) => {
-            return Err(invalid(format!(
-                "not supported: table.* as an argument of {function} in FROM; call it in the list \
-                 of the SELECT"
-            )));
         }
         _ => {
             let message = format!("function {function} with these arguments does not exist");

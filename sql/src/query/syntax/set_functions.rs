@@ -156,6 +156,10 @@ const FUNCTIONS: &[SetFunction] = &[
 /// result is this value. With TRUE instead of NULL, the row is NULL if its first value is NULL.
 pub const ROW_OF: &str = "$row_of";
 
+/// The function that returns an array for UNNEST in FROM. It refuses arrays of a composite type,
+/// for which PostgreSQL has a column for each field.
+pub const SINGLE_VALUES: &str = "$single_values";
+
 /// Name of the column that numbers the rows, for WITH ORDINALITY.
 pub const ORDINALITY: &str = "ordinality";
 
@@ -498,7 +502,10 @@ fn unnested(factor: &TableFactor) -> Option<TableFactor> {
     let first = arrays.first().cloned().filter(|_| is_numbered);
     let numbers = first.map(|first| (row_numbers(first), ORDINALITY.to_owned()));
     let rows = arrays.iter().cloned().enumerate();
-    let rows = rows.map(|(at, array)| (call("unnest", vec![array]), name(at)));
+    let rows = rows.map(|(at, array)| {
+        let array = unnamed(call(SINGLE_VALUES, vec![array]));
+        (call("unnest", vec![array]), name(at))
+    });
     let items = rows.chain(numbers).enumerate().map(|(at, (expr, name))| {
         let name = given
             .get(at)

@@ -1,73 +1,101 @@
-//! Rewrites bounds of window frames that sqlparser or DataFusion do not support. They know only
-//! numbers and intervals, and take every string literal for an interval.
+//! Rewrites the parts of window frames that sqlparser does not support. It takes every string
+//! literal in a bound for an interval, and does not know EXCLUDE.
 
 use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::edits::Edits;
 use super::tokens::keyword;
 
-/// Types to which a cast does not change a whole number.
-const NUMBERS: [&str; 9] = [
-    "bigint", "float8", "int", "int2", "int4", "int8", "integer", "numeric", "smallint",
+/// The words that can follow EXCLUDE.
+const EXCLUSIONS: [&[&str]; 4] = [
+    &["CURRENT", "ROW"],
+    &["GROUP"],
+    &["TIES"],
+    &["NO", "OTHERS"],
 ];
 
-/// Removes casts of the bounds, as in `RANGE '1 day'::interval PRECEDING`, and replaces string
-/// literals with numbers, as in `RANGE '1.5' PRECEDING`.
-pub(super) fn plain_bounds(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    if !tokens.iter().any(|token| is_end(&token.token)) {
+/// What has been found so far between a pair of parentheses. The numbers are positions of tokens.
+#[derive(Clone, Copy, Default)]
+struct Level {
+    /// The first token of the last bound.
+    bound: Option<usize>,
+    /// The first token of the start of the frame.
+    start: Option<usize>,
+    /// The word PRECEDING, FOLLOWING or ROW that ends the start of the frame.
+    start_end: Option<usize>,
+}
+
+/// Puts a string literal at the beginning of a bound in parentheses, and moves EXCLUDE into the
+/// start of the frame: `ROWS 1 PRECEDING EXCLUDE TIES` becomes `ROWS (1, 'TIES') PRECEDING`. The
+/// words UNBOUNDED and CURRENT become string literals there.
+pub(super) fn plain_bounds(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    use Keyword::{AND, BETWEEN, EXCLUDE, FOLLOWING, GROUPS, PRECEDING, RANGE, ROW, ROWS};
+    let words = [EXCLUDE, FOLLOWING, PRECEDING];
+    if !tokens
+        .iter()
+        .any(|token| words.contains(&keyword(&token.token)))
+    {
         return tokens;
     }
-    let is_code = |at: &usize| !matches!(tokens[*at].token, Token::Whitespace(_));
-    let code: Vec<usize> = (0..tokens.len()).filter(is_code).collect();
-    replace_literals(&mut tokens, &code);
-    for places in code.windows(4) {
-        let [value, colons, name, end] = [0, 1, 2, 3].map(|nth| &tokens[places[nth]].token);
-        let (Token::DoubleColon, Token::Word(name), true) = (colons, name, is_end(end)) else {
-            continue;
-        };
-        let name = name.value.to_ascii_lowercase();
-        let is_kept = match value {
-            Token::SingleQuotedString(_) => name == "interval",
-            Token::Number(digits, _) => {
-                NUMBERS.contains(&name.as_str()) && digits.bytes().all(|byte| byte.is_ascii_digit())
+    let mut edits = Edits::new(tokens);
+    let (mut level, mut outer) = (Level::default(), Vec::new());
+    for at in 0..edits.count() {
+        match (edits.token(at), keyword(edits.token(at))) {
+            (Token::LParen, _) => outer.push(std::mem::take(&mut level)),
+            (Token::RParen, _) => level = outer.pop().unwrap_or_default(),
+            (_, ROWS | RANGE | GROUPS) => {
+                let start = Some(at + 1 + usize::from(edits.has_words(at + 1, &["BETWEEN"])));
+                level = Level {
+                    bound: start,
+                    start,
+                    start_end: None,
+                };
             }
-            _ => false,
-        };
-        if is_kept {
-            for at in &places[1..3] {
-                tokens[*at].token = Token::Whitespace(Whitespace::Space);
+            (_, AND | BETWEEN) => level.bound = Some(at + 1),
+            (_, PRECEDING | FOLLOWING | ROW) => {
+                level.start_end.get_or_insert(at);
+                if let Some(bound) = level.bound.take()
+                    && matches!(edits.token(bound), Token::SingleQuotedString(_))
+                {
+                    edits.prepend(bound, Token::LParen);
+                    edits.append(bound, Token::RParen);
+                }
             }
+            (_, EXCLUDE) => move_exclusion(&mut edits, level, at),
+            _ => {}
         }
     }
-    tokens
+    edits.finish()
 }
 
-/// Replaces string literals that contain a number. The bound of a frame with RANGE can still be an
-/// interval, so it keeps its quotes until the type of the sorted column is known.
-fn replace_literals(tokens: &mut [TokenWithSpan], code: &[usize]) {
-    let mut is_range = false;
-    for places in code.windows(3) {
-        match keyword(&tokens[places[0]].token) {
-            Keyword::RANGE => is_range = true,
-            Keyword::ROWS | Keyword::GROUPS => is_range = false,
-            Keyword::BETWEEN | Keyword::AND => {}
-            _ => continue,
-        }
-        let Token::SingleQuotedString(text) = &tokens[places[1]].token else {
-            continue;
-        };
-        let is_bound = is_end(&tokens[places[2]].token);
-        // The planner does not support numbers with exponents here.
-        if is_bound && !text.contains(['e', 'E']) && text.trim().parse::<f64>().is_ok() {
-            let number = match is_range {
-                true => format!("'{text}'"),
-                false => text.trim().to_owned(),
-            };
-            tokens[places[1]].token = Token::Number(number, false);
+/// Moves the clause that begins with the word EXCLUDE at `at`, if it ends a frame.
+fn move_exclusion(edits: &mut Edits, level: Level, at: usize) {
+    let is_next = |words: &&[&str]| {
+        edits.has_words(at + 1, words) && *edits.token(at + 1 + words.len()) == Token::RParen
+    };
+    let words = EXCLUSIONS.into_iter().find(is_next);
+    let (Some(words), Some(start), Some(end)) = (words, level.start, level.start_end) else {
+        return;
+    };
+    if end <= start {
+        return;
+    }
+    for word in ["UNBOUNDED", "CURRENT"] {
+        if end == start + 1 && edits.has_words(start, &[word]) {
+            edits.replace(start, Token::SingleQuotedString(word.to_owned()));
         }
     }
-}
-
-fn is_end(token: &Token) -> bool {
-    matches!(keyword(token), Keyword::PRECEDING | Keyword::FOLLOWING)
+    if edits.has_words(end, &["ROW"]) {
+        edits.replace(end, Token::make_keyword("PRECEDING"));
+    }
+    edits.prepend(start, Token::LParen);
+    for token in [
+        Token::Comma,
+        Token::SingleQuotedString(words.join(" ")),
+        Token::RParen,
+    ] {
+        edits.append(end - 1, token);
+    }
+    edits.remove(at..at + 1 + words.len());
 }

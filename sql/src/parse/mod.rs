@@ -22,6 +22,7 @@ mod dialect;
 mod dml;
 mod do_block;
 mod domains;
+mod edits;
 mod empty_lists;
 mod enum_types;
 mod explain;

@@ -585,10 +585,6 @@ impl<'a> Tokens<'a> {
             .strip_prefix("Expected: ")
             .and_then(|rest| rest.rsplit_once(", found: "));
         match parts {
-            // sqlparser expects `)` after the end of a window frame.
-            Some((")", found)) if found.eq_ignore_ascii_case("EXCLUDE") => {
-                invalid("not supported: EXCLUDE in a window frame", at)
-            }
             Some((_, found))
                 if ["SEARCH", "CYCLE"].contains(&found.to_ascii_uppercase().as_str()) =>
             {

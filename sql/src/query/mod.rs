@@ -74,6 +74,7 @@ mod system;
 mod tables;
 mod values;
 mod views;
+mod windows;
 mod with_tables;
 
 pub(crate) use assignment::assign;

@@ -1,68 +1,75 @@
-//! Checks the distances in window frames such as `RANGE '1 day' PRECEDING`, and gives them the type
-//! that fits the column by which the rows are sorted. DataFusion accepts negative, infinite and NaN
-//! distances, and would return wrong frames.
+//! Converts the offsets in window frames such as `RANGE '1 day' PRECEDING`, and the column by which
+//! the rows are sorted, to types that can be added.
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{DFSchema, Result, ScalarValue, plan_err};
+use datafusion::common::{DFSchema, Result, not_impl_err, plan_err};
 use datafusion::logical_expr::expr::Sort;
-use datafusion::logical_expr::{WindowFrame, WindowFrameBound};
-use types::value::{DataType, Value};
+use datafusion::logical_expr::{Expr, lit};
+use types::value::DataType;
 
+use super::comparable::{is_text_literal, name_of};
+use super::conversion::to_type;
 use crate::query::expr_types::ExprTypes;
-use crate::query::postgres::{external, type_name};
-use crate::query::values::{cast, convert};
+use crate::query::values::convert::is_instant;
+use crate::query::values::interval::is_interval;
+use crate::query::values::numerics::is_numeric;
+use crate::query::windows::marker::MARKER;
 
-/// Converts the distances of a frame whose rows are sorted by `order`.
+const REFUSED: &str = "RANGE with offset PRECEDING/FOLLOWING is not supported for column type";
+
+/// Converts the offsets of the marker in `partition`, and adds the sorted value to its arguments.
 ///
 /// # Errors
-/// Returns an error for a distance that DataFusion would not apply correctly.
-pub fn typed(frame: &mut WindowFrame, order: &[Sort], schema: &DFSchema) -> Result<()> {
-    let sorted = order
-        .first()
-        .and_then(|term| term.expr.get_type(schema).ok());
-    for bound in [&mut frame.start_bound, &mut frame.end_bound] {
-        // In a frame with ROWS or GROUPS, the distance is a number already.
-        if let WindowFrameBound::Preceding(distance) | WindowFrameBound::Following(distance) = bound
-            && let Some(text) = distance.try_as_str().flatten()
-        {
-            *distance = converted(text, sorted.as_ref())?;
+/// Returns an error if the offsets cannot be added to the values.
+pub fn typed(partition: &mut [Expr], order: &[Sort], schema: &DFSchema) -> Result<()> {
+    let args = partition.iter_mut().find_map(|key| match key {
+        Expr::ScalarFunction(call) if call.func.name() == MARKER => Some(&mut call.args),
+        _ => None,
+    });
+    let (Some(args), [sorted]) = (args, order) else {
+        return Ok(());
+    };
+    if args.len() != 4 || args[0] != lit(true) {
+        return Ok(());
+    }
+    let field = sorted.expr.field(schema)?;
+    let (of_values, of_offsets) = match field.data_type() {
+        of if of.is_integer() => (DataType::BigInt, DataType::BigInt),
+        of if of.is_floating() => (DataType::Double, DataType::Double),
+        of if is_exact(of) => (DataType::Numeric(None), DataType::Numeric(None)),
+        of if is_interval(of) => (DataType::Interval, DataType::Interval),
+        ArrowType::Time64(_) => (DataType::Time, DataType::Interval),
+        of if is_instant(of) => (DataType::DateTime, DataType::Interval),
+        ArrowType::Timestamp(..) | ArrowType::Date32 => (DataType::Timestamp, DataType::Interval),
+        ArrowType::LargeBinary => {
+            return not_impl_err!("RANGE with an offset for type {}", name_of(&field));
+        }
+        _ => return plan_err!("{REFUSED} {}", name_of(&field)),
+    };
+    for offset in &mut args[2..] {
+        let given = offset.field(schema)?;
+        let of = given.data_type();
+        let fits = match of_offsets {
+            DataType::BigInt => of.is_integer(),
+            DataType::Double => of.is_floating() || is_exact(of),
+            DataType::Interval => is_interval(of),
+            _ => is_exact(of),
+        };
+        if !fits && !of.is_null() && !is_text_literal(offset) {
+            return plan_err!(
+                "{REFUSED} {} and offset type {}",
+                name_of(&field),
+                name_of(&given)
+            );
+        }
+        if !of.is_null() {
+            *offset = to_type(std::mem::take(offset), of_offsets);
         }
     }
+    args.push(to_type(sorted.expr.clone(), of_values));
     Ok(())
 }
 
-/// Returns a distance for a column of type `sorted`. Numbers remain texts, which the planner
-/// converts to the type of the column.
-fn converted(text: &str, sorted: Option<&ArrowType>) -> Result<ScalarValue> {
-    // The module `parse::frames` leaves the quotes around a string literal with a number.
-    let literal = text
-        .strip_prefix('\'')
-        .and_then(|rest| rest.strip_suffix('\''));
-    let distance = literal.unwrap_or(text).trim();
-    let number: Option<f64> = distance.parse().ok();
-    let Some(time @ (ArrowType::Timestamp(..) | ArrowType::Date32)) = sorted else {
-        return match number {
-            Some(number) if number.is_nan() || number < 0.0 => invalid(),
-            Some(number) if number.is_infinite() => {
-                plan_err!("not supported: an infinite distance in a window frame; use UNBOUNDED")
-            }
-            _ => Ok(ScalarValue::from(distance)),
-        };
-    };
-    if number.is_some() && literal.is_none() {
-        return plan_err!(
-            "RANGE with offset PRECEDING/FOLLOWING is not supported for column type {} and offset \
-             type numeric; use an interval",
-            type_name(time)
-        );
-    }
-    let interval = cast::cast(Value::Text(distance.to_owned()), DataType::Interval);
-    match interval.map_err(external)? {
-        Value::Interval(interval) if interval.length() < 0 => invalid(),
-        interval => convert::to_scalar(DataType::Interval, &interval),
-    }
-}
-
-fn invalid<T>() -> Result<T> {
-    plan_err!("invalid preceding or following size in window function")
+fn is_exact(of: &ArrowType) -> bool {
+    of.is_integer() || of.is_decimal() || is_numeric(of)
 }

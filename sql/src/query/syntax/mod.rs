@@ -25,6 +25,7 @@
 //!   [`with_ties`] implements FETCH … WITH TIES.
 //! - [`distinct_on`] matches DISTINCT ON with ORDER BY, and [`lag_defaults`] lets the default of
 //!   `lag` and `lead` use columns.
+//! - [`frame_markers`] marks window frames that DataFusion does not support.
 //! - [`whole_rows`] finds rows of tables that are used as values, and [`listed_rows`] lists their
 //!   columns where the planner cannot.
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
@@ -41,6 +42,7 @@ pub mod ctid;
 pub mod distinct_on;
 pub mod empty_lists;
 pub mod empty_tables;
+pub mod frame_markers;
 pub mod group_by;
 pub mod hidden_names;
 pub mod idioms;

@@ -1,0 +1,38 @@
+//! The function that describes a window frame while a query is planned. It is never evaluated.
+
+use datafusion::arrow::datatypes::DataType as ArrowType;
+use datafusion::common::{Result, plan_err};
+use datafusion::logical_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+
+/// Name of the function. Its arguments are: true for RANGE with an offset, the words after EXCLUDE,
+/// and the offsets of the start and the end. For such a RANGE, the sorted value is added later.
+pub const MARKER: &str = "$frame";
+
+/// Returns the function if this is its name.
+pub fn function(name: &str) -> Option<ScalarUDF> {
+    let marker = || Marker(Signature::variadic_any(Volatility::Immutable));
+    (name == MARKER).then(|| ScalarUDF::new_from_impl(marker()))
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Marker(Signature);
+
+impl ScalarUDFImpl for Marker {
+    fn name(&self) -> &str {
+        MARKER
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.0
+    }
+
+    fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
+        Ok(ArrowType::Boolean)
+    }
+
+    fn invoke_with_args(&self, _args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        plan_err!("not supported: this window frame in this position")
+    }
+}

@@ -45,6 +45,7 @@ mod options;
 mod prepare;
 mod replace;
 mod row_fields;
+mod search_cycle;
 mod select_into;
 mod sequences;
 mod short_forms;

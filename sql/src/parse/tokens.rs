@@ -14,7 +14,9 @@ use types::{Error, ErrorCode, Result};
 use super::dialect::BoundedDialect;
 use super::row_fields::plain_rows;
 use super::unicode;
-use super::{depth, empty_lists, fetch, files, frames, json, lexical, locks, short_forms};
+use super::{
+    depth, empty_lists, fetch, files, frames, json, lexical, locks, search_cycle, short_forms,
+};
 use crate::names::QualifiedName;
 use crate::statement::{Given, param_number};
 
@@ -129,6 +131,7 @@ impl<'a> Tokens<'a> {
         let tokens = frames::plain_bounds(lexical::plain_sets(tokens));
         let tokens = lexical::join_names(short_forms::written_out(tokens));
         let tokens = plain_rows(tokens);
+        let tokens = search_cycle::moved(tokens);
         depth::check(&tokens)?;
         dialect.allow(tokens.len());
         let end = tokens
@@ -585,11 +588,6 @@ impl<'a> Tokens<'a> {
             .strip_prefix("Expected: ")
             .and_then(|rest| rest.rsplit_once(", found: "));
         match parts {
-            Some((_, found))
-                if ["SEARCH", "CYCLE"].contains(&found.to_ascii_uppercase().as_str()) =>
-            {
-                invalid("not supported: SEARCH and CYCLE in WITH RECURSIVE", at)
-            }
             Some((expected, found)) => {
                 let found = (found != "EOF").then_some(found);
                 invalid(&format!("{}: expected {expected}", syntax_error(found)), at)

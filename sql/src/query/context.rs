@@ -33,7 +33,7 @@ use super::functions::average::average;
 use super::functions::percentile::percentile;
 use super::functions::sum::checked_sum;
 use super::functions::variance::variance;
-use super::functions::{self, collected, lenient, session_function};
+use super::functions::{self, collected, lenient, paths, session_function};
 use super::grouped_keys::{self, KeyContext};
 use super::limits::bounded::{self, Budget};
 use super::limits::recursion;
@@ -503,6 +503,9 @@ impl ContextProvider for QueryContext<'_> {
             && let Some(function) = pg_catalog::function(name, catalog)
         {
             self.depends_on_session.store(true, Ordering::Relaxed);
+            return Some(Arc::new(function));
+        }
+        if let Some(function) = paths::function(name) {
             return Some(Arc::new(function));
         }
         if postgres::HIDDEN_ALIASES.contains(&name) {

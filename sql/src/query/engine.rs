@@ -25,6 +25,7 @@ use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::failure::{Phase, failure};
+use super::functions::paths::PathSyntax;
 use super::join_lookups::LookUpJoins;
 use super::limits::disk::QueryDisk;
 use super::limits::memory::QueryMemory;
@@ -252,6 +253,7 @@ fn session_state(mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>) -
         .with_expr_planners(vec![
             Arc::new(checkpoints::PlannerCheckpoint),
 Arc::new(CompositeSyntax),
+            Arc::new(PathSyntax),
             Arc::new(NumericSyntax),
             Arc::new(JsonSyntax),
             Arc::new(IntervalSyntax),

@@ -15,7 +15,8 @@ use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{
     calls, cast_names, copies, distinct_on, empty_lists, group_by, hidden_names, idioms,
     lag_defaults, listed_rows, outer_names, recursive_queries, repeated_columns, result_names,
-    set_functions, sorted_sets, table_names, using, value_lists, whole_rows, with_ties,
+    search_cycle, set_functions, sorted_sets, table_names, using, value_lists, whole_rows,
+    with_ties,
 };
 use crate::work;
 
@@ -77,6 +78,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     tables::check(&bound)?;
     with_queries::check(&bound)?;
     hidden_names::rename(&mut bound);
+    search_cycle::translate(&mut bound, &|term| plan(term, context))?;
     with_ties::translate(&mut bound).map_err(refused)?;
     distinct_on::translate(&mut bound).map_err(refused)?;
     sorted_sets::translate(&mut bound);

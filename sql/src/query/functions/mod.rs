@@ -9,6 +9,7 @@
 //! - [`moments`] contains sums and averages over windows, [`totals`] those of NUMERIC, and
 //!   [`intervals`] all aggregates of intervals.
 //! - [`collected`] contains aggregates that sort their values themselves.
+//! - [`paths`] calculates the columns of SEARCH and CYCLE.
 //! - [`lenient`] lets some of DataFusion's functions accept more types.
 
 pub mod arithmetic;
@@ -20,6 +21,7 @@ mod files;
 pub mod intervals;
 pub mod lenient;
 pub mod moments;
+pub mod paths;
 pub mod percentile;
 mod sequences;
 mod setting;

@@ -37,7 +37,7 @@
 
 mod arguments;
 mod array_calls;
-mod array_functions;
+pub mod array_functions;
 mod array_parts;
 pub mod arrays;
 mod assigned_elements;

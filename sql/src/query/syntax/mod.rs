@@ -26,6 +26,7 @@
 //! - [`distinct_on`] matches DISTINCT ON with ORDER BY, and [`lag_defaults`] lets the default of
 //!   `lag` and `lead` use columns.
 //! - [`frame_markers`] marks window frames that DataFusion does not support.
+//! - [`search_cycle`] implements SEARCH and CYCLE in WITH RECURSIVE.
 //! - [`whole_rows`] finds rows of tables that are used as values, and [`listed_rows`] lists their
 //!   columns where the planner cannot.
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
@@ -63,6 +64,7 @@ pub mod result_names;
 pub mod row_fields;
 pub mod row_limit;
 pub mod row_subqueries;
+pub mod search_cycle;
 pub mod set_functions;
 pub mod sorted_sets;
 pub mod table_names;

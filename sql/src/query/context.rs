@@ -46,6 +46,7 @@ use super::tables::provider::StoredTable;
 use super::tables::stored_rows::{ROW_ID, owner, with_ctid, with_row_ids};
 use super::values::type_names::TypeNames;
 use super::views::{self, PlannedViews};
+use super::windows::marker;
 use super::with_tables::WithTables;
 use crate::catalog::Catalog;
 use crate::names::SYSTEM_NAMESPACE;
@@ -496,7 +497,7 @@ impl ContextProvider for QueryContext<'_> {
             self.depends_on_session.store(true, Ordering::Relaxed);
             return function.ok().map(Arc::new);
         }
-        if let Some(marker) = parameters::marker(name) {
+        if let Some(marker) = parameters::marker(name).or_else(|| marker::function(name)) {
             return Some(Arc::new(marker));
         }
         if let Some(catalog) = self.pg_catalog()

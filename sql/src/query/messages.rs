@@ -37,10 +37,6 @@ const STARTS: &[(&str, &str)] = &[
         "VALUES types cannot be matched; cast the values of each column to one type",
     ),
     (
-        "Aggregate can not be used as a sliding accumulator",
-        "not supported: this aggregate function with a moving window frame",
-    ),
-    (
         "Physical plan does not support logical expression",
         "not supported: a subquery or row in this position",
     ),

@@ -21,6 +21,7 @@ use super::rewrite::{
 };
 use super::syntax::{ctid, params, result_names};
 use super::tables::index_order;
+use super::windows::replace;
 use super::{locked_tables, pg_catalog, pg_typeof, relations};
 use crate::failure::Result;
 use crate::session::{Param, Session};
@@ -145,6 +146,7 @@ impl QueryEngine {
         let plan = windows::limit_results(plan)?;
         let plan = analyzer.execute_and_check(plan, config, |_, _| {})?;
         let plan = pg_typeof::plan(implicit_times::plan(plan)?)?;
+        let plan = replace::plan(plan)?;
         let plan = match is_recursive {
             true => recursion::align_types(plan)?,
             false => plan,

@@ -13,10 +13,10 @@ use super::limits::{expansion, grouping_sets, recursion, repeated_queries, table
 use super::rewrite::{outer_aggregates, outer_rows};
 use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{
-    calls, cast_names, copies, distinct_on, empty_lists, group_by, hidden_names, idioms,
-    lag_defaults, listed_rows, outer_names, recursive_queries, repeated_columns, result_names,
-    search_cycle, set_functions, sorted_sets, table_names, using, value_lists, whole_rows,
-    with_ties,
+    calls, cast_names, copies, distinct_on, empty_lists, frame_markers, group_by, hidden_names,
+    idioms, lag_defaults, listed_rows, outer_names, recursive_queries, repeated_columns,
+    result_names, search_cycle, set_functions, sorted_sets, table_names, using, value_lists,
+    whole_rows, with_ties,
 };
 use crate::work;
 
@@ -82,6 +82,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     with_ties::translate(&mut bound).map_err(refused)?;
     distinct_on::translate(&mut bound).map_err(refused)?;
     sorted_sets::translate(&mut bound);
+    frame_markers::translate(&mut bound).map_err(refused)?;
     lag_defaults::translate(&mut bound).map_err(refused)?;
     group_by::expand(&mut bound).map_err(refused)?;
     grouping_sets::check(&bound)?;

@@ -32,6 +32,12 @@ pub fn limit_results(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(limited.data)
 }
 
+/// Returns an aggregate function without the limits that [`limit_results`] has added.
+pub fn unlimited(function: &Arc<AggregateUDF>) -> Arc<AggregateUDF> {
+    let bounded = function.inner().downcast_ref::<Bounded>();
+    Arc::clone(bounded.map_or(function, |bounded| &bounded.inner))
+}
+
 fn limit_function(expr: Expr) -> Result<Transformed<Expr>> {
     let Expr::WindowFunction(window) = expr else {
         return Ok(Transformed::no(expr));

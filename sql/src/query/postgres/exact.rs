@@ -13,7 +13,7 @@ use datafusion::arrow::datatypes::DataType as ArrowType;
 use types::Result;
 use types::limits::NUMERIC_DIGITS_MAX;
 use types::numeric::Numeric;
-use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
+use types::value::{DataType, Value};
 
 use super::any_types::{AnyFunction, Made};
 use super::by_row::{Arg, Function, Returns};
@@ -131,12 +131,6 @@ pub const FUNCTIONS: &[Function] = &[
         call: width_bucket,
     },
     Function {
-        name: RANGE_KEY,
-        args: &[Arg::Numeric],
-        result: Returns::Always(RANGE_TYPE),
-        call: range_key,
-    },
-    Function {
         name: KEY,
         args: &[Arg::Exact],
         result: Returns::Always(DataType::Bytes),
@@ -148,27 +142,6 @@ pub const FUNCTIONS: &[Function] = &[
 pub const NEGATIVE: &str = "$minus";
 /// The function that returns bytes which sort like a number. Equal numbers have the same bytes.
 pub const KEY: &str = "$numeric_key";
-
-/// The function that converts a NUMERIC to a DECIMAL, for frames such as `RANGE 1 PRECEDING`.
-pub const RANGE_KEY: &str = "$range_key";
-const RANGE_SCALE: u8 = 20;
-const RANGE_TYPE: DataType = DataType::Decimal {
-    precision: DECIMAL_PRECISION_MAX,
-    scale: RANGE_SCALE,
-};
-
-/// Implements [`RANGE_KEY`]. Returns an error instead of rounding a number.
-fn range_key(args: &[Value]) -> Result<Value> {
-    let number = numeric(&args[0])?;
-    let key = cast::cast(args[0].clone(), RANGE_TYPE).ok();
-    let key = key.filter(|_| least_scale(&number) <= i64::from(RANGE_SCALE));
-    key.ok_or_else(|| {
-        failed(format!(
-            "not supported: RANGE with an offset for a NUMERIC that does not fit into \
-             {RANGE_TYPE}; round it or cast it to DOUBLE PRECISION"
-        ))
-    })
-}
 
 const fn choosing(name: &'static str, call: fn(&[Value]) -> Result<Value>) -> AnyFunction {
     AnyFunction {

@@ -71,7 +71,7 @@ pub use decimal_math::{Moments, quotient, root};
 pub use difference::difference;
 pub use dimensions::{NAME as WITH_DIMENSIONS, has_dimensions, with_dimensions};
 pub use errors::external;
-pub use exact::{KEY as NUMERIC_KEY, NEGATIVE as MINUS, RANGE_KEY};
+pub use exact::{KEY as NUMERIC_KEY, NEGATIVE as MINUS};
 pub use floats::checked_float;
 pub use infinite::{MIDNIGHT, finite, midnight};
 pub use int_series::typed as typed_rows;

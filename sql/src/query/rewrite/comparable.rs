@@ -275,11 +275,6 @@ pub fn check_window(mut call: WindowFunction, schema: &DFSchema) -> Result<Windo
     check_filter(call.params.filter.as_deref(), schema)?;
     check_order(call.params.order_by.iter().map(|key| &key.expr), schema)?;
     let name = call.fun.name().to_ascii_uppercase();
-    if matches!(name.as_str(), "LAG" | "LEAD") && call.params.args.get(1).is_some_and(is_cast_null)
-    {
-        // DataFusion would use the offset 1.
-        return not_impl_err!("NULL as the offset of {name}");
-    }
     let ("LAG" | "LEAD", [value, _, default]) = (name.as_str(), call.params.args.as_slice()) else {
         return Ok(call);
     };
@@ -296,13 +291,6 @@ pub fn check_window(mut call: WindowFunction, schema: &DFSchema) -> Result<Windo
     };
     call.params.args[2] = default;
     Ok(call)
-}
-
-fn is_cast_null(expr: &Expr) -> bool {
-    match expr {
-        Expr::Cast(cast) => is_cast_null(&cast.expr),
-        expr => is_null(expr),
-    }
 }
 
 /// Converts DECIMALs to NUMERIC if the numbers have different scales. As a DECIMAL, 0 would become

@@ -3,9 +3,9 @@
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{DFSchema, Result, ScalarValue, plan_err};
-use datafusion::logical_expr::expr::{Cast, WindowFunction};
-use datafusion::logical_expr::{Expr, LogicalPlan, WindowFrameBound, WindowFrameUnits};
+use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::logical_expr::expr::Cast;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use types::value::DataType;
 
 use super::conversion;
@@ -29,8 +29,7 @@ pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
 /// Same as [`plan`], for one expression over the columns of `schema`.
 ///
 /// # Errors
-/// Returns an error for a conversion from a DATETIME to another type, and for a window frame of
-/// days or months, because a day can have 23 or 25 hours.
+/// Returns an error for a conversion from a DATETIME to another type.
 pub fn expr(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     match time_zone::is_utc() {
         true => Ok(expr),
@@ -41,10 +40,6 @@ pub fn expr(expr: Expr, schema: &DFSchema) -> Result<Expr> {
 fn corrected(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.transform_up(|expr| match expr {
         Expr::Cast(cast) => cast_in_zone(cast, schema),
-        Expr::WindowFunction(call) => {
-            check_frame(&call, schema)?;
-            Ok(Transformed::no(Expr::WindowFunction(call)))
-        }
         other => Ok(Transformed::no(other)),
     })
 }
@@ -76,30 +71,4 @@ fn is_time_or_text(of: &ArrowType) -> bool {
             of,
             ArrowType::Timestamp(..) | ArrowType::Date32 | ArrowType::Time64(_)
         )
-}
-
-fn check_frame(call: &WindowFunction, schema: &DFSchema) -> Result<()> {
-    let frame = &call.params.window_frame;
-    let has_days = |bound: &WindowFrameBound| match bound {
-        WindowFrameBound::Preceding(ScalarValue::IntervalMonthDayNano(Some(by)))
-        | WindowFrameBound::Following(ScalarValue::IntervalMonthDayNano(Some(by))) => {
-            by.months != 0 || by.days != 0
-        }
-        _ => false,
-    };
-    let mut order = call.params.order_by.iter();
-    let is_of_instants = order.any(|term| {
-        let of = term.expr.get_type(schema);
-        of.is_ok_and(|of| convert::is_instant(&of))
-    });
-    let is_wrong = frame.units == WindowFrameUnits::Range
-        && is_of_instants
-        && (has_days(&frame.start_bound) || has_days(&frame.end_bound));
-    match is_wrong {
-        true => plan_err!(
-            "not supported: RANGE with days or months, while the time zone is {}; use hours",
-            time_zone::name()
-        ),
-        false => Ok(()),
-    }
 }

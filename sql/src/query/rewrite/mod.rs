@@ -29,8 +29,9 @@
 //!   compares their JSON by value, as it does for DISTINCT and GROUP BY.
 //! - [`multisets`], [`correlated`], [`correlated_rows`], [`expanded_rows`], [`guard`] and
 //!   [`ordering`] change plans that DataFusion would refuse or run incorrectly. [`volatile`] does
-//!   so for functions such as `nextval`. [`outer_aggregates`] and [`window_frames`] refuse queries
-//!   that it would answer incorrectly. [`table_rows`] plans whole rows of tables, and
+//!   so for functions such as `nextval`. [`window_frames`] converts the offsets of frames.
+//!   [`outer_aggregates`] refuses queries that DataFusion would answer incorrectly.
+//!   [`table_rows`] plans whole rows of tables, and
 //!   [`outer_rows`] makes such a row NULL if an outer join found no match. [`correlated_checks`]
 //!   and [`subquery_columns`] prepare the joins of subqueries, and [`grouping_id`] lets windows
 //!   follow calls of `grouping`.
@@ -245,8 +246,7 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
             for key in &mut params.order_by {
                 key.expr = operands::without_negative_zero(std::mem::take(&mut key.expr), schema);
             }
-            window_frames::typed(&mut params.window_frame, &params.order_by, schema)?;
-            numerics::convert_range(&params.window_frame, &mut params.order_by, schema)?;
+            window_frames::typed(&mut params.partition_by, &params.order_by, schema)?;
             numerics::convert_aggregated(call.fun.name(), &mut call.params.args, schema);
             if let WindowFunctionDefinition::AggregateUDF(function) = call.fun {
                 let function = lenient::strict_aggregate(function);

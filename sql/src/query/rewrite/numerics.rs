@@ -9,13 +9,11 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, plan_err};
 use datafusion::logical_expr::expr::{
-    AggregateFunction, AggregateFunctionParams, Cast, ScalarFunction, Sort,
+    AggregateFunction, AggregateFunctionParams, Cast, ScalarFunction,
 };
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
-use datafusion::logical_expr::{
-    BinaryExpr, Expr, Operator, ScalarUDF, WindowFrame, WindowFrameBound, WindowFrameUnits,
-};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
@@ -26,7 +24,7 @@ use super::operators;
 use crate::query::expr_types::ExprTypes;
 use crate::query::functions::lenient::OF_PAIRS;
 use crate::query::functions::totals;
-use crate::query::postgres::{MINUS, NUMERIC_KEY, RANGE_KEY, SERIES, type_name};
+use crate::query::postgres::{MINUS, NUMERIC_KEY, SERIES, type_name};
 use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
 use crate::query::syntax::whole_rows::ROW_OF;
 use crate::query::values::interval::is_interval;
@@ -269,24 +267,6 @@ pub fn convert_aggregated(name: &str, args: &mut [Expr], schema: &DFSchema) {
             *arg = to_double(std::mem::take(arg));
         }
     }
-}
-
-/// Converts the NUMERIC by which a window is sorted to a DECIMAL if the frame is one such as
-/// `RANGE 1 PRECEDING`, because DataFusion must then calculate with the values.
-///
-/// # Errors
-/// Never, because there is a function that converts them.
-pub fn convert_range(frame: &WindowFrame, order: &mut [Sort], schema: &DFSchema) -> Result<()> {
-    let has_offset =
-        |bound: &WindowFrameBound| !bound.is_unbounded() && *bound != WindowFrameBound::CurrentRow;
-    if let [by] = order
-        && frame.units == WindowFrameUnits::Range
-        && (has_offset(&frame.start_bound) || has_offset(&frame.end_bound))
-        && is_numeric(&by.expr, schema)
-    {
-        by.expr = call(RANGE_KEY, vec![std::mem::take(&mut by.expr)])?;
-    }
-    Ok(())
 }
 
 /// Replaces SUM(DISTINCT …) or AVG(DISTINCT …) of NUMERICs or intervals with our own aggregate,

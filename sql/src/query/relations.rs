@@ -14,9 +14,9 @@ use super::rewrite::{outer_aggregates, outer_rows};
 use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{
     calls, cast_names, copies, distinct_on, empty_lists, frame_markers, group_by, hidden_names,
-    idioms, lag_defaults, listed_rows, outer_names, recursive_queries, repeated_columns,
-    result_names, search_cycle, set_functions, sorted_sets, table_names, using, value_lists,
-    whole_rows, with_ties,
+    hypothetical, idioms, lag_defaults, listed_rows, outer_names, recursive_queries,
+    repeated_columns, result_names, search_cycle, set_functions, sorted_sets, table_names, using,
+    value_lists, whole_rows, with_ties,
 };
 use crate::work;
 
@@ -83,6 +83,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     distinct_on::translate(&mut bound).map_err(refused)?;
     sorted_sets::translate(&mut bound);
     frame_markers::translate(&mut bound).map_err(refused)?;
+    hypothetical::translate(&mut bound).map_err(refused)?;
     lag_defaults::translate(&mut bound).map_err(refused)?;
     group_by::expand(&mut bound).map_err(refused)?;
     grouping_sets::check(&bound)?;

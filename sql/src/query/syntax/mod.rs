@@ -27,6 +27,7 @@
 //!   `lag` and `lead` use columns.
 //! - [`frame_markers`] marks window frames that DataFusion does not support.
 //! - [`search_cycle`] implements SEARCH and CYCLE in WITH RECURSIVE.
+//! - [`hypothetical`] implements `rank(…) WITHIN GROUP` and similar aggregates.
 //! - [`whole_rows`] finds rows of tables that are used as values, and [`listed_rows`] lists their
 //!   columns where the planner cannot.
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
@@ -46,6 +47,7 @@ pub mod empty_tables;
 pub mod frame_markers;
 pub mod group_by;
 pub mod hidden_names;
+pub mod hypothetical;
 pub mod idioms;
 pub mod lag_defaults;
 pub mod list_aggregates;

@@ -31,6 +31,7 @@ mod fetch;
 mod files;
 mod frames;
 mod grants;
+mod group_by;
 mod indexes;
 mod insert_targets;
 mod json;

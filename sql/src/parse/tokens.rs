@@ -15,7 +15,8 @@ use super::dialect::BoundedDialect;
 use super::row_fields::plain_rows;
 use super::unicode;
 use super::{
-    depth, empty_lists, fetch, files, frames, json, lexical, locks, search_cycle, short_forms,
+    depth, empty_lists, fetch, files, frames, group_by, json, lexical, locks, search_cycle,
+    short_forms,
 };
 use crate::names::QualifiedName;
 use crate::statement::{Given, param_number};
@@ -131,7 +132,7 @@ impl<'a> Tokens<'a> {
         let tokens = frames::plain_bounds(lexical::plain_sets(tokens));
         let tokens = lexical::join_names(short_forms::written_out(tokens));
         let tokens = plain_rows(tokens);
-        let tokens = search_cycle::moved(tokens);
+        let tokens = group_by::without_quantifiers(search_cycle::moved(tokens));
         depth::check(&tokens)?;
         dialect.allow(tokens.len());
         let end = tokens

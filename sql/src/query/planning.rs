@@ -142,7 +142,8 @@ impl QueryEngine {
         let config = self.state.config_options();
         let planner = self.expr_planner(session);
         let compile = |domain: &Domain| planner.constraints(domain);
-        let plan = json_groups::plan(rewrite::plan(plan, session.now, &compile)?)?;
+        let plan = rewrite::plan(plan, session.now, &compile)?;
+        let plan = json_groups::plan(grouping_id::match_arguments(plan)?)?;
         let plan = windows::limit_results(plan)?;
         let plan = analyzer.execute_and_check(plan, config, |_, _| {})?;
         let plan = pg_typeof::plan(implicit_times::plan(plan)?)?;

@@ -74,7 +74,7 @@ impl Visitor for Search {
             return ControlFlow::Break(message);
         }
         if sets > 1 && has_two_names(items, &select.projection) {
-            let message = "GROUP BY with grouping sets has two names for the same expression; \
+            let message = "not supported: two names for the same expression in grouping sets; \
                            calculate one of them in a subquery";
             return ControlFlow::Break(message.to_owned());
         }

@@ -4,6 +4,8 @@
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder};
 
 use crate::visitors::transform_plan;
@@ -21,6 +23,42 @@ pub fn hide(plan: LogicalPlan) -> Result<LogicalPlan> {
         }
         LogicalPlan::Window(_) if has_id(&node) => node.recompute_schema().map(Transformed::yes),
         _ => Ok(Transformed::no(node)),
+    })
+    .data()
+}
+
+/// Gives the arguments of `grouping` the aliases that rewrites have given to the same expressions
+/// in GROUP BY. DataFusion requires them to be equal.
+pub fn match_arguments(plan: LogicalPlan) -> Result<LogicalPlan> {
+    transform_plan(plan, |node| {
+        let LogicalPlan::Aggregate(mut grouped) = node else {
+            return Ok(Transformed::no(node));
+        };
+        let names = NamePreserver::new_for_projection();
+        let mut is_changed = false;
+        for call in grouped
+            .aggr_expr
+            .iter_mut()
+            .filter(|call| is_grouping(call))
+        {
+            let groups = grouping_set_to_exprlist(&grouped.group_expr)?;
+            let name = names.save(call);
+            let mut plain = call.clone().unalias_nested().data;
+            if let Expr::AggregateFunction(function) = &mut plain {
+                for arg in &mut function.params.args {
+                    let is_same = |group: &&&Expr| Expr::clone(group).unalias_nested().data == *arg;
+                    if let Some(group) = groups.iter().find(is_same) {
+                        *arg = Expr::clone(group);
+                    }
+                }
+            }
+            *call = name.restore(plain);
+            is_changed = true;
+        }
+        Ok(Transformed::new_transformed(
+            LogicalPlan::Aggregate(grouped),
+            is_changed,
+        ))
     })
     .data()
 }

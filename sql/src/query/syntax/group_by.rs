@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{
 use types::{Error, ErrorCode, Result};
 
 use super::copies::{Copies, count_copied};
+use super::distinct_sets;
 use crate::names;
 use crate::query::limits::grouping_sets::CUBE_MAX;
 use crate::visitors::visit_mut;
@@ -21,7 +22,8 @@ use crate::visitors::visit_mut;
 /// # Errors
 /// `SQL_EXECUTION_ERROR` if there would be too many.
 pub fn expand(query: &mut Query) -> Result<()> {
-    translate(query, |items, _, copies| {
+    translate(query, |items, shown, copies| {
+        let is_distinct = distinct_sets::take_marker(items);
         // In `GROUP BY (a, b)`, the parentheses have no meaning, and `()` is one group of all rows.
         if items.iter().any(|item| matches!(item, Expr::Tuple(_))) {
             *items = columns(items);
@@ -31,6 +33,15 @@ pub fn expand(query: &mut Query) -> Result<()> {
         }
         for item in items.iter_mut().filter(|item| is_complex(item)) {
             *item = Expr::GroupingSets(sets(item, copies)?);
+        }
+        if is_distinct {
+            let all = items.iter().map(|item| sets(item, copies));
+            let all = all.collect::<Result<Vec<_>>>()?;
+            if all.iter().any(|sets| sets.len() > 1) {
+                *items = vec![Expr::GroupingSets(distinct_sets::combined(
+                    &all, shown, copies,
+                )?)];
+            }
         }
         Ok(())
     })

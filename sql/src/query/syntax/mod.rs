@@ -28,6 +28,7 @@
 //! - [`frame_markers`] marks window frames that DataFusion does not support.
 //! - [`search_cycle`] implements SEARCH and CYCLE in WITH RECURSIVE.
 //! - [`hypothetical`] implements `rank(…) WITHIN GROUP` and similar aggregates.
+//! - [`distinct_sets`] implements GROUP BY DISTINCT.
 //! - [`whole_rows`] finds rows of tables that are used as values, and [`listed_rows`] lists their
 //!   columns where the planner cannot.
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
@@ -42,6 +43,7 @@ pub mod catalog_queries;
 pub mod copies;
 pub mod ctid;
 pub mod distinct_on;
+pub mod distinct_sets;
 pub mod empty_lists;
 pub mod empty_tables;
 pub mod frame_markers;

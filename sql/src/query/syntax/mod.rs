@@ -29,6 +29,7 @@
 //! - [`search_cycle`] implements SEARCH and CYCLE in WITH RECURSIVE.
 //! - [`hypothetical`] implements `rank(…) WITHIN GROUP` and similar aggregates.
 //! - [`distinct_sets`] implements GROUP BY DISTINCT.
+//! - [`having`] implements HAVING without aggregates.
 //! - [`whole_rows`] finds rows of tables that are used as values, and [`listed_rows`] lists their
 //!   columns where the planner cannot.
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
@@ -48,6 +49,7 @@ pub mod empty_lists;
 pub mod empty_tables;
 pub mod frame_markers;
 pub mod group_by;
+pub mod having;
 pub mod hidden_names;
 pub mod hypothetical;
 pub mod idioms;

@@ -17,7 +17,7 @@ use super::limits::{expansion, recursion, results, tables, windows};
 use super::rewrite::correlated::{self, Subqueries};
 use super::rewrite::{
     self, expanded_rows, grouping_id, guard, implicit_times, json_groups, lateral_functions,
-    multisets, records, subquery_columns, volatile,
+    multisets, records, row_counts, subquery_columns, volatile,
 };
 use super::syntax::{ctid, params, result_names};
 use super::tables::index_order;
@@ -135,7 +135,7 @@ impl QueryEngine {
         };
         let plan = expanded_rows::plan(lateral_functions::plan(multisets::plan(plan)?)?)?;
         let plan = subquery_columns::plan(grouping_id::hide(plan)?)?;
-        let plan = correlated::plan(plan, subqueries)?;
+        let plan = row_counts::plan(correlated::plan(plan, subqueries)?)?;
         // The analyzer determines the final types of columns, because those of a UNION or CASE
         // depend on all branches. So `pg_typeof` is evaluated last.
         let analyzer = self.state.analyzer();

@@ -11,7 +11,7 @@ use datafusion::logical_expr::expr::{
     Exists, InSubquery, SetComparison, Sort as SortExpr, WindowFunction,
 };
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::logical_plan::{Distinct, DistinctOn, FetchType, SkipType};
+use datafusion::logical_expr::logical_plan::{Distinct, DistinctOn};
 use datafusion::logical_expr::{
     Aggregate, Expr, ExprFunctionExt, Join, JoinConstraint, JoinType, Limit, LogicalPlan,
     LogicalPlanBuilder, MaterializedCtePlan, Operator, Projection, Sort, Window, binary_expr, lit,
@@ -23,6 +23,7 @@ use super::interval_keys::is_interval;
 use super::json_syntax::is_json;
 use super::kept_types::as_field;
 use super::numerics::is_numeric;
+use super::row_counts;
 use crate::query::expr_types::ExprTypes;
 use crate::query::values::{convert, lists};
 use crate::visitors::transform_expressions;
@@ -336,11 +337,6 @@ impl OuterKeys {
             LogicalPlan::Sort(sort) => (&sort.expr, &sort.input),
             input => (&[], input),
         };
-        let (SkipType::Literal(skip), FetchType::Literal(fetch)) =
-            (limit.get_skip_type()?, limit.get_fetch_type()?)
-        else {
-            return self.unsupported(&LogicalPlan::Limit(limit.clone()));
-        };
         let order = self.order(order)?;
         let number = row_number().partition_by(self.keys());
         let number = match order.is_empty() {
@@ -348,13 +344,8 @@ impl OuterKeys {
             false => number.order_by(order).build()?,
         };
         let name = format!("?number {}", self.names[0]);
-        let at = || Expr::from(Column::from_name(&name));
-        let skip = u64::try_from(skip).unwrap_or(u64::MAX);
-        let mut condition = at().gt(lit(skip));
-        if let Some(fetch) = fetch {
-            let last = skip.saturating_add(u64::try_from(fetch).unwrap_or(u64::MAX));
-            condition = condition.and(at().lt_eq(lit(last)));
-        }
+        let condition = row_counts::is_returned(Column::from_name(&name).into(), limit)?;
+        let condition = self.replace_outer(condition)?;
         let columns = input.schema().columns().into_iter().map(Expr::from);
         let numbered = LogicalPlanBuilder::from(self.rows(input)?)
             .window([number.alias(&name)])?

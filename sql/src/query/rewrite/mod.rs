@@ -35,6 +35,7 @@
 //!   [`outer_rows`] makes such a row NULL if an outer join found no match. [`correlated_checks`]
 //!   and [`subquery_columns`] prepare the joins of subqueries, and [`grouping_id`] lets windows
 //!   follow calls of `grouping`.
+//! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
 
 mod arguments;
 mod array_calls;
@@ -81,6 +82,7 @@ pub mod parameters;
 pub mod records;
 pub mod relative_times;
 mod result_types;
+pub mod row_counts;
 mod rows;
 mod set_operations;
 pub mod subquery_columns;

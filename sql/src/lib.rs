@@ -12,6 +12,7 @@ pub mod answer;
 mod array_names;
 pub mod audit;
 pub mod catalog;
+mod dependencies;
 mod erased;
 mod expiry;
 pub mod failure;

@@ -3,7 +3,7 @@
 //! As in PostgreSQL, the parts of the clause and the statement after it read the same state, and
 //! see each other's changes only through the rows of RETURNING. Each part that changes rows runs
 //! exactly once, even if nothing reads its rows. PostgreSQL does not define the order of the parts.
-//! Duet runs them in the order of the text.
+//! Duet runs them in the order of the text, but each after those that it reads.
 //!
 //! All changes are one plan. After each part, keys must be unique, as between the statements of a
 //! transaction. Foreign keys only have to be valid at the end.
@@ -23,7 +23,7 @@ use crate::answer::Answer;
 use crate::failure::Result;
 use crate::query::{WithTables, params};
 use crate::statement::{Statement, WithPart, WithStatement};
-use crate::work;
+use crate::{dependencies, work};
 
 pub(super) async fn plan(context: &Context<'_>, with: &WithStatement) -> Result<Plan> {
     work::long()?;
@@ -114,22 +114,31 @@ pub(super) fn steps(with: &WithStatement) -> types::Result<Vec<(&WithPart, Step<
     let positions = with.parts.iter().enumerate();
     let positions = positions.map(|(at, part)| (part.name.as_str(), at));
     let positions: BTreeMap<&str, usize> = positions.collect();
-    // The number of later statements that use each part.
+    // The number of other statements that use each part.
     let mut uses = vec![0; with.parts.len()];
     for (at, names) in used.iter().enumerate() {
         let parts = names.iter().filter_map(|name| positions.get(name.as_str()));
-        for part in parts.filter(|part| **part < at) {
+        for part in parts.filter(|part| **part < at || (with.is_recursive && **part > at)) {
             uses[*part] += 1;
         }
     }
     let mut steps = Vec::with_capacity(with.parts.len());
-    for (at, part) in with.parts.iter().enumerate() {
+    let names: Vec<String> = with.parts.iter().map(|part| part.name.clone()).collect();
+    let order = match with.is_recursive {
+        true => dependencies::sorted(&names, &used)?,
+        false => (0..names.len()).collect(),
+    };
+    for at in order {
+        let part = &with.parts[at];
         // Without RECURSIVE, a part cannot read later parts. The name of a later part then refers
         // to a table.
         let is_later = |name: &&String| positions.get(name.as_str()).is_some_and(|of| *of > at);
-        let later = used[at].iter().find(is_later);
+        let later = used[at]
+            .iter()
+            .find(is_later)
+            .filter(|_| !with.is_recursive);
         if with.is_recursive {
-            check_recursive(part, &used[at], later)?;
+            check_recursive(part, &used[at])?;
         }
         let step = match &part.statement {
             Statement::SelectNext(query) => {
@@ -150,24 +159,13 @@ pub(super) fn steps(with: &WithStatement) -> types::Result<Vec<(&WithPart, Step<
     Ok(steps)
 }
 
-/// Checks the names that a part of WITH RECURSIVE uses. `later` is the name of a later part, if
-/// this part uses one.
-fn check_recursive(
-    part: &WithPart,
-    used: &BTreeSet<String>,
-    later: Option<&String>,
-) -> types::Result<()> {
+/// Checks that a part of WITH RECURSIVE uses itself only if it is a query.
+fn check_recursive(part: &WithPart, used: &BTreeSet<String>) -> types::Result<()> {
     let name = &part.name;
-    let is_query = matches!(part.statement, Statement::SelectNext(_));
-    let message = match later {
-        Some(later) => {
-            format!("not supported: WITH query \"{name}\" uses \"{later}\", which comes after it")
-        }
-        None if !is_query && used.contains(name) => {
-            format!("recursive query \"{name}\" must not contain data-modifying statements")
-        }
-        None => return Ok(()),
-    };
+    if matches!(part.statement, Statement::SelectNext(_)) || !used.contains(name) {
+        return Ok(());
+    }
+    let message = format!("recursive query \"{name}\" must not contain data-modifying statements");
     Err(Error::new(ErrorCode::InvalidSql, message))
 }
 

@@ -76,8 +76,9 @@ fn refused(error: types::Error) -> DataFusionError {
 /// Does the same as [`plan`], after [`listed_rows`] has rewritten the query.
 fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
     tables::check(&bound)?;
-    with_queries::check(&bound)?;
     hidden_names::rename(&mut bound);
+    recursive_queries::sort(&mut bound).map_err(refused)?;
+    with_queries::check(&bound)?;
     search_cycle::translate(&mut bound, &|term| plan(term, context))?;
     with_ties::translate(&mut bound).map_err(refused)?;
     distinct_on::translate(&mut bound).map_err(refused)?;

@@ -1,6 +1,7 @@
 //! Refuses the recursive queries that PostgreSQL refuses. Many of them would never end: DataFusion
 //! ignores the LIMIT of `WITH RECURSIVE x AS (SELECT 1 UNION ALL SELECT … FROM x LIMIT 10)`.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
@@ -10,8 +11,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 use types::{Error, ErrorCode, Result};
 
-use crate::names;
 use crate::visitors::{visit, visit_mut};
+use crate::{dependencies, names};
 
 /// Checks all queries in WITH RECURSIVE. It also rewrites those that do not refer to themselves,
 /// because DataFusion would ignore their ORDER BY and LIMIT too.
@@ -22,6 +23,63 @@ pub fn check(query: &mut Query) -> Result<()> {
     match visit_mut(query, &mut Checker) {
         ControlFlow::Continue(()) => Ok(()),
         ControlFlow::Break(error) => Err(*error),
+    }
+}
+
+/// Moves each query of WITH RECURSIVE after those that it uses, as DataFusion requires. Inner WITH
+/// queries must not have the names of outer ones.
+///
+/// # Errors
+/// `INVALID_SQL` if queries use each other.
+pub fn sort(query: &mut Query) -> Result<()> {
+    visit_mut(query, &mut Sorter)
+        .break_value()
+        .map_or(Ok(()), Err)
+}
+
+struct Sorter;
+
+impl VisitorMut for Sorter {
+    type Break = Error;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
+        let Some(with) = query.with.as_mut().filter(|with| with.recursive) else {
+            return ControlFlow::Continue(());
+        };
+        let (mut names, mut used) = (Vec::new(), Vec::new());
+        for table in &with.cte_tables {
+            let mut tables = Tables::default();
+            let ControlFlow::Continue(()) = visit(&table.query, &mut tables);
+            names.push(names::fold(&table.alias.name));
+            used.push(tables.0);
+        }
+        let order = match dependencies::sorted(&names, &used) {
+            Ok(order) => order,
+            Err(error) => return ControlFlow::Break(error),
+        };
+        let mut tables: Vec<_> = with.cte_tables.drain(..).map(Some).collect();
+        with.cte_tables
+            .extend(order.into_iter().filter_map(|at| tables[at].take()));
+        ControlFlow::Continue(())
+    }
+}
+
+/// Collects the names of tables that have no namespace.
+#[derive(Default)]
+struct Tables(BTreeSet<String>);
+
+impl Visitor for Tables {
+    type Break = Infallible;
+
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Infallible> {
+        if let TableFactor::Table {
+            name, args: None, ..
+        } = factor
+            && let [part] = name.0.as_slice()
+        {
+            self.0.extend(part.as_ident().map(names::fold));
+        }
+        ControlFlow::Continue(())
     }
 }
 
@@ -75,6 +133,10 @@ fn check_one(name: &str, query: &mut Query) -> Result<()> {
         )));
     }
     match ignored_part(query) {
+        Some("WITH") => Err(refused(
+            "not supported: WITH before both terms of a recursive query; use the outer WITH"
+                .to_owned(),
+        )),
         Some(part) => Err(refused(format!(
             "{part} in a recursive query is not implemented"
         ))),

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use datafusion::sql::sqlparser::ast::Expr;
 use storage::keys::{Kind, catalog as keys, rows as row_keys};
+use types::command::Expectation;
 use types::ids::{ColumnId, IndexId, JobId, TableId};
 use types::job::JobWork;
 use types::limits::{INDEXES_MAX, ROWS_AT_ONCE_MAX};
-use types::schema::{INDEXED_EXPRESSION, Index, Indexed, KeyOrder, Table};
+use types::schema::{ForeignKey, INDEXED_EXPRESSION, Index, Indexed, KeyOrder, Table};
 use types::value::DataType;
 use types::{Error, ErrorCode};
 
@@ -55,7 +56,10 @@ fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
         None => new_name(context, &found.record, create)?,
     };
     let name_key = keys::index_name(found.record.namespace_id, &name);
-    let stored = context.snapshot().get(&name_key)?;
+    let mut table = Table::clone(&found.record);
+    let mut draft = Draft::default();
+    let is_reused = rename_hidden(context, &mut draft, &mut table, &name)?;
+    let stored = context.snapshot().get(&name_key)?.filter(|_| !is_reused);
     if stored.is_some() || (found.record.has_primary_key() && found.record.key_name() == name) {
         let message = format!("relation \"{name}\" already exists");
         if create.if_not_exists {
@@ -67,16 +71,39 @@ fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
         }
         return Err(failed(message).into());
     }
-    let mut table = Table::clone(&found.record);
-    let mut draft = Draft::default();
     draft.expect_unchanged(&found);
     add_standalone(context, &mut draft, &mut table, (&name, create))?;
     draft.require_support(&table);
     type_users::register(context, &mut draft, &table)?;
     draft.put(found.key, json(&table));
     audit(context, &mut draft, "CREATE INDEX", (&table, &name));
-    let answer = Answer::done(format!("Index {name} created"));
-    Ok(draft.into_plan(answer)?)
+    let mut plan = draft.into_plan(Answer::done(format!("Index {name} created")))?;
+    if is_reused {
+        // The name is not free, but it belongs to the table, which is expected to be unchanged.
+        let is_free = Expectation::absent(name_key);
+        plan.expectations.retain(|other| *other != is_free);
+    }
+    Ok(plan)
+}
+
+/// Renames the hidden index of a foreign key if it has this name, which is free in PostgreSQL.
+/// Returns true if there is such an index. The caller must then overwrite the key of the name.
+fn rename_hidden(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &mut Table,
+    name: &str,
+) -> Result<bool> {
+    let is_meant = |key: &ForeignKey| key.name == name;
+    let is_hidden = |index: &Index| index.name == name && is_internal_index(table, index);
+    let at = table.indexes.iter().position(is_hidden);
+    let Some(at) = at.filter(|_| table.foreign_keys.iter().any(is_meant)) else {
+        return Ok(false);
+    };
+    let free = free_index_name(context, table, |number| format!("{name}{}", number + 1))?;
+    table.indexes[at].name = free;
+    put_name(draft, table, &table.indexes[at]);
+    Ok(true)
 }
 
 /// Returns the name that PostgreSQL would choose for an index.

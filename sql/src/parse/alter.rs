@@ -20,7 +20,11 @@ pub(super) fn alter_table(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if let Some(change) = owner(tokens, OwnedKind::Relation, (&table, if_exists))? {
         return Ok(change);
     }
-    let changes = if tokens.take_words(&["RENAME"]) {
+    let mut kind = RelationKind::Table;
+    let changes = if let Some(change) = no_effect::view_options(tokens)? {
+        kind = RelationKind::View;
+        vec![change]
+    } else if tokens.take_words(&["RENAME"]) {
         vec![rename(tokens)?]
     } else if let Some(change) = set_namespace(tokens)? {
         vec![change]
@@ -29,7 +33,7 @@ pub(super) fn alter_table(tokens: &mut Tokens<'_>) -> Result<Statement> {
     };
     Ok(Statement::AlterTable(Box::new(AlterTable {
         table,
-        kind: RelationKind::Table,
+        kind,
         if_exists,
         changes,
     })))

@@ -13,8 +13,7 @@ use super::tokens::Tokens;
 use super::tuning::index_change;
 use crate::names::{fold, has_no_effect};
 use crate::statement::{
-    ConflictTarget, CreateIndex, IndexKey, IndexedValue, NamedObject, NoEffect, RenameIndex,
-    Statement,
+    ConflictTarget, CreateIndex, IndexKey, IndexedValue, NoEffect, RenameIndex, Statement,
 };
 
 /// PostgreSQL's operator classes for sorting texts by their bytes. They have no effect, because all
@@ -168,10 +167,10 @@ pub(super) fn conflict_target(tokens: &mut Tokens<'_>) -> Result<Option<Conflict
 pub(super) fn alter_index(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let if_exists = if_exists(tokens)?;
     let name = tokens.qualified_name("an index")?;
-    if index_change(tokens)? {
+    if let Some(object) = index_change(tokens, &name)? {
         return Ok(Statement::NoEffect(NoEffect {
             kind: "ALTER INDEX",
-            objects: Vec::from_iter((!if_exists).then_some(NamedObject::Index(name))),
+            objects: Vec::from_iter((!if_exists).then_some(object)),
             message: "options of indexes are not stored, skipping".to_owned(),
         }));
     }

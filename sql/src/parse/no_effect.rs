@@ -211,6 +211,21 @@ pub(super) fn drop_unknown(tokens: &mut Tokens<'_>) -> Option<Statement> {
     }))
 }
 
+/// Parses `SET (security_barrier …)` or its RESET in ALTER TABLE, if it is next. Only views have
+/// this option.
+pub(super) fn view_options(tokens: &mut Tokens<'_>) -> Result<Option<TableChange>> {
+    const OPTION: &str = "security_barrier";
+    let is_option = |token: Token| match token {
+        Token::Word(word) => word.value.eq_ignore_ascii_case(OPTION),
+        _ => false,
+    };
+    let is_next = tokens.rest().nth(2).is_some_and(is_option) && parameters(tokens, &[OPTION])?;
+    Ok(is_next.then_some(TableChange::NoEffect {
+        what: "SET options",
+        part: None,
+    }))
+}
+
 /// Parses a change of ALTER TABLE that has no effect, if it is next.
 pub(super) fn table_change(tokens: &mut Tokens<'_>) -> Result<Option<TableChange>> {
     const PLAIN: [&str; 10] = [

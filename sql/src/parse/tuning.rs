@@ -10,7 +10,7 @@ use types::Result;
 use super::clauses::{drop_relations, if_exists, if_not_exists};
 use super::options::OF_INDEXES;
 use super::tokens::{Tokens, invalid};
-use crate::names::fold;
+use crate::names::{QualifiedName, fold};
 use crate::statement::{NamedObject, NoEffect, Statement};
 use crate::visitors::visit_expressions;
 
@@ -114,15 +114,20 @@ pub(super) fn parameters(tokens: &mut Tokens<'_>, known: &[&str]) -> Result<bool
     Ok(true)
 }
 
-/// Takes a change of ALTER INDEX that has no effect, if it is next.
-pub(super) fn index_change(tokens: &mut Tokens<'_>) -> Result<bool> {
+/// Takes a change of ALTER INDEX that has no effect, if it is next. Returns the object that must
+/// exist.
+pub(super) fn index_change(
+    tokens: &mut Tokens<'_>,
+    index: &QualifiedName,
+) -> Result<Option<NamedObject>> {
     if !tokens.take_words(&["ALTER"]) {
-        return parameters(tokens, &OF_INDEXES);
+        let is_next = parameters(tokens, &OF_INDEXES)?;
+        return Ok(is_next.then(|| NamedObject::Index(index.clone())));
     }
     let _optional = tokens.take_words(&["COLUMN"]);
-    let _position: std::num::NonZeroU16 = tokens.number("the number of a column")?;
+    let number = tokens.number("the number of a column")?;
     match statistics_target(tokens)? {
-        true => Ok(true),
+        true => Ok(Some(NamedObject::IndexExpression(index.clone(), number))),
         false => Err(tokens.expected("SET STATISTICS")),
     }
 }

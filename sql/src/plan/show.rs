@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use types::cell::to_text;
 use types::grant::Privilege;
-use types::schema::Table;
+use types::schema::{INDEXED_EXPRESSION, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
@@ -73,6 +73,15 @@ fn check_exists(context: &Context<'_>, object: &NamedObject) -> Result<()> {
         NamedObject::Index(name) => {
             let table = indexes::table_of(context, name)?;
             table.is_none().then(|| not_found("relation", name))
+        }
+        NamedObject::IndexExpression(name, number) => {
+            let table = indexes::table_of(context, name)?;
+            let table = visible(context, &table.ok_or_else(|| not_found("relation", name))?)?;
+            let index = table.indexes.iter().find(|index| index.name == name.name);
+            let value = index.and_then(|index| index.columns.get(number.checked_sub(1)?));
+            let message =
+                format!("column number {number} of index \"{name}\" is not an expression");
+            (value != Some(&INDEXED_EXPRESSION)).then(|| failed(message))
         }
         NamedObject::Sequence(name) => match column_sequences::find(context, name)? {
             Some(_) => None,

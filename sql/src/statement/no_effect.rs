@@ -29,6 +29,8 @@ pub enum NamedObject {
     },
     /// An index.
     Index(QualifiedName),
+    /// An expression in an index, with its position among the indexed values, from 1.
+    IndexExpression(QualifiedName, usize),
     /// A sequence.
     Sequence(QualifiedName),
     /// An object of another kind.

@@ -5,6 +5,7 @@
 
 mod any_types;
 mod arrays;
+mod booleans;
 mod by_row;
 mod bytes;
 mod date_bin;
@@ -89,12 +90,13 @@ pub use shown_text::shown_text;
 const VARIADIC: &str = "$variadic_";
 
 /// All overloads of all functions.
-const FUNCTIONS: [&[Function]; 22] = [
+const FUNCTIONS: [&[Function]; 23] = [
     // These come before the functions of DOUBLE, which accept DECIMALs too.
     powers::FUNCTIONS,
     math::FUNCTIONS,
     degrees::FUNCTIONS,
     send::FUNCTIONS,
+    booleans::FUNCTIONS,
     numeric::FUNCTIONS,
     exact::FUNCTIONS,
     text::FUNCTIONS,

@@ -79,7 +79,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     hidden_names::rename(&mut bound);
     recursive_queries::sort(&mut bound).map_err(refused)?;
     with_queries::check(&bound)?;
-    search_cycle::translate(&mut bound, &|term| plan(term, context))?;
+    search_cycle::translate(&mut bound, &|term| plan_listed(term, context))?;
     with_ties::translate(&mut bound).map_err(refused)?;
     distinct_on::translate(&mut bound).map_err(refused)?;
     sorted_sets::translate(&mut bound);

@@ -1,5 +1,5 @@
-//! Functions for the columns that SEARCH and CYCLE add to a recursive query, and `row = ANY (rows)`,
-//! which finds a row in such a path.
+//! Functions for the columns that SEARCH and CYCLE add to a recursive query, and
+//! `row = ANY (rows)`, which finds a row in such a path.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use datafusion::logical_expr::{
 use types::value::DataType;
 
 use crate::query::expr_types::ExprTypes;
-use crate::query::postgres::external;
+use crate::query::postgres::{external, is_record};
 use crate::query::rewrite::array_functions::key;
 use crate::query::values::{convert, lists};
 use crate::work;
@@ -56,7 +56,10 @@ impl ExprPlanner for PathSyntax {
         call: RawScalarExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawScalarExpr>> {
-        let has_rows = |array: &Expr| matches!(array.get_type(schema), Ok(ArrowType::List(item)) if matches!(item.data_type(), ArrowType::Struct(_)));
+        let has_rows = |array: &Expr| {
+            let of = array.get_type(schema);
+            of.is_ok_and(|of| matches!(of, ArrowType::List(_)) && is_record(&of))
+        };
         let is_in = |args: &[Expr]| typed(IN_ROWS, ArrowType::Boolean).call(args[1..].to_vec());
         let planned = match (call.func.name(), call.args.as_slice()) {
             ("$any", args @ [op, _, rows]) if *op == lit("=") && has_rows(rows) => is_in(args),

@@ -218,6 +218,11 @@ fn rewrite(with: &mut With, at: usize, plan: Plan<'_>) -> Result<()> {
     else {
         return plan_err!("WITH query is not recursive");
     };
+    if matches!(**left, SetExpr::SetOperation { .. }) {
+        return plan_err!(
+            "with a SEARCH or CYCLE clause, the left side of the UNION must be a SELECT"
+        );
+    }
     let added = clauses.added();
     let all = [columns.as_slice(), &added].concat();
     pass_on(select_of(right)?, &fold(&alias.name), &columns, &added)?;

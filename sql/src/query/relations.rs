@@ -14,7 +14,7 @@ use super::rewrite::{outer_aggregates, outer_rows};
 use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{
     calls, cast_names, copies, distinct_on, empty_lists, frame_markers, group_by, having,
-    hidden_names, hypothetical, idioms, lag_defaults, listed_rows, outer_names, recursive_queries,
+    hidden_names, hypothetical, idioms, listed_rows, outer_names, recursive_queries,
     repeated_columns, result_names, search_cycle, set_functions, sorted_sets, table_names, using,
     value_lists, whole_rows, with_ties,
 };
@@ -85,7 +85,6 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     sorted_sets::translate(&mut bound);
     frame_markers::translate(&mut bound).map_err(refused)?;
     hypothetical::translate(&mut bound).map_err(refused)?;
-    lag_defaults::translate(&mut bound).map_err(refused)?;
     having::translate(&mut bound);
     group_by::expand(&mut bound).map_err(refused)?;
     grouping_sets::check(&bound)?;

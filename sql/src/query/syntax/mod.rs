@@ -23,8 +23,7 @@
 //!   use.
 //! - [`row_limit`] evaluates LIMIT and OFFSET for queries whose rows DataFusion does not count, and
 //!   [`with_ties`] implements FETCH … WITH TIES.
-//! - [`distinct_on`] matches DISTINCT ON with ORDER BY, and [`lag_defaults`] lets the default of
-//!   `lag` and `lead` use columns.
+//! - [`distinct_on`] matches DISTINCT ON with ORDER BY.
 //! - [`frame_markers`] marks window frames that DataFusion does not support.
 //! - [`search_cycle`] implements SEARCH and CYCLE in WITH RECURSIVE.
 //! - [`hypothetical`] implements `rank(…) WITHIN GROUP` and similar aggregates.
@@ -53,7 +52,6 @@ pub mod having;
 pub mod hidden_names;
 pub mod hypothetical;
 pub mod idioms;
-pub mod lag_defaults;
 pub mod list_aggregates;
 pub mod listed_rows;
 pub mod literal;

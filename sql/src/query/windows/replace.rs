@@ -1,6 +1,6 @@
 //! Replaces the calls of window functions that DataFusion cannot evaluate: those with a marked
 //! frame, aggregates that cannot remove values from a moving frame, and calls such as `lag(x, n)`
-//! whose number is not a literal.
+//! whose other arguments are not constants.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use super::function::{Called, WholePartition};
 use super::marker::MARKER;
 use crate::query::expr_types::ExprTypes;
 use crate::query::limits::windows::unlimited;
-use crate::visitors::transform_plan;
+use crate::visitors::{subquery_of, transform_plan};
 
 /// Replaces the calls in a plan whose expressions have their final types.
 pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -115,6 +115,12 @@ fn called(call: &WindowFunction, has_own_frame: bool, schema: &DFSchema) -> Resu
             "function {} does not exist for a number that is not an integer",
             fun.name()
         );
+    }
+    let varies = |part: &Expr| Ok(matches!(part, Expr::Column(_)) || subquery_of(part).is_some());
+    if let Some(default) = params.args.get(2)
+        && (default.is_volatile() || default.exists(varies)?)
+    {
+        return Ok(Some(called));
     }
     let is_supported = literal(number).is_some_and(|number| number >= least)
         && !(has_own_frame && called == Called::NthValue);

@@ -63,7 +63,8 @@ pub fn match_arguments(plan: LogicalPlan) -> Result<LogicalPlan> {
     .data()
 }
 
-fn is_grouping(expr: &Expr) -> bool {
+/// Returns true for a call of `grouping`.
+pub fn is_grouping(expr: &Expr) -> bool {
     match expr {
         Expr::Alias(alias) => is_grouping(&alias.expr),
         Expr::AggregateFunction(call) => call.func.name() == "grouping",

@@ -3,17 +3,28 @@
 //! values of type `name`, `array_agg` returns `name[]`, as in PostgreSQL. Some drivers do not parse
 //! this type, and applications rely on getting it as text.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
+use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::Result;
+use datafusion::functions_aggregate::string_agg::string_agg_udaf;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ReversedUDAF, Signature,
+    TypeSignature, Volatility,
 };
 
 use crate::query::values::{lists, wire_types};
+
+/// The arguments of `string_agg`, which include BYTEAs until the module `rewrite` converts them.
+static JOINED: LazyLock<Signature> = LazyLock::new(|| {
+    let separators = [ArrowType::Binary, ArrowType::Utf8, ArrowType::Null];
+    let of_bytes = separators.map(|of| TypeSignature::Exact(vec![ArrowType::Binary, of]));
+    let mut all = vec![string_agg_udaf().signature().type_signature.clone()];
+    all.extend(of_bytes);
+    Signature::one_of(all, Volatility::Immutable)
+});
 
 /// Returns a version of `array_agg` or `string_agg` that sorts its values. Returns `None` for other
 /// aggregates.
@@ -37,7 +48,10 @@ impl AggregateUDFImpl for Collected {
     }
 
     fn signature(&self) -> &Signature {
-        self.inner.signature()
+        match self.name() {
+            "string_agg" => &JOINED,
+            _ => self.inner.signature(),
+        }
     }
 
     fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {
@@ -45,6 +59,13 @@ impl AggregateUDFImpl for Collected {
     }
 
     fn return_field(&self, args: &[FieldRef]) -> Result<FieldRef> {
+        if self.name() == "string_agg"
+            && args
+                .first()
+                .is_some_and(|of| *of.data_type() == ArrowType::Binary)
+        {
+            return Ok(Arc::new(Field::new(self.name(), ArrowType::Binary, true)));
+        }
         let field = self.inner.return_field(args)?;
         Ok(match args.first() {
             Some(value) if self.name() == "array_agg" => match lists::of_named(value) {

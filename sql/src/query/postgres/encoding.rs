@@ -13,13 +13,22 @@ const LINE_LENGTH: usize = 76;
 
 pub const FUNCTIONS: &[Function] = &[
     Function {
+        name: "$hex",
+        args: &[Arg::Bytes],
+        result: Returns::Always(DataType::Text),
+        call: |args| match args {
+            [Value::Bytes(bytes)] => Ok(Value::Text(hex(bytes))),
+            _ => Ok(Value::Null),
+        },
+    },
+    Function {
         name: "encode",
         args: &[Arg::Bytes, Arg::Text],
         result: Returns::Always(DataType::Text),
         call: |args| match args {
             [Value::Bytes(bytes), Value::Text(format)] => {
                 Ok(Value::Text(match format.to_ascii_lowercase().as_str() {
-                    "hex" => bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
+                    "hex" => hex(bytes),
                     "base64" => base64(bytes),
                     "escape" => to_escapes(bytes),
                     _ => return Err(unknown(format)),
@@ -82,6 +91,10 @@ pub const FUNCTIONS: &[Function] = &[
         },
     },
 ];
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
 
 fn check_utf8(encoding: &str) -> types::Result<()> {
     match encoding.to_ascii_lowercase().as_str() {

@@ -35,6 +35,7 @@
 //!   [`outer_rows`] makes such a row NULL if an outer join found no match. [`correlated_checks`]
 //!   and [`subquery_columns`] prepare the joins of subqueries, and [`grouping_id`] lets windows
 //!   follow calls of `grouping`.
+//! - [`joined_bytes`] implements `string_agg` of BYTEAs.
 //! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
 
 mod arguments;
@@ -63,6 +64,7 @@ pub mod guard;
 pub mod implicit_times;
 pub mod interval_keys;
 pub mod interval_syntax;
+mod joined_bytes;
 pub mod json_groups;
 pub mod json_syntax;
 pub mod kept_types;
@@ -236,7 +238,8 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
                 None => call,
             }))
         }
-        Expr::WindowFunction(call) => {
+        Expr::WindowFunction(mut call) => {
+            joined_bytes::encode(call.fun.name(), &mut call.params.args, &mut [], schema)?;
             chars::check_aggregate(call.fun.name(), &call.params.args, schema)?;
             missing_functions::check_aggregate(call.fun.name(), &call.params.args, schema)?;
             dimensions::check_aggregate(call.fun.name(), &call.params.args, schema)?;
@@ -277,6 +280,13 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
 
 fn rewrite_aggregate(mut call: AggregateFunction, schema: &DFSchema) -> Result<AggregateFunction> {
     comparable::check_filter(call.params.filter.as_deref(), schema)?;
+    let params = &mut call.params;
+    joined_bytes::encode(
+        call.func.name(),
+        &mut params.args,
+        &mut params.order_by,
+        schema,
+    )?;
     chars::check_aggregate(call.func.name(), &call.params.args, schema)?;
     missing_functions::check_aggregate(call.func.name(), &call.params.args, schema)?;
     comparable::check_order(call.params.order_by.iter().map(|key| &key.expr), schema)?;

@@ -10,6 +10,7 @@ use datafusion::common::{Column, DFSchema, Result};
 use datafusion::logical_expr::expr::{AggregateFunction, Alias, Cast, WindowFunction};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition};
 
+use super::joined_bytes;
 use crate::query::expr_types::ExprTypes;
 
 /// Returns `node` with a projection that converts the results of its functions, if necessary.
@@ -23,27 +24,32 @@ pub fn plan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     // The functions are the last columns.
     let first = schema.fields().len().saturating_sub(functions.len());
     let mut is_changed = false;
-    let columns: Vec<Expr> = schema
+    let columns: Result<Vec<Expr>> = schema
         .iter()
         .enumerate()
         .map(|(at, (qualifier, field))| {
             let column = Expr::Column(Column::from((qualifier, field)));
             let function = at.checked_sub(first).and_then(|at| functions.get(at));
+            if function.is_some_and(joined_bytes::is_encoded) {
+                is_changed = true;
+                let bytes = joined_bytes::decoded(column)?;
+                return Ok(bytes.alias_qualified(qualifier.cloned(), field.name()));
+            }
             let wanted = match function {
                 Some(function) if is_sum_of_reals(function, input.schema()) => ArrowType::Float32,
                 Some(function) if is_ntile(function) => ArrowType::Int32,
                 Some(_) if field.data_type().is_unsigned_integer() => ArrowType::Int64,
-                _ => return column,
+                _ => return Ok(column),
             };
             is_changed = true;
-            Expr::Cast(Cast::new(Box::new(column), wanted))
-                .alias_qualified(qualifier.cloned(), field.name())
+            let converted = Expr::Cast(Cast::new(Box::new(column), wanted));
+            Ok(converted.alias_qualified(qualifier.cloned(), field.name()))
         })
         .collect();
     if !is_changed {
         return Ok(Transformed::no(node));
     }
-    let plan = LogicalPlanBuilder::from(node).project(columns)?.build()?;
+    let plan = LogicalPlanBuilder::from(node).project(columns?)?.build()?;
     Ok(Transformed::yes(plan))
 }
 

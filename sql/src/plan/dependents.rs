@@ -14,6 +14,7 @@ use crate::answer::Answer;
 use crate::catalog::Found;
 use crate::failure::Result;
 use crate::statement::DropRelations;
+use crate::work;
 
 /// Returns the tables or views that a DROP statement names, without duplicates, and the result for
 /// the client. `kind` is `table` or `view`.
@@ -142,6 +143,21 @@ pub(super) fn levels_above(context: &Context<'_>, id: TableId) -> Result<usize> 
         levels += 1;
     }
     Ok(levels)
+}
+
+/// Returns a view whose GROUP BY relies on the primary key of a table.
+pub(super) fn grouping_by_key(context: &Context<'_>, id: TableId) -> Result<Option<Found<Table>>> {
+    work::long()?;
+    let engine = &context.planner.engine;
+    for found in context.catalog().all_tables(context.snapshot())? {
+        work::step(1)?;
+        if reads(&found.record, id)
+            && engine.needs_key(&context.read, &found.record, id, &context.session)?
+        {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
 }
 
 fn reads(view: &Table, id: TableId) -> bool {

@@ -23,6 +23,7 @@ use datafusion::sql::planner::object_name_to_table_reference;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use storage::Snapshot;
 use types::grant::Privilege;
+use types::ids::TableId;
 use types::limits::VIEW_DEPTH_MAX;
 use types::schema::{Table, View, ViewSource};
 use types::value::{DataType, Value};
@@ -91,6 +92,8 @@ pub struct QueryContext<'a> {
     depends_on_session: AtomicBool,
     /// True while tables expose their primary keys to DataFusion; see [`grouped_keys`].
     has_keys: AtomicBool,
+    /// A table that never exposes its primary key; see [`QueryContext::needs_key`].
+    without_key: Option<TableId>,
     budget: Budget,
     views: Arc<PlannedViews>,
     /// The contents of `pg_catalog`. Computed when the statement needs them for the first time.
@@ -112,6 +115,7 @@ impl<'a> QueryContext<'a> {
             source,
             depends_on_session: AtomicBool::new(false),
             has_keys: AtomicBool::new(false),
+            without_key: None,
             budget: Budget::new(),
             views: Arc::default(),
             pg_catalog: OnceLock::new(),
@@ -149,6 +153,7 @@ impl<'a> QueryContext<'a> {
             source: Some(source),
             depends_on_session: AtomicBool::new(false),
             has_keys: AtomicBool::new(false),
+            without_key: self.without_key,
             budget: self.budget.clone(),
             views: Arc::clone(&self.views),
             pg_catalog: self.pg_catalog.clone(),
@@ -347,7 +352,8 @@ impl<'a> QueryContext<'a> {
             false => table,
         };
         let owner = owner(&table, self.session).map(str::to_owned);
-        let key = match self.has_keys.load(Ordering::Relaxed) {
+        let key = match self.has_keys.load(Ordering::Relaxed) && self.without_key != Some(table.id)
+        {
             true => grouped_keys::of(&table),
             false => None,
         };
@@ -357,6 +363,17 @@ impl<'a> QueryContext<'a> {
             true => table.without_flags(),
             false => table,
         }))
+    }
+
+    /// Returns true if a view would be invalid without the primary key of a table, because it
+    /// groups by this key and uses other columns.
+    pub fn needs_key(mut self, view: &Table, table: TableId) -> Result<bool> {
+        self.without_key = Some(table);
+        let planned = view.view.as_ref().map(|query| self.view(view, query));
+        match planned.transpose() {
+            Err(error) if grouped_keys::may_help(&error) => Ok(true),
+            planned => planned.map(|_| false),
+        }
     }
 
     /// Returns a table with the rows of a view's query.

@@ -7,6 +7,8 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::sql::sqlparser::ast;
 use storage::Snapshot;
+use types::ErrorCode;
+use types::ids::TableId;
 use types::schema::Table;
 use types::user_type::Domain;
 
@@ -23,7 +25,7 @@ use super::syntax::{ctid, params, result_names};
 use super::tables::index_order;
 use super::windows::replace;
 use super::{locked_tables, pg_catalog, pg_typeof, relations};
-use crate::failure::Result;
+use crate::failure::{Failure, Result};
 use crate::session::{Param, Session};
 
 /// A planned query.
@@ -153,6 +155,36 @@ impl QueryEngine {
             false => plan,
         };
         records::plan(volatile::after_sorts(plan)?)
+    }
+
+    /// Returns true if the GROUP BY of a view relies on the primary key of a table.
+    ///
+    /// # Errors
+    /// Those of the storage and of the statement's limits. An invalid view is no error.
+    pub fn needs_key(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        view: &Table,
+        table: TableId,
+        session: &Session<'_>,
+    ) -> Result<bool> {
+        let keys = |table: &Arc<Table>| self.keys_of(table, session);
+        let source = Source {
+            read: Arc::clone(read),
+            catalog: &self.catalog,
+            facts: &self.facts,
+            keys: &keys,
+            with: None,
+            is_recursive: false,
+            has_ctid: false,
+            within: Vec::new(),
+        };
+        let context = QueryContext::new(&self.state, session, &self.entropy, Some(source));
+        let needs_key = context.needs_key(view, table);
+        match needs_key.map_err(|error| failure(error, Phase::Planning)) {
+            Err(Failure::Refused(error)) if error.code == ErrorCode::InvalidSql => Ok(false),
+            needs_key => needs_key,
+        }
     }
 
     /// Creates the physical plan for a logical one.

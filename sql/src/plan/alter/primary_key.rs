@@ -8,6 +8,7 @@ use super::Edit;
 use crate::failure::Result;
 use crate::plan::constraints::{check_included, key_name};
 use crate::plan::context::failed;
+use crate::plan::dependents;
 use crate::plan::foreign_keys;
 use crate::plan::retype::Retyping;
 use crate::plan::tables::key_columns;
@@ -49,7 +50,7 @@ impl Edit<'_> {
     /// rows are copied only once, when the new key is added.
     ///
     /// # Errors
-    /// `SQL_EXECUTION_ERROR` if a foreign key or a topic needs the primary key.
+    /// `SQL_EXECUTION_ERROR` if a foreign key, a view or a topic needs the primary key.
     pub fn drop_primary_key(&mut self) -> Result<bool> {
         self.check_key_unused()?;
         let table = &self.table;
@@ -71,7 +72,7 @@ impl Edit<'_> {
         Ok(true)
     }
 
-    /// Returns `SQL_EXECUTION_ERROR` if a foreign key or a topic needs the primary key.
+    /// Returns `SQL_EXECUTION_ERROR` if a foreign key, a view or a topic needs the primary key.
     fn check_key_unused(&self) -> Result<()> {
         let table = &self.table;
         let refused = |what: &str| {
@@ -98,6 +99,10 @@ impl Edit<'_> {
             return refused(&format!(
                 "foreign key {name} uses it to find rows; drop the foreign key first"
             ));
+        }
+        if let Some(view) = dependents::grouping_by_key(self.context, table.id)? {
+            let name = &view.record.name;
+            return refused(&format!("view {name} groups by it; drop the view first"));
         }
         let mut routes = table.routes.iter();
         if routes.any(|route| route.payload == PayloadMode::Key) {

@@ -190,8 +190,9 @@ impl Clauses {
                 true => format!("ROW({}) = ANY ({})", list(by), quoted(path)),
                 false => "false".to_owned(),
             };
+            // Without ELSE, the column can be NULL, which the rewrites of recursive queries expect.
             added.push(format!(
-                "CASE WHEN {is_found} THEN {found} ELSE {default} END AS {}",
+                "CASE ({is_found}) WHEN true THEN {found} WHEN false THEN {default} END AS {}",
                 quoted(mark)
             ));
             added.push(extended(PATH, path, by));

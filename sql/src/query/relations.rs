@@ -75,21 +75,7 @@ fn refused(error: types::Error) -> DataFusionError {
 
 /// Does the same as [`plan`], after [`listed_rows`] has rewritten the query.
 fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
-    tables::check(&bound)?;
-    hidden_names::rename(&mut bound);
-    recursive_queries::sort(&mut bound).map_err(refused)?;
-    with_queries::check(&bound)?;
-    search_cycle::translate(&mut bound, &|term| plan_listed(term, context))?;
-    with_ties::translate(&mut bound).map_err(refused)?;
-    distinct_on::translate(&mut bound).map_err(refused)?;
-    sorted_sets::translate(&mut bound);
-    frame_markers::translate(&mut bound).map_err(refused)?;
-    hypothetical::translate(&mut bound).map_err(refused)?;
-    having::translate(&mut bound);
-    group_by::expand(&mut bound).map_err(refused)?;
-    grouping_sets::check(&bound)?;
-    group_by::replace_numbers(&mut bound).map_err(refused)?;
-    repeated_queries::check(&bound)?;
+    translate_clauses(&mut bound, context)?;
     let is_recursive = recursion::is_used(&bound);
     if is_recursive {
         recursive_queries::check(&mut bound).map_err(refused)?;
@@ -157,6 +143,26 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
         true => recursion::keep_types(plan),
         false => Ok(plan),
     }
+}
+
+/// Checks the size of a query, and rewrites the clauses that DataFusion does not support.
+fn translate_clauses(bound: &mut ast::Query, context: &impl KeyContext) -> Result<()> {
+    tables::check(bound)?;
+    hidden_names::rename(bound);
+    recursive_queries::sort(bound).map_err(refused)?;
+    with_queries::check(bound)?;
+    search_cycle::translate(bound, &|term| plan_listed(term, context))?;
+    with_ties::translate(bound).map_err(refused)?;
+    distinct_on::translate(bound).map_err(refused)?;
+    sorted_sets::translate(bound);
+    frame_markers::translate(bound).map_err(refused)?;
+    hypothetical::translate(bound).map_err(refused)?;
+    having::translate(bound);
+    group_by::expand(bound).map_err(refused)?;
+    grouping_sets::check(bound)?;
+    group_by::replace_numbers(bound).map_err(refused)?;
+    repeated_queries::check(bound)?;
+    Ok(())
 }
 
 /// Returns the planner for all SQL. It treats numbers with a decimal point as DECIMAL.

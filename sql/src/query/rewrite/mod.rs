@@ -102,7 +102,7 @@ use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result, internal_err};
 use datafusion::logical_expr::expr::{
-    AggregateFunction, Between, Case, Cast, InList, Like, ScalarFunction, TryCast,
+    AggregateFunction, Between, Case, Cast, InList, Like, ScalarFunction, TryCast, WindowFunction,
 };
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
@@ -238,25 +238,8 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
                 None => call,
             }))
         }
-        Expr::WindowFunction(mut call) => {
-            joined_bytes::encode(call.fun.name(), &mut call.params.args, &mut [], schema)?;
-            chars::check_aggregate(call.fun.name(), &call.params.args, schema)?;
-            missing_functions::check_aggregate(call.fun.name(), &call.params.args, schema)?;
-            dimensions::check_aggregate(call.fun.name(), &call.params.args, schema)?;
-            let mut call = comparable::check_window(*call, schema)?;
-            let params = &mut call.params;
-            for key in &mut params.partition_by {
-                *key = operands::without_negative_zero(std::mem::take(key), schema);
-            }
-            for key in &mut params.order_by {
-                key.expr = operands::without_negative_zero(std::mem::take(&mut key.expr), schema);
-            }
-            window_frames::typed(&mut params.partition_by, &params.order_by, schema)?;
-            numerics::convert_aggregated(call.fun.name(), &mut call.params.args, schema);
-            if let WindowFunctionDefinition::AggregateUDF(function) = call.fun {
-                let function = lenient::strict_aggregate(function);
-                call.fun = WindowFunctionDefinition::AggregateUDF(function);
-            }
+        Expr::WindowFunction(call) => {
+            let call = rewrite_window(*call, schema)?;
             Ok(Transformed::yes(Expr::WindowFunction(Box::new(call))))
         }
         Expr::ScalarSubquery(_) => Ok(Transformed::yes(kept_types::typed(expr, schema))),
@@ -276,6 +259,28 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
         }
         other => Ok(Transformed::no(other)),
     })
+}
+
+fn rewrite_window(mut call: WindowFunction, schema: &DFSchema) -> Result<WindowFunction> {
+    joined_bytes::encode(call.fun.name(), &mut call.params.args, &mut [], schema)?;
+    chars::check_aggregate(call.fun.name(), &call.params.args, schema)?;
+    missing_functions::check_aggregate(call.fun.name(), &call.params.args, schema)?;
+    dimensions::check_aggregate(call.fun.name(), &call.params.args, schema)?;
+    let mut call = comparable::check_window(call, schema)?;
+    let params = &mut call.params;
+    for key in &mut params.partition_by {
+        *key = operands::without_negative_zero(std::mem::take(key), schema);
+    }
+    for key in &mut params.order_by {
+        key.expr = operands::without_negative_zero(std::mem::take(&mut key.expr), schema);
+    }
+    window_frames::typed(&mut params.partition_by, &params.order_by, schema)?;
+    numerics::convert_aggregated(call.fun.name(), &mut call.params.args, schema);
+    if let WindowFunctionDefinition::AggregateUDF(function) = call.fun {
+        let function = lenient::strict_aggregate(function);
+        call.fun = WindowFunctionDefinition::AggregateUDF(function);
+    }
+    Ok(call)
 }
 
 fn rewrite_aggregate(mut call: AggregateFunction, schema: &DFSchema) -> Result<AggregateFunction> {

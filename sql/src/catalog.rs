@@ -107,7 +107,7 @@ impl Catalog {
         self.sequences.all(read, &Kind::Sequence.prefix())
     }
 
-    /// Returns the enum type or domain with this name.
+    /// Returns the user-defined type with this name.
     pub fn user_type(
         &self,
         read: &dyn Read,
@@ -122,7 +122,7 @@ impl Catalog {
         }
     }
 
-    /// Returns the enum types and domains of a namespace, by name.
+    /// Returns the user-defined types of a namespace, by name.
     pub fn user_types_in(
         &self,
         read: &dyn Read,
@@ -132,7 +132,7 @@ impl Catalog {
             .all(read, &keys::user_type_prefix(namespace))
     }
 
-    /// Returns all enum types and domains, by the id of their namespace and by name.
+    /// Returns all user-defined types, by the id of their namespace and by name.
     pub fn all_user_types(&self, read: &dyn Read) -> storage::Result<Vec<Found<TypeRecord>>> {
         self.user_types.all(read, &Kind::Type.prefix())
     }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Error, ErrorCode, Result};
 
-/// Returns the positions of the queries, each after the others that it uses, and otherwise in their
-/// order. `used` has the names of the tables that each query reads.
+/// Returns the positions of the queries in topological order: each query comes after those that it
+/// reads. Ties keep the written order. `used` has the names of the tables that each query reads.
 ///
 /// # Errors
 /// `INVALID_SQL` if queries use each other.

@@ -1,4 +1,4 @@
-//! Finds the types that statements have created, and that expressions use by name.
+//! Finds the user-defined types that expressions name: enum types, domains and composite types.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ impl UserTypes {
     }
 }
 
-/// Returns at least the types that the fields of a composite type use, directly or through other
-/// composite types.
+/// Returns the types that are needed to resolve the fields of a composite type: none if all fields
+/// have built-in types, and otherwise all user-defined types.
 ///
 /// # Errors
 /// If the storage fails.

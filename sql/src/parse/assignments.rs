@@ -158,6 +158,7 @@ fn columns_of_query(tokens: &mut Tokens<'_>, count: usize) -> Result<Vec<InsertV
     columns_of(tokens, &query, count, at)
 }
 
+/// Returns a subquery for each of the `count` columns of a query.
 fn columns_of(
     tokens: &Tokens<'_>,
     query: &Query,

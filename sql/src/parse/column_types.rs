@@ -64,8 +64,8 @@ pub(super) fn column_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     with_brackets(tokens, element)
 }
 
-/// Parses the type of a field of a composite type. Also returns true for an array of CHAR(n) or of
-/// a type that is not built in. The type is then that of the elements.
+/// Parses the type of a field of a composite type. The flag is true for an array of CHAR(n) or of a
+/// user-defined type. The length or the type name in the result then describes the elements.
 pub(super) fn attribute_type(tokens: &mut Tokens<'_>) -> Result<(ColumnType, bool)> {
     let element = element_type(tokens)?;
     if matches!(element.length, Some(TextLength::Char(_))) && dimension(tokens)? {
@@ -115,7 +115,7 @@ fn with_brackets(tokens: &mut Tokens<'_>, element: ColumnType) -> Result<ColumnT
                        would not be rounded; leave out the precision";
         return Err(invalid(message, at));
     }
-    // The values in an array of an enum type count as texts.
+    // An array of an enum type has the data type TEXT[]; `type_name` names the enum type.
     let of = ElementType::try_from(match element.type_name {
         Some(_) => DataType::Text,
         None => element.data_type,
@@ -234,7 +234,7 @@ fn named_array(word: &str) -> Option<ColumnType> {
 fn user_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     let at = tokens.location();
     let type_name = tokens.qualified_name("a type")?;
-    // No type of a user can have a length, so this is not one with the same name.
+    // User-defined types take no length, so a name with one means PostgreSQL's built-in type.
     if tokens.at(&Token::LParen)
         && let Some(message) = unsupported::of_name(&type_name.name)
     {
@@ -309,8 +309,8 @@ fn float(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     }
 }
 
-/// Parses `(precision)` or `(precision, scale)`. Without them, or with digits that no DECIMAL
-/// has, the type is NUMERIC.
+/// Parses `(precision)` or `(precision, scale)`. Without them, or if a DECIMAL cannot represent
+/// them, the type is NUMERIC.
 fn decimal(tokens: &mut Tokens<'_>) -> Result<DataType> {
     let at = tokens.location();
     if !tokens.take(&Token::LParen) {

@@ -75,7 +75,7 @@ impl Edits {
         self.added.entry(self.code[at]).or_default().1.push(token);
     }
 
-    /// Returns the changed tokens. New ones have the place of their neighbour in the text.
+    /// Returns the changed tokens. A new token has the line and column of its neighbour.
     pub(super) fn finish(mut self) -> Vec<TokenWithSpan> {
         let mut changed = Vec::with_capacity(self.tokens.len());
         for (at, token) in self.tokens.into_iter().enumerate() {

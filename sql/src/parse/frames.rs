@@ -15,7 +15,7 @@ const EXCLUSIONS: [&[&str]; 4] = [
     &["NO", "OTHERS"],
 ];
 
-/// What has been found so far between a pair of parentheses. The numbers are positions of tokens.
+/// The parts of a frame found so far within one pair of parentheses, as positions of tokens.
 #[derive(Clone, Copy, Default)]
 struct Level {
     /// The first token of the last bound.

@@ -1,5 +1,5 @@
-//! Rewrites GROUP BY ALL and GROUP BY DISTINCT, which sqlparser does not know as PostgreSQL has
-//! them. ALL is the default. DISTINCT becomes the string literal `'$distinct'` before the elements.
+//! Rewrites GROUP BY ALL and GROUP BY DISTINCT, because sqlparser lacks PostgreSQL's meaning of
+//! both. ALL is the default. DISTINCT becomes the string literal `'$distinct'` before the elements.
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};

@@ -44,7 +44,7 @@ pub(super) fn moved(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     edits.finish()
 }
 
-/// The values of a key, each with its tokens.
+/// The values in the tuple that stands for a clause in ORDER BY. Each value is a list of tokens.
 type Values = Vec<Vec<Token>>;
 
 struct Reader<'a> {
@@ -53,7 +53,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Returns the key for a clause. Stays at the same position if the clause is not next.
+    /// Returns the ORDER BY key for a clause. Consumes no tokens if the clause is not next.
     fn clause(&mut self, read: fn(&mut Self) -> Option<Values>) -> Option<Vec<Token>> {
         let start = self.at;
         let Some(values) = read(self) else {

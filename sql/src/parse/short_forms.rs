@@ -54,7 +54,7 @@ pub(super) fn written_out(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
         if matches!(before, None | Some(Token::SemiColon)) {
             first = word;
         }
-        // The columns in `AS t(a _int4)` can have such types, too.
+        // Array type names such as `_int4` also occur in column lists, as in `f() AS t(a _int4)`.
         match &tokens[*at].token {
             Token::LParen => {
                 let second = nth.checked_sub(2).and_then(token);

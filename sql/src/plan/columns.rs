@@ -87,7 +87,7 @@ pub(super) fn set_default(
     Ok(())
 }
 
-/// Returns a default as the definition of the column contains it. It names enum types and domains
+/// Returns a default as the definition of the column contains it. It names user-defined types
 /// with their namespace, because it is evaluated in the session of each INSERT. A literal with a
 /// cast to the type of the column loses the cast, so that it stays valid when the type changes.
 fn stored_default(

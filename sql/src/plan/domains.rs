@@ -72,7 +72,8 @@ pub(super) fn create(context: &Context<'_>, create: &CreateDomain) -> Result<Pla
 /// Returns the base type of a new domain if it is a composite type.
 ///
 /// # Errors
-/// `INVALID_SQL` if its fields have types that can change, because the domain contains a copy.
+/// `INVALID_SQL` if a field has a user-defined type. The domain stores a copy of the composite
+/// type, which changes of the field's type would not update.
 fn composite_base(
     context: &Context<'_>,
     draft: &mut Draft,

@@ -86,8 +86,9 @@ fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
     Ok(plan)
 }
 
-/// Renames the hidden index of a foreign key if it has this name, which is free in PostgreSQL.
-/// Returns true if there is such an index. The caller must then overwrite the key of the name.
+/// Renames the hidden index of a foreign key if it has this name. PostgreSQL has no such index, so
+/// CREATE INDEX may use the name. Returns true if it renamed one. The caller must then overwrite
+/// the catalog key that reserves the name.
 fn rename_hidden(
     context: &Context<'_>,
     draft: &mut Draft,

@@ -346,7 +346,7 @@ fn evaluate(writer: &RowWriter<'_>, value: &InsertValue, at: usize) -> types::Re
     match value {
         InsertValue::Default => writer.default(at),
         InsertValue::Expr(expr) if is_with_part(expr) => {
-            // The expression changes parts of the column, which is NULL before.
+            // For `INSERT INTO t (a[1])`, the expression assigns to a column that starts as NULL.
             let table = &*writer.prepared.table;
             let compiled = engine.compile(table, expr, &context.session, context.params)?;
             compiled.eval_row(&[])

@@ -101,7 +101,7 @@ fn copied(
     let generated = generated.map(|text| expressions.parse(text)).transpose()?;
     Ok(ColumnDefinition {
         name: column.name.clone(),
-        // A domain determines the type itself, also if it is an array.
+        // `Enum` stands for any named type here. The planner takes the real type from the domain.
         data_type: match column.domain {
             Some(_) => types::value::DataType::Enum,
             None => column.data_type,

@@ -1,4 +1,4 @@
-//! Finds the enum types and domains that the SQL texts in the definitions of tables and views name.
+//! Finds the user-defined types that the SQL texts in the definitions of tables and views name.
 //!
 //! A text must name the same type in every session. A type without a namespace therefore belongs to
 //! the namespace of the table, or to the one that was selected when the view was created. Types in
@@ -28,7 +28,7 @@ pub(super) fn is_built_in(name: &str) -> bool {
     DataType::by_name(&name.to_ascii_uppercase()).is_some() || BUILT_IN.contains(&name)
 }
 
-/// Returns the name of the enum type or domain in a cast. Returns `None` for a built-in type.
+/// Returns the name of the user-defined type in a cast. Returns `None` for a built-in type.
 pub(super) fn cast_type(expr: &Expr) -> Option<QualifiedName> {
     let (Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. })) = expr
     else {
@@ -47,12 +47,12 @@ pub(super) fn cast_type(expr: &Expr) -> Option<QualifiedName> {
     }
 }
 
-/// Returns true if an expression names an enum type or domain.
+/// Returns true if an expression names a user-defined type.
 pub(super) fn names_user_type(expr: &Expr) -> bool {
     contains(expr, &mut |part: &Expr| cast_type(part).is_some())
 }
 
-/// Returns true if the definition of a table names an enum type or domain without its namespace.
+/// Returns true if the definition of a table names a user-defined type without its namespace.
 pub(super) fn names_type_of_namespace(table: &Table) -> types::Result<bool> {
     let found = search(table, |expr| {
         cast_type(expr).is_some_and(|named| named.namespace.is_none())

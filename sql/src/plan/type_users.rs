@@ -1,4 +1,4 @@
-//! Looks up the enum types and domains of columns and expressions, and records which tables use a
+//! Looks up the user-defined types of columns and expressions, and records which tables use a
 //! type.
 
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ use crate::query::quote_ident;
 use crate::recreate::{FullName, TypeNames};
 use crate::visitors::{visit_expressions, visit_expressions_mut};
 
-/// Returns the enum type or domain with this name, or `None` if it does not exist.
+/// Returns the user-defined type with this name, or `None` if it does not exist.
 pub(super) fn find(
     context: &Context<'_>,
     name: &QualifiedName,
@@ -75,7 +75,7 @@ pub(super) fn from_later_namespaces(context: &Context<'_>, query: &Query) -> Res
     Ok(types)
 }
 
-/// Adds the namespaces to the names of enum types and domains in an expression, so that it means
+/// Adds the namespaces to the names of user-defined types in an expression, so that it means
 /// the same in every session. Types in the namespace `home` stay without it, because the
 /// expressions of a table are compiled in the namespace of the table.
 ///
@@ -172,7 +172,7 @@ pub(super) fn put_new(
     touch(draft, namespace);
 }
 
-/// Returns the error for a feature that types do not have.
+/// Returns the error "not supported: `what`".
 pub(super) fn unsupported(what: &str) -> Error {
     Error::new(ErrorCode::InvalidSql, format!("not supported: {what}"))
 }
@@ -282,7 +282,8 @@ pub(super) fn register(context: &Context<'_>, draft: &mut Draft, table: &Table) 
     }
     for (namespace, name) in named_types(table)? {
         if let Some(found) = catalog.user_type(read, &namespace, &name)? {
-            // The planner keeps compiled expressions, although the types of fields can change.
+            // The planner caches a table's compiled expressions, and ALTER TYPE would leave them
+            // stale.
             if table.view.is_none() && is_composite(&found.record.definition) {
                 let what = "composite types in the definition of a table; use the fields";
                 return Err(unsupported(what).into());

@@ -41,7 +41,7 @@ pub(super) struct Rewritten<T> {
     pub checks: Checks,
 }
 
-/// The conditions that new rows must satisfy, each after the name of its view.
+/// The conditions that new rows must satisfy, each with the name of its view.
 #[derive(Default)]
 pub(super) struct Checks(Vec<(String, Expr)>);
 
@@ -98,8 +98,8 @@ pub(super) fn check_option(context: &Context<'_>, query: &Query) -> types::Resul
     Err(unsupported(&what))
 }
 
-/// Returns the statement on the table if a statement changes a view, for callers that do not run
-/// it. Other statements stay as they are.
+/// Rewrites a write to a view as a write to its table, and returns other statements unchanged. The
+/// result lacks WITH CHECK OPTION, so use it only to describe or explain the statement.
 pub(super) fn on_table<'s>(
     context: &Context<'_>,
     statement: &'s Statement,

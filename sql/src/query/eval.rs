@@ -164,7 +164,7 @@ impl CompiledExpr {
         &self.name
     }
 
-    /// Gives the expression the name that a result column with `written` has.
+    /// Names the result column after `written`, the expression before it was rewritten.
     #[must_use]
     pub(super) fn named_after(mut self, written: &ast::Expr) -> CompiledExpr {
         self.name = result_names::of_expr(written);

@@ -55,7 +55,7 @@ const UNCHANGING: [&str; 5] = [
     "Unordered",
 ];
 
-/// Puts a [`JoinLookup`] above each hash join and filter that may profit from it. It must be the
+/// Puts a [`JoinLookup`] above each hash join and filter that may benefit from it. It must be the
 /// last rule.
 #[derive(Debug)]
 pub struct LookUpJoins;

@@ -30,7 +30,7 @@
 //! - [`running`] runs queries, and [`streamed`] returns their rows piece by piece. [`new_tables`]
 //!   runs those whose results become tables.
 //! - [`parquet_writer`] writes results to files, and [`parquet_reader`] reads rows from files.
-//! - [`row_values`] finds the calls that prevent changes of a view.
+//! - [`row_values`] finds the aggregates and similar calls that make a view read-only.
 //! - [`pg_typeof`] names the types of expressions.
 //! - [`with_tables`] contains the rows of a statement's WITH queries that have already run.
 

@@ -60,7 +60,7 @@ fn plan_expanded(mut bound: ast::Query, context: &impl KeyContext) -> Result<Log
     let second = uses.has_plain_rows().then(|| bound.clone());
     uses.list(&mut bound, &columns, false).map_err(refused)?;
     match (plan_listed(bound, context), second) {
-        // A name that is no column may be that of a table in an outer query.
+        // A name that is not a column may stand for the whole row of a table in an outer query.
         (Err(error), Some(mut bound)) if whole_rows::is_missing(&error) => {
             uses.list(&mut bound, &columns, true).map_err(refused)?;
             plan_listed(bound, context)

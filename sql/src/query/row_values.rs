@@ -1,4 +1,4 @@
-//! Answers the questions about expressions and names that arise when a statement changes a view.
+//! Finds the calls that make a view read-only, and the WITH names that a write to a view can use.
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;

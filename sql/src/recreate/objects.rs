@@ -116,9 +116,9 @@ pub struct Objects<'a> {
     /// The sequences, by their original names in the defaults of columns. Sequences of identity
     /// columns are not included, because CREATE TABLE creates them.
     pub sequences: BTreeMap<String, NewSequence>,
-    /// The enum types and domains with their new names.
+    /// The user-defined types with their new names.
     pub types: BTreeMap<TypeId, (FullName, UserType)>,
-    /// The name that each enum type and domain has after the restore, by its original name. Types
+    /// The name that each user-defined type has after the restore, by its original name. Types
     /// that are not created again keep their names.
     pub type_names: TypeNames,
 }

@@ -17,7 +17,7 @@ use crate::names::fold;
 use crate::parse;
 use crate::visitors::visit;
 
-/// The new names of enum types and domains, by their original names.
+/// The new names of user-defined types, by their original names.
 pub type TypeNames = BTreeMap<FullName, FullName>;
 
 /// A table or view, as a query must name it after the restore.

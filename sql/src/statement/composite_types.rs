@@ -17,7 +17,8 @@ pub struct CreateComposite {
 pub struct AttributeDefinition {
     /// The name and the type.
     pub column: ColumnDefinition,
-    /// True for an array that columns cannot have. `column` then has the type of the elements.
+    /// True for an array of CHAR(n) or of a user-defined type. `column` then names the element
+    /// type.
     pub is_array: bool,
 }
 

@@ -183,7 +183,7 @@ impl Base {
 /// An expression of a view over the columns of [`TARGET`], or the reason why there is none.
 type Resolved = types::Result<Expr>;
 
-/// Keeps the error of an expression for the statements that use it, unless the storage has failed.
+/// Defers the error of an expression until a statement uses it. Storage errors are returned now.
 fn kept(result: Result<Expr>) -> Result<Resolved> {
     match result {
         Ok(expr) => Ok(Ok(expr)),

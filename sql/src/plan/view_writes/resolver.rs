@@ -202,9 +202,10 @@ impl<'a> Resolver<'a> {
         let may_be_inner =
             self.inner().any(|of| of.columns.is_none()) || self.scopes.iter().any(may_be_result);
         if is_inner || may_be_inner {
-            // A name can stay if it has the same meaning for the view and for the table. It can
-            // also stay if a subquery has it, unless it would mean another column of the table in
-            // a clause that cannot use the relations of that subquery.
+            // The name may belong to a subquery. Leaving it unchanged is correct if the view and
+            // the table have the same column under this name. It is also correct if a subquery has
+            // such a column, unless the view and the table use the name for different columns: some
+            // clauses cannot see the subquery's relations, and would then read the wrong one.
             let is_same = shown.is_some_and(|shown| shown.column() == Some(name));
             let is_safe = is_same || shown.is_none() || !is_in_table;
             return match (is_same && !self.is_copied) || (is_inner && is_safe) {

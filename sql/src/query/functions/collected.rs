@@ -17,7 +17,8 @@ use datafusion::logical_expr::{
 
 use crate::query::values::{lists, wire_types};
 
-/// The arguments of `string_agg`, which include BYTEAs until the module `rewrite` converts them.
+/// The signature of `string_agg`. It also accepts BYTEAs, which `rewrite::joined_bytes` converts to
+/// texts later.
 static JOINED: LazyLock<Signature> = LazyLock::new(|| {
     let separators = [ArrowType::Binary, ArrowType::Utf8, ArrowType::Null];
     let of_bytes = separators.map(|of| TypeSignature::Exact(vec![ArrowType::Binary, of]));

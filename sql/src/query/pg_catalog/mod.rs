@@ -5,7 +5,7 @@
 //! - [`objects`] finds the relations that a session may use, and [`oids`] calculates their object
 //!   ids.
 //! - [`tables`] and [`information_schema`] list the rows. [`attributes`] describes columns,
-//!   [`user_types`] enum types and domains, and [`shown`] indexes and constraints. [`rows`]
+//!   [`user_types`] user-defined types, and [`shown`] indexes and constraints. [`rows`]
 //!   converts the rows to Arrow.
 //! - [`calls`] contains the functions, [`signatures`] the type that describes a function, and
 //!   [`functions`] adapts them to DataFusion. [`sizes`] estimates the sizes of tables.

@@ -45,7 +45,7 @@ pub struct Objects {
     pub schemas: BTreeMap<String, u32>,
     /// The tables, views, indexes and sequences that the session may use.
     pub relations: Vec<Relation>,
-    /// The enum types and domains.
+    /// The user-defined types.
     types: Vec<Arc<TypeRecord>>,
     /// The users that the session may see, with their object ids.
     pub users: Vec<(u32, Arc<User>)>,
@@ -180,7 +180,7 @@ impl PgCatalog {
         }
     }
 
-    /// Returns true if statements find an enum type or domain without the name of its schema.
+    /// Returns true if statements find a user-defined type without the name of its schema.
     pub fn is_type_visible(&self, objects: &Objects, of: &UserType) -> bool {
         let found = self.find_type(objects, of.name());
         found.is_some_and(|found| found.id() == of.id())
@@ -191,7 +191,7 @@ impl PgCatalog {
         path.find_map(|schema| objects.user_type(schema, name))
     }
 
-    /// Returns the name of an enum type or domain as SQL, with its schema if statements need it.
+    /// Returns the name of a user-defined type as SQL, with its schema if statements need it.
     pub fn type_name(&self, objects: &Objects, of: &UserType) -> String {
         match self.is_type_visible(objects, of) {
             true => quote_ident(of.name()),
@@ -199,7 +199,7 @@ impl PgCatalog {
         }
     }
 
-    /// Returns the name of a type that a statement has created, or of its arrays, such as `mood[]`.
+    /// Returns the name of a user-defined type or of its array type, such as `mood[]`.
     pub fn user_type_name(&self, oid: i64) -> storage::Result<Option<String>> {
         let objects = self.objects()?;
         let name = |of: &UserType| match () {
@@ -212,13 +212,13 @@ impl PgCatalog {
         Ok(objects.user_types().find_map(name))
     }
 
-    /// Finds an enum type or domain by its object id.
+    /// Finds a user-defined type by its object id.
     pub fn user_type(&self, oid: i64) -> storage::Result<Option<&UserType>> {
         let mut all = self.objects()?.user_types();
         Ok(all.find(|of| i64::from(enums::oid(of.id())) == oid))
     }
 
-    /// Finds an enum type or domain by its name in SQL, which may be quoted and may have a schema
+    /// Finds a user-defined type by its name in SQL, which may be quoted and may have a schema
     /// before it.
     pub fn user_type_named(&self, name: &str) -> storage::Result<Option<&UserType>> {
         let Some(parts) = identifiers(name) else {
@@ -335,7 +335,7 @@ impl Objects {
         named.find(|relation| relation.schema == schema)
     }
 
-    /// Returns the enum type or domain with this name in a schema.
+    /// Returns the user-defined type with this name in a schema.
     fn user_type(&self, schema: &str, name: &str) -> Option<&UserType> {
         let mut all = self.user_types();
         all.find(|of| of.name() == name && of.namespace() == schema)
@@ -356,7 +356,7 @@ impl Objects {
         self.schemas.get(name).copied().unwrap_or_default()
     }
 
-    /// Returns the enum types and domains.
+    /// Returns the user-defined types.
     pub fn user_types(&self) -> impl Iterator<Item = &UserType> {
         self.types.iter().map(|record| &record.definition)
     }

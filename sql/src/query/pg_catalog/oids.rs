@@ -11,7 +11,7 @@ use super::fixed_names;
 
 /// The first object id that is not one of PostgreSQL's own.
 const FIRST: u32 = 16_384;
-/// First object id of enum types and domains. Smaller ones, from [`FIRST`] on, belong to
+/// First object id of user-defined types. Smaller ones, from [`FIRST`] on, belong to
 /// namespaces, tables and users.
 const TABLES: u32 = 1 << 28;
 /// First object id of the constraints of domains.

@@ -1,5 +1,5 @@
-//! The rows of the types that statements have created in `pg_type` and `pg_enum`, and those of
-//! composite types in `pg_class` and `pg_attribute`.
+//! Lists the user-defined types in `pg_type` and `pg_enum`. Composite types also have rows in
+//! `pg_class` and `pg_attribute`.
 
 use types::enum_type::EnumType;
 use types::schema::Check;

@@ -118,7 +118,7 @@ pub fn with_days(mut of: Interval) -> Result<Interval> {
 /// Converts hours to days and days to months, and gives all parts the same sign.
 pub fn justified(mut of: Interval) -> Result<Interval> {
     if i64::from(of.days.signum()) == of.micros.signum() {
-        // Make room for the days of the time.
+        // Convert days to months first, so that adding the days in `micros` cannot overflow.
         of.months = sum(of.months, of.days / DAYS_PER_MONTH)?;
         of.days %= DAYS_PER_MONTH;
     }

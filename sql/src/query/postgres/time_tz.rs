@@ -76,8 +76,8 @@ pub const FUNCTIONS: &[Function] = &[
     ),
 ];
 
-/// Returns an argument. The types in [`types::opaque`] and enum types have the same Arrow type, so
-/// the planner may have accepted one of them.
+/// Returns an argument as a TIMETZ, or an error if it has another type. The planner cannot check
+/// this, because enum types and all types in [`types::opaque`] share one Arrow type.
 fn time(value: &Value) -> Result<TimeTz> {
     let converted = cast::cast(value.clone(), TIMETZ)?;
     time_tz::of(&converted).ok_or_else(invalid_offset)
@@ -125,7 +125,7 @@ fn in_zone(args: &[Value]) -> Result<Value> {
     moved.ok_or_else(invalid_offset)
 }
 
-/// Returns an interval that stands for a time zone, in microseconds of whole seconds.
+/// Returns the UTC offset that an interval stands for, in microseconds, truncated to seconds.
 fn offset(zone: &Value) -> Result<i64> {
     match zone {
         Value::Interval(of) if of.months == 0 && of.days == 0 => {

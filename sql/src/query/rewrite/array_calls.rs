@@ -1,5 +1,5 @@
-//! Plans functions of arrays whose types do not follow from an array among their arguments, and
-//! MIN and MAX of arrays.
+//! Plans array functions that take their element type from a value, such as `array_fill(0, '{3}')`
+//! and `array_position('{1,2}', x)`. Also plans MIN and MAX of arrays.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! Creates arrays for `array_fill`, and changes their parts for assignments such as
-//! `SET a[1:2] = …` and `SET a[1][2] = …`. The errors are the texts of messages.
+//! `SET a[1:2] = …` and `SET a[1][2] = …`. Errors are plain message texts.
 
 use types::limits::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX};
 use types::value::Value;

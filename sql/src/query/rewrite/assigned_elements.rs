@@ -22,8 +22,8 @@ use crate::query::values::{convert, lists};
 /// [`WITH_ELEMENT`]: crate::query::syntax::arrays::WITH_ELEMENT
 ///
 /// # Errors
-/// If the old value is neither JSON nor an array, or if the element or a
-/// subscript has the wrong type.
+/// If the old value is neither JSON nor an array, or if the element or a subscript has the wrong
+/// type.
 pub fn plan(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
     let [before, element, subscripts @ ..] = args else {
         return plan_err!("an assignment needs a column and a value");
@@ -55,7 +55,7 @@ pub fn plan(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
 /// [`WITH_SLICE`]: crate::query::syntax::arrays::WITH_SLICE
 ///
 /// # Errors
-/// If the old value is no array, or if the new values or a subscript have the wrong type.
+/// If the old value is not an array, or if the new values or a subscript have the wrong type.
 pub fn plan_slice(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
     let [before, source, marks, bounds @ ..] = args else {
         return plan_err!("an assignment needs a column and a value");

@@ -220,7 +220,7 @@ pub fn null_test(test: Expr, schema: &DFSchema) -> Transformed<Expr> {
 enum Part {
     /// The field at this position.
     Field(usize),
-    /// True if `field IS NULL` has this value for all fields.
+    /// With true, tests that all fields are NULL. With false, tests that no field is NULL.
     AllNull(bool),
 }
 

@@ -64,7 +64,7 @@ pub fn converted(value: Value, to: &Shape, is_cast: bool) -> Result<Value> {
     }
 }
 
-/// Does what a cast does in addition to an assignment.
+/// Casts a value to the type of a column, and truncates a text to the column's length.
 fn shortened(value: Value, column: &Column) -> Result<Value> {
     if column.enum_type.is_some() {
         return Ok(value);

@@ -141,7 +141,7 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
     Ok(converted(expr, Arc::clone(to), modifier, is_try))
 }
 
-/// Checks that there is a cast between the types, so that it also fails if there are no rows.
+/// Checks that there is a cast between the types, so that an invalid one fails without rows too.
 ///
 /// # Errors
 /// PostgreSQL's: `cannot cast type date to integer`.
@@ -318,8 +318,8 @@ pub fn is_conversion(expr: &Expr) -> bool {
     }
 }
 
-/// Returns true for a cast to JSONB, and for a call of a function such as `jsonb_set`, if the
-/// expression has the type JSON.
+/// Returns true for a cast to JSONB, and for a call of a function such as `jsonb_set`. The caller
+/// must have checked that the expression has the type JSON.
 pub fn is_jsonb(expr: &Expr) -> bool {
     let Expr::ScalarFunction(call) = expr else {
         return false;

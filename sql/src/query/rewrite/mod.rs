@@ -30,11 +30,10 @@
 //! - [`multisets`], [`correlated`], [`correlated_rows`], [`expanded_rows`], [`guard`] and
 //!   [`ordering`] change plans that DataFusion would refuse or run incorrectly. [`volatile`] does
 //!   so for functions such as `nextval`. [`window_frames`] converts the offsets of frames.
-//!   [`outer_aggregates`] refuses queries that DataFusion would answer incorrectly.
-//!   [`table_rows`] plans whole rows of tables, and
-//!   [`outer_rows`] makes such a row NULL if an outer join found no match. [`correlated_checks`]
-//!   and [`subquery_columns`] prepare the joins of subqueries, and [`grouping_id`] lets windows
-//!   follow calls of `grouping`.
+//!   [`outer_aggregates`] refuses queries that DataFusion would answer incorrectly. [`table_rows`]
+//!   plans whole rows of tables, and [`outer_rows`] makes such a row NULL if an outer join found no
+//!   match. [`correlated_checks`] and [`subquery_columns`] prepare the joins of subqueries, and
+//!   [`grouping_id`] lets windows follow calls of `grouping`.
 //! - [`joined_bytes`] implements `string_agg` of BYTEAs.
 //! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
 

@@ -49,7 +49,7 @@ fn varies(limit: &Limit) -> Result<bool> {
 /// Returns the condition that LIMIT and OFFSET keep the row with this number, which starts at 1.
 ///
 /// # Errors
-/// If a count would have to be evaluated once for each row of an outer query, but cannot.
+/// If LIMIT or OFFSET both calls a function such as `random()` and uses a column of an outer query.
 pub fn is_returned(number: Expr, limit: &Limit) -> Result<Expr> {
     let mut args = vec![cast(number, ArrowType::Int64)];
     for count in [&limit.skip, &limit.fetch] {

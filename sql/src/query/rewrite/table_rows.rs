@@ -51,7 +51,8 @@ pub fn plan_call(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
     record(columns, false)
 }
 
-/// Returns the row or the value that a call lists, unless the name in the statement is a column.
+/// Plans a call of `$row_of` that lists the columns of a row, or its only value. If the name
+/// `written` turns out to be a column, returns that column instead.
 fn listed_row(written: &Expr, listed: &[Expr], schema: &DFSchema) -> Result<Expr> {
     let is_column = match written {
         Expr::Column(column) => !schema.fields_with_unqualified_name(&column.name).is_empty(),

@@ -17,7 +17,8 @@ use crate::query::windows::marker::MARKER;
 
 const REFUSED: &str = "RANGE with offset PRECEDING/FOLLOWING is not supported for column type";
 
-/// Converts the offsets of the marker in `partition`, and adds the sorted value to its arguments.
+/// For a RANGE frame, converts the offsets in the call of [`MARKER`] in PARTITION BY, and appends
+/// the ORDER BY key to the arguments of this call.
 ///
 /// # Errors
 /// Returns an error if the offsets cannot be added to the values.

@@ -42,8 +42,8 @@ pub const WITH_SLICE: &str = "$with_slice";
 /// The character for a bound that a slice leaves out, as `a[2:]` does.
 pub const OMITTED: char = '-';
 
-/// Does the same as [`with_element`], also for slices. Next to a slice, a single subscript is the
-/// last one of a slice that begins with 1.
+/// Does the same as [`with_element`], also for slices. If any subscript is a slice, a plain
+/// subscript `n` means `1:n`, as in PostgreSQL.
 pub fn with_part(before: Expr, new: Expr, subscripts: &[Subscript]) -> Expr {
     let single = subscripts.iter().map(|subscript| match subscript {
         Subscript::Index { index } => Some(index.clone()),

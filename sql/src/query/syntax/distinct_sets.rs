@@ -69,7 +69,7 @@ pub fn combined(
         .collect())
 }
 
-/// Returns the expression of the result column whose name or number an element may be.
+/// Returns the expression of the result column that an element refers to by name or by number.
 fn column<'a>(element: &Expr, shown: &'a [SelectItem]) -> Option<&'a Expr> {
     let item = match element {
         Expr::Identifier(name) => shown.iter().find(|item| {

@@ -21,7 +21,7 @@ pub fn is_empty(body: &SetExpr) -> bool {
 }
 
 /// Returns true if a set operation has columns on one side, but was written without them on the
-/// other one. With `*`, a side may have none, too.
+/// other one. A side with `*` is not checked, because it may expand to no columns.
 pub fn is_uneven(body: &SetExpr) -> bool {
     let SetExpr::SetOperation { left, right, .. } = body else {
         return false;

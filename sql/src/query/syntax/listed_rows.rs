@@ -1,8 +1,7 @@
-//! Lists the columns of whole rows where the planner cannot find them, or where `t.*` does not
-//! stand for a row:
-//! - In `ROW(t.*, 1)`, `(t.*, 1)` and `VALUES (t.*)`, it stands for the columns.
-//! - The planner does not show functions the tables of outer queries, so their rows become calls
-//!   of [`ROW_OF`] with the columns.
+//! Replaces `t.*` and `t` with the columns of the table where the planner cannot do so:
+//! - In `ROW(t.*, 1)`, `(t.*, 1)` and `VALUES (t.*)`, `t.*` stands for the separate columns.
+//! - DataFusion hides the tables of outer queries when it plans a call. A row of such a table
+//!   therefore becomes a call of [`ROW_OF`] that lists the columns.
 //! - For a function with single values, such as `generate_series(1, 2) g`, `g.*` is the value.
 //!
 //! The names of the columns come from planning a query of only that table. If this fails, the row
@@ -202,7 +201,7 @@ struct Lister<'a> {
     copies: Copies,
 }
 
-/// The position of a table in [`Lister::scopes`], and that in its scope.
+/// The index of a table's scope in [`Lister::scopes`], and the index of the table in this scope.
 type Place = (usize, usize);
 
 impl Lister<'_> {

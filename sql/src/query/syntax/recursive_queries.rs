@@ -1,5 +1,6 @@
 //! Refuses the recursive queries that PostgreSQL refuses. Many of them would never end: DataFusion
 //! ignores the LIMIT of `WITH RECURSIVE x AS (SELECT 1 UNION ALL SELECT … FROM x LIMIT 10)`.
+//! Also sorts the queries of WITH RECURSIVE by their dependencies.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

@@ -2,7 +2,8 @@
 //! such as `jsonb_populate_record` in FROM, which have a column for each field.
 //!
 //! Only the planner knows the fields of a value. The query is therefore first planned with a call
-//! of [`FIELD_NAMES`] for the value, which fails with the error [`FieldNames`].
+//! of [`FIELD_NAMES`] for the value. This call fails on purpose with [`FieldNames`], which lists
+//! the fields, and `relations::plan` then tries again with them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -247,7 +248,8 @@ impl VisitorMut for Expander<'_> {
 }
 
 impl Expander<'_> {
-    /// Returns the names of the fields of the next value, or else the item that asks for them.
+    /// Returns the names of the fields of the next value. If they are not known yet, the error is a
+    /// SELECT item that calls [`FIELD_NAMES`].
     fn names(&mut self, row: &Expr) -> std::result::Result<Vec<String>, Box<SelectItem>> {
         self.count += 1;
         self.known.get(&self.count).cloned().ok_or_else(|| {
@@ -345,8 +347,8 @@ impl Expander<'_> {
             true => call("unnest", vec![unnamed(rows.call.clone())]),
             false => rows.call.clone(),
         };
-        // The arguments can be large, so another subquery calls the function if possible. A lateral
-        // join can only be planned without it.
+        // Call the function once in an inner subquery, so that its arguments are not copied for
+        // each field. A lateral join cannot be planned with such a subquery.
         let mut inner = None;
         if !rows.is_lateral && !rows.is_numbered {
             let column = Expr::Identifier(Ident::with_quote('"', ROW));

@@ -2,7 +2,7 @@
 //! clauses into the ORDER BY of the query.
 //!
 //! Each term of the query becomes a subquery of a SELECT that calculates the new columns. The
-//! recursive term also passes on their values in the row from which it has made a new one.
+//! recursive term also selects their values in the parent row, from which the new ones follow.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -48,7 +48,7 @@ impl VisitorMut for Translator<'_> {
         if !tables.any(|table| Clauses::of(&table.query).is_some()) {
             return ControlFlow::Continue(());
         }
-        // The literals are no longer found once their term is a subquery.
+        // Do this first, because `type_literals` does not look into the subqueries created below.
         type_literals(query);
         let rewritten = query.with.iter_mut().try_for_each(|with| {
             (0..with.cte_tables.len()).try_for_each(|at| rewrite(with, at, self.0))

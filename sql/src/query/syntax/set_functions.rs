@@ -156,8 +156,8 @@ const FUNCTIONS: &[SetFunction] = &[
 /// result is this value. With TRUE instead of NULL, the row is NULL if its first value is NULL.
 pub const ROW_OF: &str = "$row_of";
 
-/// The function that returns an array for UNNEST in FROM. It refuses arrays of a composite type,
-/// for which PostgreSQL has a column for each field.
+/// The function that wraps the argument of UNNEST in FROM. It returns the array unchanged, but
+/// refuses arrays of a composite type, for which PostgreSQL returns a column for each field.
 pub const SINGLE_VALUES: &str = "$single_values";
 
 /// Name of the column that numbers the rows, for WITH ORDINALITY.

@@ -537,7 +537,7 @@ fn expand_wildcards(
     columns: &[ScopeColumn],
     named: &[NamedJoin],
 ) -> Result<()> {
-    // The planner refuses a merged column beside another one with its name, so number them.
+    // DataFusion refuses a merged column and another column with the same name, so number them.
     let merged = columns.iter().filter(|column| column.is_merged);
     let mut counts: BTreeMap<&str, usize> = merged.map(|of| (of.name.as_str(), 0)).collect();
     for column in columns {

@@ -22,7 +22,7 @@ const COLUMNS: Columns = &[
 ];
 
 /// PostgreSQL writes this many numbers to its log in advance, and `log_cnt` counts those that are
-/// left. The column has no meaning here, but has the values that clients know.
+/// left. Duet does not do this, and only imitates the values of the column.
 const LOGGED_AHEAD: u64 = 32;
 
 /// Returns a table with the state of a sequence in the snapshot.

@@ -28,7 +28,8 @@ pub fn is_assignable(from: DataType, to: DataType) -> bool {
 pub fn is_castable(from: DataType, to: DataType) -> bool {
     use DataType::{BigInt, Boolean, Enum, Int, Json, Opaque, Text};
     match (from, to) {
-        // A value whose type has lost its name has the type `Enum`. Its cast checks each value.
+        // `Enum` is also the type of an opaque value whose type name DataFusion has dropped. Such
+        // casts are checked for each value when they run.
         (Text | Enum, _) | (_, Text | Enum) => true,
         // PostgreSQL converts only an INT, but small numbers in VALUES and parameters are BIGINTs.
         (Boolean, Int) | (Int | BigInt, Boolean) => true,

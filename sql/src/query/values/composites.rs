@@ -28,7 +28,7 @@ pub enum Shape {
     Plain(Box<Column>),
     /// A row.
     Row(RowType),
-    /// An array with one dimension, of a type that columns cannot have arrays of.
+    /// A one-dimensional array of rows, domains, enum values or CHAR(n).
     List(Box<Shape>),
     /// A domain and its base type.
     Domain(Arc<Domain>, Box<Shape>),

@@ -21,9 +21,9 @@ use super::opaque;
 pub const KEY: &str = "duet.enum";
 /// The byte between the position and the label. Positions do not contain it.
 const END: u8 = 0;
-/// Enum types and domains have this many object ids, from [`FIRST_OID`] up.
+/// User-defined types have this many object ids, from [`FIRST_OID`] up.
 const OIDS: u32 = 1 << 27;
-/// The first object id of an enum type or domain.
+/// The first object id of a user-defined type.
 const FIRST_OID: u32 = 1 << 28;
 
 /// Returns true for the Arrow type of enum values, and of the values of [`opaque`] types.
@@ -36,7 +36,7 @@ pub fn oid(id: TypeId) -> u32 {
     FIRST_OID + id % OIDS
 }
 
-/// Returns the object id that the catalog shows for arrays of an enum type.
+/// Returns the object id that the catalog shows for arrays of an enum type or composite type.
 pub fn array_oid(id: TypeId) -> u32 {
     oid(id) + OIDS
 }

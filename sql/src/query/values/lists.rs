@@ -102,8 +102,8 @@ pub fn of_labels(of: Option<&EnumType>, dimensions: usize) -> Field {
     }
 }
 
-/// Gives lists of labels, which are texts, the Arrow type of `field` if this is one for arrays of
-/// an enum type. Other arrays stay unchanged.
+/// Converts lists of labels from texts to enum values if `field` is for arrays of an enum type.
+/// Returns other arrays unchanged.
 ///
 /// # Errors
 /// If the type has no such label.

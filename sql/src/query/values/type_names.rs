@@ -43,8 +43,8 @@ pub struct TypeNames {
 }
 
 impl TypeNames {
-    /// Returns a field for the type that a statement has created with this name, or for the rows of
-    /// a table. Returns `None` if there is no such type.
+    /// Returns a field for the user-defined type with this name, or for the row type of the table
+    /// with this name. Returns `None` if there is no such type.
     fn user_type(&self, name: &ObjectName) -> Result<Option<FieldRef>> {
         let (Some(types), Some(name)) = (&self.types, QualifiedName::of(name)) else {
             return Ok(None);
@@ -81,7 +81,7 @@ fn external(error: impl std::error::Error + Send + Sync + 'static) -> DataFusion
     DataFusionError::External(Box::new(error))
 }
 
-/// Returns the field for a cast to a type that a statement has created.
+/// Returns the field for a cast to a user-defined type.
 fn field_of(types: &UserTypes, of: &UserType) -> Result<FieldRef> {
     Ok(match of {
         UserType::Enum(of) => Arc::new(enums::field("", of, true)),
@@ -97,7 +97,7 @@ fn field_of(types: &UserTypes, of: &UserType) -> Result<FieldRef> {
     })
 }
 
-/// Returns the field for a type of rows.
+/// Returns the Arrow field for a composite type or the row type of a table.
 ///
 /// # Errors
 /// If the rows have no fields, because Arrow's struct could not describe the type.
@@ -116,7 +116,7 @@ fn with_fields(of: &Shape) -> Result<FieldRef> {
 /// Returns the type of an expression or a cast, as the type of a value in a row.
 ///
 /// # Errors
-/// For the few types that a row cannot have.
+/// Returns an error for a type that a field of a row cannot have.
 pub fn shape(field: &Field) -> Result<Shape> {
     if let Some((domain, _)) = domains::of(field) {
         let base = Shape::base_of(&domain).map_err(external)?;

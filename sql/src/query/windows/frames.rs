@@ -16,7 +16,7 @@ pub enum Units {
     Rows,
     /// Groups of peers, which are rows with the same sorted values.
     Groups,
-    /// Differences between values that have this order.
+    /// Differences between values of the ORDER BY key, which is sorted with these options.
     Range(SortOptions),
 }
 

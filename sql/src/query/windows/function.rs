@@ -22,7 +22,7 @@ use crate::work;
 /// the same large value.
 const COPIED_ROWS: usize = 16;
 
-/// The function that a statement calls.
+/// The aggregate or window function that [`WholePartition`] evaluates.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Called {
     Aggregate(Arc<AggregateUDF>),
@@ -34,8 +34,8 @@ pub enum Called {
     Ntile,
 }
 
-/// The function. Its arguments are those of the called function, the condition of FILTER, and the
-/// columns of [`Frames::new`].
+/// Evaluates a function for all rows of a partition at once. Its arguments are those of the called
+/// function, the condition of FILTER, and the columns of [`Frames::new`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct WholePartition {
     pub name: String,
@@ -173,8 +173,8 @@ fn positive(numbers: &ArrayRef, function: &str) -> Result<Int64Array> {
     }
 }
 
-/// Returns the values of these rows, with the type `of`. Rows after the last value are those of
-/// `defaults`.
+/// Returns the values at these indexes, with the type `of`. `None` selects NULL. The index
+/// `values.len() + i` selects the value `i` of `defaults`.
 fn copied(
     values: &ArrayRef,
     defaults: Option<&ArrayRef>,

@@ -1,4 +1,5 @@
-//! The function that describes a window frame while a query is planned. It is never evaluated.
+//! A placeholder function in PARTITION BY that carries the parts of a window frame for which
+//! DataFusion has no field. `replace` removes it before the query runs.
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{Result, plan_err};

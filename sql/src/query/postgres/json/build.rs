@@ -186,7 +186,7 @@ fn value(args: &[Value]) -> Result<Value> {
     Ok(Value::Json(out))
 }
 
-/// Converts the first argument to JSON, with a line for each part if the second one is true.
+/// Converts the first argument to JSON, with one element or member per line if `pretty` is true.
 fn with_lines(args: &[Value]) -> Result<Value> {
     let (first, pretty) = args.split_at(args.len().min(1));
     match (value(first)?, pretty) {

@@ -286,7 +286,7 @@ pub fn posix(name: &str) -> Option<Zone> {
     Some(Zone::Offset(-sign * seconds))
 }
 
-/// Returns the error message for a zone as in POSIX that has summer time, such as `CET-1CEST`.
+/// Returns the error message for a POSIX-style zone with summer time, such as `CET-1CEST`.
 /// Returns `None` for other names.
 pub fn unsupported(name: &str) -> Option<&'static str> {
     let standard = name.split(',').next().unwrap_or(name);

@@ -2,9 +2,8 @@
 //! DataFusion treats small ones as BIGINT, so `2147483647 + 1` would not overflow. From 2^63, it
 //! uses an unsigned type, which SQL does not have.
 
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::expr::WindowFunctionDefinition;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
 use types::value::Value;
 
@@ -16,7 +15,11 @@ const UINT64_DIGITS: u8 = 20;
 /// # Errors
 /// Returns no errors of its own.
 pub fn typed(expr: Expr) -> Result<Expr> {
-    let typed = expr.transform_down(|expr| {
+    let typed = expr.transform_up(|mut expr| {
+        // The planner represents count(*) as count(1), with a BIGINT.
+        if let Some(counted) = counted_literal(&mut expr) {
+            *counted = widened(std::mem::take(counted));
+        }
         Ok(match &expr {
             Expr::Literal(ScalarValue::Int64(Some(value)), metadata) => match i32::try_from(*value)
             {
@@ -31,10 +34,6 @@ pub fn typed(expr: Expr) -> Result<Expr> {
             {
                 let value = ScalarValue::Decimal128(Some(i128::from(*value)), UINT64_DIGITS, 0);
                 Transformed::yes(Expr::Literal(value, metadata.clone()))
-            }
-            // The planner represents count(*) as count(1), with a BIGINT.
-            expr if is_count_of_rows(expr) => {
-                Transformed::new(expr.clone(), false, TreeNodeRecursion::Jump)
             }
             _ => Transformed::no(expr),
         })
@@ -69,16 +68,15 @@ pub fn widened(expr: Expr) -> Expr {
     }
 }
 
-fn is_count_of_rows(expr: &Expr) -> bool {
-    let (name, args) = match expr {
-        Expr::AggregateFunction(call) => (call.func.name(), &call.params.args),
-        Expr::WindowFunction(call) => match &call.fun {
-            WindowFunctionDefinition::AggregateUDF(function) => {
-                (function.name(), &call.params.args)
-            }
-            WindowFunctionDefinition::WindowUDF(_) => return false,
-        },
-        _ => return false,
+/// Returns the argument of a call such as `count(1)`.
+fn counted_literal(expr: &mut Expr) -> Option<&mut Expr> {
+    let (is_count, args) = match expr {
+        Expr::AggregateFunction(call) => (call.func.name() == "count", &mut call.params.args),
+        Expr::WindowFunction(call) => (call.fun.name() == "count", &mut call.params.args),
+        _ => return None,
     };
-    name == "count" && matches!(args.as_slice(), [Expr::Literal(..)])
+    match args.as_mut_slice() {
+        [literal @ Expr::Literal(..)] if is_count => Some(literal),
+        _ => None,
+    }
 }

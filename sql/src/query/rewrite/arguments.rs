@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::functions::string::octet_length;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 use types::value::DataType;
 
+use super::operands::Operand;
 use super::{conversion, whole_literals};
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{Arg, ByRow, finite, midnight, type_name};
@@ -39,6 +41,15 @@ const OF_FINITE_TIMES: [&str; 6] = [
     "to_timestamp_seconds",
     "to_unixtime",
 ];
+
+/// Replaces `length` with `octet_length` if its argument is a BYTEA, which DataFusion would read as
+/// text. Other functions stay unchanged.
+pub fn for_bytes(function: Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> Arc<ScalarUDF> {
+    match (function.name(), args) {
+        ("character_length", [arg]) if Operand::of(arg, schema).is_bytes() => octet_length(),
+        _ => function,
+    }
+}
 
 /// Converts the DECIMAL literals among the arguments of one of DataFusion's functions to DOUBLE if
 /// the function takes a DOUBLE. Arrow's cast could miss the nearest one.

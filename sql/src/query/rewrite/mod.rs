@@ -628,6 +628,7 @@ fn nullif_type(function: &ScalarFunction, schema: &DFSchema) -> Option<ArrowType
 /// Converts the arguments of a function. Functions that create lists get a size limit.
 fn convert_arguments(function: ScalarFunction, schema: &DFSchema) -> Result<ScalarFunction> {
     let ScalarFunction { func, args } = function;
+    let func = arguments::for_bytes(func, &args, schema);
     let args = chars::arguments(func.name(), args, schema)?;
     // The type of a CASE or UNION may not have been known when the call was planned.
     let args = numerics::accepted(&func, args, schema)?;

@@ -12,7 +12,6 @@ pub mod answer;
 mod array_names;
 pub mod audit;
 pub mod catalog;
-mod dependencies;
 mod erased;
 mod expiry;
 pub mod failure;
@@ -35,6 +34,7 @@ mod unsupported;
 pub mod uploads;
 pub mod user_types;
 mod visitors;
+mod with_order;
 pub mod work;
 
 pub use answer::{Answer, ResultColumn, Rows};

@@ -21,9 +21,30 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr as Expression, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{
-    Expr, GroupByExpr, Ident, ObjectName, OrderBy, OrderByExpr, Query, Select, Statement,
-    TableFactor, ValueWithSpan, Visit, VisitMut, Visitor, VisitorMut,
+    Expr, Function, FunctionArguments, GroupByExpr, Ident, ObjectName, OrderBy, OrderByExpr, Query,
+    Select, Statement, TableFactor, ValueWithSpan, Visit, VisitMut, Visitor, VisitorMut,
 };
+
+/// Returns true if the expression contains a subquery.
+pub fn has_subquery(expr: &Expr) -> bool {
+    let found = visit_expressions(expr, |expr| match expr {
+        Expr::Subquery(_)
+        | Expr::Exists { .. }
+        | Expr::InSubquery { .. }
+        // ARRAY(SELECT …)
+        | Expr::Function(Function {
+            args: FunctionArguments::Subquery(_),
+            ..
+        }) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
+}
+
+/// Converts the result of a visitor's method, so that an error ends the visit.
+pub fn flow<E>(result: Result<(), E>) -> ControlFlow<E> {
+    result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+}
 
 /// Calls the methods of a visitor for all parts of a syntax tree, until one returns `Break`.
 #[expect(

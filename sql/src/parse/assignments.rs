@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, Subscript};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use types::Result;
-use types::limits::{ASSIGNED_SUBSCRIPTS_MAX, SQL_MAX_BYTES};
+use types::limits::SQL_MAX_BYTES;
 
 use super::column_sequences::calls;
 use super::dialect::{BoundedDialect, size};
 use super::dml::{query, value};
+use super::subscripts::subscripts;
 use super::tokens::{Tokens, invalid};
 use crate::names::CHANGING_FUNCTIONS;
 use crate::query::{row_subqueries, with_part};
@@ -81,38 +82,6 @@ fn element(tokens: &mut Tokens<'_>, table: &str, column: String, parts: &mut Par
     let value = with_part(before, tokens.expr()?, &subscripts);
     parts.insert(column, (count, value));
     Ok(())
-}
-
-/// Parses the subscripts and slices after a column, if there are any. `count` is the number of
-/// those in earlier assignments to the column.
-pub(super) fn subscripts(tokens: &mut Tokens<'_>, count: usize) -> Result<Vec<Subscript>> {
-    let mut subscripts = Vec::new();
-    while tokens.take(&Token::LBracket) {
-        if count + subscripts.len() == ASSIGNED_SUBSCRIPTS_MAX {
-            return Err(tokens.error(&format!(
-                "the assignments to a column can have at most {ASSIGNED_SUBSCRIPTS_MAX} \
-                 subscripts; assign the whole value"
-            )));
-        }
-        let first = (!tokens.at(&Token::Colon))
-            .then(|| tokens.expr())
-            .transpose()?;
-        subscripts.push(match (first, tokens.take(&Token::Colon)) {
-            (Some(index), false) => Subscript::Index { index },
-            (lower_bound, _) => Subscript::Slice {
-                lower_bound,
-                upper_bound: (!tokens.at(&Token::RBracket))
-                    .then(|| tokens.expr())
-                    .transpose()?,
-                stride: None,
-            },
-        });
-        tokens.expect(&Token::RBracket)?;
-    }
-    match tokens.at(&Token::Period) {
-        true => Err(tokens.error("not supported: assignments to fields; assign the whole value")),
-        false => Ok(subscripts),
-    }
 }
 
 /// Parses `(a, b) = (x, y)` or `(a, b) = (SELECT …)`.

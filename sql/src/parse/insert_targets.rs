@@ -4,11 +4,12 @@ use datafusion::sql::sqlparser::ast::{Expr, Ident, Subscript};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 use types::Result;
 
-use super::assignments::subscripts;
 use super::dialect::size;
+use super::subscripts::subscripts;
 use super::tokens::{Tokens, invalid};
-use crate::query::{has_subquery, names_column, with_part};
+use crate::query::{names_column, with_part};
 use crate::statement::{InsertSource, InsertValue};
+use crate::visitors::has_subquery;
 
 /// The columns that an INSERT names.
 pub(super) struct Targets {

@@ -51,6 +51,7 @@ mod select_into;
 mod sequences;
 mod short_forms;
 mod split;
+mod subscripts;
 mod tables;
 mod temporary;
 mod tokens;

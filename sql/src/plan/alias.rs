@@ -11,8 +11,7 @@ use types::schema::Table;
 use types::{Error, ErrorCode, Result};
 
 use crate::names::fold;
-use crate::query::has_subquery;
-use crate::visitors::visit_mut;
+use crate::visitors::{has_subquery, visit_mut};
 
 /// Removes the alias of a table from expressions: `a.column` becomes `column`. This is possible
 /// only in a statement without subqueries that names no other relation.

@@ -16,10 +16,11 @@ use crate::failure::Result;
 use crate::names::{SYSTEM_COLUMNS, check_new};
 use crate::parse;
 use crate::query::is_assignable;
-use crate::query::{CompiledExpr, assign, enums, has_subquery};
+use crate::query::{CompiledExpr, assign, enums};
 use crate::session::Session;
 use crate::statement::ColumnDefinition;
 use crate::time_zone;
+use crate::visitors::has_subquery;
 
 /// Fields that payloads of messages contain in addition to the columns.
 const PAYLOAD_FIELDS: [&str; 2] = ["_table", "_deleted"];

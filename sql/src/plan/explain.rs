@@ -15,8 +15,9 @@ use super::view_writes;
 use crate::answer::{Answer, ResultColumn, Rows};
 use crate::failure::Result;
 use crate::permissions;
-use crate::query::{Joined, has_subquery, params, plan_as_rows};
+use crate::query::{Joined, params, plan_as_rows};
 use crate::statement::{ExplainOptions, InsertSource, InsertValue, Statement};
+use crate::visitors::has_subquery;
 
 /// Returns the plan of a statement without executing it. The caller needs the permission to write.
 pub(super) async fn answer(

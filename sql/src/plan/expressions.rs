@@ -21,11 +21,11 @@ use crate::failure::Result;
 use crate::names::fold;
 use crate::parse;
 use crate::query::is_assignable;
-use crate::query::{CompiledExpr, enums, has_subquery};
+use crate::query::{CompiledExpr, enums};
 use crate::session::Session;
 use crate::statement::ColumnDefinition;
 use crate::time_zone;
-use crate::visitors::visit_expressions;
+use crate::visitors::{has_subquery, visit_expressions};
 
 /// Name of a generated column's expression in error messages.
 const GENERATED: &str = "column generation expression";

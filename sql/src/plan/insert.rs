@@ -20,8 +20,9 @@ use super::{jobs, references, view_writes};
 use crate::answer::Answer;
 use crate::catalog::Found;
 use crate::failure::Result;
-use crate::query::{has_subquery, is_with_part, params, result_item};
+use crate::query::{is_with_part, params, result_item};
 use crate::statement::{Insert, InsertSource, InsertValue, Overriding, Statement};
+use crate::visitors::has_subquery;
 use crate::work;
 
 pub(super) async fn plan(context: &Context<'_>, insert: &Insert) -> Result<Plan> {

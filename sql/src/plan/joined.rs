@@ -22,8 +22,9 @@ use super::returning::Returning;
 use super::rows::RowWriter;
 use crate::answer::Answer;
 use crate::failure::Result;
-use crate::query::{Joined, JoinedRow, StoredRow, found_key, has_subquery, has_window, uses_ctid};
+use crate::query::{Joined, JoinedRow, StoredRow, found_key, has_window, uses_ctid};
 use crate::statement::{Delete, InsertValue, Update};
+use crate::visitors::has_subquery;
 
 /// Returns true if the UPDATE needs a query over all its relations.
 pub(super) fn needs_query(update: &Update) -> bool {

@@ -19,10 +19,9 @@ use super::subqueries::Subqueries;
 use super::{jobs, references};
 use crate::answer::Answer;
 use crate::failure::Result;
-use crate::query::{
-    CompiledExpr, Joined, JoinedColumns, JoinedRow, StoredRow, found_key, has_subquery, params,
-};
+use crate::query::{CompiledExpr, Joined, JoinedColumns, JoinedRow, StoredRow, found_key, params};
 use crate::statement::{InsertValue, Merge, MergeAction, MergeClause};
+use crate::visitors::has_subquery;
 
 pub(super) async fn plan(context: &Context<'_>, merge: &Merge) -> Result<Plan> {
     let found = context.target(&merge.table, "execute MERGE on")?;

@@ -107,10 +107,11 @@ use self::returning::shows_query;
 pub use self::transaction::{Mark, Transaction, after_rollback, overlay};
 use crate::answer::Answer;
 use crate::failure::Result;
-use crate::query::{RowStream, has_subquery, params};
+use crate::query::{RowStream, params};
 use crate::session::{Param, Session};
 use crate::statement::Statement;
 use crate::user_types::UserTypes;
+use crate::visitors::has_subquery;
 
 impl Planner {
     /// Plans a statement that writes.

@@ -14,7 +14,8 @@ use super::subqueries::Subqueries;
 use crate::answer::{ResultColumn, Rows};
 use crate::failure::Result;
 use crate::names::fold;
-use crate::query::{CompiledExpr, JoinedColumns, Relation, column_pg_type, has_subquery};
+use crate::query::{CompiledExpr, JoinedColumns, Relation, column_pg_type};
+use crate::visitors::has_subquery;
 
 /// A compiled RETURNING clause.
 pub(super) struct Returning {

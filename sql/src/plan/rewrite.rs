@@ -33,12 +33,13 @@ use crate::answer::Answer;
 use crate::catalog::{Found, PROVISIONAL_INDEX};
 use crate::failure::Result;
 use crate::parse::{expression, expression_text};
-use crate::query::{ChunkSize, StoredRow, has_subquery, rows_from};
+use crate::query::{ChunkSize, StoredRow, rows_from};
 use crate::sequences::SequenceSession;
 use crate::session::{Param, Session};
 use crate::statement::{Assignment, Delete, InsertValue, Update};
 use crate::time_zone;
 use crate::user_types::UserTypes;
+use crate::visitors::has_subquery;
 
 /// Starts a job for an UPDATE that is too large for one log entry. If a job cannot run it, returns
 /// `error`, which says that the statement is too large, together with the reason.

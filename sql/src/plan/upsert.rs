@@ -20,8 +20,9 @@ use super::returning::relation_of;
 use super::rows::RowWriter;
 use super::subqueries::Subqueries;
 use crate::failure::Result;
-use crate::query::{CompiledExpr, StoredRow, has_subquery, params};
+use crate::query::{CompiledExpr, StoredRow, params};
 use crate::statement::{ConflictAction, ConflictTarget, IndexedValue, InsertValue, OnConflict};
+use crate::visitors::has_subquery;
 
 /// A compiled ON CONFLICT clause.
 pub(super) struct Upsert {

@@ -23,7 +23,7 @@ use crate::answer::Answer;
 use crate::failure::Result;
 use crate::query::{WithTables, params};
 use crate::statement::{Statement, WithPart, WithStatement};
-use crate::{dependencies, work};
+use crate::{with_order, work};
 
 pub(super) async fn plan(context: &Context<'_>, with: &WithStatement) -> Result<Plan> {
     work::long()?;
@@ -125,7 +125,7 @@ pub(super) fn steps(with: &WithStatement) -> types::Result<Vec<(&WithPart, Step<
     let mut steps = Vec::with_capacity(with.parts.len());
     let names: Vec<String> = with.parts.iter().map(|part| part.name.clone()).collect();
     let order = match with.is_recursive {
-        true => dependencies::sorted(&names, &used)?,
+        true => with_order::sorted(&names, &used)?,
         false => (0..names.len()).collect(),
     };
     for at in order {

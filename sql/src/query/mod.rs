@@ -30,7 +30,7 @@
 //! - [`running`] runs queries, and [`streamed`] returns their rows piece by piece. [`new_tables`]
 //!   runs those whose results become tables.
 //! - [`parquet_writer`] writes results to files, and [`parquet_reader`] reads rows from files.
-//! - [`row_values`] finds the aggregates and similar calls that make a view read-only.
+//! - [`view_calls`] finds the aggregates and similar calls that make a view read-only.
 //! - [`pg_typeof`] names the types of expressions.
 //! - [`with_tables`] contains the rows of a statement's WITH queries that have already run.
 
@@ -65,7 +65,6 @@ mod planning;
 mod postgres;
 mod relations;
 mod rewrite;
-mod row_values;
 mod running;
 mod scan;
 mod streamed;
@@ -73,6 +72,7 @@ mod syntax;
 mod system;
 mod tables;
 mod values;
+mod view_calls;
 mod views;
 mod windows;
 mod with_tables;
@@ -95,7 +95,6 @@ pub(crate) use pg_catalog::{
 pub use pg_catalog::{array_of as pg_array_of, element_of as pg_element_of};
 pub use postgres::forget_regexes;
 pub(crate) use postgres::quote_ident;
-pub(crate) use scan::has_subquery;
 pub use scan::{Chunk, ChunkSize, Keep, StoredRow, TargetRows, found_key, rows_from};
 pub use streamed::{ArrowWriter, Portion, RowStream};
 pub(crate) use syntax::arrays::{is_with_part, with_part};

@@ -1,6 +1,5 @@
 //! Finds the rows that an UPDATE or DELETE affects.
 
-use std::ops::ControlFlow;
 use std::slice;
 use std::sync::Arc;
 
@@ -26,7 +25,7 @@ use super::tables::{ranges, stored_rows};
 use crate::expiry::Expiry;
 use crate::failure::Result;
 use crate::session::{Param, Session};
-use crate::visitors::visit_expressions;
+use crate::visitors::has_subquery;
 use crate::work;
 
 /// Size of the chunks of rows for which the condition is evaluated at once.
@@ -436,20 +435,4 @@ fn retain_matching(
         .filter(|(_, holds)| *holds == Value::Boolean(true))
         .map(|(row, _)| row)
         .collect())
-}
-
-/// Returns true if the expression contains a subquery.
-pub(crate) fn has_subquery(expr: &ast::Expr) -> bool {
-    let found = visit_expressions(expr, |expr| match expr {
-        ast::Expr::Subquery(_)
-        | ast::Expr::Exists { .. }
-        | ast::Expr::InSubquery { .. }
-        // ARRAY(SELECT …)
-        | ast::Expr::Function(ast::Function {
-            args: ast::FunctionArguments::Subquery(_),
-            ..
-        }) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
 }

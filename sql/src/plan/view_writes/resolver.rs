@@ -20,7 +20,7 @@ use crate::names::fold;
 use crate::plan::alias::relation;
 use crate::plan::context::Context;
 use crate::query::result_name;
-use crate::visitors::{text_length, visit_expressions_mut, visit_mut};
+use crate::visitors::{flow, text_length, visit_expressions_mut, visit_mut};
 use crate::{parse, work};
 
 /// The alias of the table in a rewritten statement. It differs from the names in subqueries, so
@@ -389,10 +389,6 @@ fn arguments(expr: &Expr) -> &[FunctionArg] {
         },
         _ => &[],
     }
-}
-
-fn flow(result: Result<()>) -> ControlFlow<Failure> {
-    result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
 }
 
 fn invalid(message: String) -> Error {

@@ -20,7 +20,7 @@ const VIEW_BYTES: usize = 16;
 /// Returns the list for each row of the arguments: the first number, the last one and, optionally,
 /// the step. `item` is the field of the numbers in the lists.
 pub fn lists(args: &[ArrayRef], item: &FieldRef) -> Result<ListArray> {
-    let rows = args.first().map_or(0, |first| first.len());
+    let rows = args.first().map_or(0, Array::len);
     let mut numbers = Numbers {
         values: BinaryViewBuilder::new(),
         bytes: 0,

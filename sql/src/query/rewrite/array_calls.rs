@@ -87,7 +87,8 @@ fn count(lengths: &Expr) -> usize {
         Expr::Cast(cast) => count(&cast.expr),
         Expr::Literal(text, _) => {
             let all = text.try_as_str().flatten().map(array_text::parse_all);
-            all.and_then(|all| all.ok()).map_or(1, |all| all.len())
+            all.and_then(std::result::Result::ok)
+                .map_or(1, |all| all.len())
         }
         _ => 1,
     };

@@ -287,7 +287,7 @@ impl ScalarUDFImpl for OfRow {
                 None => return internal_err!("a row has no field {at}"),
             },
             Part::AllNull(wanted) => {
-                let fields = rows.columns().iter().map(|field| field.logical_nulls());
+                let fields = rows.columns().iter().map(Array::logical_nulls);
                 let fields: Vec<_> = fields.collect();
                 let holds = |row: usize| {
                     fields.iter().all(|nulls| {

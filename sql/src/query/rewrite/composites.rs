@@ -2,6 +2,7 @@
 //! `jsonb_populate_record`. It also checks the domains in them.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -131,9 +132,8 @@ impl MakeRows {
                 fields.try_for_each(|(_, field)| self.compile(field, compile))
             }
             Shape::Domain(domain, base) => {
-                if !self.constraints.contains_key(&domain.id) {
-                    let constraints = compile(domain).map_err(external)?;
-                    self.constraints.insert(domain.id, constraints);
+                if let Entry::Vacant(entry) = self.constraints.entry(domain.id) {
+                    entry.insert(compile(domain).map_err(external)?);
                 }
                 self.compile(base, compile)
             }

@@ -288,24 +288,6 @@ pub fn distinct_total(call: &AggregateFunction, schema: &DFSchema) -> Option<Exp
     })
 }
 
-pub(super) fn operator(op: &BinaryOperator) -> Option<Operator> {
-    Some(match op {
-        BinaryOperator::Plus => Operator::Plus,
-        BinaryOperator::Minus => Operator::Minus,
-        BinaryOperator::Multiply => Operator::Multiply,
-        BinaryOperator::Divide => Operator::Divide,
-        BinaryOperator::Modulo => Operator::Modulo,
-        BinaryOperator::Eq => Operator::Eq,
-        BinaryOperator::NotEq => Operator::NotEq,
-        BinaryOperator::Lt => Operator::Lt,
-        BinaryOperator::LtEq => Operator::LtEq,
-        BinaryOperator::Gt => Operator::Gt,
-        BinaryOperator::GtEq => Operator::GtEq,
-        BinaryOperator::Spaceship => Operator::IsNotDistinctFrom,
-        _ => return None,
-    })
-}
-
 impl ExprPlanner for NumericSyntax {
     fn plan_binary_op(
         &self,
@@ -324,7 +306,7 @@ impl ExprPlanner for NumericSyntax {
                 }
             }
         }
-        let planned = match operator(&expr.op) {
+        let planned = match operators::operator(&expr.op) {
             Some(op) => binary(&expr.left, op, &expr.right, schema)?,
             None => None,
         };

@@ -7,6 +7,7 @@ use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{DFSchema, Result, plan_err};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
+use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::value::DataType;
 
 use super::comparable::common_time;
@@ -16,6 +17,25 @@ use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{checked_float, difference, function, midnight, shifted, type_name};
 use crate::query::values::interval::is_interval;
 use crate::query::values::{convert, numerics};
+
+/// Returns DataFusion's operator for an arithmetic operator or a comparison in the syntax tree.
+pub(super) fn operator(op: &BinaryOperator) -> Option<Operator> {
+    Some(match op {
+        BinaryOperator::Plus => Operator::Plus,
+        BinaryOperator::Minus => Operator::Minus,
+        BinaryOperator::Multiply => Operator::Multiply,
+        BinaryOperator::Divide => Operator::Divide,
+        BinaryOperator::Modulo => Operator::Modulo,
+        BinaryOperator::Eq => Operator::Eq,
+        BinaryOperator::NotEq => Operator::NotEq,
+        BinaryOperator::Lt => Operator::Lt,
+        BinaryOperator::LtEq => Operator::LtEq,
+        BinaryOperator::Gt => Operator::Gt,
+        BinaryOperator::GtEq => Operator::GtEq,
+        BinaryOperator::Spaceship => Operator::IsNotDistinctFrom,
+        _ => return None,
+    })
+}
 
 /// Returns an expression for `left op right`, or None if DataFusion's operator is correct.
 ///

@@ -198,7 +198,7 @@ impl ScalarUDFImpl for Record {
         let values = values.map(|value| value.to_array(args.number_rows));
         let values: Vec<ArrayRef> = values.collect::<Result<_>>()?;
         let first = values.first().filter(|_| self.needs_first);
-        let nulls = first.and_then(|first| first.logical_nulls());
+        let nulls = first.and_then(Array::logical_nulls);
         let rows = StructArray::try_new(fields.clone(), values, nulls)?;
         Ok(ColumnarValue::Array(Arc::new(rows)))
     }

@@ -11,8 +11,8 @@ use datafusion::logical_expr::{Expr, Operator};
 use types::value::DataType;
 
 use super::comparable::is_text_literal;
-use super::operators::is_comparison;
-use super::{conversion, numerics};
+use super::conversion;
+use super::operators::{self, is_comparison};
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
 use crate::query::values::datetime::time_tz::TIMETZ;
@@ -22,7 +22,7 @@ use crate::query::values::{convert, enums};
 /// Returns the sum or difference if one operand has this type. For a comparison, converts the other
 /// operand and returns `None`, as for all other expressions.
 pub fn operator(expr: &mut RawBinaryExpr, schema: &DFSchema) -> Option<Expr> {
-    let op = numerics::operator(&expr.op)?;
+    let op = operators::operator(&expr.op)?;
     if is_comparison(op) {
         convert_times([&mut expr.left, &mut expr.right], schema);
         return None;

@@ -157,30 +157,9 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
         return Some(likes);
     }
     match expr {
-        Expr::AnyOp {
-            left,
-            compare_op,
-            right,
-            ..
-        } => match elements(right) {
-            Some(elements) => each(left, compare_op, &elements, &BinaryOperator::Or),
-            None => row_subqueries::quantified(left, compare_op, right, false)
-                .or_else(|| quantified("$any", left, compare_op, right)),
-        },
-        Expr::AllOp {
-            left,
-            compare_op,
-            right,
-        } => match elements(right) {
-            Some(elements) => each(left, compare_op, &elements, &BinaryOperator::And),
-            None => row_subqueries::quantified(left, compare_op, right, true)
-                .or_else(|| quantified("$all", left, compare_op, right)),
-        },
-        Expr::InSubquery {
-            expr,
-            subquery,
-            negated,
-        } => row_subqueries::member(expr, subquery, *negated),
+        Expr::AnyOp { .. } | Expr::AllOp { .. } | Expr::InSubquery { .. } => {
+            translated_quantifier(expr)
+        }
         // Use `<=>`, because DataFusion calls our planner extensions only for binary operators.
         Expr::IsDistinctFrom(left, right) => {
             let equal = binary(
@@ -263,6 +242,37 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
         Expr::IsNull(inner) => each_value(&row(inner)?, Expr::IsNull),
         Expr::IsNotNull(inner) => each_value(&row(inner)?, Expr::IsNotNull),
         _ => whole_rows::of_wildcard(expr).or_else(|| translated_pattern(expr)),
+    }
+}
+
+/// Rewrites a comparison with ANY, with ALL, or with IN and a subquery.
+fn translated_quantifier(expr: &mut Expr) -> Option<Expr> {
+    match expr {
+        Expr::AnyOp {
+            left,
+            compare_op,
+            right,
+            ..
+        } => match elements(right) {
+            Some(elements) => each(left, compare_op, &elements, &BinaryOperator::Or),
+            None => row_subqueries::quantified(left, compare_op, right, false)
+                .or_else(|| quantified("$any", left, compare_op, right)),
+        },
+        Expr::AllOp {
+            left,
+            compare_op,
+            right,
+        } => match elements(right) {
+            Some(elements) => each(left, compare_op, &elements, &BinaryOperator::And),
+            None => row_subqueries::quantified(left, compare_op, right, true)
+                .or_else(|| quantified("$all", left, compare_op, right)),
+        },
+        Expr::InSubquery {
+            expr,
+            subquery,
+            negated,
+        } => row_subqueries::member(expr, subquery, *negated),
+        _ => None,
     }
 }
 

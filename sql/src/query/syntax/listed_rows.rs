@@ -25,7 +25,7 @@ use super::set_functions::{call, only_column, unnamed};
 use super::whole_rows::ROW_OF;
 use crate::names::{self, SYSTEM_COLUMNS};
 use crate::query::tables::stored_rows::ROW_ID;
-use crate::visitors::{visit, visit_mut};
+use crate::visitors::{flow, visit, visit_mut};
 
 /// Returns the names of the columns of a query, or `None` if it cannot be planned.
 pub type Columns<'a> = &'a dyn Fn(Query) -> Option<Vec<String>>;
@@ -486,10 +486,6 @@ impl Lister<'_> {
         }
         Ok(())
     }
-}
-
-fn flow(result: Result<()>) -> ControlFlow<Error> {
-    result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
 }
 
 impl VisitorMut for Lister<'_> {

@@ -13,7 +13,7 @@ use datafusion::sql::sqlparser::ast::{
 use types::{Error, ErrorCode, Result};
 
 use crate::visitors::{visit, visit_mut};
-use crate::{dependencies, names};
+use crate::{names, with_order};
 
 /// Checks all queries in WITH RECURSIVE. It also rewrites those that do not refer to themselves,
 /// because DataFusion would ignore their ORDER BY and LIMIT too.
@@ -54,7 +54,7 @@ impl VisitorMut for Sorter {
             names.push(names::fold(&table.alias.name));
             used.push(tables.0);
         }
-        let order = match dependencies::sorted(&names, &used) {
+        let order = match with_order::sorted(&names, &used) {
             Ok(order) => order,
             Err(error) => return ControlFlow::Break(error),
         };

@@ -24,7 +24,7 @@ use super::set_functions::{
     ORDINALITY, SINGLE_VALUES, call, derived, names_column, row_numbers, unnamed,
 };
 use crate::names::{self, ALL_FIELDS, RECORD_FUNCTIONS};
-use crate::visitors::{visit, visit_mut};
+use crate::visitors::{flow, visit, visit_mut};
 
 /// The function that returns a field of a row. Its arguments are the row and the name.
 pub const FIELD: &str = "$field";
@@ -214,10 +214,6 @@ struct Expander<'a> {
     /// Number of values so far.
     count: usize,
     copies: Copies,
-}
-
-fn flow(result: Result<()>) -> ControlFlow<Error> {
-    result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
 }
 
 fn invalid(message: impl Into<String>) -> Error {

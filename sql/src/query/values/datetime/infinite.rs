@@ -3,7 +3,7 @@
 use types::infinity;
 use types::value::{DataType, Value};
 
-use super::MICROS_PER_DAY;
+use super::units::MICROS_PER_DAY;
 
 /// Parses `infinity` or `-infinity`, in upper or lower case. Returns `None` for other texts and
 /// types.

@@ -10,7 +10,8 @@ use datafusion::arrow::compute::kernels::cast_utils::{
 };
 use types::value::{DataType, Value};
 
-const MICROS_PER_DAY: i64 = 86_400_000_000;
+use super::units::MICROS_PER_DAY;
+
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 /// Parses a date or time. Returns `None` if the text has another format or is out of range.

@@ -17,6 +17,7 @@ mod invalid;
 pub mod iso;
 mod parts;
 pub mod time_tz;
+mod units;
 mod words;
 pub mod zones;
 
@@ -30,11 +31,11 @@ use types::value::{DataType, Value};
 pub use invalid::Invalid;
 use parts::Parts;
 use time_tz::TIMETZ;
+use units::MICROS_PER_DAY;
 pub use words::is_relative;
 
 use crate::time_zone;
 
-const MICROS_PER_DAY: i64 = 86_400_000_000;
 /// The first date of PostgreSQL's calendar, 4714-11-24 BC, in days since 1970.
 const FIRST_DAY: i64 = -2_440_588;
 /// The first instant of PostgreSQL's calendar, in microseconds since 1970.

@@ -7,16 +7,15 @@ use types::ids::WallTimeUs;
 
 use super::fields::{self, Field, Form};
 use super::invalid::Invalid;
+use super::units::{MICROS_PER_DAY, MICROS_PER_SECOND};
 use super::words::{self, Word};
 use super::zones::{self, UTC, Zone};
 use crate::time_zone;
 
 type Result<T> = std::result::Result<T, Invalid>;
 
-const MICROS_PER_DAY: i64 = 86_400_000_000;
 const MICROS_PER_HOUR: i64 = 3_600_000_000;
 const MICROS_PER_MINUTE: i64 = 60_000_000;
-const MICROS_PER_SECOND: i64 = 1_000_000;
 /// Add this to a Julian day to get the number of the day in the calendar, where 0001-01-01 has the
 /// number 1.
 const DAYS_FROM_JULIAN: i64 = -1_721_425;

@@ -12,14 +12,12 @@ use types::value::{DataType, Value};
 
 use super::invalid::Invalid;
 use super::parts::Parts;
+use super::units::{MICROS_PER_DAY, MICROS_PER_SECOND};
 use super::zones::Zone;
 use crate::time_zone;
 
 /// The type TIME WITH TIME ZONE.
 pub const TIMETZ: DataType = DataType::Opaque(OpaqueType::TIMETZ);
-
-const MICROS_PER_SECOND: i64 = 1_000_000;
-const MICROS_PER_DAY: i64 = 86_400_000_000;
 
 /// Returns the time in a value of this type, and `None` for other values.
 pub fn of(value: &Value) -> Option<TimeTz> {

@@ -8,6 +8,7 @@ use types::infinity;
 use types::interval::Interval;
 
 use super::invalid::Invalid;
+use super::units::MICROS_PER_DAY;
 
 /// Abbreviations by their offset from UTC in minutes. As in PostgreSQL, `CET` is a fixed offset and
 /// has no summer time, and `IST` is the time of Israel.
@@ -93,7 +94,6 @@ const MOSCOW_WITH_FOUR_HOURS: std::ops::Range<i64> = 1_301_180_400..1_414_274_40
 const OFFSET_HOURS_MAX: i32 = 15;
 /// The largest offset in a zone such as `GMT+8`, in hours.
 pub const POSIX_HOURS_MAX: i32 = 167;
-const MICROS_PER_DAY: i64 = 86_400_000_000;
 const SECONDS_PER_HOUR: i64 = 3_600;
 const SECONDS_PER_MINUTE: i64 = 60;
 /// The last years of the time zone database. They include every possible calendar: years that begin

@@ -1,9 +1,11 @@
 //! Computes subqueries as columns below the operator that uses them.
 //!
 //! - DataFusion does not run subqueries in DISTINCT ON.
+//! - It sorts the rows of the select list, which may lack columns that a subquery in ORDER BY uses.
 //! - A correlated subquery becomes a join, which changes the order of the rows. If they come from
 //!   an ORDER BY or from an array, they are numbered before the join and sorted again after it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -11,10 +13,10 @@ use datafusion::common::{Column, Result};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, DistinctOn, Expr, LogicalPlan, LogicalPlanBuilder,
+    Aggregate, Distinct, DistinctOn, Expr, LogicalPlan, LogicalPlanBuilder, Projection, Sort,
 };
 
-use super::correlated_checks::{has_subquery, is_correlated};
+use super::correlated_checks::{has_subquery, is_correlated, outer_columns};
 use crate::visitors::{subquery_of, transform_plan};
 
 /// Name of the column with the numbers of the rows.
@@ -25,7 +27,11 @@ pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !has_subquery(&plan)? {
         return Ok(plan);
     }
-    transform_plan(plan, |node| match node {
+    let plan = transform_plan(plan, |node| match node {
+        LogicalPlan::Sort(sort) => with_outer_columns(sort),
+        node => Ok(Transformed::no(node)),
+    })?;
+    transform_plan(plan.data, |node| match node {
         LogicalPlan::Distinct(Distinct::On(on)) => distinct_on(on).map(Transformed::yes),
         LogicalPlan::Projection(shown) if loses_order(&shown.expr, &shown.input)? => {
             in_order(shown.input, shown.expr).map(Transformed::yes)
@@ -38,6 +44,35 @@ pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
         node => Ok(Transformed::no(node)),
     })
     .data()
+}
+
+/// Adds the columns that the subqueries of an ORDER BY use to the select list below it, and removes
+/// them after the sort.
+fn with_outer_columns(mut sort: Sort) -> Result<Transformed<LogicalPlan>> {
+    let input = Arc::clone(&sort.input);
+    let LogicalPlan::Projection(shown) = &*input else {
+        return Ok(Transformed::no(LogicalPlan::Sort(sort)));
+    };
+    let mut missing = BTreeSet::new();
+    for by in &sort.expr {
+        by.expr.apply(|part| {
+            if let Some(subquery) = subquery_of(part) {
+                missing.extend(outer_columns(subquery, shown.input.schema())?);
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+    }
+    missing.retain(|column| !shown.schema.has_column(column));
+    if missing.is_empty() {
+        return Ok(Transformed::no(LogicalPlan::Sort(sort)));
+    }
+    let mut exprs = shown.expr.clone();
+    exprs.extend(missing.into_iter().map(Expr::from));
+    let wider = Projection::try_new(exprs, Arc::clone(&shown.input))?;
+    sort.input = Arc::new(LogicalPlan::Projection(wider));
+    let columns = shown.schema.columns().into_iter().map(Expr::from);
+    let sorted = Projection::try_new(columns.collect(), Arc::new(LogicalPlan::Sort(sort)))?;
+    Ok(Transformed::yes(LogicalPlan::Projection(sorted)))
 }
 
 fn distinct_on(mut on: DistinctOn) -> Result<LogicalPlan> {

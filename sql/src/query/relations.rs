@@ -13,8 +13,8 @@ use super::limits::{expansion, grouping_sets, recursion, repeated_queries, table
 use super::rewrite::{outer_aggregates, outer_rows};
 use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{
-    calls, cast_names, copies, distinct_on, empty_lists, frame_markers, group_by, having,
-    hidden_names, hypothetical, idioms, listed_rows, outer_names, recursive_queries,
+    calls, case_columns, cast_names, copies, distinct_on, empty_lists, frame_markers, group_by,
+    having, hidden_names, hypothetical, idioms, listed_rows, outer_names, recursive_queries,
     repeated_columns, result_names, search_cycle, set_functions, sorted_sets, table_names, using,
     value_lists, whole_rows, with_ties,
 };
@@ -89,10 +89,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
         recursion::type_literals(&mut bound);
     }
     outer_names::qualify(&mut bound);
-    let reads_only = SQLOptions::new()
-        .with_allow_ddl(false)
-        .with_allow_dml(false)
-        .with_allow_statements(false);
+    case_columns::mark(&mut bound);
     let planner = sql_planner(context);
     let plan_of =
         |query: ast::Query| planner.sql_statement_to_plan(ast::Statement::Query(Box::new(query)));
@@ -135,7 +132,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
         };
     }
     let plan = planned?;
-    reads_only.verify_plan(&plan)?;
+    reads_only().verify_plan(&plan)?;
     expansion::check_subqueries(&plan)?;
     outer_aggregates::check(&plan)?;
     let plan = outer_rows::plan(empty_lists::remove(plan)?)?;
@@ -143,6 +140,14 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
         true => recursion::keep_types(plan),
         false => Ok(plan),
     }
+}
+
+/// Returns the options that allow only queries.
+fn reads_only() -> SQLOptions {
+    SQLOptions::new()
+        .with_allow_ddl(false)
+        .with_allow_dml(false)
+        .with_allow_statements(false)
 }
 
 /// Checks the size of a query, and rewrites the clauses that DataFusion does not support.

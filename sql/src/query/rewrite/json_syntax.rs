@@ -15,7 +15,7 @@ use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, RawScalarExpr,
 };
-use datafusion::logical_expr::{BinaryExpr, Expr, GetFieldAccess, Operator, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, GetFieldAccess, Operator, ScalarUDF, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::value::DataType;
 
@@ -28,6 +28,7 @@ use super::{
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{self, WITH_DIMENSIONS, type_name};
 use crate::query::syntax::arrays::{WITH_ELEMENT, WITH_SLICE};
+use crate::query::syntax::case_columns::CASE_COLUMN;
 use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
 use crate::query::syntax::result_names;
 use crate::query::syntax::whole_rows::{EXCLUDED, ROW_OF};
@@ -233,6 +234,9 @@ impl ExprPlanner for JsonSyntax {
         if func.name() == ROW_OF {
             return table_rows::plan_call(&args, schema).map(PlannerResult::Planned);
         }
+        if func.name() == CASE_COLUMN && args.len() == 1 {
+            return Ok(PlannerResult::Planned(case_column(args.remove(0), schema)));
+        }
         if func.name() == WITH_ELEMENT {
             return assigned_elements::plan(&args, schema).map(PlannerResult::Planned);
         }
@@ -288,32 +292,38 @@ impl ExprPlanner for JsonSyntax {
         {
             *array = arrays::texts(std::mem::take(array), schema)?;
         }
-        if postgres::takes_any_types(&func) {
-            args = args
-                .into_iter()
-                .map(|arg| row(arg, schema))
-                .collect::<Result<_>>()?;
-            let is_aggregate = func.name().starts_with('$');
-            if !is_aggregate && args.iter().any(|arg| is_list_of_json(arg, schema)) {
-                return plan_err!(
-                    "not supported: an array of JSON as an argument of {}; use jsonb_agg or \
-                     jsonb_build_array",
-                    func.name()
-                );
-            }
-        }
-        for at in postgres::json_arguments(&func, &args, schema) {
-            let Some(arg) = args.get_mut(at) else {
-                continue;
-            };
-            parameters::set_type(arg, convert::field("", DataType::Json, true));
-            if let Operand::Other(of) = Operand::of(arg, schema) {
-                let of = type_name(&of);
-                return plan_err!("argument must be JSON, not type {of}; cast it to JSON");
-            }
-        }
+        let args = json_checked(&func, args, schema)?;
         Ok(PlannerResult::Original(RawScalarExpr { func, args }))
     }
+}
+
+/// Converts the rows among the arguments of a function, and checks those that must be JSON.
+fn json_checked(func: &ScalarUDF, mut args: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
+    if postgres::takes_any_types(func) {
+        args = args
+            .into_iter()
+            .map(|arg| row(arg, schema))
+            .collect::<Result<_>>()?;
+        let is_aggregate = func.name().starts_with('$');
+        if !is_aggregate && args.iter().any(|arg| is_list_of_json(arg, schema)) {
+            return plan_err!(
+                "not supported: an array of JSON as an argument of {}; use jsonb_agg or \
+                     jsonb_build_array",
+                func.name()
+            );
+        }
+    }
+    for at in postgres::json_arguments(func, &args, schema) {
+        let Some(arg) = args.get_mut(at) else {
+            continue;
+        };
+        parameters::set_type(arg, convert::field("", DataType::Json, true));
+        if let Operand::Other(of) = Operand::of(arg, schema) {
+            let of = type_name(&of);
+            return plan_err!("argument must be JSON, not type {of}; cast it to JSON");
+        }
+    }
+    Ok(args)
 }
 
 /// Returns the function that replaces `to_json` in `to_json(array_agg(DISTINCT x))` if `x` is JSON.
@@ -326,6 +336,30 @@ fn of_distinct_json(name: &str, args: &[Expr], schema: &DFSchema) -> Option<&'st
     };
     let is_of_json = list.params.args.iter().all(|arg| is_json(arg, schema));
     (list.func.name() == "array_agg" && list.params.distinct && is_of_json).then_some(replaced)
+}
+
+/// Gives a CASE the type JSON if its results have this type.
+fn case_column(case: Expr, schema: &DFSchema) -> Expr {
+    let json = convert::field("", DataType::Json, true);
+    let is_typed = is_json(&case, schema)
+        && has_only_json(&case, schema)
+        && case
+            .get_type(schema)
+            .is_ok_and(|of| of == *json.data_type());
+    match is_typed {
+        true => kept_types::as_field(case, json),
+        false => case,
+    }
+}
+
+/// Returns true if each possible result of an expression is JSON or a literal.
+fn has_only_json(expr: &Expr, schema: &DFSchema) -> bool {
+    let Expr::Case(case) = expr else {
+        return matches!(Operand::of(expr, schema), Operand::Json | Operand::Literal);
+    };
+    let thens = case.when_then_expr.iter().map(|(_, then)| then);
+    let mut results = thens.chain(&case.else_expr);
+    results.all(|result| has_only_json(result, schema))
 }
 
 /// Gives the elements of an array one type.

@@ -34,10 +34,12 @@
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
 //! - [`sorted_sets`] lets ORDER BY and DISTINCT ON use set-returning functions.
 //! - [`row_fields`] finds the fields of rows, and the columns of functions that return rows.
+//! - [`case_columns`] lets a column that is a CASE keep the type JSON.
 //! - [`copies`] limits the size of what these rewrites create.
 
 pub mod arrays;
 pub mod calls;
+pub mod case_columns;
 pub mod cast_names;
 pub mod catalog_queries;
 pub mod copies;

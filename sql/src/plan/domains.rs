@@ -16,7 +16,7 @@ use super::columns::{check_column, new_column};
 use super::context::{Context, failed, invalid, skipping};
 use super::draft::{Draft, Plan, json};
 use super::enum_types::{self, audit, described};
-use super::expressions::expression_text;
+use super::expressions::{CHANGING_CHECK, expression_text};
 use super::prepared::first_violation;
 use super::type_texts::{names_user_type, part_with};
 use super::type_users::{
@@ -158,9 +158,7 @@ fn check_expressions(context: &Context<'_>, domain: &Domain) -> types::Result<()
     for (condition, _) in time_zone::in_utc(|| engine.compile_domain(domain, &context.session))? {
         condition.check_condition("CHECK")?;
         if condition.depends_on_session() {
-            let message =
-                "a CHECK constraint cannot depend on the time, the user or a random value";
-            return Err(Error::new(ErrorCode::InvalidSql, message));
+            return Err(Error::new(ErrorCode::InvalidSql, CHANGING_CHECK));
         }
     }
     Ok(())

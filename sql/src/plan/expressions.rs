@@ -141,14 +141,18 @@ pub(super) fn compile(
     }
 }
 
+/// The error message for a CHECK constraint whose result can change while the row stays the same.
+pub(super) const CHANGING_CHECK: &str = "not supported: a CHECK constraint that depends on the \
+    time, the user or a random value; compare with a column that has DEFAULT now(), or check in \
+    the application";
+
 /// Compiles the condition of a CHECK constraint.
 pub(super) fn compile_check(
     context: &Context<'_>,
     table: &Table,
     condition: &str,
 ) -> types::Result<CompiledExpr> {
-    let problem = "a CHECK constraint cannot depend on the time, the user or a random value";
-    let compiled = compile(context, table, condition, problem)?;
+    let compiled = compile(context, table, condition, CHANGING_CHECK)?;
     compiled.check_condition("CHECK")?;
     Ok(compiled)
 }

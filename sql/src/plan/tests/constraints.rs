@@ -172,10 +172,10 @@ fn rows_must_satisfy_check_constraints() {
         );
     }
     for (element, part) in [
-        ("CHECK (now() IS NOT NULL)", "cannot depend on the time"),
+        ("CHECK (now() IS NOT NULL)", "that depends on the time"),
         (
             "CHECK (DATE '2024-01-01' < 'today')",
-            "cannot depend on the time",
+            "that depends on the time",
         ),
         (
             "CHECK (x > (SELECT 1))",

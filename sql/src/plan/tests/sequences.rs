@@ -498,7 +498,7 @@ fn names_of_sequences_are_checked() {
         (
             "ALTER TABLE t ADD CHECK (a < nextval('t_id_seq'))",
             ErrorCode::InvalidSql,
-            "cannot depend on the time, the user",
+            "that depends on the time, the user",
         ),
         (
             "ALTER TABLE t ADD b INT DEFAULT nextval('t_id_seq'), ALTER a TYPE BIGINT",

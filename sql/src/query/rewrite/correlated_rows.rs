@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, NullEquality, Result, not_impl_err};
+use datafusion::common::{Column, DataFusionError, NullEquality, Result, not_impl_err};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr::{
     Exists, InSubquery, SetComparison, Sort as SortExpr, WindowFunction,
@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
     LogicalPlanBuilder, MaterializedCtePlan, Operator, Projection, Sort, Window, binary_expr, lit,
 };
 use types::value::DataType;
+use types::{Error, ErrorCode};
 
 use super::conversion::{to_labels, to_type};
 use super::interval_keys::is_interval;
@@ -228,6 +229,13 @@ impl OuterKeys {
     }
 
     fn unsupported(&self, plan: &LogicalPlan) -> Result<LogicalPlan> {
+        let is_recursive = |node: &LogicalPlan| matches!(node, LogicalPlan::RecursiveQuery(_));
+        if plan.exists(|node| Ok(is_recursive(node) && self.is_used_in(node)?))? {
+            let message = "not supported: a WITH RECURSIVE that uses columns of an outer query; \
+                           start the recursion from all outer rows, and join its result";
+            let error = Error::new(ErrorCode::InvalidSql, message);
+            return Err(DataFusionError::External(Box::new(error)));
+        }
         not_impl_err!("a correlated subquery with {}", plan.display())
     }
 

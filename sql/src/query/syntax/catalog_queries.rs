@@ -69,6 +69,7 @@ impl VisitorMut for Translator {
         if let Some(value) = self.field(expr).or_else(|| base_type(expr)) {
             *expr = value;
         }
+        cast_through_oid(expr);
         if let Expr::Function(function) = expr {
             remove_schema(&mut function.name);
             keep_sequence_name(function);
@@ -274,6 +275,35 @@ fn object_id_type(data_type: &DataType) -> Option<&'static str> {
     ["regclass", "regnamespace", "regproc", "regrole", "regtype"]
         .into_iter()
         .find(|known| *known == name)
+}
+
+/// Rewrites `'t'::regclass::int` as `'t'::regclass::oid::int`. Otherwise the integer would still be
+/// marked as a `regclass`, and results would show the name of the table.
+fn cast_through_oid(expr: &mut Expr) {
+    use DataType::{BigInt, Int, Int4, Int8, Integer};
+    if let Expr::Cast {
+        expr: id,
+        data_type: Int(_) | Int4(_) | Integer(_) | BigInt(_) | Int8(_),
+        ..
+    } = expr
+    {
+        let mut cast = &**id;
+        while let Expr::Nested(inner) = cast {
+            cast = inner;
+        }
+        let mut as_oid = match cast {
+            Expr::Cast { data_type, .. } if object_id_type(data_type).is_some() => cast.clone(),
+            _ => return,
+        };
+        if let Expr::Cast {
+            expr, data_type, ..
+        } = &mut as_oid
+        {
+            std::mem::swap(expr, id);
+            *data_type = DataType::Custom(vec![Ident::new("oid")].into(), Vec::new());
+        }
+        **id = as_oid;
+    }
 }
 
 /// Returns the name of a type without `pg_catalog`.

@@ -86,7 +86,6 @@ range types
   CREATE TYPE r AS RANGE (SUBTYPE = INT)
 point (geometric types)
   SELECT point '(1,2)'
-  CREATE TABLE t (a point[])
 bit (bit strings)
   SELECT B'101'
   CREATE TABLE t (a BIT(3))

@@ -3,7 +3,8 @@
 //!
 //! A request without entries only reports a commit. If the follower allows it, such a request waits
 //! for the next entry, which reports the commit too. A single client would otherwise cause two
-//! requests for each of its writes, with two responses.
+//! requests for each of its writes, with two responses. Such a follower also learns of commits only
+//! every few milliseconds, so that it applies several entries in one run.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,6 +14,7 @@ use futures::{Stream, StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
@@ -27,7 +29,8 @@ use crate::type_config::TypeConfig;
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum timeout for opening a stream. The core's own timeout fits a heartbeat and is too short.
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-/// Longest time for which the report of a commit waits for the next entry.
+/// Longest time for which the report of a commit waits for the next entry. Also the time for which
+/// requests with entries repeat the last report, instead of reporting later commits.
 const COMMIT_DELAY: Duration = Duration::from_millis(5);
 /// Maximum number of encoded requests that wait for the connection.
 const ENCODED_MAX: usize = 4;
@@ -74,7 +77,8 @@ where
 {
     let (encoded, queue) = mpsc::channel::<AppendRequest>(ENCODED_MAX);
     let shared = Arc::<Shared>::default();
-    let sending = AbortOnDrop(tokio::spawn(send(requests, encoded, Arc::clone(&shared))));
+    let sending = send(requests, encoded, Arc::clone(&shared), COMMIT_DELAY);
+    let sending = AbortOnDrop(tokio::spawn(sending));
     let timeout = timeout.max(OPEN_TIMEOUT_MIN);
     let answers = peer
         .streaming(path::APPEND, ReceiverStream::new(queue), timeout)
@@ -99,19 +103,33 @@ where
 
 /// Encodes and sends the requests, except for reports of commits that the next request repeats. A
 /// report that has replaced another one is sent at once. Otherwise a series of commits could delay
-/// the first of them for long.
-async fn send<S>(requests: S, encoded: mpsc::Sender<AppendRequest>, shared: Arc<Shared>)
-where
+/// the first of them for long. `delay` is [`COMMIT_DELAY`], except in tests.
+async fn send<S>(
+    requests: S,
+    encoded: mpsc::Sender<AppendRequest>,
+    shared: Arc<Shared>,
+    delay: Duration,
+) where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
     let mut requests = requests.fuse();
     let mut next = requests.next().await;
+    let (mut reported, mut report_again_at) = (None, Instant::now());
     while let Some(mut request) = next {
+        let commits_can_wait = shared.commits_can_wait.load(Ordering::Relaxed);
         if request.entries.is_empty()
-            && shared.commits_can_wait.load(Ordering::Relaxed)
-            && let Ok(Some(later)) = tokio::time::timeout(COMMIT_DELAY, requests.next()).await
+            && commits_can_wait
+            && let Ok(Some(later)) = tokio::time::timeout(delay, requests.next()).await
         {
             request = later;
+        }
+        // A commit that is left out here is not lost, because the commit of these entries will be
+        // reported too.
+        let now = Instant::now();
+        if commits_can_wait && !request.entries.is_empty() && now < report_again_at {
+            request.leader_commit = reported;
+        } else {
+            (reported, report_again_at) = (request.leader_commit, now + delay);
         }
         shared.sent.fetch_add(1, Ordering::Relaxed);
         if encoded.send(request.into()).await.is_err() {
@@ -192,7 +210,8 @@ mod tests {
             ..Shared::default()
         });
         let (encoded, mut queue) = mpsc::channel(requests.len());
-        send(stream::iter(requests), encoded, Arc::clone(&shared)).await;
+        let delay = Duration::from_secs(3_600);
+        send(stream::iter(requests), encoded, Arc::clone(&shared), delay).await;
         let mut commits = Vec::new();
         while let Some(request) = queue.recv().await {
             commits.extend(request.committed.map(|committed| committed.index));
@@ -202,10 +221,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_commit_is_reported_with_the_next_entry_if_nobody_waits_for_it() {
+    async fn commits_are_reported_together_if_nobody_waits_for_them() {
         assert_eq!(sent(false).await, [1, 2, 2, 3, 4, 5]);
-        // The last commits have no next entry. The report of 4 has replaced that of 3, so it does
-        // not wait too.
-        assert_eq!(sent(true).await, [1, 2, 4, 5]);
+        // The second entry follows at once, so it repeats the first report. The last commits have
+        // no next entry. The report of 4 has replaced that of 3, so it does not wait too.
+        assert_eq!(sent(true).await, [1, 1, 4, 5]);
     }
 }

@@ -1,7 +1,7 @@
 //! Applies the steps of background jobs.
 
 use storage::keys::{Kind, catalog};
-use storage::{Batch, Error, Read};
+use storage::{Batch, Direction, Error, KeyRange, Read};
 use topics::ApplyContext;
 use types::command::{BuiltEntry, JobStep};
 use types::ids::Version;
@@ -28,9 +28,13 @@ pub(super) fn step(
     // can have changed them.
     let read_before = step.read_at.and_then(|read_at| read_at.checked_add(1));
     let is_current = context.is_first_envelope && read_before == Some(context.index);
-    for entry in &step.entries {
+    let is_unchanged = match is_current {
+        true => vec![true; step.entries.len()],
+        false => unchanged_rows(batch, &step.entries)?,
+    };
+    for (entry, is_unchanged) in step.entries.iter().zip(is_unchanged) {
         let at = context.next();
-        if !is_current && !is_unchanged(batch, entry)? {
+        if !is_unchanged {
             continue;
         }
         // The key of an entry contains the key of its row, except in a UNIQUE index.
@@ -51,13 +55,31 @@ pub(super) fn step(
     Ok(Ok(CommandResult::Done))
 }
 
-fn is_unchanged(batch: &Batch, entry: &BuiltEntry) -> storage::Result<bool> {
-    let seen = Version {
-        index: entry.version_index,
-        ordinal: entry.version_ordinal,
+/// Returns for each entry whether its row still has the version from which the entry was made. A
+/// step has read consecutive rows of one table, so one scan is much faster than a lookup of each.
+fn unchanged_rows(batch: &Batch, entries: &[BuiltEntry]) -> storage::Result<Vec<bool>> {
+    let mut is_unchanged = vec![false; entries.len()];
+    let mut sorted: Vec<(usize, &BuiltEntry)> = entries.iter().enumerate().collect();
+    sorted.sort_by_key(|&(_, entry)| &entry.row_key);
+    let (Some((_, first)), Some((_, last))) = (sorted.first(), sorted.last()) else {
+        return Ok(is_unchanged);
     };
-    let row = batch.get(&entry.row_key)?;
-    Ok(row.is_some_and(|row| starts_with_version(&row, seen)))
+    let range = KeyRange {
+        start: first.row_key.to_vec(),
+        ..KeyRange::only(last.row_key.to_vec())
+    };
+    let mut sorted = sorted.into_iter().peekable();
+    for pair in batch.scan(&range, Direction::Forward) {
+        let (key, row) = pair?;
+        while let Some((at, entry)) = sorted.next_if(|(_, entry)| entry.row_key[..] <= key[..]) {
+            let seen = Version {
+                index: entry.version_index,
+                ordinal: entry.version_ordinal,
+            };
+            is_unchanged[at] = entry.row_key == key && starts_with_version(&row, seen);
+        }
+    }
+    Ok(is_unchanged)
 }
 
 /// Returns the primary key in the value of an index entry.

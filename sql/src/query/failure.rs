@@ -35,6 +35,18 @@ pub fn boxed(failure: Failure) -> DataFusionError {
     }
 }
 
+/// Returns true for errors of the storage and of the statement's limits. Code that plans a part of
+/// a query only to find its columns may ignore other errors, but has to return these.
+pub fn ends_statement(error: &DataFusionError) -> bool {
+    match borrowed(error, Phase::Planning) {
+        Failure::Storage(_) => true,
+        Failure::Refused(error) => matches!(
+            error.code,
+            ErrorCode::DeadlineExceeded | ErrorCode::SqlExecutionError
+        ),
+    }
+}
+
 /// Converts an error of DataFusion.
 pub fn failure(error: DataFusionError, phase: Phase) -> Failure {
     match error {
@@ -251,5 +263,17 @@ mod tests {
         for wrapped in [written, evaluated] {
             assert_eq!(refusal(wrapped.into(), Phase::Running), error);
         }
+    }
+
+    #[test]
+    fn only_errors_of_the_storage_and_of_limits_end_a_statement() {
+        let what = "damaged".to_owned();
+        let damaged = storage_error(storage::Error::Corrupt { what });
+        assert!(ends_statement(&damaged.context("in a subquery")));
+        let of = |code| boxed(refused(code, "message"));
+        assert!(ends_statement(&of(ErrorCode::DeadlineExceeded)));
+        assert!(ends_statement(&of(ErrorCode::SqlExecutionError)));
+        assert!(!ends_statement(&of(ErrorCode::TableNotFound)));
+        assert!(!ends_statement(&DataFusionError::Plan("unknown".into())));
     }
 }

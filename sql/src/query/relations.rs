@@ -1,6 +1,8 @@
 //! Creates DataFusion's plan for a query, after rewriting syntax that DataFusion would refuse or
 //! evaluate incorrectly.
 
+use std::cell::RefCell;
+
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::context::SQLOptions;
 use datafusion::logical_expr::LogicalPlan;
@@ -8,6 +10,7 @@ use datafusion::logical_expr::planner::ContextProvider;
 use datafusion::sql::planner::{ParserOptions, SqlToRel};
 use datafusion::sql::sqlparser::ast;
 
+use super::failure::ends_statement;
 use super::grouped_keys::{self, KeyContext};
 use super::limits::{expansion, grouping_sets, recursion, repeated_queries, tables, with_queries};
 use super::rewrite::{outer_aggregates, outer_rows};
@@ -47,8 +50,17 @@ pub fn plan(bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan>
 
 /// Same as [`plan`], after [`row_fields::expand`].
 fn plan_expanded(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
+    // A part of the query may be invalid on its own, because it uses columns of an outer query.
+    let ending = RefCell::new(None);
     let columns = |query: ast::Query| {
-        let plan = plan_listed(query, context).ok()?;
+        let plan = match plan_listed(query, context) {
+            Ok(plan) => plan,
+            Err(error) if ends_statement(&error) => {
+                ending.borrow_mut().get_or_insert(error);
+                return None;
+            }
+            Err(_) => return None,
+        };
         let fields = plan.schema().fields().iter();
         Some(
             fields
@@ -58,11 +70,15 @@ fn plan_expanded(mut bound: ast::Query, context: &impl KeyContext) -> Result<Log
     };
     let uses = listed_rows::Uses::of(&bound);
     let second = uses.has_plain_rows().then(|| bound.clone());
-    uses.list(&mut bound, &columns, false).map_err(refused)?;
+    let list = |query: &mut ast::Query, has_plain_rows| {
+        let listed = uses.list(query, &columns, has_plain_rows).map_err(refused);
+        ending.take().map_or(listed, Err)
+    };
+    list(&mut bound, false)?;
     match (plan_listed(bound, context), second) {
         // A name that is not a column may stand for the whole row of a table in an outer query.
         (Err(error), Some(mut bound)) if whole_rows::is_missing(&error) => {
-            uses.list(&mut bound, &columns, true).map_err(refused)?;
+            list(&mut bound, true)?;
             plan_listed(bound, context)
         }
         (planned, _) => planned,

@@ -21,6 +21,7 @@ use super::row_subqueries::ALL_COLUMNS;
 use super::set_functions::names_column;
 use super::value_lists::has_query;
 use crate::names::fold;
+use crate::query::failure::ends_statement;
 use crate::query::functions::paths::{LEVEL, PATH};
 use crate::query::limits::recursion::{type_literal, type_literals};
 use crate::visitors::visit_mut;
@@ -284,7 +285,7 @@ fn columns(with: &With, at: usize, plan: Plan<'_>) -> Result<Vec<String>> {
                     .map(|field| field.name().clone())
                     .collect(),
                 // The term may use names of outer queries.
-                Err(_) if !given.is_empty() => Vec::new(),
+                Err(error) if !given.is_empty() && !ends_statement(&error) => Vec::new(),
                 Err(error) => return Err(error),
             }
         }

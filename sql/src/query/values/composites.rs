@@ -168,8 +168,7 @@ impl RowType {
         let mut fields: Vec<Field> = fields.collect();
         if let Some(first) = fields.first_mut() {
             let mut metadata = first.metadata().clone();
-            // The type has string keys only, so it always serializes.
-            let definition = serde_json::to_string(self).unwrap_or_default();
+            let definition = serde_json::to_string(self).expect("the type has only string keys");
             metadata.insert(KEY.to_owned(), definition);
             first.set_metadata(metadata);
         }

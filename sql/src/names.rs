@@ -1,6 +1,8 @@
 //! Names of tables, topics and other objects: folding, validation and the default namespace.
 
-use datafusion::sql::sqlparser::ast::{Function, Ident, ObjectName, ObjectNamePart};
+use datafusion::sql::sqlparser::ast::{
+    Function, Ident, ObjectName, ObjectNamePart, TableAlias, TableFactor,
+};
 use types::limits::NAME_MAX_BYTES;
 use types::{Error, ErrorCode, Result};
 
@@ -150,6 +152,18 @@ impl std::fmt::Display for QualifiedName {
             Some(namespace) => write!(f, "{namespace}.{}", self.name),
             None => f.write_str(&self.name),
         }
+    }
+}
+
+/// Returns the alias of a table, a subquery, a function or a join in FROM.
+pub(crate) fn alias_of(factor: &TableFactor) -> Option<&TableAlias> {
+    match factor {
+        TableFactor::Table { alias, .. }
+        | TableFactor::Derived { alias, .. }
+        | TableFactor::Function { alias, .. }
+        | TableFactor::UNNEST { alias, .. }
+        | TableFactor::NestedJoin { alias, .. } => alias.as_ref(),
+        _ => None,
     }
 }
 

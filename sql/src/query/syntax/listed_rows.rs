@@ -597,21 +597,7 @@ fn factors(from: &TableWithJoins) -> impl Iterator<Item = &TableFactor> {
 /// Returns the name by which a query refers to a table.
 fn name_of(factor: &TableFactor) -> Option<String> {
     match factor {
-        TableFactor::Table {
-            alias: Some(alias), ..
-        }
-        | TableFactor::Derived {
-            alias: Some(alias), ..
-        }
-        | TableFactor::Function {
-            alias: Some(alias), ..
-        }
-        | TableFactor::UNNEST {
-            alias: Some(alias), ..
-        }
-        | TableFactor::NestedJoin {
-            alias: Some(alias), ..
-        } => Some(names::fold(&alias.name)),
+        _ if let Some(alias) = names::alias_of(factor) => Some(names::fold(&alias.name)),
         TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => last(name),
         TableFactor::UNNEST { .. } => Some("unnest".to_owned()),
         _ => None,

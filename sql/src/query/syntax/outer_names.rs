@@ -223,21 +223,7 @@ fn names_of(factor: &TableFactor) -> Vec<TableName> {
             table_with_joins,
             alias: None,
         } => return tables(std::slice::from_ref(&**table_with_joins)),
-        TableFactor::Table {
-            alias: Some(alias), ..
-        }
-        | TableFactor::Derived {
-            alias: Some(alias), ..
-        }
-        | TableFactor::Function {
-            alias: Some(alias), ..
-        }
-        | TableFactor::UNNEST {
-            alias: Some(alias), ..
-        }
-        | TableFactor::NestedJoin {
-            alias: Some(alias), ..
-        } => vec![names::fold(&alias.name)],
+        _ if let Some(alias) = names::alias_of(factor) => vec![names::fold(&alias.name)],
         TableFactor::Table { name, .. } => {
             let parts = name.0.iter().filter_map(ObjectNamePart::as_ident);
             parts.map(names::fold).collect()

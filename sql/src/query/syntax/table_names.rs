@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast::{
 use types::{Error, ErrorCode, Result};
 
 use super::using;
-use crate::names::fold;
+use crate::names::{alias_of, fold};
 use crate::visitors::visit;
 
 /// Checks the tables of a query and its subqueries.
@@ -68,21 +68,7 @@ impl Names {
                 let parts: Vec<String> = parts.map(fold).collect();
                 (parts.last().cloned().unwrap_or_default(), Some(parts))
             }
-            TableFactor::Table {
-                alias: Some(alias), ..
-            }
-            | TableFactor::Derived {
-                alias: Some(alias), ..
-            }
-            | TableFactor::Function {
-                alias: Some(alias), ..
-            }
-            | TableFactor::UNNEST {
-                alias: Some(alias), ..
-            }
-            | TableFactor::NestedJoin {
-                alias: Some(alias), ..
-            } => (fold(&alias.name), None),
+            _ if let Some(alias) = alias_of(factor) => (fold(&alias.name), None),
             _ => return ControlFlow::Continue(()),
         };
         self.add_name(name, table)

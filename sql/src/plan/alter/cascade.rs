@@ -34,6 +34,7 @@ fn drops_one_of(table: &Table, (name, cascade): (&str, bool), columns: &[ColumnI
     let Some(dropped) = table.column_named(name) else {
         return false;
     };
+    // If the text cannot be parsed, DROP COLUMN reports this when it looks for generated columns.
     let uses_it = |text: &str| columns_in(table, text).is_ok_and(|of| of.contains(&dropped.id));
     let mut generated = columns
         .iter()

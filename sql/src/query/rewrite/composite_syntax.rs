@@ -215,7 +215,7 @@ pub fn null_test(test: Expr, schema: &DFSchema) -> Transformed<Expr> {
     }
 }
 
-/// What a function returns for a row.
+/// An operation on a composite value: reading a field, or testing the fields for NULL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Part {
     /// The field at this position.

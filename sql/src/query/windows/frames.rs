@@ -10,7 +10,7 @@ use super::ranges::Sorted;
 use crate::query::postgres::external;
 use crate::work;
 
-/// What the offsets of a frame count.
+/// The unit of a frame's offsets: ROWS, RANGE or GROUPS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Units {
     Rows,

@@ -1,8 +1,8 @@
 //! The options of both databases, with the reason for each.
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
-    DEFAULT_COLUMN_FAMILY_NAME, Options,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
+    DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Options,
 };
 use types::limits::{
     LOG_BLOCK_CACHE_BYTES, LOG_MEMTABLE_BYTES, STATE_BLOCK_CACHE_BYTES, STATE_MEMTABLE_BYTES,
@@ -129,8 +129,47 @@ fn table(cache: &Cache, block_bytes: usize, bloom: bool) -> BlockBasedOptions {
     // state.
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // The index and the filter of a file can have several megabytes, which is more than a shard of
+    // the cache holds. Every lookup would then read them from the file again. So divide both into
+    // small blocks.
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     if bloom {
         table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
+        table.set_partition_filters(true);
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+    use rocksdb::{DB, WriteBatch};
+
+    use super::*;
+
+    #[test]
+    fn a_lookup_reads_little_of_a_file_whose_filter_does_not_fit_into_the_cache() {
+        // The filter of these keys has 250 kB.
+        const KEYS: u64 = 200_000;
+        let dir = tempfile::tempdir().unwrap();
+        let mut options = state(Family::Rows, &Cache::new_lru_cache(KIB));
+        options.create_if_missing(true);
+        let db = DB::open(&options, dir.path()).unwrap();
+        // Compact twice. The first time, RocksDB only moves the file, whose filter stays pinned.
+        for first in [0, 1] {
+            let mut batch = WriteBatch::default();
+            for number in (first..KEYS).step_by(2) {
+                batch.put(number.to_be_bytes(), b"row");
+            }
+            db.write(batch).unwrap();
+            db.compact_range(None::<&[u8]>, None::<&[u8]>);
+        }
+
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut context = PerfContext::default();
+        context.reset();
+        assert_eq!(db.get(7_u64.to_be_bytes()).unwrap().unwrap(), b"row");
+        let bytes = context.metric(PerfMetric::BlockReadByte);
+        assert!((1..32 * KIB as u64).contains(&bytes), "{bytes} bytes");
+    }
 }

@@ -7,8 +7,10 @@
 //! The binary `duet` and the tests of `sql` install [`Counting`] as their allocator. In other
 //! programs [`held`] returns 0.
 
-use std::alloc::{GlobalAlloc, Layout, System};
+use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
+
+use mimalloc::MiMalloc;
 
 thread_local! {
     /// The initial value is a constant and there is no destructor, so threads can allocate while
@@ -22,6 +24,7 @@ pub fn held() -> isize {
     HELD.get()
 }
 
+#[inline]
 fn count(bytes: isize) {
     HELD.set(HELD.get().wrapping_add(bytes));
 }
@@ -32,41 +35,45 @@ fn size(layout: Layout) -> isize {
     layout.size().cast_signed()
 }
 
-/// The system's allocator, with a count of bytes for each thread.
+/// The allocator mimalloc, with a count of bytes for each thread.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counting;
 
-// SAFETY: every method passes its arguments on to the system's allocator and returns its result
-// unchanged. Counting neither allocates nor panics.
+// SAFETY: every method passes its arguments on to mimalloc and returns its result unchanged.
+// Counting neither allocates nor panics.
 unsafe impl GlobalAlloc for Counting {
+    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller upholds the contract of this method, which is the same as that of
-        // `System`.
-        let block = unsafe { System.alloc(layout) };
+        // `MiMalloc`.
+        let block = unsafe { MiMalloc.alloc(layout) };
         if !block.is_null() {
             count(size(layout));
         }
         block
     }
 
+    #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: as in `alloc`.
-        let block = unsafe { System.alloc_zeroed(layout) };
+        let block = unsafe { MiMalloc.alloc_zeroed(layout) };
         if !block.is_null() {
             count(size(layout));
         }
         block
     }
 
+    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: as in `alloc`.
-        unsafe { System.dealloc(block, layout) };
+        unsafe { MiMalloc.dealloc(block, layout) };
         count(-size(layout));
     }
 
+    #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         // SAFETY: as in `alloc`.
-        let moved = unsafe { System.realloc(block, layout, new_size) };
+        let moved = unsafe { MiMalloc.realloc(block, layout, new_size) };
         if !moved.is_null() {
             count(new_size.cast_signed() - size(layout));
         }

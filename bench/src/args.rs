@@ -183,6 +183,9 @@ pub struct CompareArgs {
     /// Path of the `duet` program; use a release build
     #[arg(long, value_name = "PATH")]
     pub duet: PathBuf,
+    /// Path of another `duet` program, such as an older release; its writes are measured too
+    #[arg(long, value_name = "PATH")]
+    pub baseline: Option<PathBuf>,
     /// Directory for performance.md, performance.json and performance.svg. The table between the
     /// performance markers of ../README.md is updated too, if there are any
     #[arg(long, value_name = "DIR")]
@@ -219,9 +222,13 @@ impl CompareArgs {
     /// valid if a default changes.
     pub fn command(&self) -> String {
         let clients: Vec<String> = self.steps.clients.iter().map(u32::to_string).collect();
+        let baseline = match &self.baseline {
+            Some(path) => format!(" --baseline {}", path.display()),
+            None => String::new(),
+        };
         format!(
             "cargo xtask bench --out docs --systems {} --parts {} --clients {} --seconds {} \
-             --warm-up-seconds {} --rounds {} --rows-millions {} --gib {}",
+             --warm-up-seconds {} --rounds {} --rows-millions {} --gib {}{baseline}",
             names(&self.systems),
             names(&self.parts),
             clients.join(","),
@@ -248,6 +255,9 @@ pub enum System {
     Postgres,
     Etcd,
     Nats,
+    /// The program that `--baseline` names.
+    #[value(skip)]
+    Baseline,
 }
 
 /// A part of the comparison.

@@ -1,7 +1,7 @@
 //! Draws the rates of writes as an SVG image: a group of bars for each number of clients.
 
 use super::page::thousands;
-use super::results::{Operation, Row, clients, subjects};
+use super::results::{Row, clients, headline, subjects};
 
 const WIDTH: f64 = 900.0;
 const HEIGHT: f64 = 400.0;
@@ -18,8 +18,7 @@ const COLOURS: [&str; 7] = [
 
 /// Returns the image. Its background is white, so that dark pages can show it too.
 pub fn draw(rows: &[Row]) -> String {
-    let writes = |row: &&Row| row.operation == Operation::Write;
-    let rows: Vec<&Row> = rows.iter().filter(writes).collect();
+    let rows = headline(rows);
     let subjects = subjects(&rows);
     let clients = clients(&rows);
     let rates = rows.iter().map(|row| row.figures.per_second);

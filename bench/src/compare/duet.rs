@@ -8,7 +8,8 @@ use api::paths;
 use api::topics::StartPosition;
 
 use super::results::{
-    AT_LEADER, BATCH, CONSUMERS, DUET, LOCAL_READS, MESSAGES, OVER_ALL_NODES, Operation, Results,
+    AT_LEADER, BASELINE, BATCH, CONSUMERS, DUET, LOCAL_READS, MESSAGES, OVER_ALL_NODES, Operation,
+    Results,
 };
 use super::session::{self, Server};
 use super::{delivery, handler, hot_row};
@@ -45,13 +46,23 @@ pub async fn start(
     program: &Path,
     results: &mut Results,
 ) -> Result<Duet, BenchError> {
+    start_as(DUET, servers, program, results).await
+}
+
+/// Starts three nodes of a program, which has this name in the results.
+async fn start_as(
+    name: &'static str,
+    servers: &mut Servers,
+    program: &Path,
+    results: &mut Results,
+) -> Result<Duet, BenchError> {
     let Nodes { target, postgres } = cluster::start(servers, program).await?;
     let user = target.user.clone();
     let password = target.password.clone().unwrap_or_default();
     let processes = [vec![Process::own()], servers.processes()].concat();
     let bench = Bench::log_in(target, processes, Printer { json: false }).await?;
     let version = bench.client.health().await?.body.version;
-    results.describe(DUET, &version, "Default settings.");
+    results.describe(name, &version, "Default settings.");
     schema::create(&bench).await?;
 
     let status = bench.client.cluster_status().await?.body;
@@ -82,7 +93,7 @@ pub async fn measure(
 ) -> Result<(), BenchError> {
     let Duet { bench, leader, .. } = start(servers, program, results).await?;
     let all = bench.endpoints(paths::SQL)?;
-    write(&bench, results, slice::from_ref(&leader), &all).await?;
+    write(&bench, results, &leader, [AT_LEADER, OVER_ALL_NODES]).await?;
     let ids = existing_ids(&bench, KEYS).await?;
     let selects = bodies::point_selects(TABLE, &ids);
     read(&bench, results, &selects, slice::from_ref(&leader), &all).await?;
@@ -90,6 +101,17 @@ pub async fn measure(
     hot_row::measure(&bench, &leader, results).await?;
     delivery::measure(&bench, &leader, results).await?;
     consume(&bench, results).await
+}
+
+/// Starts three nodes of another build of Duet, and measures their writes.
+pub async fn measure_baseline(
+    servers: &mut Servers,
+    program: &Path,
+    results: &mut Results,
+) -> Result<(), BenchError> {
+    let name = "Baseline: another build of Duet";
+    let Duet { bench, leader, .. } = start_as(name, servers, program, results).await?;
+    write(&bench, results, &leader, BASELINE).await
 }
 
 /// Inserts the same rows at the leader over HTTP and over PostgreSQL's protocol.
@@ -115,15 +137,17 @@ pub async fn compare_protocols(
     Ok(())
 }
 
+/// Inserts rows at the leader and over all nodes. `subjects` are the names of these two results.
 async fn write(
     bench: &Bench,
     results: &mut Results,
-    leader: &[Endpoint],
-    all: &[Endpoint],
+    leader: &Endpoint,
+    subjects: [&'static str; 2],
 ) -> Result<(), BenchError> {
+    let all = bench.endpoints(paths::SQL)?;
     let bodies = bodies::inserts(TABLE);
     for clients in results.steps.clients.clone() {
-        for (subject, endpoints) in [(AT_LEADER, leader), (OVER_ALL_NODES, all)] {
+        for (subject, endpoints) in subjects.into_iter().zip([slice::from_ref(leader), &all]) {
             let length = results.steps.length();
             let inserted = insert(bench, &bodies, endpoints, clients, length).await?;
             inserted.verified?;

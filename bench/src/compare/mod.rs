@@ -67,6 +67,7 @@ pub async fn run(args: &CompareArgs) -> Result<(), BenchError> {
     let mut parts = args.parts.clone();
     parts.retain(|&part| part != Part::Pgbench || is_possible(pgbench::missing()));
     let mut systems = args.systems.clone();
+    systems.extend(args.baseline.is_some().then_some(System::Baseline));
     systems.retain(|&system| parts.iter().any(|part| part.covers(system)));
     systems.retain(|&system| is_possible(missing(system)));
     if systems.is_empty() {
@@ -137,7 +138,7 @@ struct Data<'a> {
 /// Returns the reason why a system cannot be measured, or none.
 fn missing(system: System) -> Option<String> {
     match system {
-        System::Duet => None,
+        System::Duet | System::Baseline => None,
         System::Postgres => postgres::missing(),
         System::Etcd => etcd::missing(),
         System::Nats => nats::missing(),
@@ -157,9 +158,15 @@ async fn measure(
     results.floor.extend(floor);
     let round_trip = spawn_blocking(|| floor::measure_round_trip(ROUND_TRIP_DURATION)).await??;
     results.round_trip.extend(round_trip);
-    let program = &args.duet;
+    let program = match (system, &args.baseline) {
+        (System::Baseline, Some(baseline)) => baseline,
+        _ => &args.duet,
+    };
     match (part, system) {
         (Part::Systems, System::Duet) => duet::measure(servers, program, results).await,
+        (Part::Systems, System::Baseline) => {
+            duet::measure_baseline(servers, program, results).await
+        }
         (Part::Systems, System::Postgres) => postgres::measure(servers, results).await,
         (Part::Systems, System::Etcd) => etcd::measure(servers, results).await,
         (Part::Systems, System::Nats) => nats::measure(servers, results).await,

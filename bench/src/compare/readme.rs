@@ -1,7 +1,7 @@
 //! Writes the rates of writes into README.md, between two markers.
 
 use super::page::rates;
-use super::results::{Operation, Results, Row};
+use super::results::{Results, Row, headline};
 
 const START: &str = "<!-- performance: start -->\n";
 const END: &str = "<!-- performance: end -->\n";
@@ -11,8 +11,7 @@ const END: &str = "<!-- performance: end -->\n";
 pub fn update(readme: &str, results: &Results, rows: &[Row]) -> Option<String> {
     let (before, rest) = readme.split_once(START)?;
     let (_, after) = rest.split_once(END)?;
-    let writes = |row: &&Row| row.operation == Operation::Write;
-    let rows: Vec<&Row> = rows.iter().filter(writes).collect();
+    let rows = headline(rows);
     if rows.is_empty() {
         return None;
     }
@@ -28,6 +27,7 @@ pub fn update(readme: &str, results: &Results, rows: &[Row]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::results::BASELINE;
     use super::super::results::tests::results;
     use super::*;
 
@@ -46,6 +46,18 @@ mod tests {
         assert!(updated.ends_with(end), "{updated}");
         // A later run replaces the table.
         assert_eq!(update(&updated, &results, &rows), Some(updated.clone()));
+    }
+
+    #[test]
+    fn the_table_leaves_out_the_baseline() {
+        let results = results();
+        let (readme, mut rows) = (format!("{START}{END}"), results.medians());
+        let without = update(&readme, &results, &rows);
+        rows.push(Row {
+            subject: BASELINE[0],
+            ..rows[0].clone()
+        });
+        assert_eq!(update(&readme, &results, &rows), without);
     }
 
     #[test]

@@ -21,6 +21,8 @@ pub const DUET: &str = "Duet";
 pub const AT_LEADER: &str = "Duet, at the leader";
 pub const OVER_ALL_NODES: &str = "Duet, over all nodes";
 pub const LOCAL_READS: &str = "Duet, local reads";
+/// Names of the build that `--baseline` names, at the leader and over all nodes.
+pub const BASELINE: [&str; 2] = ["Baseline, at the leader", "Baseline, over all nodes"];
 /// Numbers of consumers that share the messages.
 pub const CONSUMERS: [u32; 2] = [1, 4];
 /// Number of messages that they consume in all.
@@ -358,6 +360,13 @@ impl Results {
         }
         rows
     }
+}
+
+/// Returns the rows for the README and the plot: the writes, except those of the baseline.
+pub fn headline(rows: &[Row]) -> Vec<&Row> {
+    let is_shown =
+        |row: &&Row| row.operation == Operation::Write && !BASELINE.contains(&row.subject);
+    rows.iter().filter(is_shown).collect()
 }
 
 /// Returns the subjects of the rows, each once.

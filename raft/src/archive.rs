@@ -47,8 +47,8 @@ fn archived(entry: &LogEntry) -> storage::Result<ArchivedEntry> {
     let index = entry.log_id.index;
     let files = match &entry.payload {
         Payload::Normal(proposal) => {
-            let decoded = proposal.decoded();
-            written_files(decoded.map_err(|error| corrupt(index, &error))?)
+            let decoded = proposal.decode();
+            written_files(&decoded.map_err(|error| corrupt(index, &error))?)
         }
         Payload::Blank | Payload::Membership(_) => Vec::new(),
     };
@@ -153,13 +153,13 @@ impl Replay {
                 self.applied.membership = StoredMembership::new(Some(log_id), membership);
             }
             Payload::Normal(proposal) => {
-                let entry = proposal.decoded();
+                let entry = proposal.decode();
                 let entry = entry.map_err(|source| ApplyFailure::Undecodable { index, source })?;
                 if entry.wall_time > self.until {
                     return Ok(false);
                 }
-                apply::apply_entry(batch, index, entry, &self.applied.members())?;
-                self.compare_digests(entry)?;
+                apply::apply_entry(batch, index, &entry, &self.applied.members())?;
+                self.compare_digests(&entry)?;
                 self.applied.lease_time = self.applied.lease_time.max(entry.lease_time);
                 self.applied.wall_time = entry.wall_time;
                 self.applied.stamped = index;

@@ -385,7 +385,7 @@ impl BatcherTask {
         };
         let sent = self
             .core
-            .write(Proposal::new(entry))
+            .write(Proposal::new(&entry))
             .with_leader(leader)
             .responder(responder)
             .await;

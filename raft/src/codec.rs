@@ -277,7 +277,7 @@ mod tests {
             BTreeMap::from([(1, member.clone()), (2, member.clone()), (3, member)]),
         )
         .unwrap();
-        let proposal = Proposal::new(types::command::Entry {
+        let proposal = Proposal::new(&types::command::Entry {
             apply_version: 1,
             lease_time: 12,
             wall_time: 34,
@@ -306,7 +306,7 @@ mod tests {
             if let (Payload::Normal(ours), Payload::Normal(theirs)) =
                 (&decoded.payload, &entry.payload)
             {
-                assert_eq!(ours.decoded().unwrap(), theirs.decoded().unwrap());
+                assert_eq!(ours.decode().unwrap(), theirs.decode().unwrap());
             }
         }
     }

@@ -94,11 +94,11 @@ pub(crate) fn with_uncommitted(
         let Payload::Normal(proposal) = &entry.payload else {
             continue;
         };
-        let Ok(decoded) = proposal.decoded() else {
+        let Ok(decoded) = proposal.decode() else {
             continue;
         };
         let index = entry.log_id.index;
-        if apply::apply_entry(&mut batch, index, decoded, &BTreeSet::new()).is_err() {
+        if apply::apply_entry(&mut batch, index, &decoded, &BTreeSet::new()).is_err() {
             break;
         }
     }

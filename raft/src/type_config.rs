@@ -1,7 +1,6 @@
 //! The types that openraft is instantiated with: log entries, their results, and the members.
 
 use std::fmt;
-use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use openraft::OptionalSend;
@@ -89,80 +88,49 @@ pub struct UndecodableProposal {
     source: prost::DecodeError,
 }
 
-/// A [`types::command::Entry`] in the log.
+/// A [`types::command::Entry`] in the log, as bytes. Clones share the bytes.
 ///
-/// It holds the encoded form for the log store and the network, and the decoded form for apply. The
-/// leader encodes an entry once. Other nodes decode it once, when they apply it. Clones share both
-/// forms.
-#[derive(Clone)]
+/// Every node decodes an entry when it applies it, also the leader. The log keeps its latest
+/// entries in memory, and a decoded entry takes several times as much memory as its bytes.
+#[derive(Clone, PartialEq)]
 pub struct Proposal {
-    shared: Arc<ProposalForms>,
-}
-
-struct ProposalForms {
     encoded: Bytes,
-    decoded: OnceLock<types::command::Entry>,
 }
 
 impl Proposal {
     /// Creates a proposal on the leader.
-    pub fn new(entry: types::command::Entry) -> Proposal {
-        let encoded = Bytes::from(entry.encode_to_vec());
-        Proposal {
-            shared: Arc::new(ProposalForms {
-                encoded,
-                decoded: OnceLock::from(entry),
-            }),
-        }
+    pub fn new(entry: &types::command::Entry) -> Proposal {
+        Proposal::from_encoded(entry.encode_to_vec().into())
     }
 
     /// Creates a proposal from its encoded form, without decoding or copying it.
     pub fn from_encoded(encoded: Bytes) -> Proposal {
-        Proposal {
-            shared: Arc::new(ProposalForms {
-                encoded,
-                decoded: OnceLock::new(),
-            }),
-        }
+        Proposal { encoded }
     }
 
     /// The encoded entry.
     pub fn encoded(&self) -> &Bytes {
-        &self.shared.encoded
+        &self.encoded
     }
 
-    /// The entry. Returns an error if the bytes are invalid or come from a newer, incompatible
-    /// version.
-    pub fn decoded(&self) -> Result<&types::command::Entry, UndecodableProposal> {
-        if let Some(entry) = self.shared.decoded.get() {
-            return Ok(entry);
-        }
-        let encoded = &self.shared.encoded;
-        let entry = types::command::Entry::decode(encoded.clone()).map_err(|source| {
-            UndecodableProposal {
-                bytes: encoded.len(),
-                source,
-            }
-        })?;
-        Ok(self.shared.decoded.get_or_init(|| entry))
-    }
-}
-
-impl PartialEq for Proposal {
-    fn eq(&self, other: &Proposal) -> bool {
-        self.shared.encoded == other.shared.encoded
+    /// Decodes the entry. Returns an error if the bytes are invalid or come from a newer,
+    /// incompatible version.
+    pub fn decode(&self) -> Result<types::command::Entry, UndecodableProposal> {
+        let bytes = self.encoded.len();
+        types::command::Entry::decode(self.encoded.clone())
+            .map_err(|source| UndecodableProposal { bytes, source })
     }
 }
 
 impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Proposal({} bytes)", self.shared.encoded.len())
+        write!(f, "Proposal({} bytes)", self.encoded.len())
     }
 }
 
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes", self.shared.encoded.len())
+        write!(f, "{} bytes", self.encoded.len())
     }
 }
 

@@ -160,7 +160,7 @@ fn encode_one(index: LogIndex, envelope: Envelope) -> Bytes {
     };
     let entry = LogEntry {
         log_id: LogId::new(leader, index),
-        payload: Payload::Normal(Proposal::new(entry)),
+        payload: Payload::Normal(Proposal::new(&entry)),
     };
     codec::encode(&entry).into()
 }
@@ -229,7 +229,7 @@ impl Database {
         };
         let mut batch = Batch::new(self.storage.snapshot());
         let (index, members) = (entry.log_id.index, BTreeSet::new());
-        let outcomes = apply_entry(&mut batch, index, proposal.decoded().unwrap(), &members);
+        let outcomes = apply_entry(&mut batch, index, &proposal.decode().unwrap(), &members);
         let ops = batch.into_ops();
         self.storage.write(&ops, Durability::Flushed).unwrap();
         outcomes.unwrap().remove(0)

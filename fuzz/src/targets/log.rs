@@ -20,7 +20,7 @@ pub fn run(data: &[u8]) {
             Payload::Blank => assert!(record.starts_with(&written[..1])),
             Payload::Normal(proposal) => {
                 assert_eq!(written, record);
-                drop(proposal.decoded());
+                drop(proposal.decode());
             }
         }
     }
@@ -41,7 +41,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let joint = vec![[1, 2].into(), [2, 3].into()];
     let payloads = [
         Payload::Blank,
-        Payload::Normal(Proposal::new(entry)),
+        Payload::Normal(Proposal::new(&entry)),
         Payload::Membership(Membership::new(joint, nodes).unwrap()),
     ];
     let records = payloads.into_iter().map(|payload| {

@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn append_messages_convert_back_to_the_same_request() {
-        let proposal = Proposal::new(types::command::Entry {
+        let proposal = Proposal::new(&types::command::Entry {
             lease_time: 9,
             ..Default::default()
         });

@@ -242,7 +242,7 @@ fn stored(node: &Node) -> BTreeMap<LogIndex, Entry> {
         let crc = crc32fast::hash(&record);
         let entry = codec::decode(&Bytes::from(record)).unwrap();
         let lease_time = match &entry.payload {
-            EntryPayload::Normal(proposal) => Some(proposal.decoded().unwrap().lease_time),
+            EntryPayload::Normal(proposal) => Some(proposal.decode().unwrap().lease_time),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         };
         let entry = Entry {

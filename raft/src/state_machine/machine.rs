@@ -20,7 +20,7 @@ use crate::applied::AppliedState;
 use crate::apply::{self, ApplyFailure};
 use crate::snapshot::{SnapshotDir, SnapshotError};
 use crate::type_config::{
-    LogEntry, LogId, Outcomes, Payload, Proposal, SnapshotMeta, StoredMembership, TypeConfig,
+    LogEntry, LogId, Outcomes, Payload, SnapshotMeta, StoredMembership, TypeConfig,
 };
 
 /// The error that stopped the state machine. The process has to exit.
@@ -164,8 +164,11 @@ impl Machine {
         let outcomes = match payload {
             Payload::Blank => Outcomes::default(),
             Payload::Normal(proposal) => {
-                let outcomes = self.apply_proposal(batch, log_id, &proposal)?;
-                requests.extend(applied_requests(&proposal, log_id.index, &outcomes));
+                let index = log_id.index;
+                let entry = proposal.decode();
+                let entry = entry.map_err(|source| ApplyFailure::Undecodable { index, source })?;
+                let outcomes = self.apply_proposal(batch, index, &entry)?;
+                requests.extend(applied_requests(&entry, index, &outcomes));
                 outcomes
             }
             Payload::Membership(membership) => {
@@ -181,13 +184,9 @@ impl Machine {
     fn apply_proposal(
         &mut self,
         batch: &mut Batch,
-        log_id: LogId,
-        proposal: &Proposal,
+        index: LogIndex,
+        entry: &Entry,
     ) -> Result<Outcomes, ApplyFailure> {
-        let index = log_id.index;
-        let entry = proposal
-            .decoded()
-            .map_err(|source| ApplyFailure::Undecodable { index, source })?;
         let outcomes = apply::apply_entry(batch, index, entry, &self.members)?;
         self.check_digests(entry)?;
         self.applied.lease_time = self.applied.lease_time.max(entry.lease_time);
@@ -243,17 +242,14 @@ impl Machine {
     }
 }
 
-/// The ids of the requests in a proposal that were applied, each with the entry's index.
+/// The ids of the requests in an entry that were applied, each with the entry's index.
 fn applied_requests<'a>(
-    proposal: &'a Proposal,
+    entry: &'a Entry,
     index: LogIndex,
     outcomes: &'a Outcomes,
 ) -> impl Iterator<Item = (LogIndex, RequestId)> + 'a {
-    let envelopes = proposal
-        .decoded()
-        .map(|entry| &entry.envelopes[..])
-        .unwrap_or_default();
-    envelopes
+    entry
+        .envelopes
         .iter()
         .zip(&outcomes.0)
         .filter_map(move |(envelope, outcome)| {

@@ -165,7 +165,7 @@ pub fn blank(term: u64, index: u64) -> LogEntry {
 pub fn proposal(term: u64, index: u64, entry: Entry) -> LogEntry {
     LogEntry {
         log_id: log_id(term, index),
-        payload: Payload::Normal(Proposal::new(entry)),
+        payload: Payload::Normal(Proposal::new(&entry)),
     }
 }
 

@@ -269,6 +269,15 @@ pub const ENUM_LABEL_MAX_BYTES: usize = 63;
 pub const ARRAY_ELEMENTS_MAX: usize = 100_000;
 /// Maximum number of dimensions of an array, as in PostgreSQL. Beyond: 400 `SQL_EXECUTION_ERROR`.
 pub const ARRAY_DIMENSIONS_MAX: usize = 6;
+/// Maximum number of characters in a column of type NAME. Beyond: the value is refused, while
+/// PostgreSQL truncates it.
+pub const NAME_COLUMN_MAX_CHARS: u32 = 63;
+/// Maximum number of tokens of a constant after TO or DEFAULT in a CYCLE clause, as in
+/// `DOUBLE PRECISION '1'`. Beyond: INVALID_SQL.
+pub const CYCLE_CONSTANT_TOKENS_MAX: usize = 8;
+/// Maximum number of values that a window function copies between two checks of the memory. All of
+/// them may be copies of the same large value.
+pub const WINDOW_COPIED_ROWS_MAX: usize = 16;
 /// Maximum number of subscripts in the assignments to one column, as in `SET a[1] = 5, a[2] = 6`.
 /// Beyond: 400 `INVALID_SQL`.
 pub const ASSIGNED_SUBSCRIPTS_MAX: usize = 32;

@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::tokenizer::Token;
 use types::Result;
-use types::limits::ARRAY_DIMENSIONS_MAX;
+use types::limits::{ARRAY_DIMENSIONS_MAX, NAME_COLUMN_MAX_CHARS};
 use types::numeric::Digits;
 use types::schema::{SECOND_DIGITS_MAX, TEXT_LENGTH_MAX, TextLength};
 use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType};
@@ -17,9 +17,6 @@ use crate::unsupported;
 /// The precisions n for which FLOAT(n) is a DOUBLE, as in PostgreSQL. With a smaller n it is a
 /// REAL.
 const DOUBLE_PRECISIONS: std::ops::RangeInclusive<u8> = 25..=53;
-
-/// The length of a column of type NAME. PostgreSQL truncates longer values, and Duet refuses them.
-const NAME_LENGTH: u32 = 63;
 
 /// The fields to which PostgreSQL can restrict an INTERVAL, as in `INTERVAL DAY TO MINUTE`.
 const INTERVAL_FIELDS: [&str; 5] = ["YEAR", "MONTH", "DAY", "HOUR", "MINUTE"];
@@ -179,7 +176,7 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
         }
         "NAME" if !tokens.at(&Token::Period) => {
             return Ok(ColumnType {
-                length: Some(TextLength::Varchar(NAME_LENGTH)),
+                length: Some(TextLength::Varchar(NAME_COLUMN_MAX_CHARS)),
                 ..DataType::Text.into()
             });
         }
@@ -225,7 +222,7 @@ fn named_array(word: &str) -> Option<ColumnType> {
     let of = DataType::by_name(element).unwrap_or(DataType::Text);
     Some(ColumnType {
         is_jsonb: element == "JSONB",
-        length: (element == "NAME").then_some(TextLength::Varchar(NAME_LENGTH)),
+        length: (element == "NAME").then_some(TextLength::Varchar(NAME_COLUMN_MAX_CHARS)),
         ..DataType::Array(of.try_into().ok()?).into()
     })
 }

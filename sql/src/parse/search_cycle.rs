@@ -6,12 +6,10 @@
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use types::limits::CYCLE_CONSTANT_TOKENS_MAX;
 
 use super::edits::Edits;
 use super::tokens::keyword;
-
-/// Maximum number of tokens of a constant after TO or DEFAULT, as in `DOUBLE PRECISION '1'`.
-const CONSTANT_TOKENS_MAX: usize = 8;
 
 /// Moves all such clauses. Invalid ones stay where they are, and are syntax errors.
 pub(super) fn moved(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
@@ -129,7 +127,7 @@ impl Reader<'_> {
     /// Takes a constant and the word after it.
     fn constant(&mut self, word: &str) -> Option<Vec<Token>> {
         let start = self.at;
-        let mut ends = start + 1..=start + CONSTANT_TOKENS_MAX;
+        let mut ends = start + 1..=start + CYCLE_CONSTANT_TOKENS_MAX;
         let end = ends.find(|at| self.edits.has_words(*at, &[word]))?;
         self.at = end + 1;
         Some(

@@ -11,16 +11,13 @@ use datafusion::common::{Result, exec_err, internal_err};
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
 use datafusion::logical_expr::{AggregateUDF, PartitionEvaluator, Signature, WindowUDFImpl};
 use datafusion::physical_expr::PhysicalExpr;
+use types::limits::WINDOW_COPIED_ROWS_MAX;
 
 use super::aggregates;
 use super::frames::{Frame, Frames, Parts};
 use crate::query::postgres::external;
 use crate::query::values::convert::to_type;
 use crate::work;
-
-/// Number of values that are copied between two checks of the memory. All of them may be copies of
-/// the same large value.
-const COPIED_ROWS: usize = 16;
 
 /// The aggregate or window function that [`WholePartition`] evaluates.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -191,7 +188,7 @@ fn copied(
     };
     let places: Vec<(usize, usize)> = rows.map(place).collect();
     let mut portions = Vec::new();
-    for places in places.chunks(COPIED_ROWS) {
+    for places in places.chunks(WINDOW_COPIED_ROWS_MAX) {
         work::step(1).map_err(external)?;
         portions.push(interleave(&sources, places)?);
     }

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use sql::TimeZone;
+use sql::settings::{LOCK_TIMEOUT, timeout_ms};
 use types::Result;
 use types::sequence::TakenNumber;
 
@@ -37,6 +39,12 @@ pub struct ClientSession {
 }
 
 impl ClientSession {
+    /// Returns the longest time for which a statement waits for a lock, if the client has set one.
+    pub fn lock_timeout(&self) -> Option<Duration> {
+        let ms = timeout_ms(LOCK_TIMEOUT, self.settings.get(LOCK_TIMEOUT)?).ok()?;
+        (ms > 0).then(|| Duration::from_millis(ms.into()))
+    }
+
     /// Returns the time zone of the session.
     ///
     /// # Errors

@@ -2,7 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use types::{Error, ErrorCode, Result};
+
 use crate::time_zone;
+
+/// The setting that limits the time of each statement.
+pub const STATEMENT_TIMEOUT: &str = "statement_timeout";
+/// The setting that limits the time for which a statement waits for a lock.
+pub const LOCK_TIMEOUT: &str = "lock_timeout";
+
+/// The units of a timeout with their milliseconds, from the longest to the shortest.
+const TIME_UNITS: [(&str, u32); 5] = [
+    ("d", 86_400_000),
+    ("h", 3_600_000),
+    ("min", 60_000),
+    ("s", 1_000),
+    ("ms", 1),
+];
 
 /// Settings that clients cannot set freely, as names in lower case with their default values. Most
 /// accept no other value. The time zone, `intervalstyle` and the transaction modes do.
@@ -35,7 +51,7 @@ pub const SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// The other settings, which clients can change, with their default values. Only
-/// `duet.copy_in_parts` has an effect.
+/// `duet.copy_in_parts`, [`LOCK_TIMEOUT`] and [`STATEMENT_TIMEOUT`] have an effect.
 pub const DEFAULT_SETTINGS: &[(&str, &str)] = &[
     ("application_name", ""),
     ("client_min_messages", "notice"),
@@ -67,4 +83,46 @@ pub fn value(name: &str, changed: Option<&BTreeMap<String, String>>) -> Option<S
         "timezone" => time_zone::name(),
         _ => (*value).to_owned(),
     })
+}
+
+/// Parses the value of a timeout, such as `500` or `1.5s`, and returns its milliseconds. 0 means no
+/// timeout.
+///
+/// # Errors
+/// `INVALID_PARAMETER` if the value is not a number with an optional unit, or is out of range.
+pub fn timeout_ms(name: &str, value: &str) -> Result<u32> {
+    let invalid = |message: String| Error::new(ErrorCode::InvalidParameter, message);
+    let text = value.trim();
+    let number = text.trim_end_matches(|last: char| last.is_ascii_alphabetic());
+    let factor = match &text[number.len()..] {
+        "" => Some(1.0),
+        "us" => Some(0.001),
+        unit => {
+            let found = TIME_UNITS.iter().find(|(known, _)| *known == unit);
+            found.map(|(_, ms)| f64::from(*ms))
+        }
+    };
+    let (Ok(number), Some(factor)) = (number.trim_end().parse::<f64>(), factor) else {
+        return Err(invalid(format!(
+            "invalid value for parameter \"{name}\": \"{value}\"; write a number with the unit \
+             us, ms, s, min, h or d"
+        )));
+    };
+    let ms = (number * factor).round_ties_even();
+    match (0.0..=f64::from(i32::MAX)).contains(&ms) {
+        true => Ok(ms as u32),
+        false => Err(invalid(format!(
+            "{text} is outside the valid range for parameter \"{name}\" (0 .. {} ms)",
+            i32::MAX
+        ))),
+    }
+}
+
+/// Returns a timeout as SHOW returns it: in the longest unit in which it is a whole number.
+pub fn shown_timeout(ms: u32) -> String {
+    let mut units = TIME_UNITS.iter();
+    match units.find(|(_, unit_ms)| ms > 0 && ms.is_multiple_of(*unit_ms)) {
+        Some((unit, unit_ms)) => format!("{}{unit}", ms / unit_ms),
+        None => ms.to_string(),
+    }
 }

@@ -48,6 +48,7 @@ mod postgres_clients;
 mod postgres_copies;
 mod postgres_logins;
 mod postgres_time_zones;
+mod postgres_timeouts;
 mod postgres_wire;
 mod power;
 mod prompt;

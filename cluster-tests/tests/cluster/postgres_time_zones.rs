@@ -22,7 +22,7 @@ async fn connect(cluster: &Cluster, node: usize, time_zone: &str) -> Client {
 }
 
 /// Returns the first value of a result.
-async fn value(client: &Client, query: &str) -> String {
+pub async fn value(client: &Client, query: &str) -> String {
     let messages = client.simple_query(query).await.unwrap();
     let value = messages.iter().find_map(|message| match message {
         SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),

@@ -163,6 +163,7 @@ fn of_conflict(message: &str) -> &'static str {
         (TABLES_LOST, "57P01"),
         ("deadlock detected", "40P01"),
         ("could not obtain lock", "55P03"),
+        ("canceling statement due to lock timeout", "55P03"),
     ];
     by_start(message, starts).unwrap_or("40001")
 }

@@ -29,6 +29,7 @@ use super::calls::{Client, answer, call};
 use super::errors;
 use super::session::Session;
 use super::settings::{COPY_IN_PARTS, INTERVAL_STYLE, Settings};
+use super::timeouts::Timeouts;
 use crate::http::Front;
 
 /// The login of one connection.
@@ -188,6 +189,7 @@ impl Login {
         let option = |name| startup_option(client.metadata(), name);
         let path = option("search_path").unwrap_or_default();
         let time_zone = time_zone(client.metadata()).map_err(fatal)?;
+        let timeouts = Timeouts::of_startup(option).map_err(fatal)?;
         let mut settings = Settings::default();
         for name in [COPY_IN_PARTS, INTERVAL_STYLE] {
             if let Some(value) = option(name) {
@@ -200,7 +202,8 @@ impl Login {
             caller,
             ip,
         };
-        let session = Session::new(client, &self.memory, (path, time_zone, settings), seen);
+        let startup = (path, time_zone, timeouts, settings);
+        let session = Session::new(client, &self.memory, startup, seen);
         Ok(AuthState::Ok {
             final_message: last,
             identity: Some(session.map_err(fatal)?),

@@ -29,6 +29,7 @@ mod settings;
 mod sizes;
 mod states;
 mod temporary;
+mod timeouts;
 mod values;
 mod violations;
 mod words;

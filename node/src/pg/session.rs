@@ -44,6 +44,7 @@ use super::session_state::{Chosen, SessionState};
 use super::set_config::SetConfig;
 use super::settings::{ALL, Command, SHOWN_COLUMNS, Settings, column_name, schemas};
 use super::sizes::Sizes;
+use super::timeouts::Timeouts;
 use super::words::{first_word, is_about_cursors, is_copy, is_one_of, is_query};
 
 /// The session of one connection.
@@ -68,15 +69,15 @@ pub struct Session {
 
 impl Session {
     /// Returns the session of a user who has logged in. `memory` is the limit for all connections,
-    /// `search_path`, `time_zone` and `settings` are those of the client's startup message, and
-    /// `seen` is the log index at which the account was read.
+    /// `search_path`, `time_zone`, `timeouts` and `settings` are those of the client's startup
+    /// message, and `seen` is the log index at which the account was read.
     ///
     /// # Errors
     /// Those of [`Memory::new`] and [`schemas`].
     pub fn new(
         client: Client,
         memory: &Shares<String>,
-        (search_path, time_zone, settings): (&str, TimeZone, Settings),
+        (search_path, time_zone, timeouts, settings): (&str, TimeZone, Timeouts, Settings),
         seen: LogIndex,
     ) -> Result<Session> {
         let memory = Memory::new(memory, &client.caller.user)?;
@@ -86,6 +87,7 @@ impl Session {
                 path => schemas(path)?,
             },
             time_zone,
+            timeouts,
             custom: BTreeMap::new(),
         };
         Ok(Session {
@@ -236,7 +238,7 @@ impl Session {
         state.seen = state.seen.max(created.unwrap_or(0));
         let result = tokio::select! {
             biased;
-            result = self.request(state, text, params) => result,
+            result = self.request_timed(state, text, params, !can_cancel) => result,
             () = self.cancelled(), if can_cancel => return Err(PgWireError::QueryCanceled),
         };
         let mut result = result.map_err(of)?;
@@ -272,7 +274,7 @@ impl Session {
         let texts = match arguments {
             Arguments::Literals(texts) => texts,
             Arguments::Query(query) => {
-                let result = self.request(state, &query, Vec::new()).await?;
+                let result = self.request_timed(state, &query, Vec::new(), false).await?;
                 result.first_row()?
             }
         };
@@ -385,7 +387,9 @@ impl Session {
             namespace: Some(state.chosen.namespace().to_owned()),
         };
         let call = call(Describe::OPERATION, &request)?;
-        self.ask(state, call, DEADLINE_DEFAULT_MS).await
+        let deadline = state.chosen.timeouts.deadline(DEADLINE_DEFAULT_MS);
+        let described = self.ask(state, call, deadline.ms).await;
+        described.map_err(|error| deadline.explain(error, false))
     }
 
     // ---- Transactions -------------------------------------------------------------------------
@@ -619,19 +623,46 @@ impl Session {
 
     // ---- Calls --------------------------------------------------------------------------------
 
-    /// Sends a statement to the SQL service.
+    /// Sends a statement that controls the transaction or the session, such as COMMIT, to the SQL
+    /// service. `statement_timeout` does not apply to it.
     async fn request(
         &self,
         state: &mut SessionState,
         text: &str,
         params: Vec<Param>,
     ) -> Result<ResultRows> {
+        self.request_within(state, text, params, DEADLINE_DEFAULT_MS)
+            .await
+    }
+
+    /// Sends a statement to which `statement_timeout` applies. `may_commit` is true for a write
+    /// that commits on its own.
+    async fn request_timed(
+        &self,
+        state: &mut SessionState,
+        text: &str,
+        params: Vec<Param>,
+        may_commit: bool,
+    ) -> Result<ResultRows> {
+        let deadline = state.chosen.timeouts.deadline(locks::deadline_ms(text));
+        let result = self.request_within(state, text, params, deadline.ms).await;
+        result.map_err(|error| deadline.explain(error, may_commit))
+    }
+
+    /// Sends a statement to the SQL service.
+    async fn request_within(
+        &self,
+        state: &mut SessionState,
+        text: &str,
+        params: Vec<Param>,
+        deadline_ms: u64,
+    ) -> Result<ResultRows> {
         let call = sql_call(BoundStatement {
             text: text.to_owned(),
             params,
             namespace: Some(state.chosen.namespace().to_owned()),
         })?;
-        let reply = self.serve(state, call, locks::deadline_ms(text)).await?;
+        let reply = self.serve(state, call, deadline_ms).await?;
         if let Some(rows) = reply.rows {
             return Ok(rows.into());
         }

@@ -9,6 +9,7 @@ use pgwire::api::results::Tag;
 use pgwire::error::PgWireResult;
 use service::session::ClientSession;
 use sql::names::quoted;
+use sql::settings::{shown_timeout, timeout_ms};
 use sql::statement::TransactionModes;
 use sql::{ResultColumn, Rows, TimeZone};
 use types::ids::LogIndex;
@@ -28,6 +29,7 @@ use super::settings::{
     SHOWN_COLUMNS, Settings, check_size, column_name, is_custom, names, schemas,
 };
 use super::temporary::ClientTables;
+use super::timeouts::{TIMEOUTS, Timeouts};
 
 /// The state of a session.
 pub struct SessionState {
@@ -35,10 +37,12 @@ pub struct SessionState {
     pub settings: Settings,
     /// The statements that the client has prepared with SQL.
     pub named: NamedStatements,
-    /// The search path and the time zone.
+    /// The search path, the time zone and the timeouts.
     pub chosen: Chosen,
     /// The time zone after RESET, which is that of the startup message.
     default_zone: TimeZone,
+    /// The timeouts after RESET, which are those of the startup message.
+    default_timeouts: Timeouts,
     /// The name of the time zone that the client was told last.
     reported_zone: String,
     /// The open transaction.
@@ -63,6 +67,8 @@ pub struct Chosen {
     pub schemas: Vec<String>,
     /// The time zone.
     pub time_zone: TimeZone,
+    /// The values of `statement_timeout` and `lock_timeout`.
+    pub timeouts: Timeouts,
     /// The values of custom settings, whose names contain a dot, such as `app.user`. Only the
     /// client's own queries use them.
     /// Savepoints share the texts, so that many of them need little memory.
@@ -127,6 +133,7 @@ impl SessionState {
             settings,
             named: NamedStatements::default(),
             default_zone: chosen.time_zone.clone(),
+            default_timeouts: chosen.timeouts,
             reported_zone: chosen.time_zone.name().to_owned(),
             chosen,
             transaction: None,
@@ -252,6 +259,56 @@ impl SessionState {
         Ok(())
     }
 
+    /// Returns the milliseconds for the value of a timeout. Without a value, they are those of the
+    /// startup message.
+    fn timeout_ms(&self, name: &str, value: Option<&str>) -> Result<u32> {
+        match value.filter(|value| !value.eq_ignore_ascii_case("default")) {
+            Some(value) => timeout_ms(name, value),
+            None => Ok(self.default_timeouts.get(name)),
+        }
+    }
+
+    /// Changes a setting. Without a value, restores its default.
+    fn set(&mut self, name: &str, value: Option<String>, is_local: bool) -> Result<()> {
+        match name {
+            "search_path" => {
+                let value = value.filter(|value| !value.eq_ignore_ascii_case("default"));
+                let schemas = value.map(|value| schemas(&value)).transpose()?;
+                self.select(&schemas.unwrap_or_default(), is_local);
+                Ok(())
+            }
+            "timezone" => self.set_zone(value.as_deref(), is_local),
+            COPY_IN_PARTS if is_local || self.transaction.is_some() => {
+                let message = "not supported: duet.copy_in_parts in a transaction or with LOCAL; \
+                               use SET outside of transactions";
+                Err(Error::new(ErrorCode::InvalidSql, message))
+            }
+            "transaction_read_only" if self.transaction.is_some() => {
+                self.set_modes(TransactionModes {
+                    read_only: Some(value.as_deref() == Some("on")),
+                    ..TransactionModes::default()
+                })
+            }
+            _ if TIMEOUTS.contains(&name) => {
+                let ms = self.timeout_ms(name, value.as_deref())?;
+                self.choose(|chosen| chosen.timeouts.set(name, ms), is_local);
+                Ok(())
+            }
+            _ if is_custom(name) => self.set_custom(name, value, is_local),
+            _ => self.settings.set(name, value),
+        }
+    }
+
+    /// Restores the defaults of all settings.
+    fn reset_all(&mut self) -> Result<()> {
+        let timeouts = self.default_timeouts;
+        self.settings.reset();
+        self.choose(|chosen| chosen.custom.clear(), false);
+        self.choose(|chosen| chosen.timeouts = timeouts, false);
+        self.select(&[], false);
+        self.set_zone(None, false)
+    }
+
     /// Changes a custom setting such as `app.user`. `None` resets it to the empty string.
     ///
     /// # Errors
@@ -287,6 +344,7 @@ impl SessionState {
         if !self.chosen.schemas.is_empty() {
             changed.insert("search_path".to_owned(), self.chosen.search_path());
         }
+        changed.extend(self.chosen.timeouts.changed());
         let custom = self.chosen.custom.iter();
         changed.extend(custom.map(|(name, value)| (name.to_string(), value.to_string())));
         changed
@@ -317,6 +375,9 @@ impl SessionState {
                     let is_local = next().as_deref() == Some("true");
                     let shown = match (name.as_str(), &value) {
                         ("timezone", Some(zone)) => Some(TimeZone::parse(zone)?.name().to_owned()),
+                        (name, Some(time)) if TIMEOUTS.contains(&name) => {
+                            Some(shown_timeout(self.timeout_ms(name, Some(time))?))
+                        }
                         _ => value.clone(),
                     };
                     self.command(Command::Set {
@@ -446,6 +507,7 @@ impl SessionState {
             "transaction_isolation" if self.modes().serializable => SERIALIZABLE.to_owned(),
             "transaction_read_only" if self.is_read_only() => "on".to_owned(),
             "transaction_deferrable" if self.modes().deferrable == Some(true) => "on".to_owned(),
+            _ if TIMEOUTS.contains(&name) => shown_timeout(self.chosen.timeouts.get(name)),
             _ => match self.chosen.custom.get(name) {
                 Some(value) => value.to_string(),
                 None => self.settings.get(name)?,
@@ -474,38 +536,7 @@ impl SessionState {
                 name,
                 value,
                 is_local,
-            } if name == "search_path" => {
-                let value = value.filter(|value| !value.eq_ignore_ascii_case("default"));
-                let schemas = value.map(|value| schemas(&value)).transpose()?;
-                self.select(&schemas.unwrap_or_default(), is_local);
-            }
-            Command::Set {
-                name,
-                value,
-                is_local,
-            } if name == "timezone" => self.set_zone(value.as_deref(), is_local)?,
-            Command::Set { name, is_local, .. }
-                if name == COPY_IN_PARTS && (is_local || self.transaction.is_some()) =>
-            {
-                let message = "not supported: duet.copy_in_parts in a transaction or with LOCAL; \
-                               use SET outside of transactions";
-                return Err(Error::new(ErrorCode::InvalidSql, message));
-            }
-            Command::Set { name, value, .. }
-                if name == "transaction_read_only" && self.transaction.is_some() =>
-            {
-                let modes = TransactionModes {
-                    read_only: Some(value.as_deref() == Some("on")),
-                    ..TransactionModes::default()
-                };
-                self.set_modes(modes)?;
-            }
-            Command::Set {
-                name,
-                value,
-                is_local,
-            } if is_custom(&name) => self.set_custom(&name, value, is_local)?,
-            Command::Set { name, value, .. } => self.settings.set(&name, value)?,
+            } => self.set(&name, value, is_local)?,
             Command::Show(name) if name == ALL => {
                 return Ok(Outcome::Rows(self.all_settings()?, "SHOW"));
             }
@@ -514,17 +545,9 @@ impl SessionState {
                 let rows = ResultRows::one(column, self.setting(&name)?);
                 return Ok(Outcome::Rows(rows, "SHOW"));
             }
-            Command::ResetAll => {
-                self.settings.reset();
-                self.choose(|chosen| chosen.custom.clear(), false);
-                self.select(&[], false);
-                self.set_zone(None, false)?;
-            }
+            Command::ResetAll => self.reset_all()?,
             Command::DiscardAll => {
-                self.settings.reset();
-                self.choose(|chosen| chosen.custom.clear(), false);
-                self.select(&[], false);
-                self.set_zone(None, false)?;
+                self.reset_all()?;
                 self.cursors = Cursors::default();
                 self.numbers.clear();
                 self.named.remove(None);
@@ -562,6 +585,7 @@ mod tests {
         let chosen = Chosen {
             schemas: vec!["App".to_owned(), "public".to_owned()],
             time_zone: TimeZone::UTC,
+            timeouts: Timeouts::default(),
             custom: BTreeMap::new(),
         };
         let mut state = SessionState::new(Settings::default(), chosen, 0);
@@ -584,6 +608,7 @@ mod tests {
         let chosen = Chosen {
             schemas: Vec::new(),
             time_zone: TimeZone::UTC,
+            timeouts: Timeouts::default(),
             custom: BTreeMap::new(),
         };
         let mut state = SessionState::new(Settings::default(), chosen, 0);

@@ -86,8 +86,8 @@ pub fn column_name(setting: &str) -> &str {
     }
 }
 
-/// The settings of one connection that have no fixed value, except for the namespace and the time
-/// zone. Only [`COPY_IN_PARTS`] and those in [`OTHER_VALUES`] have an effect.
+/// The settings of one connection that have no fixed value, except for the namespace, the time zone
+/// and the timeouts. Only [`COPY_IN_PARTS`] and those in [`OTHER_VALUES`] have an effect.
 #[derive(Debug, Default)]
 pub struct Settings(BTreeMap<String, String>);
 

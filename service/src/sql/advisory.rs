@@ -7,6 +7,7 @@
 //! fails and must be repeated.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use sql::statement::{AdvisoryAction, AdvisoryKey, AdvisoryLocks};
 use sql::{Answer, Rows};
@@ -178,8 +179,10 @@ impl StatementBatch<'_> {
                     service.locks.take(client, owner, wanted)
                 };
                 let mut is_taken = take()?.is_none();
+                let since = Instant::now();
                 while !is_taken && function.action == AdvisoryAction::Lock {
-                    service.locks.wait(client, &wanted, deadline).await?;
+                    let waited = service.locks.wait_in(self.call, since, client, &wanted);
+                    waited.await?;
                     is_taken = take()?.is_none();
                 }
                 if is_taken {

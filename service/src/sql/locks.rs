@@ -17,6 +17,7 @@ use types::ids::LogIndex;
 use types::limits::{ADVISORY_LOCKS_MAX, ADVISORY_RELEASES_MAX, ROW_LOCKS_MAX};
 use types::{Error, ErrorCode, Result};
 
+use crate::call::Call;
 use crate::consensus::too_late;
 
 /// Something that can be locked.
@@ -160,6 +161,27 @@ impl Locks {
             };
             table.add(owner, &wanted);
         }
+    }
+
+    /// Same as [`Locks::wait`], until the deadline of a call or the `lock_timeout` of its session.
+    /// `since` is the time at which the statement first asked for the lock.
+    ///
+    /// # Errors
+    /// Those of [`Locks::wait`], and WRITE_CONFLICT at the `lock_timeout`.
+    pub async fn wait_in(
+        &self,
+        call: &Call,
+        since: Instant,
+        client: &Client,
+        wanted: &Wanted,
+    ) -> Result<()> {
+        let until = call.session.lock_timeout().map(|timeout| since + timeout);
+        let Some(until) = until.filter(|until| *until < call.deadline) else {
+            return self.wait(client, wanted, call.deadline).await;
+        };
+        let waited = self.wait(client, wanted, until).await;
+        // As with NOWAIT, the cause is the other transaction, and not a slow statement.
+        waited.map_err(|error| Error::new(ErrorCode::WriteConflict, error.message))
     }
 
     /// Waits until a lock may be free. The client then has to try again to take it. No thread waits

@@ -19,6 +19,7 @@ use super::batch::StatementBatch;
 use super::contention::Turn;
 use super::locks::{Client, LockKey, Locks, OwnedLocks, Wanted};
 use super::write::{Planned, Unplanned};
+use crate::call::Call;
 use crate::consensus::{View, too_late};
 
 /// The locks of other transactions, which SKIP LOCKED avoids.
@@ -89,11 +90,11 @@ impl SqlService {
         (client, own): (&Client, &OwnedLocks),
         rows: &[RowLock],
         can_renew: bool,
-        deadline: Instant,
+        call: &Call,
     ) -> Result<bool> {
         let all: Vec<Wanted> = rows.iter().map(wanted).collect();
         if let Some(at) = self.locks.take(client, own.owner(), &all)? {
-            self.wait_for_row(client, &rows[at], deadline).await?;
+            self.wait_for_row(client, &rows[at], call).await?;
             return Ok(false);
         }
         let current = self.consensus.local_view();
@@ -107,7 +108,7 @@ impl SqlService {
                 let message = "could not serialize access due to concurrent update";
                 return Err(Error::new(ErrorCode::WriteConflict, message));
             }
-            return match Instant::now() < deadline {
+            return match Instant::now() < call.deadline {
                 true => Ok(false),
                 false => Err(too_late(
                     "timed out because of concurrent writes to the rows",
@@ -117,9 +118,12 @@ impl SqlService {
         Ok(true)
     }
 
-    async fn wait_for_row(&self, client: &Client, row: &RowLock, deadline: Instant) -> Result<()> {
+    async fn wait_for_row(&self, client: &Client, row: &RowLock, call: &Call) -> Result<()> {
         match row.if_locked {
-            IfLocked::Wait => self.locks.wait(client, &wanted(row), deadline).await,
+            IfLocked::Wait => {
+                let since = Instant::now();
+                self.locks.wait_in(call, since, client, &wanted(row)).await
+            }
             // Another transaction has just locked the row. The statement is evaluated again, and
             // then skips it.
             IfLocked::Skip => Ok(()),
@@ -162,8 +166,7 @@ impl StatementBatch<'_> {
         // Release the turn, so that other writers of the same contended key do not wait for the row
         // too.
         *turn = None;
-        let deadline = self.call.deadline;
-        service.wait_for_row(&client, row, deadline).await?;
+        service.wait_for_row(&client, row, self.call).await?;
         Ok(true)
     }
 }

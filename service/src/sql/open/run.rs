@@ -263,8 +263,8 @@ impl StatementBatch<'_> {
         is_first: bool,
     ) -> Result<bool> {
         let client = self.client(Some(&*open));
-        let (own, deadline) = ((&client, &open.locks), self.call.deadline);
-        self.service.lock_rows(own, rows, is_first, deadline).await
+        let own = (&client, &open.locks);
+        self.service.lock_rows(own, rows, is_first, self.call).await
     }
 
     /// Checks the deferrable foreign keys that are due. At the end of the transaction, all of them

@@ -1,26 +1,19 @@
 //! The functions that implement the comparisons of booleans, such as `booleq` for `=`.
 
-use types::Result;
 use types::value::{DataType, Value};
 
-use super::by_row::{Arg, Function, Returns};
+use super::by_row::{Arg, Function, Returns, function};
 
-const fn function(name: &'static str, call: fn(&[Value]) -> Result<Value>) -> Function {
-    Function {
-        name,
-        args: &[Arg::Boolean, Arg::Boolean],
-        result: Returns::Always(DataType::Boolean),
-        call,
-    }
-}
+const TWO: &[Arg] = &[Arg::Boolean, Arg::Boolean];
+const BOOLEAN: Returns = Returns::Always(DataType::Boolean);
 
 pub const FUNCTIONS: &[Function] = &[
-    function("booleq", |args| Ok(compared(args, bool::eq))),
-    function("boolne", |args| Ok(compared(args, bool::ne))),
-    function("boollt", |args| Ok(compared(args, bool::lt))),
-    function("boolle", |args| Ok(compared(args, bool::le))),
-    function("boolgt", |args| Ok(compared(args, bool::gt))),
-    function("boolge", |args| Ok(compared(args, bool::ge))),
+    function("booleq", TWO, BOOLEAN, |args| Ok(compared(args, bool::eq))),
+    function("boolne", TWO, BOOLEAN, |args| Ok(compared(args, bool::ne))),
+    function("boollt", TWO, BOOLEAN, |args| Ok(compared(args, bool::lt))),
+    function("boolle", TWO, BOOLEAN, |args| Ok(compared(args, bool::le))),
+    function("boolgt", TWO, BOOLEAN, |args| Ok(compared(args, bool::gt))),
+    function("boolge", TWO, BOOLEAN, |args| Ok(compared(args, bool::ge))),
 ];
 
 fn compared(args: &[Value], holds: fn(&bool, &bool) -> bool) -> Value {

@@ -32,6 +32,21 @@ pub struct Function {
     pub call: fn(&[Value]) -> types::Result<Value>,
 }
 
+/// Creates an overload; see the fields of [`Function`].
+pub const fn function(
+    name: &'static str,
+    args: &'static [Arg],
+    result: Returns,
+    call: fn(&[Value]) -> types::Result<Value>,
+) -> Function {
+    Function {
+        name,
+        args,
+        result,
+        call,
+    }
+}
+
 /// The type of an argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arg {

@@ -3,69 +3,56 @@
 use types::Result;
 use types::value::{DataType, Value};
 
-use super::by_row::{Arg, Function, Returns};
+use super::by_row::Returns::Always;
+use super::by_row::{Arg, Function, function};
 use super::errors::failed;
 use super::patterns::{is_like, like};
 use crate::query::values::cast;
 
-const fn function(
-    name: &'static str,
-    args: &'static [Arg],
-    result: DataType,
-    call: fn(&[Value]) -> Result<Value>,
-) -> Function {
-    Function {
-        name,
-        args,
-        result: Returns::Always(result),
-        call,
-    }
-}
-
 use Arg::{Bytes as B, Whole as W};
 
 pub const FUNCTIONS: &[Function] = &[
-    function("substr", &[B, W], DataType::Bytes, |args| {
+    function("substr", &[B, W], Always(DataType::Bytes), |args| {
         let part = part(bytes(args, 0), number(args, 1), i64::MAX)?;
         Ok(Value::Bytes(part.to_vec()))
     }),
-    function("substr", &[B, W, W], DataType::Bytes, |args| {
+    function("substr", &[B, W, W], Always(DataType::Bytes), |args| {
         let part = part(bytes(args, 0), number(args, 1), number(args, 2))?;
         Ok(Value::Bytes(part.to_vec()))
     }),
-    function("overlay", &[B, B, W], DataType::Bytes, |args| {
+    function("overlay", &[B, B, W], Always(DataType::Bytes), |args| {
         let replaced = i64::try_from(bytes(args, 1).len()).unwrap_or(i64::MAX);
         overlay(args, replaced)
     }),
-    function("overlay", &[B, B, W, W], DataType::Bytes, |args| {
+    function("overlay", &[B, B, W, W], Always(DataType::Bytes), |args| {
         overlay(args, number(args, 3))
     }),
-    function("btrim", &[B, B], DataType::Bytes, |args| {
+    function("btrim", &[B, B], Always(DataType::Bytes), |args| {
         Ok(trimmed(args, true, true))
     }),
-    function("ltrim", &[B, B], DataType::Bytes, |args| {
+    function("ltrim", &[B, B], Always(DataType::Bytes), |args| {
         Ok(trimmed(args, true, false))
     }),
-    function("rtrim", &[B, B], DataType::Bytes, |args| {
+    function("rtrim", &[B, B], Always(DataType::Bytes), |args| {
         Ok(trimmed(args, false, true))
     }),
-    function("get_byte", &[B, W], DataType::Int, |args| {
+    function("get_byte", &[B, W], Always(DataType::Int), |args| {
         let at = place(args, 1)?;
         Ok(Value::Int(i32::from(bytes(args, 0)[at])))
     }),
-    function("set_byte", &[B, W, W], DataType::Bytes, |args| {
+    function("set_byte", &[B, W, W], Always(DataType::Bytes), |args| {
         let (at, mut changed) = (place(args, 1)?, bytes(args, 0).to_vec());
         // As in PostgreSQL, only the lowest eight bits of the number count.
         changed[at] = number(args, 2).to_le_bytes()[0];
         Ok(Value::Bytes(changed))
     }),
-    function("get_bit", &[B, W], DataType::Int, |args| {
+    function("get_bit", &[B, W], Always(DataType::Int), |args| {
         let at = place(args, 8)?;
         Ok(Value::Int(i32::from(
             bytes(args, 0)[at / 8] >> (at % 8) & 1,
         )))
     }),
-    function("set_bit", &[B, W, W], DataType::Bytes, |args| {
+    function("set_bit", &[B, W, W], Always(DataType::Bytes), |args| {
         let (at, mut changed) = (place(args, 8)?, bytes(args, 0).to_vec());
         match number(args, 2) {
             0 => changed[at / 8] &= !(1 << (at % 8)),
@@ -74,17 +61,17 @@ pub const FUNCTIONS: &[Function] = &[
         }
         Ok(Value::Bytes(changed))
     }),
-    function("$is_like", &[B, B], DataType::Boolean, |args| {
+    function("$is_like", &[B, B], Always(DataType::Boolean), |args| {
         is_like(&letters(bytes(args, 0)), &letters(bytes(args, 1))).map(Value::Boolean)
     }),
-    function("$like", &[B, B], DataType::Bytes, |args| {
+    function("$like", &[B, B], Always(DataType::Bytes), |args| {
         with_backslashes(bytes(args, 0), bytes(args, 1))
     }),
-    function("$like", &[B, Arg::Text], DataType::Bytes, |args| {
+    function("$like", &[B, Arg::Text], Always(DataType::Bytes), |args| {
         let escape = cast::cast(args[1].clone(), DataType::Bytes)?;
         with_backslashes(bytes(args, 0), bytes(&[escape], 0))
     }),
-    function("bit_count", &[B], DataType::BigInt, |args| {
+    function("bit_count", &[B], Always(DataType::BigInt), |args| {
         let ones = bytes(args, 0)
             .iter()
             .map(|byte| i64::from(byte.count_ones()));

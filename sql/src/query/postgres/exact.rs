@@ -16,7 +16,7 @@ use types::numeric::Numeric;
 use types::value::{DataType, Value};
 
 use super::any_types::{AnyFunction, Made};
-use super::by_row::{Arg, Function, Returns};
+use super::by_row::{Arg, Function, Returns, function};
 use super::errors::failed;
 use super::{decimal_math, json, math};
 use crate::query::values::numerics::{from_big, to_big};
@@ -25,53 +25,42 @@ use crate::query::values::{cast, cast_error};
 const NUMERIC: DataType = DataType::Numeric(None);
 const TWO: &[Arg] = &[Arg::Exact, Arg::Exact];
 
-/// Returns a function whose result is NUMERIC.
-pub const fn function(
-    name: &'static str,
-    args: &'static [Arg],
-    call: fn(&[Value]) -> Result<Value>,
-) -> Function {
-    Function {
-        name,
-        args,
-        result: Returns::Always(NUMERIC),
-        call,
-    }
-}
+/// The result of a function that returns a NUMERIC.
+pub const EXACT: Returns = Returns::Always(NUMERIC);
 
 pub const FUNCTIONS: &[Function] = &[
-    function("+", TWO, |args| {
+    function("+", TWO, EXACT, |args| {
         of_two(args, decimal_math::sum, |a, b| a + b)
     }),
-    function("-", TWO, |args| {
+    function("-", TWO, EXACT, |args| {
         of_two(args, decimal_math::difference, |a, b| a - b)
     }),
-    function("*", TWO, |args| {
+    function("*", TWO, EXACT, |args| {
         of_two(args, decimal_math::product, |a, b| a * b)
     }),
-    function("/", TWO, |args| {
+    function("/", TWO, EXACT, |args| {
         divided(args, decimal_math::quotient, |a, b| a / b)
     }),
-    function("%", TWO, remainder),
-    function("mod", TWO, remainder),
-    function("div", TWO, |args| {
+    function("%", TWO, EXACT, remainder),
+    function("mod", TWO, EXACT, remainder),
+    function("div", TWO, EXACT, |args| {
         divided(args, decimal_math::whole_quotient, |a, b| a / b)
     }),
-    function(NEGATIVE, &[Arg::Numeric], |args| {
+    function(NEGATIVE, &[Arg::Numeric], EXACT, |args| {
         of_one(args, |n| -n, |n| -n)
     }),
-    function("abs", &[Arg::Numeric], |args| {
+    function("abs", &[Arg::Numeric], EXACT, |args| {
         of_one(args, BigDecimal::abs, f64::abs)
     }),
-    function("ceil", &[Arg::Numeric], |args| {
+    function("ceil", &[Arg::Numeric], EXACT, |args| {
         let rounded = |n: &BigDecimal| n.with_scale_round(0, RoundingMode::Ceiling);
         of_one(args, rounded, identity)
     }),
-    function("floor", &[Arg::Numeric], |args| {
+    function("floor", &[Arg::Numeric], EXACT, |args| {
         let rounded = |n: &BigDecimal| n.with_scale_round(0, RoundingMode::Floor);
         of_one(args, rounded, identity)
     }),
-    function("sign", &[Arg::Numeric], |args| {
+    function("sign", &[Arg::Numeric], EXACT, |args| {
         let sign = |n: &BigDecimal| match n.cmp(&BigDecimal::zero()) {
             Ordering::Less => BigDecimal::from(-1),
             Ordering::Equal => BigDecimal::zero(),
@@ -79,10 +68,10 @@ pub const FUNCTIONS: &[Function] = &[
         };
         of_one(args, sign, f64::signum)
     }),
-    function("round", &[Arg::Numeric], round),
-    function("round", &[Arg::Numeric, Arg::Whole], round),
-    function("trunc", &[Arg::Numeric], truncate),
-    function("trunc", &[Arg::Numeric, Arg::Whole], truncate),
+    function("round", &[Arg::Numeric], EXACT, round),
+    function("round", &[Arg::Numeric, Arg::Whole], EXACT, round),
+    function("trunc", &[Arg::Numeric], EXACT, truncate),
+    function("trunc", &[Arg::Numeric, Arg::Whole], EXACT, truncate),
     Function {
         name: "gcd",
         args: TWO,
@@ -95,8 +84,8 @@ pub const FUNCTIONS: &[Function] = &[
         result: Returns::By(|types, _| common_type(types)),
         call: |args| of_two(args, decimal_math::common_multiple, |_, _| f64::NAN),
     },
-    function("factorial", &[Arg::Whole], factorial),
-    function("trim_scale", &[Arg::Exact], |args| {
+    function("factorial", &[Arg::Whole], EXACT, factorial),
+    function("trim_scale", &[Arg::Exact], EXACT, |args| {
         let number = numeric(&args[0])?;
         let scale = least_scale(&number);
         of_one(args, |n| n.with_scale(scale), identity)

@@ -13,12 +13,12 @@ use types::Result;
 use types::numeric::Numeric;
 use types::value::{DataType, Value};
 
-use super::by_row::{Arg, Function};
+use super::by_row::{Arg, Function, function};
 use super::decimal_math::{
     DIGITS_MIN, GROUP_DIGITS, SCALE_MAX, first_group, root, rounded_quotient,
 };
 use super::errors::failed;
-use super::exact::{function, numeric, result, rough, rough_result};
+use super::exact::{EXACT, numeric, result, rough, rough_result};
 use super::math;
 use crate::query::values::numerics::to_big;
 use crate::query::values::{cast, cast_error};
@@ -38,16 +38,26 @@ const SPARE_PLACES: i64 = 128;
 const PRODUCT_BITS_MAX: i64 = 16_000;
 
 pub const FUNCTIONS: &[Function] = &[
-    function("sqrt", ONE, |args| of_one(args, math::sqrt, square_root)),
-    function("exp", ONE, |args| of_one(args, math::exp, power_of_e)),
-    function("ln", ONE, |args| of_one(args, math::ln, natural_logarithm)),
-    function("log", ONE, |args| logarithm(&Value::Int(10), &args[0])),
-    function("log10", ONE, |args| logarithm(&Value::Int(10), &args[0])),
-    function("log", &[Arg::Exact, Arg::Exact], |args| {
+    function("sqrt", ONE, EXACT, |args| {
+        of_one(args, math::sqrt, square_root)
+    }),
+    function("exp", ONE, EXACT, |args| {
+        of_one(args, math::exp, power_of_e)
+    }),
+    function("ln", ONE, EXACT, |args| {
+        of_one(args, math::ln, natural_logarithm)
+    }),
+    function("log", ONE, EXACT, |args| {
+        logarithm(&Value::Int(10), &args[0])
+    }),
+    function("log10", ONE, EXACT, |args| {
+        logarithm(&Value::Int(10), &args[0])
+    }),
+    function("log", &[Arg::Exact, Arg::Exact], EXACT, |args| {
         logarithm(&args[0], &args[1])
     }),
-    function("power", &[Arg::Fractional, Arg::Exact], power),
-    function("power", &[Arg::Exact, Arg::Fractional], power),
+    function("power", &[Arg::Fractional, Arg::Exact], EXACT, power),
+    function("power", &[Arg::Exact, Arg::Fractional], EXACT, power),
 ];
 
 /// Returns the result of `of` for a finite number, and the result of `of_double` for infinity and

@@ -19,7 +19,7 @@ use types::limits::{
 use types::value::{DataType, Value};
 use types::{Error, Result};
 
-use super::by_row::{Arg, Function, Returns};
+use super::by_row::{Arg, Function, Returns, function};
 use super::errors::failed;
 use super::regex_groups::Groups;
 use super::regex_options::Options;
@@ -44,20 +44,6 @@ const BOOLEAN: Returns = Returns::Always(DataType::Boolean);
 const INT: Returns = Returns::Always(DataType::Int);
 const TEXT: Returns = Returns::Always(DataType::Text);
 const TEXT_OR_NULL: Returns = Returns::OrNull(DataType::Text);
-
-const fn function(
-    name: &'static str,
-    args: &'static [Arg],
-    result: Returns,
-    call: fn(&[Value]) -> Result<Value>,
-) -> Function {
-    Function {
-        name,
-        args,
-        result,
-        call,
-    }
-}
 
 use Arg::{Text as T, Whole as W};
 

@@ -3,45 +3,34 @@
 use types::Result;
 use types::value::{DataType, Value};
 
-use super::by_row::{Arg, Function, Returns};
+use super::by_row::{Arg, Function, Returns, function};
 use crate::query::values::cast;
 
-const fn function(
-    name: &'static str,
-    args: &'static [Arg],
-    call: fn(&[Value]) -> Result<Value>,
-) -> Function {
-    Function {
-        name,
-        args,
-        result: Returns::Always(DataType::Bytes),
-        call,
-    }
-}
+const BYTES: Returns = Returns::Always(DataType::Bytes);
 
 pub const FUNCTIONS: &[Function] = &[
-    function("boolsend", &[Arg::Boolean], |args| {
+    function("boolsend", &[Arg::Boolean], BYTES, |args| {
         binary(args, DataType::Boolean)
     }),
-    function("int2send", &[Arg::Whole], |args| {
+    function("int2send", &[Arg::Whole], BYTES, |args| {
         binary(args, DataType::SmallInt)
     }),
-    function("int4send", &[Arg::Whole], |args| {
+    function("int4send", &[Arg::Whole], BYTES, |args| {
         binary(args, DataType::Int)
     }),
-    function("int8send", &[Arg::Whole], |args| {
+    function("int8send", &[Arg::Whole], BYTES, |args| {
         binary(args, DataType::BigInt)
     }),
-    function("float4send", &[Arg::Real], |args| {
+    function("float4send", &[Arg::Real], BYTES, |args| {
         binary(args, DataType::Float)
     }),
-    function("float4send", &[Arg::Exact], |args| {
+    function("float4send", &[Arg::Exact], BYTES, |args| {
         binary(args, DataType::Float)
     }),
-    function("float8send", &[Arg::Double], |args| {
+    function("float8send", &[Arg::Double], BYTES, |args| {
         binary(args, DataType::Double)
     }),
-    function("textsend", &[Arg::Text], |args| {
+    function("textsend", &[Arg::Text], BYTES, |args| {
         binary(args, DataType::Text)
     }),
 ];

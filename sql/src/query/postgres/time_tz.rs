@@ -4,7 +4,8 @@ use types::opaque::TimeTz;
 use types::value::{DataType, Value};
 use types::{Error, Result};
 
-use super::by_row::{Arg, Function, Returns};
+use super::by_row::Returns::Always;
+use super::by_row::{Arg, Function, Returns, function};
 use super::dates::{self, out_of_range};
 use super::errors::failed;
 use super::interval_math::MICROS_PER_DAY;
@@ -14,38 +15,47 @@ use crate::query::values::datetime::time_tz::{self, TIMETZ, offset_micros};
 use crate::query::values::interval::field_name;
 use crate::query::values::{cast, convert};
 
-const fn function(
-    name: &'static str,
-    args: &'static [Arg],
-    result: DataType,
-    call: fn(&[Value]) -> Result<Value>,
-) -> Function {
-    Function {
-        name,
-        args,
-        result: Returns::Always(result),
-        call,
-    }
-}
-
 const INSTANT: DataType = DataType::DateTime;
 
 pub const FUNCTIONS: &[Function] = &[
-    function("+", &[Arg::TimeTz, Arg::Interval], TIMETZ, |args| {
+    function("+", &[Arg::TimeTz, Arg::Interval], Always(TIMETZ), |args| {
         shifted(args, 1)
     }),
-    function("-", &[Arg::TimeTz, Arg::Interval], TIMETZ, |args| {
+    function("-", &[Arg::TimeTz, Arg::Interval], Always(TIMETZ), |args| {
         shifted(args, -1)
     }),
-    function("+", &[Arg::Date, Arg::TimeTz], INSTANT, on_date),
-    function("timestamptz", &[Arg::Date, Arg::Time], INSTANT, |args| {
-        cast::cast(dates::add_time(&args[0], &args[1], 1)?, INSTANT)
-    }),
-    function("timestamptz", &[Arg::Date, Arg::TimeTz], INSTANT, on_date),
-    function("timezone", &[Arg::Text, Arg::TimeTz], TIMETZ, in_zone),
-    function("timezone", &[Arg::Text, Arg::Time], TIMETZ, in_zone),
-    function("timezone", &[Arg::Interval, Arg::TimeTz], TIMETZ, in_zone),
-    function("timezone", &[Arg::Interval, Arg::Time], TIMETZ, in_zone),
+    function("+", &[Arg::Date, Arg::TimeTz], Always(INSTANT), on_date),
+    function(
+        "timestamptz",
+        &[Arg::Date, Arg::Time],
+        Always(INSTANT),
+        |args| cast::cast(dates::add_time(&args[0], &args[1], 1)?, INSTANT),
+    ),
+    function(
+        "timestamptz",
+        &[Arg::Date, Arg::TimeTz],
+        Always(INSTANT),
+        on_date,
+    ),
+    function(
+        "timezone",
+        &[Arg::Text, Arg::TimeTz],
+        Always(TIMETZ),
+        in_zone,
+    ),
+    function("timezone", &[Arg::Text, Arg::Time], Always(TIMETZ), in_zone),
+    function(
+        "timezone",
+        &[Arg::Interval, Arg::TimeTz],
+        Always(TIMETZ),
+        in_zone,
+    ),
+    function(
+        "timezone",
+        &[Arg::Interval, Arg::Time],
+        Always(TIMETZ),
+        in_zone,
+    ),
     Function {
         name: "timezone",
         args: &[Arg::Interval, Arg::Instant],
@@ -68,7 +78,7 @@ pub const FUNCTIONS: &[Function] = &[
     function(
         "date_part",
         &[Arg::Text, Arg::TimeTz],
-        DataType::Double,
+        Always(DataType::Double),
         |args| match args {
             [Value::Text(field), of] => part(field, of),
             _ => Ok(Value::Null),

@@ -16,7 +16,7 @@ use types::Result;
 use types::value::{DataType, Value};
 
 use super::any_types::{AnyFunction, Made};
-use super::by_row::{Arg, Function, Returns};
+use super::by_row::{Arg, Function, Returns, function};
 use super::errors::failed;
 use crate::work;
 
@@ -33,20 +33,6 @@ const TEXT: Returns = Returns::Always(DataType::Text);
 const JSON_OR_NULL: Returns = Returns::OrNull(DataType::Json);
 const TEXT_OR_NULL: Returns = Returns::OrNull(DataType::Text);
 const BOOLEAN: Returns = Returns::Always(DataType::Boolean);
-
-const fn function(
-    name: &'static str,
-    args: &'static [Arg],
-    result: Returns,
-    call: fn(&[Value]) -> Result<Value>,
-) -> Function {
-    Function {
-        name,
-        args,
-        result,
-        call,
-    }
-}
 
 pub const FUNCTIONS: &[Function] = &[
     function("->", &[Arg::Json, Arg::Whole], JSON_OR_NULL, |args| {

@@ -25,7 +25,7 @@ use types::value::{DataType, Value};
 
 use super::tree::Json;
 use crate::query::postgres::any_types::{AnyFunction, Made, Texts};
-use crate::query::postgres::by_row::{Arg, Function, Returns};
+use crate::query::postgres::by_row::{Arg, Function, Returns, function};
 use crate::query::postgres::errors::failed;
 use crate::work;
 use evaluate::Input;
@@ -38,20 +38,9 @@ const BYTES_PER_STEP: usize = 1_024;
 const BOOLEAN: Returns = Returns::OrNull(DataType::Boolean);
 const JSON: Returns = Returns::OrNull(DataType::Json);
 
-/// Creates a function of a document, a path, its variables and the argument `silent`. Calls can
-/// leave out the last two, which `query::syntax::named_arguments` adds.
-const fn function(
-    name: &'static str,
-    result: Returns,
-    call: fn(&[Value]) -> Result<Value>,
-) -> Function {
-    Function {
-        name,
-        args: &[Arg::Json, Arg::Text, Arg::Json, Arg::Boolean],
-        result,
-        call,
-    }
-}
+/// The arguments of a function: a document, a path, its variables and `silent`. Calls can leave out
+/// the last two, which `query::syntax::named_arguments` adds.
+const PATH_ARGS: &[Arg] = &[Arg::Json, Arg::Text, Arg::Json, Arg::Boolean];
 
 const fn operator(name: &'static str, call: fn(&[Value]) -> Result<Value>) -> Function {
     Function {
@@ -65,14 +54,30 @@ const fn operator(name: &'static str, call: fn(&[Value]) -> Result<Value>) -> Fu
 pub const FUNCTIONS: &[Function] = &[
     operator("@?", |args| exists(args, false)),
     operator("@@", |args| is_match(args, false)),
-    function("jsonb_path_exists", BOOLEAN, |args| exists(args, false)),
-    function("jsonb_path_exists_tz", BOOLEAN, |args| exists(args, true)),
-    function("jsonb_path_match", BOOLEAN, |args| is_match(args, false)),
-    function("jsonb_path_match_tz", BOOLEAN, |args| is_match(args, true)),
-    function("jsonb_path_query_array", JSON, |args| array(args, false)),
-    function("jsonb_path_query_array_tz", JSON, |args| array(args, true)),
-    function("jsonb_path_query_first", JSON, |args| first(args, false)),
-    function("jsonb_path_query_first_tz", JSON, |args| first(args, true)),
+    function("jsonb_path_exists", PATH_ARGS, BOOLEAN, |args| {
+        exists(args, false)
+    }),
+    function("jsonb_path_exists_tz", PATH_ARGS, BOOLEAN, |args| {
+        exists(args, true)
+    }),
+    function("jsonb_path_match", PATH_ARGS, BOOLEAN, |args| {
+        is_match(args, false)
+    }),
+    function("jsonb_path_match_tz", PATH_ARGS, BOOLEAN, |args| {
+        is_match(args, true)
+    }),
+    function("jsonb_path_query_array", PATH_ARGS, JSON, |args| {
+        array(args, false)
+    }),
+    function("jsonb_path_query_array_tz", PATH_ARGS, JSON, |args| {
+        array(args, true)
+    }),
+    function("jsonb_path_query_first", PATH_ARGS, JSON, |args| {
+        first(args, false)
+    }),
+    function("jsonb_path_query_first_tz", PATH_ARGS, JSON, |args| {
+        first(args, true)
+    }),
     // Implements the cast to JSONPATH, which returns the text of the path in PostgreSQL's format.
     Function {
         name: "$jsonpath",

@@ -34,10 +34,10 @@ use crate::schema::{PayloadMode, RowOp};
 ///   can also read NULLS NOT DISTINCT, GIN indexes, `ON DELETE SET NULL (columns)`, arrays with
 ///   several dimensions, and the types of network addresses.
 /// - 10 adds no command. Builds that support it can complete a job that changes the type of a
-///   column which foreign keys use. They also normalize the values of JSONB columns, and their
-///   EXTRACT returns a NUMERIC in indexes. They can read composite types, arrays of enum types,
-///   WITH CHECK OPTION, TIME WITH TIME ZONE, and NUMERIC with a scale below 0 or above its
-///   precision.
+///   column which foreign keys use. They also normalize the values of JSONB columns. In indexes,
+///   their EXTRACT returns a NUMERIC, and `->>` keeps the text of JSON. They can read composite
+///   types, arrays of enum types, WITH CHECK OPTION, TIME WITH TIME ZONE, and NUMERIC with a scale
+///   below 0 or above its precision.
 pub const APPLY_VERSION: u32 = 10;
 
 /// One entry of the log.

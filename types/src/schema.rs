@@ -265,7 +265,7 @@ const OPTIONS_VERSION: u32 = 8;
 /// (columns)` and GIN indexes.
 const NULLS_VERSION: u32 = 9;
 /// The first version of apply whose builds normalize the values of JSONB columns, and in which
-/// EXTRACT returns a NUMERIC.
+/// EXTRACT returns a NUMERIC and `->>` keeps the text of JSON.
 const JSONB_VERSION: u32 = 10;
 /// The first version of apply whose builds enforce WITH CHECK OPTION.
 const CHECK_OPTION_VERSION: u32 = 10;
@@ -409,7 +409,8 @@ impl Table {
             return CHECK_OPTION_VERSION;
         }
         let sets_some = |key: &ForeignKey| !key.delete_columns.is_empty();
-        if self.indexes.iter().any(|index| index.has_exact_extract) {
+        let has_new_values = |index: &Index| index.has_exact_extract || index.has_written_json;
+        if self.indexes.iter().any(has_new_values) {
             return JSONB_VERSION;
         }
         let is_newest = |index: &Index| index.nulls_not_distinct || index.is_gin();

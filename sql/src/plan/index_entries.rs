@@ -1,14 +1,19 @@
 //! Computes the entries that indexes have for rows.
 
 use std::iter;
+use std::ops::ControlFlow;
 
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, Expr, Ident, ObjectName};
 use storage::keys::rows as keys;
 use types::schema::{Index, Indexed, KeyOrder, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
 use super::changes::{check_key, key_detail, unique_violation};
+use crate::names::fold;
+use crate::parse;
 use crate::query::{CompiledExpr, key_of_result};
+use crate::visitors::visit_expressions_mut;
 
 /// An index entry of a row.
 pub(super) struct IndexEntry {
@@ -67,7 +72,10 @@ impl PreparedIndex {
         compile: impl Fn(&str, &str) -> types::Result<CompiledExpr>,
     ) -> types::Result<PreparedIndex> {
         let compile = |text: &str, problem: &str| -> types::Result<CompiledExpr> {
-            let compiled = compile(text, problem)?;
+            let compiled = match index.has_normalized_json() {
+                true => compile(&with_jsonb(text)?, problem)?,
+                false => compile(text, problem)?,
+            };
             match compiled.shows_instant() {
                 true => Err(Error::new(ErrorCode::InvalidSql, problem)),
                 false => Ok(compiled),
@@ -232,6 +240,51 @@ fn entry_of(
             && (index.nulls_not_distinct || !values.iter().any(|(value, _)| value.is_null())),
         index: number,
     })
+}
+
+/// Returns an expression that takes parts of JSONB where this one takes parts of JSON. It has the
+/// values that an earlier version has stored; see [`Index::has_written_json`].
+fn with_jsonb(text: &str) -> types::Result<String> {
+    fn is_part(expr: &Expr) -> bool {
+        use BinaryOperator::{Arrow, HashArrow, HashLongArrow, LongArrow};
+        matches!(
+            expr,
+            Expr::BinaryOp {
+                op: Arrow | LongArrow | HashArrow | HashLongArrow,
+                ..
+            }
+        )
+    }
+    let mut expr = parse::expression(text)?;
+    let _: ControlFlow<()> = visit_expressions_mut(&mut expr, |expr| {
+        let takes_part = is_part(expr);
+        match expr {
+            Expr::BinaryOp { left, .. } if takes_part && !is_part(left) => {
+                **left = Expr::Cast {
+                    kind: CastKind::Cast,
+                    expr: left.clone(),
+                    data_type: ast::DataType::JSONB,
+                    format: None,
+                };
+            }
+            Expr::Function(call) => {
+                let name = call
+                    .name
+                    .0
+                    .last()
+                    .and_then(|name| name.as_ident())
+                    .map(fold);
+                if let Some(rest @ ("extract_path" | "extract_path_text" | "strip_nulls")) =
+                    name.as_deref().and_then(|name| name.strip_prefix("json_"))
+                {
+                    call.name = ObjectName::from(vec![Ident::new(format!("jsonb_{rest}"))]);
+                }
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    });
+    parse::expression_text(&expr)
 }
 
 /// Returns the error for an expression whose values had another form when its index was created.

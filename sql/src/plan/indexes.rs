@@ -252,6 +252,7 @@ fn definition(
     index.has_numeric = !index.expressions.is_empty();
     index.has_interval = index.has_numeric;
     index.has_exact_extract = index.uses_extract();
+    index.has_written_json = index.uses_json_parts();
     // Leave `order` empty where possible, because members that run an older version can maintain
     // only indexes of columns in the default order.
     if index.has_texts() || create.keys.iter().any(|key| key.order.is_some()) {

@@ -378,6 +378,7 @@ fn with_new_types(table: &Table, columns: &[(ColumnId, Column)]) -> Table {
             index.has_numeric |= !index.expressions.is_empty();
             index.has_interval |= !index.expressions.is_empty();
             index.has_exact_extract = index.uses_extract();
+            index.has_written_json = index.uses_json_parts();
         }
     }
     after

@@ -19,7 +19,11 @@ pub fn assign(value: Value, column: &Column) -> Result<Value> {
     }
 }
 
-fn normalized(value: Value) -> Result<Value> {
+/// Gives JSON, also in an array, the format of JSONB. Other values stay unchanged.
+///
+/// # Errors
+/// Those of [`cast::cast`] and [`to_jsonb`].
+pub fn normalized(value: Value) -> Result<Value> {
     match value {
         // The cast checks the size, because the text can become longer.
         Value::Json(text) => cast::cast(Value::Json(to_jsonb(&text)?), DataType::Json),

@@ -137,6 +137,12 @@ fn declared(plan: &LogicalPlan, at: usize, of: DataType) -> Option<Declared> {
             while let Expr::Alias(alias) = expr {
                 expr = &alias.expr;
             }
+            // A part of JSONB is JSONB, too.
+            while let Expr::ScalarFunction(call) = expr
+                && let ("->" | "#>", [whole, _]) = (call.func.name(), call.args.as_slice())
+            {
+                expr = whole;
+            }
             if of == DataType::Json && is_jsonb(expr) {
                 return Some(Declared {
                     is_jsonb: true,

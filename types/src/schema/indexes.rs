@@ -82,6 +82,11 @@ pub struct Index {
     /// cannot be used.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_exact_extract: bool,
+    /// True if the expressions or the condition use parts of JSON, as with `->>`, and these parts
+    /// kept their text for all entries. Before this field existed, they were normalized as for
+    /// JSONB. Writes still normalize them for an older index, and queries do not use it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_written_json: bool,
     /// The job that adds existing rows to the index. Until it ends, writes maintain the index, but
     /// no lookup can use it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -115,6 +120,7 @@ impl Index {
             has_numeric: false,
             has_interval: false,
             has_exact_extract: false,
+            has_written_json: false,
             built_by: None,
         }
     }
@@ -163,6 +169,19 @@ impl Index {
     /// Returns true if the entries may be from a version in which EXTRACT returned a DOUBLE.
     pub fn has_outdated_extract(&self) -> bool {
         !self.has_exact_extract && self.uses_extract()
+    }
+
+    /// Returns true if the expressions or the condition may use parts of JSON.
+    pub fn uses_json_parts(&self) -> bool {
+        const SIGNS: [&str; 4] = ["->", "#>", "json_extract_path", "json_strip_nulls"];
+        let texts = self.expressions.iter().chain(&self.condition);
+        let mut texts = texts.map(|text| text.to_ascii_lowercase());
+        texts.any(|text| SIGNS.iter().any(|sign| text.contains(sign)))
+    }
+
+    /// Returns true if the entries may be from a version that normalized the parts of JSON.
+    pub fn has_normalized_json(&self) -> bool {
+        !self.has_written_json && self.uses_json_parts()
     }
 
     /// Returns true for an index without entries; see [`GIN`].

@@ -325,6 +325,39 @@ fn the_expressions_of_an_index_depend_on_the_row_alone() {
     );
 }
 
+/// Stores the definition of the first table as a version without this flag would have.
+fn remove_flag(database: &Database, flag: &str) {
+    let (key, stored) = database.under(&Kind::Table.prefix()).remove(0);
+    let stored = String::from_utf8(stored).expect("JSON");
+    let older = stored.replace(&format!(",\"{flag}\":true"), "");
+    assert_ne!(older, stored);
+    let change = Change {
+        key: key.into(),
+        after: Some(older.into()),
+        event: None,
+    };
+    let write = Write {
+        delete_ranges: Vec::new(),
+        changes: vec![change],
+    };
+    let written = database.apply(&[], &[CommandKind::Write(write).into()]);
+    written.expect("expects nothing");
+}
+
+#[test]
+fn an_older_index_keeps_normalizing_the_parts_of_json() {
+    let database = filled();
+    database.ok("root", "ALTER TABLE t ADD doc JSON");
+    database.ok("root", "CREATE UNIQUE INDEX i ON t ((doc -> 'a' ->> 0))");
+    remove_flag(&database, "has_written_json");
+    database.ok("root", r#"UPDATE t SET doc = '{"a":[[1,2]]}' WHERE id = 7"#);
+    let query = "SELECT id FROM t WHERE doc -> 'a' ->> 0 = '[1,2]'";
+    assert_eq!(database.texts("root", query), ["7"]);
+    let update = r#"UPDATE t SET doc = '{"a":[[1, 2]]}' WHERE id = 8"#;
+    let error = database.refused("root", update);
+    assert!(error.message.contains("duplicate key"), "{error}");
+}
+
 /// An index that an earlier version has created can have other keys: `x::numeric` was a DECIMAL
 /// then, intervals were stored as texts, and EXTRACT returned a DOUBLE.
 #[test]
@@ -343,21 +376,7 @@ fn an_index_with_the_keys_of_another_type_is_not_used() {
         database.ok("root", &create);
         let query = format!("SELECT id FROM t WHERE {expression} = {equal}");
         assert_eq!(database.texts("root", &query), ["7"]);
-        let (key, stored) = database.under(&Kind::Table.prefix()).remove(0);
-        let stored = String::from_utf8(stored).expect("JSON");
-        let older = stored.replace(&format!(",\"{flag}\":true"), "");
-        assert_ne!(older, stored);
-        let change = Change {
-            key: key.into(),
-            after: Some(older.into()),
-            event: None,
-        };
-        let write = Write {
-            delete_ranges: Vec::new(),
-            changes: vec![change],
-        };
-        let written = database.apply(&[], &[CommandKind::Write(write).into()]);
-        written.expect("expects nothing");
+        remove_flag(&database, flag);
         assert_eq!(database.texts("root", &query), ["7"]);
         let insert = "INSERT INTO t VALUES (60, 'a', 1, 1)";
         let error = database.refused("root", insert);

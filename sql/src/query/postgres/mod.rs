@@ -134,7 +134,9 @@ const ANY_FUNCTIONS: [&[AnyFunction]; 12] = [
 ];
 
 /// Functions of [`ANY_FUNCTIONS`] whose first argument is JSON.
-const OF_JSON: [&str; 9] = [
+const OF_JSON: [&str; 11] = [
+    "json_extract_path",
+    "json_extract_path_text",
     "jsonb_extract_path",
     "jsonb_extract_path_text",
     "$json_elements",
@@ -166,10 +168,12 @@ const ONLY_OURS: [&str; 8] = [
 
 /// Functions that can be called with VARIADIC, and their numbers of arguments before it. `concat`
 /// and `concat_ws` are `array_to_string` then.
-const OF_VARIADIC: [(&str, usize); 9] = [
+const OF_VARIADIC: [(&str, usize); 11] = [
     ("format", 1),
     ("json_build_array", 0),
     ("json_build_object", 0),
+    ("json_extract_path", 1),
+    ("json_extract_path_text", 1),
     ("jsonb_build_array", 0),
     ("jsonb_build_object", 0),
     ("jsonb_extract_path", 1),
@@ -189,9 +193,6 @@ pub fn function(name: &str, fallback: Option<&Arc<ScalarUDF>>) -> Option<ScalarU
         "substring" => "substr",
         "trim" => "btrim",
         "json_array_length" => "jsonb_array_length",
-        "json_extract_path" => "jsonb_extract_path",
-        "json_extract_path_text" => "jsonb_extract_path_text",
-        "json_strip_nulls" => "jsonb_strip_nulls",
         "json_typeof" => "jsonb_typeof",
         other => other,
     };

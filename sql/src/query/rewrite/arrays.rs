@@ -20,7 +20,7 @@ use types::value::{DataType, ElementType, Value};
 use types::{Error, ErrorCode};
 
 use super::array_functions::{FUNCTIONS, OF_ONE_DIMENSION, Of, SLICE, SLICES, elements, key};
-use super::conversion::conversion;
+use super::conversion::{conversion, normalized};
 use super::enum_arrays::{self, Labels};
 use super::{dimensions, parameters, whole_literals};
 use crate::query::expr_types::ExprTypes;
@@ -158,8 +158,7 @@ pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<
         }
         let to = type_of(*kind, own);
         types.push(to);
-        let to = Arc::new(convert::field("", to, true));
-        converted.push(conversion(arg.clone(), &to, false, schema)?);
+        converted.push(argument(arg, to, schema)?);
     }
     let result = match (&labels, function.result.dimensions(most)) {
         (Some(labels), Some(dimensions)) => labels.field(dimensions).with_name(name),
@@ -172,6 +171,21 @@ pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<
         signature: Signature::any(args.len(), Volatility::Immutable),
     });
     Ok(Some(call.call(converted)))
+}
+
+/// Converts an argument to its type. A string literal next to JSON counts as JSONB.
+fn argument(arg: &Expr, to: DataType, schema: &DFSchema) -> Result<Expr> {
+    let is_json = match to {
+        DataType::Array(element) => element.innermost() == DataType::Json,
+        other => other == DataType::Json,
+    };
+    let is_literal = matches!(arg, Expr::Literal(value, _) if value.try_as_str().is_some());
+    let to = Arc::new(convert::field("", to, true));
+    let converted = conversion(arg.clone(), &to, false, schema)?;
+    Ok(match is_json && is_literal {
+        true => normalized(converted, to),
+        false => converted,
+    })
 }
 
 /// Returns the enum type of the operands, for which [`common`] has returned `element`.

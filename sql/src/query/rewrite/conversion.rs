@@ -266,6 +266,11 @@ pub fn to_type(expr: Expr, to: DataType) -> Expr {
     converted(expr, Arc::new(convert::field("", to, true)), None, false)
 }
 
+/// Gives JSON, or an array of it, the format of JSONB. `of` is the type of the expression.
+pub fn normalized(expr: Expr, of: FieldRef) -> Expr {
+    converted(expr, of, Some(Modifier::Jsonb), false)
+}
+
 /// Converts a DECIMAL or NUMERIC to the nearest DOUBLE. Arrow's cast may miss it, because it
 /// divides by a power of ten.
 pub fn to_double(expr: Expr) -> Expr {
@@ -326,7 +331,11 @@ pub fn is_jsonb(expr: &Expr) -> bool {
     };
     match call.func.inner().downcast_ref::<Conversion>() {
         Some(conversion) => conversion.modifier == Some(Modifier::Jsonb),
-        None => call.func.name().contains("jsonb"),
+        None => match call.func.name() {
+            // PostgreSQL has these operators only for JSONB.
+            "||" | "-" | "#-" | "[]" => true,
+            name => name.contains("jsonb"),
+        },
     }
 }
 

@@ -512,7 +512,12 @@ pub fn compared(function: &ScalarFunction, schema: &DFSchema) -> Result<Option<E
             return plan_err!("{name} types jsonb and {other} cannot be matched");
         }
     }
-    call(replaced, args.clone()).map(Some)
+    // Only JSONB can be compared, so a string literal has this type.
+    let typed = args.iter().map(|arg| match is_text_literal(arg) {
+        true => call("to_jsonb", vec![call("$json", vec![arg.clone()])?]),
+        false => Ok(arg.clone()),
+    });
+    call(replaced, typed.collect::<Result<_>>()?).map(Some)
 }
 
 /// Calls one of our functions by its name.

@@ -13,6 +13,7 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType, Value};
 
 use super::conversion::{as_double, to_double, to_labels, to_type};
 use super::view_texts;
+use crate::query::assignment::normalized;
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
 use crate::query::values::{array_text, cast, convert, enums, lists, numbers, numerics};
@@ -144,7 +145,8 @@ pub fn match_type(expr: Expr, other: &Operand) -> Result<Expr> {
     };
     if let (Some(text), Some(element)) = (literal_text(&expr), other.element()) {
         let array = array_text::convert(Value::Text(text.to_owned()), element);
-        return scalar(DataType::Array(element), &array.map_err(external)?);
+        let array = array.and_then(normalized).map_err(external)?;
+        return scalar(DataType::Array(element), &array);
     }
     if literal_text(&expr).is_some()
         && let Some(field) = &other.field

@@ -136,7 +136,7 @@ impl TableKeys {
 /// of the server accepted its expressions, or the table lacks one of its columns, because a view
 /// reads the table as it was earlier.
 fn index_keys(plan: PlanText<'_>, table: &Table, index: &Index) -> Result<Option<IndexKeys>> {
-    if index.has_outdated_extract() {
+    if index.has_outdated_extract() || index.has_normalized_json() {
         return Ok(None);
     }
     let mut parts = Vec::with_capacity(index.columns.len());

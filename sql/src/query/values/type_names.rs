@@ -320,6 +320,7 @@ fn declared(column: &Column) -> FieldRef {
             length.to_string()
         }
         (None, Some(digits), _) => digits.to_string(),
+        (_, _, DataType::Json) if column.is_jsonb => JSONB.to_owned(),
         (_, None, DataType::Numeric(Some(Digits { precision, scale }))) => {
             format!("{precision},{scale}")
         }

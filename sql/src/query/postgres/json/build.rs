@@ -106,18 +106,22 @@ pub const FUNCTIONS: &[AnyFunction] = &[
         "jsonb_extract_path",
         (1, ARGS_MAX),
         DataType::Json,
-        |args| extract(args, |found| found.to_text().map(Value::Json)),
+        |args| extract(args, true, |part| Ok(written::as_json(part))),
     ),
     of_any(
         "jsonb_extract_path_text",
         (1, ARGS_MAX),
         DataType::Text,
-        |args| {
-            extract(args, |found| {
-                let text = found.to_plain_text()?;
-                Ok(text.map_or(Value::Null, Value::Text))
-            })
-        },
+        |args| extract(args, true, written::as_text),
+    ),
+    of_any("json_extract_path", (1, ARGS_MAX), DataType::Json, |args| {
+        extract(args, false, |part| Ok(written::as_json(part)))
+    }),
+    of_any(
+        "json_extract_path_text",
+        (1, ARGS_MAX),
+        DataType::Text,
+        |args| extract(args, false, written::as_text),
     ),
     // Convert the lists that `array_agg` returns to the results of `json_agg` and similar
     // functions.
@@ -251,7 +255,13 @@ fn object(args: &[Value], comma: &str, colon: &str) -> Result<Value> {
     Ok(Value::Json(out))
 }
 
-fn extract(args: &[Value], found: fn(&Json<'_>) -> Result<Value>) -> Result<Value> {
+/// Finds the part of the first argument to which the other arguments lead, and converts it with
+/// `result`.
+fn extract(
+    args: &[Value],
+    is_jsonb: bool,
+    result: fn(Option<&str>) -> Result<Value>,
+) -> Result<Value> {
     if args.iter().any(Value::is_null) {
         return Ok(Value::Null);
     }
@@ -259,7 +269,18 @@ fn extract(args: &[Value], found: fn(&Json<'_>) -> Result<Value>) -> Result<Valu
         .iter()
         .map(|step| json_text::plain(step).map(Some))
         .collect();
-    parsed(args)?.at_path(&path?).map_or(Ok(Value::Null), found)
+    // The argument can be a string literal, which is neither checked nor normalized yet.
+    let (value, path) = (parsed(args)?, path?);
+    match is_jsonb {
+        true => result(
+            value
+                .at_path(&path)
+                .map(Json::to_text)
+                .transpose()?
+                .as_deref(),
+        ),
+        false => result(written::at_path(&json_text::plain(&args[0])?, &path)?),
+    }
 }
 
 /// Returns a JSON array of the elements in a list, which are JSON texts.

@@ -36,22 +36,22 @@ const BOOLEAN: Returns = Returns::Always(DataType::Boolean);
 
 pub const FUNCTIONS: &[Function] = &[
     function("->", &[Arg::Json, Arg::Whole], JSON_OR_NULL, |args| {
-        found(element(&json(args, 0)?, whole(args, 1)))
+        written::element(source(args), whole(args, 1)).map(written::as_json)
     }),
     function("->", &[Arg::Json, Arg::Text], JSON_OR_NULL, |args| {
-        found(json(args, 0)?.member(text(args, 1)))
+        written::member(source(args), text(args, 1)).map(written::as_json)
     }),
     function("->>", &[Arg::Json, Arg::Whole], TEXT_OR_NULL, |args| {
-        plain(element(&json(args, 0)?, whole(args, 1)))
+        written::as_text(written::element(source(args), whole(args, 1))?)
     }),
     function("->>", &[Arg::Json, Arg::Text], TEXT_OR_NULL, |args| {
-        plain(json(args, 0)?.member(text(args, 1)))
+        written::as_text(written::member(source(args), text(args, 1))?)
     }),
     function("#>", &[Arg::Json, Arg::Texts], JSON_OR_NULL, |args| {
-        found(json(args, 0)?.at_path(&texts(args, 1)?))
+        written::at_path(source(args), &texts(args, 1)?).map(written::as_json)
     }),
     function("#>>", &[Arg::Json, Arg::Texts], TEXT_OR_NULL, |args| {
-        plain(json(args, 0)?.at_path(&texts(args, 1)?))
+        written::as_text(written::at_path(source(args), &texts(args, 1)?)?)
     }),
     function("[]", &[Arg::Json, Arg::Whole], JSON_OR_NULL, |args| {
         found(json(args, 0)?.step(&whole(args, 1).to_string()))
@@ -138,6 +138,11 @@ pub const FUNCTIONS: &[Function] = &[
     function("jsonb_strip_nulls", &[Arg::Json], JSON, |args| {
         written(&edit::without_nulls(json(args, 0)?))
     }),
+    function("json_strip_nulls", &[Arg::Json], JSON, |args| {
+        let mut out = String::new();
+        written::push_without_nulls(&mut out, source(args))?;
+        Ok(Value::Json(out))
+    }),
     function("jsonb_pretty", &[Arg::Json], TEXT, |args| {
         json(args, 0)?.pretty().map(Value::Text)
     }),
@@ -185,6 +190,15 @@ fn json(args: &[Value], at: usize) -> Result<Json<'_>> {
     }
 }
 
+/// Returns the text of the first argument, which is JSON. The operators that return a part of it
+/// keep the text of this part. That is also right for JSONB, whose text is already normalized.
+fn source(args: &[Value]) -> &str {
+    match args.first() {
+        Some(Value::Json(text) | Value::Text(text)) => text,
+        _ => "null",
+    }
+}
+
 fn text(args: &[Value], at: usize) -> &str {
     match args.get(at) {
         Some(Value::Text(text)) => text,
@@ -213,20 +227,6 @@ fn written(value: &Json<'_>) -> Result<Value> {
 
 fn found(value: Option<&Json<'_>>) -> Result<Value> {
     value.map_or(Ok(Value::Null), written)
-}
-
-fn plain(value: Option<&Json<'_>>) -> Result<Value> {
-    let text = value.map(Json::to_plain_text).transpose()?.flatten();
-    Ok(text.map_or(Value::Null, Value::Text))
-}
-
-/// Returns an element of an array. As in PostgreSQL, a scalar is treated as an array with one
-/// element.
-fn element<'a, 'b>(value: &'b Json<'a>, position: i64) -> Option<&'b Json<'a>> {
-    match value {
-        Json::Array(_) | Json::Object(_) => value.element(position),
-        plain => matches!(position, 0 | -1).then_some(plain),
-    }
 }
 
 /// Returns true if the text is the name of a member, a string in an array, or the value itself.

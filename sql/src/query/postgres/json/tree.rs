@@ -52,11 +52,7 @@ impl<'a> Json<'a> {
     pub fn parse(text: &'a str) -> Result<Json<'a>> {
         let mut reader = Reader { text, at: 0 };
         let value = reader.value(0)?;
-        reader.skip_blanks();
-        match reader.at == text.len() {
-            true => Ok(value),
-            false => Err(reader.invalid()),
-        }
+        reader.end().map(|()| value)
     }
 
     /// Creates an object. If several members have the same name, the last one is kept.
@@ -416,27 +412,26 @@ pub type Part<'a> = (Option<Cow<'a, str>>, &'a str);
 /// # Errors
 /// Those of [`Json::parse`].
 pub fn written_parts(text: &str) -> Result<Vec<Part<'_>>> {
-    let (is_object, close) = match Json::parse(text)? {
-        Json::Object(_) => (true, b'}'),
-        Json::Array(_) => (false, b']'),
-        _ => return Ok(Vec::new()),
-    };
-    // The text is valid, so it needs no further checks.
     let mut reader = Reader { text, at: 0 };
-    reader.skip_blanks();
-    reader.at += 1;
+    let close = if reader.take(b'{') {
+        b'}'
+    } else if reader.take(b'[') {
+        b']'
+    } else {
+        return Json::parse(text).map(|_| Vec::new());
+    };
     let mut parts = Vec::new();
     while !reader.take(close) {
-        reader.take(b',');
-        reader.skip_blanks();
-        let name = is_object.then(|| reader.string()).transpose()?;
-        reader.take(b':');
+        if !parts.is_empty() && !reader.take(b',') {
+            return Err(reader.invalid());
+        }
+        let name = (close == b'}').then(|| reader.name()).transpose()?;
         reader.skip_blanks();
         let start = reader.at;
         reader.value(1)?;
         parts.push((name, &text[start..reader.at]));
     }
-    Ok(parts)
+    reader.end().map(|()| parts)
 }
 
 /// Parses JSON.
@@ -520,14 +515,7 @@ impl<'a> Reader<'a> {
             return Ok(Json::Object(members));
         }
         loop {
-            self.skip_blanks();
-            if self.next() != Some(b'"') {
-                return Err(self.invalid());
-            }
-            let name = self.string()?;
-            if !self.take(b':') {
-                return Err(self.invalid());
-            }
+            let name = self.name()?;
             members.push((name, self.value(depth + 1)?));
             if self.take(b'}') {
                 return Ok(Json::object(members));
@@ -535,6 +523,28 @@ impl<'a> Reader<'a> {
             if !self.take(b',') {
                 return Err(self.invalid());
             }
+        }
+    }
+
+    /// Parses the name of a member, and the colon after it.
+    fn name(&mut self) -> Result<Cow<'a, str>> {
+        self.skip_blanks();
+        if self.next() != Some(b'"') {
+            return Err(self.invalid());
+        }
+        let name = self.string()?;
+        match self.take(b':') {
+            true => Ok(name),
+            false => Err(self.invalid()),
+        }
+    }
+
+    /// Checks that only blanks follow.
+    fn end(&mut self) -> Result<()> {
+        self.skip_blanks();
+        match self.next() {
+            None => Ok(()),
+            Some(_) => Err(self.invalid()),
         }
     }
 

@@ -14,7 +14,7 @@ use types::opaque::OpaqueType;
 use types::value::DataType;
 
 use super::operands::{self, Operand};
-use super::{chars, conversion};
+use super::{chars, conversion, rows};
 use crate::names::OF_ONE_TYPE;
 use crate::query::expr_types::ExprTypes;
 use crate::query::pg_catalog;
@@ -201,6 +201,7 @@ pub fn check_columns(what: &str, first: &DFSchema, other: &DFSchema) -> Result<(
         if are_different(left, right) {
             return unmatched(what, left, right);
         }
+        rows::check_alike(what, left, right)?;
     }
     Ok(())
 }
@@ -353,6 +354,11 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
     let has_numeric = is_numeric(&known);
     let (of, wanted) = (Operand::of(&known, schema), field_of(&known));
     let fields: Vec<FieldRef> = exprs.iter().filter_map(field_of).collect();
+    let is_row = |field: &FieldRef| lists::innermost(field).0.data_type().is_nested();
+    let exprs = match fields.iter().any(is_row) {
+        true => rows::of_one_type(what, exprs, schema)?,
+        false => exprs,
+    };
     let is_float = fields.iter().any(|field| field.data_type().is_floating());
     let is_double = fields
         .iter()

@@ -23,7 +23,7 @@ use super::comparable::{self, is_text_literal};
 use super::time_tz;
 use super::{
     array_calls, arrays, assigned_elements, dimensions, enums, interval_keys, kept_types,
-    missing_functions, numerics, opaque, operands, parameters, subscripts, table_rows,
+    missing_functions, numerics, opaque, operands, parameters, rows, subscripts, table_rows,
 };
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{self, WITH_DIMENSIONS, type_name};
@@ -292,6 +292,11 @@ impl ExprPlanner for JsonSyntax {
         {
             *array = arrays::texts(std::mem::take(array), schema)?;
         }
+        if func.name() == rows::STRUCT
+            && let Some(row) = rows::typed(&args, schema)
+        {
+            return Ok(PlannerResult::Planned(row));
+        }
         let args = json_checked(&func, args, schema)?;
         Ok(PlannerResult::Original(RawScalarExpr { func, args }))
     }
@@ -536,7 +541,9 @@ pub fn call(name: &str, args: Vec<Expr>) -> Result<Expr> {
 
 /// Replaces the name of a table, which stands for a whole row, with a JSON object of its columns.
 fn row(arg: Expr, schema: &DFSchema) -> Result<Expr> {
-    if let Some(columns) = table_rows::columns(&arg) {
+    if let Some(columns) = table_rows::columns(&arg)
+        && !table_rows::needs_first(&arg)
+    {
         return call("$row", columns.to_vec());
     }
     let name = match &arg {

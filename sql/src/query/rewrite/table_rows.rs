@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
 };
 
 use super::json_syntax::columns_of;
+use super::rows;
 use crate::query::postgres::record_text;
 use crate::work;
 
@@ -44,9 +45,15 @@ pub fn plan_call(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
         [written, listed @ ..] => return listed_row(written, listed, schema),
         [] => return plan_err!("a row has exactly one table"),
     };
-    let columns = columns_of(name, schema);
+    let mut columns = columns_of(name, schema);
     if columns.is_empty() {
         return plan_err!("missing FROM-clause entry for table \"{name}\"");
+    }
+    // The first argument is false for `ROW(t.*)`, whose fields do not keep the names.
+    if args.first() == Some(&lit(false)) {
+        for (at, name) in columns.iter_mut().step_by(2).enumerate() {
+            *name = lit(format!("f{}", at + 1));
+        }
     }
     record(columns, false)
 }
@@ -87,9 +94,28 @@ pub fn columns(expr: &Expr) -> Option<&[Expr]> {
     }
 }
 
+/// Returns true for a row that is NULL where its first value is NULL.
+pub fn needs_first(expr: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = expr else {
+        return false;
+    };
+    let record = call.func.inner().downcast_ref::<Record>();
+    record.is_some_and(|record| record.needs_first)
+}
+
 /// Returns the values of a row's columns.
 fn values(expr: &Expr) -> Option<impl Iterator<Item = &Expr>> {
     Some(columns(expr)?.iter().skip(1).step_by(2))
+}
+
+/// Returns the values of a whole row, or of `ROW(…)`.
+fn compared_values(row: &Expr) -> Option<Vec<&Expr>> {
+    match row {
+        Expr::ScalarFunction(call) if call.func.name() == rows::STRUCT => {
+            Some(call.args.iter().collect())
+        }
+        row => values(row).map(Iterator::collect),
+    }
 }
 
 /// Rewrites these uses of whole rows, so that they behave as in PostgreSQL:
@@ -124,11 +150,13 @@ pub fn lowered(expr: &Expr, is_filled: impl Fn(&[Expr]) -> bool) -> Option<Expr>
                 NotEq | IsDistinctFrom => true,
                 _ => return None,
             };
-            if columns(left)?.len() != columns(right)?.len() {
+            columns(left).or(columns(right))?;
+            let (of_left, of_right) = (compared_values(left)?, compared_values(right)?);
+            if of_left.len() != of_right.len() {
                 return None;
             }
             // Unlike in `(a, b) = (c, d)`, two NULLs are equal here, as in PostgreSQL.
-            let pairs = values(left)?.zip(values(right)?);
+            let pairs = of_left.into_iter().zip(of_right);
             let equal = pairs.map(|(left, right)| {
                 let (left, right) = (Box::new(left.clone()), Box::new(right.clone()));
                 Expr::BinaryExpr(BinaryExpr::new(left, IsNotDistinctFrom, right))

@@ -17,8 +17,8 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArguments, UnaryOperator, Value, VisitMut, VisitorMut,
+    BinaryOperator, CastKind, DataType, Distinct, DuplicateTreatment, Expr, Function, FunctionArg,
+    FunctionArgExpr, FunctionArguments, Select, UnaryOperator, Value, VisitMut, VisitorMut,
 };
 use types::{Error, Result};
 
@@ -62,6 +62,14 @@ struct Translator {
 
 impl VisitorMut for Translator {
     type Break = Error;
+
+    fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
+        // DISTINCT ON and ORDER BY must keep the form in which the list has their expressions.
+        if !matches!(select.distinct, Some(Distinct::On(_))) {
+            whole_rows::replace_items(&mut select.projection);
+        }
+        ControlFlow::Continue(())
+    }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
         if let Err(error) = self.copies.add(repeated(expr)) {

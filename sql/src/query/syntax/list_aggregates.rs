@@ -2,8 +2,8 @@
 //! convert an array of texts to JSON, and the values of `array_agg(DISTINCT x)` are sorted.
 
 use datafusion::sql::sqlparser::ast::{
-    CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArgumentClause, FunctionArguments, Ident, ObjectName, OrderByExpr, OrderByOptions,
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArguments, Ident, ObjectName, OrderByExpr, OrderByOptions,
 };
 
 use super::set_functions::{call, names_column, unnamed};
@@ -45,12 +45,9 @@ pub fn json_aggregate(function: &Function) -> Option<Expr> {
             Some(call(&format!("${kind}_of_list"), vec![unnamed(values)]))
         }
         ("json" | "jsonb", "object_agg", [name, value]) if !is_distinct => {
-            let name = Expr::Cast {
-                kind: CastKind::Cast,
-                expr: Box::new((*name).clone()),
-                data_type: DataType::Text,
-                format: None,
-            };
+            // A name has the text that it would have as a value, so a CHAR(n) keeps its blanks.
+            let name = call("to_json", vec![unnamed((*name).clone())]);
+            let name = call("json_extract_path_text", vec![unnamed(name)]);
             let value = call(to_json, vec![unnamed((*value).clone())]);
             let lists = [name, value].map(|of| unnamed(array_agg(function, of)));
             Some(call(&format!("${kind}_of_lists"), lists.to_vec()))

@@ -362,8 +362,8 @@ impl Lister<'_> {
                 !is_value && !self.is_outer((depth, at))
             });
             let new = match name {
-                // The planner creates `ROW(t.*)` itself, and keeps types such as JSON in it.
-                Some(_) if is_alone && is_known => None,
+                // The planner creates the row in `to_json(t.*)` itself.
+                Some(_) if is_alone && is_known && !is_row => None,
                 Some(name) if !is_row => self.row(&name, None)?.map(|row| vec![row]),
                 name => self.values(name)?,
             };

@@ -10,7 +10,7 @@ use datafusion::common::{DFSchema, DataFusionError, SchemaError};
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Query,
-    TableFactor, Value, Visitor, VisitorMut,
+    SelectItem, TableFactor, Value, Visitor, VisitorMut,
 };
 
 pub use super::set_functions::ROW_OF;
@@ -24,7 +24,7 @@ pub const EXCLUDED: &str = "excluded";
 /// Returns the row for `t.*` in an expression. Returns `None` for other expressions.
 pub fn of_wildcard(expr: &Expr) -> Option<Expr> {
     match expr {
-        Expr::QualifiedWildcard(table, _) => row_of(table),
+        Expr::QualifiedWildcard(table, _) => row_of(table, Value::Null),
         _ => None,
     }
 }
@@ -38,7 +38,7 @@ pub fn of_constructor(function: &Function) -> Option<Expr> {
         [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))]
             if function.name.to_string().eq_ignore_ascii_case("row") =>
         {
-            row_of(table)
+            row_of(table, Value::Boolean(false))
         }
         _ => None,
     }
@@ -52,7 +52,7 @@ pub fn replace_arguments(function: &mut Function) {
     };
     for arg in &mut list.args {
         if let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) = arg
-            && let Some(row) = row_of(table)
+            && let Some(row) = row_of(table, Value::Null)
         {
             *arg = unnamed(row);
         }
@@ -63,9 +63,22 @@ pub fn replace_arguments(function: &mut Function) {
     }
 }
 
-fn row_of(table: &ObjectName) -> Option<Expr> {
+/// Writes `(a, b)` in the list of a SELECT as a call of ROW, which keeps types such as JSON.
+pub fn replace_items(items: &mut [SelectItem]) {
+    for item in items {
+        if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
+            && let Expr::Tuple(values) = expr
+        {
+            let values = std::mem::take(values).into_iter().map(unnamed);
+            *expr = call("row", values.collect());
+        }
+    }
+}
+
+/// Returns the row of a table. `kind` is false for `ROW(t.*)`, and NULL for `t.*`.
+fn row_of(table: &ObjectName, kind: Value) -> Option<Expr> {
     let name = table.0.last()?.as_ident()?;
-    let args = [Value::Null, Value::SingleQuotedString(names::fold(name))];
+    let args = [kind, Value::SingleQuotedString(names::fold(name))];
     let args = args.map(|arg| unnamed(Expr::Value(arg.into())));
     Some(call(ROW_OF, args.into()))
 }

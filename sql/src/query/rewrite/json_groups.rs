@@ -119,6 +119,11 @@ fn key_of_row(row: Expr, fields: &Fields, schema: &DFSchema) -> Result<Option<Ex
     let mut has_key = false;
     for value in &mut values {
         has_key |= replace(value, schema)?;
+        // Within a row, DataFusion distinguishes -0 from 0.
+        if value.get_type(schema).is_ok_and(|of| of.is_floating()) {
+            *value = operands::without_negative_zero(std::mem::take(value), schema);
+            has_key = true;
+        }
     }
     let key = r#struct(values);
     Ok(has_key.then(|| match row {

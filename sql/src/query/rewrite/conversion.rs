@@ -27,7 +27,7 @@ use crate::query::postgres::{self, each_row};
 use crate::query::values::cast_pairs::is_castable;
 use crate::query::values::datetime::time_tz::TIMETZ;
 use crate::query::values::type_names::{Modifier, letter, modifier, without_modifier};
-use crate::query::values::{cast, convert, domains, enums, lists, wire_types};
+use crate::query::values::{cast, catalog_texts, convert, domains, enums, lists, wire_types};
 use crate::time_zone::{self, TimeZone};
 
 /// Returns `CAST(expr AS to)`, or with `is_try` a cast that returns NULL instead of an error.
@@ -150,12 +150,25 @@ pub fn check_cast(expr: &Expr, to: &Field, schema: &DFSchema) -> Result<()> {
         return Ok(());
     };
     let (given, wanted) = (convert::data_type(&from), convert::data_type(to));
+    let is_byte = wire_types::of(&from) == Some(wire_types::CHAR)
+        || modifier_of(expr) == Some(Modifier::Byte);
+    if is_byte && to.data_type().is_numeric() {
+        return plan_err!("not supported: a cast from \"char\" to a number; use ascii()");
+    }
     let is_nested = from.data_type().is_nested() || to.data_type().is_nested();
     if is_nested || is_castable(given, wanted) {
         return Ok(());
     }
     let (given, wanted) = (given.name().postgres, wanted.name().postgres);
     plan_err!("cannot cast type {given} to {wanted}")
+}
+
+/// Returns the modifier of the type to which an expression converts its operand.
+fn modifier_of(expr: &Expr) -> Option<Modifier> {
+    match expr {
+        Expr::ScalarFunction(call) => call.func.inner().downcast_ref::<Conversion>()?.modifier,
+        _ => None,
+    }
 }
 
 /// Converts a text or an array to an array with this type of elements.
@@ -165,16 +178,17 @@ fn to_array(
     is_try: bool,
     schema: &DFSchema,
 ) -> Result<Expr> {
-    if let Some(Modifier::Digits(digits)) = modifier(lists::innermost(to).0) {
+    let modifier = modifier(lists::innermost(to).0);
+    if let Some(Modifier::Digits(digits)) = modifier {
         return plan_err!("{}", NoElementType(DataType::Numeric(Some(digits))));
     }
     // As in PostgreSQL, a cast does not change the dimensions.
     let dimensions = dimensions::count(&expr, schema).unwrap_or(element.dimensions());
     let to = Arc::new(lists::field("", element.with_dimensions(dimensions), true));
     let is_same = from.data_type() == to.data_type() && from.metadata() == to.metadata();
-    Ok(match is_same {
+    Ok(match is_same && modifier.is_none() {
         true => expr,
-        false => converted(expr, to, None, is_try),
+        false => converted(expr, to, modifier, is_try),
     })
 }
 
@@ -504,16 +518,52 @@ fn object_id(value: Value) -> types::Result<Value> {
     }
 }
 
+/// Converts an integer or an array of integers to `"char"`. Returns `None` for other values.
+fn bytes_of_numbers(value: &Value) -> types::Result<Option<Value>> {
+    let number = match value {
+        Value::SmallInt(number) => i64::from(*number),
+        Value::Int(number) => i64::from(*number),
+        Value::BigInt(number) => *number,
+        Value::Null => return Ok(Some(Value::Null)),
+        Value::Array(elements) => {
+            let bytes: types::Result<Option<_>> = elements.iter().map(bytes_of_numbers).collect();
+            return Ok(bytes?.map(Value::Array));
+        }
+        _ => return Ok(None),
+    };
+    catalog_texts::byte_of_number(number).map(|byte| Some(Value::Text(byte)))
+}
+
 impl Conversion {
     fn convert(&self, value: Value, to: DataType) -> types::Result<Value> {
-        if let (Some(Modifier::Fields(last)), Value::Text(text)) = (self.modifier, &value) {
-            return cast::to_interval(text, Some(last)).map(Value::Interval);
+        match (self.modifier, &value) {
+            (Some(Modifier::Fields(last)), Value::Text(text)) if to == DataType::Interval => {
+                return cast::to_interval(text, Some(last)).map(Value::Interval);
+            }
+            (Some(Modifier::Byte), _) => {
+                if let Some(byte) = bytes_of_numbers(&value)? {
+                    return Ok(byte);
+                }
+            }
+            _ => {}
         }
         if wire_types::is_oid(&self.to) {
             return object_id(value);
         }
-        let converted = cast::explicit(value, to)?;
-        match (self.modifier, converted) {
+        self.modified(cast::explicit(value, to)?)
+    }
+
+    /// Applies the modifier to a converted value, or to each element of an array.
+    fn modified(&self, value: Value) -> types::Result<Value> {
+        match (self.modifier, value) {
+            (Some(_), Value::Array(elements)) => {
+                let elements = elements.into_iter().map(|element| self.modified(element));
+                elements.collect::<types::Result<_>>().map(Value::Array)
+            }
+            (Some(Modifier::Name), Value::Text(text)) => Ok(Value::Text(catalog_texts::name(text))),
+            (Some(Modifier::Byte), Value::Text(text)) => {
+                Ok(Value::Text(catalog_texts::byte_of_text(&text)))
+            }
             (Some(Modifier::Fields(last)), Value::Interval(interval)) => {
                 Ok(Value::Interval(last.truncated(interval)))
             }

@@ -16,6 +16,7 @@ pub mod bytes;
 pub mod cast;
 pub mod cast_error;
 pub mod cast_pairs;
+pub mod catalog_texts;
 pub mod composites;
 pub mod convert;
 pub mod datetime;

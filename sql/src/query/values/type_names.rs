@@ -8,6 +8,7 @@ use datafusion::logical_expr::planner::TypePlanner;
 use datafusion::sql::sqlparser::ast::{
     CharacterLength, DataType as Sql, ExactNumberInfo, IntervalFields, ObjectName, TimezoneInfo,
 };
+use types::limits::NAME_COLUMN_MAX_CHARS;
 use types::numeric::Digits;
 use types::schema::{Column, Role, TEXT_LENGTH_MAX, TextLength};
 use types::user_type::UserType;
@@ -163,6 +164,8 @@ fn column(field: &Field) -> Result<Column> {
         }
         None | Some(Modifier::Bpchar) => {}
         Some(Modifier::Jsonb) => column.is_jsonb = true,
+        Some(Modifier::Name) => column.length = Some(TextLength::Varchar(NAME_COLUMN_MAX_CHARS)),
+        Some(Modifier::Byte) => column.length = Some(TextLength::Varchar(1)),
         Some(Modifier::Length(length)) if item.data_type().is_string() => {
             let length = TextLength::Varchar(u32::try_from(length).unwrap_or(u32::MAX));
             column.length = column.length.or(Some(length));
@@ -190,6 +193,10 @@ pub enum Modifier {
     Jsonb,
     /// BPCHAR without a length, which is CHAR(n) for values of any length.
     Bpchar,
+    /// The type `name`, whose texts have at most 63 bytes.
+    Name,
+    /// The type `"char"`, whose values are single bytes.
+    Byte,
     /// The fields of `INTERVAL DAY TO MINUTE`, and of similar types.
     Fields(LastField),
 }
@@ -198,6 +205,10 @@ pub enum Modifier {
 const JSONB: &str = "jsonb";
 /// Value of [`MODIFIER_KEY`] for BPCHAR.
 const BPCHAR: &str = "bpchar";
+/// Value of [`MODIFIER_KEY`] for `name`.
+const NAME: &str = "name";
+/// Value of [`MODIFIER_KEY`] for `"char"`.
+const BYTE: &str = "\"char\"";
 
 /// Returns the modifier of a type that [`TypeNames`] has planned.
 pub fn modifier(field: &Field) -> Option<Modifier> {
@@ -206,6 +217,8 @@ pub fn modifier(field: &Field) -> Option<Modifier> {
         Ok(length) => Modifier::Length(length),
         Err(_) if modifier == JSONB => Modifier::Jsonb,
         Err(_) if modifier == BPCHAR => Modifier::Bpchar,
+        Err(_) if modifier == NAME => Modifier::Name,
+        Err(_) if modifier == BYTE => Modifier::Byte,
         Err(_) => match modifier.split_once(',') {
             Some((precision, scale)) => Modifier::Digits(Digits {
                 precision: precision.parse().ok()?,
@@ -296,9 +309,9 @@ impl TypePlanner for TypeNames {
             Sql::Custom(name, arguments) if arguments.is_empty() => {
                 match name.to_string().to_ascii_lowercase().as_str() {
                     // Types of PostgreSQL's catalog.
-                    "name" => DataType::Text,
-                    "\"char\"" => return Ok(Some(letter())),
-                    BPCHAR => return Ok(Some(with_modifier(DataType::Text, BPCHAR))),
+                    of @ (NAME | BYTE | BPCHAR) => {
+                        return Ok(Some(with_modifier(DataType::Text, of)));
+                    }
                     of @ ("oid" | "xid") => return Ok(Some(Arc::new(wire_types::whole(of)))),
                     other => match DataType::by_name(&other.to_ascii_uppercase()) {
                         Some(data_type) => data_type,

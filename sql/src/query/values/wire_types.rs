@@ -15,6 +15,8 @@ use super::convert::{self, TYPE_KEY};
 use super::interval::is_interval;
 use super::{enums, lists};
 
+/// The object id of the type `"char"`.
+pub const CHAR: u32 = 18;
 /// The object id of the type `name`.
 const NAME: u32 = 19;
 /// The object id of the type `oid`.
@@ -24,7 +26,7 @@ const REAL: u32 = 700;
 
 /// Types that the metadata of a field can name, with their object ids.
 const TAGS: [(&str, u32); 14] = [
-    ("char", 18),
+    ("char", CHAR),
     ("name", NAME),
     ("int2vector", 22),
     ("regproc", 24),

@@ -16,22 +16,26 @@ use super::limits::{expansion, grouping_sets, recursion, repeated_queries, table
 use super::rewrite::{outer_aggregates, outer_rows};
 use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{
-    calls, case_columns, cast_names, copies, distinct_on, empty_lists, frame_markers, group_by,
-    having, hidden_names, hypothetical, idioms, listed_rows, outer_names, recursive_queries,
-    repeated_columns, result_names, search_cycle, set_functions, sorted_sets, table_names, using,
-    value_lists, whole_rows, with_ties,
+    calls, case_columns, cast_names, copies, distinct_on, empty_lists, filled_rows, frame_markers,
+    group_by, having, hidden_names, hypothetical, idioms, listed_rows, outer_names,
+    recursive_queries, repeated_columns, result_names, search_cycle, set_functions, sorted_sets,
+    table_names, using, value_lists, whole_rows, with_ties,
 };
 use crate::work;
 
 /// Returns DataFusion's plan for a query. The plan contains the queries of views instead of their
 /// names. Its expressions do not behave as in PostgreSQL until the module `rewrite` has changed
 /// them.
-pub fn plan(bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
+pub fn plan(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
     if !row_fields::is_used(&bound) {
         return plan_expanded(bound, context);
     }
     let refused = |error: types::Error| DataFusionError::External(Box::new(error));
     calls::check(&bound).map_err(refused)?;
+    filled_rows::add_casts(&mut bound, &|query| match plan_listed(query, context) {
+        Err(error) if ends_statement(&error) => Err(error),
+        planned => Ok(planned.ok()),
+    })?;
     let mut known = row_fields::Known::new();
     // Each attempt that fails finds the fields of one more value.
     loop {

@@ -34,6 +34,7 @@
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
 //! - [`sorted_sets`] lets ORDER BY and DISTINCT ON use set-returning functions.
 //! - [`row_fields`] finds the fields of rows, and the columns of functions that return rows.
+//! - [`filled_rows`] gives the row of a table in `jsonb_populate_record` the type of this table.
 //! - [`case_columns`] lets a column that is a CASE keep the type JSON.
 //! - [`copies`] limits the size of what these rewrites create.
 
@@ -48,6 +49,7 @@ pub mod distinct_on;
 pub mod distinct_sets;
 pub mod empty_lists;
 pub mod empty_tables;
+pub mod filled_rows;
 pub mod frame_markers;
 pub mod group_by;
 pub mod having;

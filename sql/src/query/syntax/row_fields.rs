@@ -75,7 +75,8 @@ pub fn is_planned(name: &str) -> bool {
         || populating_function(name).is_some()
 }
 
-fn record_function(name: &ObjectName) -> Option<&'static str> {
+/// Returns the name of a function that fills rows from JSON, or `None` for other functions.
+pub fn record_function(name: &ObjectName) -> Option<&'static str> {
     let name = match name.0.as_slice() {
         [name] => name,
         [schema, name] if names::fold(schema.as_ident()?) == "pg_catalog" => name,

@@ -119,12 +119,24 @@ impl Session {
     /// Runs one statement.
     pub async fn run(&self, text: &str, params: Vec<Param>) -> PgWireResult<Outcome> {
         let mut state = self.state.lock().await;
+        let open = state.transaction.as_ref();
+        if open.is_some_and(|open| open.is_implicit) && is_one_of(first_word(text), &["SAVEPOINT"])
+        {
+            let message = "SAVEPOINT can only be used in transaction blocks";
+            return Err(of(Error::new(ErrorCode::InvalidSql, message)));
+        }
         let mut outcome = self.run_in(&mut state, text, params).await?;
         if let Outcome::Rows(rows, _) = &mut outcome {
             rows.time_zone = state.chosen.time_zone.clone();
             rows.interval_style = state.settings.interval_style();
         }
         Ok(outcome)
+    }
+
+    /// Sets a savepoint. Unlike the client, the node can do so in a transaction without BEGIN.
+    pub async fn set_savepoint(&self, name: &str) -> PgWireResult<()> {
+        let (mut state, text) = (self.state.lock().await, format!("SAVEPOINT {name}"));
+        self.run_in(&mut state, &text, Vec::new()).await.map(drop)
     }
 
     async fn run_in(
@@ -255,6 +267,9 @@ impl Session {
     /// Prepares a statement for EXECUTE.
     async fn prepare(&self, state: &mut SessionState, text: &str) -> Result<()> {
         let statement = sql::parse::prepare(text)?;
+        if let Some(query) = &statement.types_query {
+            self.describe_in(state, query, &[]).await?;
+        }
         let described = self.describe_in(state, &statement.text, &statement.params);
         let described = described.await?;
         let time_zone = state.chosen.time_zone.clone();

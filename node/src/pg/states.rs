@@ -39,6 +39,8 @@ pub fn of_statement(message: &str) -> Option<&'static str> {
         ("cannot insert a non-DEFAULT value", "428C9"),
         ("there is no unique or exclusion constraint", "42P10"),
         (" columns available but ", "42P10"),
+        ("generated columns cannot be used in COPY", "42P10"),
+        ("cannot determine type of empty array", "42P18"),
         ("window \"", "42P20"),
         ("table name \"", "42712"),
         ("\" specified more than once", "42701"),

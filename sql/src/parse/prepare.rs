@@ -6,12 +6,15 @@ use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use types::value::DataType;
 use types::{Error, ErrorCode, Result};
 
-use super::column_types::column_type;
+use super::column_types::{ColumnType, column_type};
 use super::dialect::BoundedDialect;
 use super::split::Offsets;
 use super::tokens::Tokens;
 use crate::query::datetime::is_local;
 use crate::statement::Statement;
+
+/// Types that a parameter can be declared with, although there is no cast to them.
+const PSEUDO_TYPES: [&str; 2] = ["record", "unknown"];
 
 /// A PREPARE statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +24,8 @@ pub struct PrepareStatement {
     /// The declared types of its first parameters. `None` for a type that follows from the
     /// statement.
     pub params: Vec<Option<DataType>>,
+    /// A query that is valid if the declared types exist. `None` if all of them are built in.
+    pub types_query: Option<String>,
     /// The text of the prepared statement.
     pub text: String,
 }
@@ -71,9 +76,18 @@ pub fn prepare(text: &str) -> Result<PrepareStatement> {
     let mut tokens = Tokens::new(text, &dialect)?;
     tokens.expect_words(&["PREPARE"])?;
     let name = tokens.name("a name")?;
+    let mut named_types = Vec::new();
     let params = match tokens.at(&Token::LParen) {
         true => tokens.parenthesized(|tokens| {
-            let data_type = column_type(tokens)?.data_type;
+            let start = tokens.location();
+            let ColumnType {
+                data_type,
+                type_name,
+                ..
+            } = column_type(tokens)?;
+            if type_name.is_some_and(|of| !PSEUDO_TYPES.contains(&of.name.as_str())) {
+                named_types.push((start, tokens.location()));
+            }
             Ok((data_type != DataType::Enum).then_some(data_type))
         })?,
         false => Vec::new(),
@@ -96,9 +110,22 @@ pub fn prepare(text: &str) -> Result<PrepareStatement> {
         let message = format!("not supported: PREPARE of {}", prepared.kind());
         return Err(Error::new(ErrorCode::InvalidSql, message));
     }
+    let mut offsets = Offsets::new(text);
+    let casts = named_types.into_iter().map(|(start, end)| {
+        let (start, end) = (offsets.of(start), offsets.of(end));
+        // The text of the type can end with a comment.
+        format!("NULL::{}\nIS NULL", &text[start..end])
+    });
+    let casts: Vec<String> = casts.collect();
     let text = tokens.text_from(start).to_owned();
     end(&mut tokens)?;
-    Ok(PrepareStatement { name, params, text })
+    let types_query = (!casts.is_empty()).then(|| format!("VALUES ({})", casts.join("), (")));
+    Ok(PrepareStatement {
+        name,
+        params,
+        types_query,
+        text,
+    })
 }
 
 /// Returns true for CREATE TABLE … AS EXECUTE.

@@ -138,6 +138,16 @@ impl Source {
             CopySubject::Table { name, columns } => (name, columns),
         };
         let table = super::table(session, name).await?;
+        if !named.is_empty() {
+            let generated = super::texts(session, &table.generated_query()).await?;
+            if let Some(name) = generated.iter().find(|name| named.contains(name)) {
+                let message = format!(
+                    "column \"{name}\" is a generated column; generated columns cannot be used in \
+                     COPY, so copy a query"
+                );
+                return Err(errors::of(&Error::new(ErrorCode::InvalidSql, message)));
+            }
+        }
         let mut columns = super::columns(session, &table, named).await?;
         let key = super::texts(session, &table.key_query()).await?;
         if key.is_empty() || columns.is_empty() {
@@ -145,7 +155,7 @@ impl Source {
         }
         // In a transaction, all pages show the same state.
         session.begin_implicitly().await?;
-        session.run("SAVEPOINT copy_page", Vec::new()).await?;
+        session.set_savepoint("copy_page").await?;
         let copied = columns.len();
         for name in &key {
             if !columns.contains(name) {

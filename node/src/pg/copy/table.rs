@@ -34,9 +34,18 @@ impl Table {
 
     /// Returns a query for the names of the columns that are not generated.
     pub fn columns_query(&self) -> String {
+        self.names_query("NEVER")
+    }
+
+    /// Returns a query for the names of the generated columns.
+    pub fn generated_query(&self) -> String {
+        self.names_query("ALWAYS")
+    }
+
+    fn names_query(&self, is_generated: &str) -> String {
         format!(
             "SELECT c.column_name FROM information_schema.columns c WHERE {} AND c.is_generated = \
-             'NEVER' ORDER BY c.ordinal_position",
+             '{is_generated}' ORDER BY c.ordinal_position",
             self.condition
         )
     }

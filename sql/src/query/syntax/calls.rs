@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query,
-    TableFactor, UnaryOperator, Value, Visitor,
+    Select, SelectItem, TableFactor, UnaryOperator, Value, Visitor,
 };
 use types::{Error, ErrorCode, Result};
 
@@ -67,6 +67,18 @@ impl Visitor for Checker {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Error> {
+        for item in &select.projection {
+            if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item
+                && matches!(expr, Expr::Array(array) if array.elem.is_empty())
+            {
+                let message = "cannot determine type of empty array";
+                return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Error> {
         if let TableFactor::UNNEST {
             alias: Some(alias), ..
@@ -100,7 +112,12 @@ impl Visitor for Checker {
         {
             return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
         }
-        if let Expr::Subquery(subquery) | Expr::InSubquery { subquery, .. } = expr
+        if let Expr::Subquery(subquery)
+        | Expr::InSubquery { subquery, .. }
+        | Expr::Function(Function {
+            args: FunctionArguments::Subquery(subquery),
+            ..
+        }) = expr
             && empty_lists::is_empty(&subquery.body)
         {
             let message = "subquery must return only one column";

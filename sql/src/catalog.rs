@@ -93,6 +93,15 @@ impl Catalog {
         }
     }
 
+    /// Returns the sequence whose record has this key.
+    pub fn sequence_at(
+        &self,
+        read: &dyn Read,
+        key: Vec<u8>,
+    ) -> storage::Result<Option<Found<Sequence>>> {
+        self.sequences.get(read, key)
+    }
+
     /// Returns the sequences of a namespace, by name.
     pub fn sequences_in(
         &self,

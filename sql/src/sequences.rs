@@ -18,7 +18,7 @@ use types::{Error, ErrorCode, Result};
 
 use crate::catalog::{Catalog, Found, PROVISIONAL_INDEX, sequence_position};
 use crate::failure::Failure;
-use crate::temporary;
+use crate::{temporary, work};
 
 /// The positions that this node has handed out as the leader.
 ///
@@ -308,12 +308,13 @@ impl SequenceSession {
     /// The function `lastval`.
     ///
     /// # Errors
-    /// `SQL_EXECUTION_ERROR` if the session has not taken a number.
+    /// `SQL_EXECUTION_ERROR` if the session has not taken a number, or if its sequence was dropped.
     pub fn latest(&self) -> Result<i64> {
-        self.call(None, |_, known| {
-            let latest = known.numbers.iter().find(|known| known.is_latest);
-            let number = latest.map(|latest| latest.number);
-            Ok(number.ok_or_else(|| failed("lastval is not yet defined in this session"))?)
+        self.call(None, |running, known| {
+            match known.numbers.iter().find(|known| known.is_latest) {
+                Some(latest) if running.has_sequence_of(latest)? => Ok(latest.number),
+                _ => Err(failed("lastval is not yet defined in this session").into()),
+            }
         })
     }
 
@@ -382,6 +383,21 @@ impl Running {
         };
         self.names.insert(name.to_owned(), at);
         Ok(at)
+    }
+
+    /// Returns true if the sequence from which a number was taken still exists.
+    fn has_sequence_of(&self, number: &TakenNumber) -> Result<bool, Failure> {
+        let (catalog, read) = (&self.counters.catalog, &*self.read);
+        let found = catalog.sequence_at(read, number.sequence.to_vec())?;
+        if found.is_some_and(|found| is_of(number, &found)) {
+            return Ok(true);
+        }
+        // A renamed sequence has another key.
+        let all = catalog.all_sequences(read)?;
+        work::step(all.len())?;
+        Ok(all
+            .iter()
+            .any(|found| found.record.created_at == number.created_at))
     }
 
     fn look_up(&self, text: &str, path: &[String]) -> Result<Found<Sequence>, Failure> {

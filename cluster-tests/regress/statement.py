@@ -38,7 +38,7 @@ def pattern(words):
 PLANS = pattern("explain")
 CREATES_OR_DROPS = pattern("create|alter|drop")
 TRANSACTION = pattern(
-    r"begin|start|commit|end|rollback|abort|savepoint|release|prepare\s+transaction"
+    r"begin|start|commit|end|rollback|abort|savepoint|release|(prepare|set)\s+transaction"
 )
 CHECKS_DEFERRED = pattern(r"commit|end|set\s+constraints")
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use types::{Error, ErrorCode, Result};
 
-use crate::time_zone;
+use crate::{time_zone, unsupported};
 
 /// The setting that limits the time of each statement.
 pub const STATEMENT_TIMEOUT: &str = "statement_timeout";
@@ -83,6 +83,14 @@ pub fn value(name: &str, changed: Option<&BTreeMap<String, String>>) -> Option<S
         "timezone" => time_zone::name(),
         _ => (*value).to_owned(),
     })
+}
+
+/// Returns the error for a setting that has no value.
+pub fn unknown(name: &str) -> Error {
+    let message = unsupported::of_setting(&name.to_ascii_lowercase());
+    let message =
+        message.unwrap_or_else(|| format!("unrecognized configuration parameter \"{name}\""));
+    Error::new(ErrorCode::InvalidParameter, message)
 }
 
 /// Parses the value of a timeout, such as `500` or `1.5s`, and returns its milliseconds. 0 means no

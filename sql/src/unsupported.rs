@@ -18,6 +18,10 @@ struct Feature {
     syntax: Vec<&'static str>,
     /// The names of its types, functions and operators.
     names: Vec<&'static str>,
+    /// The names of its views in `information_schema`.
+    views: Vec<&'static str>,
+    /// The names of its settings.
+    settings: Vec<&'static str>,
 }
 
 static FEATURES: LazyLock<Vec<Feature>> = LazyLock::new(|| {
@@ -32,6 +36,8 @@ static FEATURES: LazyLock<Vec<Feature>> = LazyLock::new(|| {
                 objects: Vec::new(),
                 syntax: Vec::new(),
                 names: Vec::new(),
+                views: Vec::new(),
+                settings: Vec::new(),
             });
             continue;
         };
@@ -41,6 +47,8 @@ static FEATURES: LazyLock<Vec<Feature>> = LazyLock::new(|| {
         match kind {
             "objects" => feature.objects.extend(list.split(", ")),
             "syntax" => feature.syntax.push(list),
+            "views" => feature.views.extend(list.split(' ')),
+            "settings" => feature.settings.extend(list.split(' ')),
             _ => feature.names.extend(list.split(' ')),
         }
     }
@@ -58,13 +66,36 @@ const OPTIONAL: &str = "OR|REPLACE|CONSTRAINT|DEFAULT|TRUSTED|PROCEDURAL";
 /// Returns the error message for a type, function or operator that belongs to one of these
 /// features. `name` is in lower case.
 pub fn of_name(name: &str) -> Option<String> {
-    let text = BY_NAME.get(name)?.text;
-    Some(match text.split_once("; ") {
-        Some((feature, instead)) if !feature.eq_ignore_ascii_case(name) => {
-            format!("not supported: {name} ({feature}); {instead}")
+    Some(BY_NAME.get(name)?.message(name))
+}
+
+/// Returns the error message for a table or view that only PostgreSQL's catalog has. `name` may
+/// begin with a schema.
+pub fn of_relation(name: &str) -> Option<String> {
+    if let Some(view) = name.strip_prefix("information_schema.") {
+        let found = FEATURES.iter().find(|of| of.views.contains(&view))?;
+        return Some(found.message(view));
+    }
+    let plain = name.strip_prefix("pg_catalog.").unwrap_or(name);
+    of_name(plain).filter(|_| plain.starts_with("pg_"))
+}
+
+/// Returns the error message for a setting that only PostgreSQL has. `name` is in lower case.
+pub fn of_setting(name: &str) -> Option<String> {
+    let found = FEATURES.iter().find(|of| of.settings.contains(&name))?;
+    Some(found.message(name))
+}
+
+impl Feature {
+    /// Returns the error message for one of the feature's names.
+    fn message(&self, name: &str) -> String {
+        match self.text.split_once("; ") {
+            Some((feature, instead)) if !feature.eq_ignore_ascii_case(name) => {
+                format!("not supported: {name} ({feature}); {instead}")
+            }
+            _ => format!("not supported: {}", self.text),
         }
-        _ => format!("not supported: {text}"),
-    })
+    }
 }
 
 /// Returns the error message for an invalid statement that uses one of these features. `tokens` are

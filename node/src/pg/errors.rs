@@ -126,6 +126,7 @@ fn sqlstate(error: &Error) -> &'static str {
     }
     let message = error.message.as_str();
     match error.code {
+        _ if message.starts_with("not supported") => "0A000",
         InvalidSql => of_statement(message),
         SqlExecutionError => of_execution(message),
         TypeMismatch => of_value(message),
@@ -186,7 +187,6 @@ fn of_statement(message: &str) -> &'static str {
         ("cursor \"", "34000"),
         ("cursor can only scan forward", "55000"),
         ("DECLARE CURSOR must not", "0A000"),
-        ("not supported", "0A000"),
         ("FOR UPDATE ", "0A000"),
         ("FOR SHARE ", "0A000"),
     ];

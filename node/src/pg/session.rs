@@ -2,6 +2,7 @@
 //! the HTTP edge, and keeps the state between them (`session_state.rs`).
 
 mod fetch;
+mod read_only;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use service::topics::{ArrivalsRequest, STREAM};
 use sql::names::QualifiedName;
 use sql::parse::{Arguments, ExecuteStatement};
 use sql::statement::TransactionModes;
-use sql::{Param, Statement, TimeZone};
+use sql::{Param, TimeZone};
 use tokio::sync::Mutex;
 use types::ids::LogIndex;
 use types::limits::DEADLINE_DEFAULT_MS;
@@ -231,15 +232,7 @@ impl Session {
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
         if state.is_read_only() {
-            let text = text.to_owned();
-            // Parse on a thread that may block, because a long text would keep a thread of the
-            // runtime busy for too long.
-            let checked = tokio::task::spawn_blocking(move || check_reads(&text)).await;
-            let checked = checked.map_err(|error| {
-                let message = format!("cannot parse the statement: {error}");
-                of(Error::new(ErrorCode::InternalError, message))
-            })?;
-            checked.map_err(of)?;
+            self.check_reads(state, text).await.map_err(of)?;
         }
         if let Some(transaction) = &mut state.transaction {
             transaction.is_used = true;
@@ -720,25 +713,6 @@ impl Session {
             state.numbers = std::mem::take(&mut reply.numbers);
         }
         Ok(reply)
-    }
-}
-
-/// Refuses statements that a READ ONLY transaction cannot have, because they write or lock rows.
-fn check_reads(text: &str) -> Result<()> {
-    let is_allowed = |statement: &Statement| match statement {
-        Statement::AdvisoryLocks(_) | Statement::SetConstraints(_) => true,
-        _ => statement.is_read() && !statement.locks_rows(),
-    };
-    match sql::parse(text)?
-        .iter()
-        .find(|statement| !is_allowed(statement))
-    {
-        None => Ok(()),
-        Some(statement) => {
-            let kind = statement.kind();
-            let message = format!("cannot execute {kind} in a read-only transaction");
-            Err(Error::new(ErrorCode::InvalidSql, message))
-        }
     }
 }
 

@@ -358,10 +358,7 @@ impl Settings {
         match (self.0.get(name), default) {
             (Some(value), _) => Ok(value.clone()),
             (None, Some((_, value))) => Ok((*value).to_owned()),
-            (None, None) => {
-                let message = format!("unrecognized configuration parameter \"{name}\"");
-                Err(Error::new(ErrorCode::InvalidParameter, message))
-            }
+            (None, None) => Err(sql::settings::unknown(name)),
         }
     }
 

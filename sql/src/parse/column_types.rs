@@ -100,7 +100,7 @@ fn with_brackets(tokens: &mut Tokens<'_>, element: ColumnType) -> Result<ColumnT
     }
     if let Some(TextLength::Char(_)) = element.length {
         return Err(invalid(
-            "arrays of CHAR(n) are not supported; use VARCHAR(n)[]",
+            "not supported: arrays of CHAR(n); use VARCHAR(n)[]",
             at,
         ));
     }

@@ -15,8 +15,12 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if has_as && tokens.at(&Token::LParen) {
         return composite_types::create(tokens, name);
     }
+    if !has_as && (tokens.at(&Token::SemiColon) || tokens.at_end()) {
+        let message = "not supported: shell types; use CREATE DOMAIN or an enum type";
+        return Err(tokens.error(message));
+    }
     if !(has_as && tokens.take_words(&["ENUM"])) {
-        return Err(tokens.expected("AS ENUM or AS (…); other kinds of types are not supported"));
+        return Err(tokens.expected("AS ENUM or AS (…)"));
     }
     let labels = match tokens.at(&Token::LParen) {
         true => labels(tokens)?,

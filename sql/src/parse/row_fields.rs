@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::edits::Edits;
 use super::tokens::unquoted;
 use crate::names::{ALL_FIELDS, RECORD_FUNCTIONS};
 
@@ -46,4 +47,30 @@ pub(super) fn plain_rows(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         plain.push(token);
     }
     plain
+}
+
+/// Writes `t.*::type` as `(t.*)::type`, because sqlparser accepts no operator after `t.*` in lists.
+pub(super) fn enclosed_rows(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let has = |wanted: Token| tokens.iter().any(|token| token.token == wanted);
+    if !has(Token::Mul) || !has(Token::DoubleColon) {
+        return tokens;
+    }
+    let mut edits = Edits::new(tokens);
+    for star in 0..edits.count() {
+        if *edits.token(star) != Token::Mul || *edits.token(star + 1) != Token::DoubleColon {
+            continue;
+        }
+        let mut start = star;
+        while start >= 2
+            && *edits.token(start - 1) == Token::Period
+            && matches!(edits.token(start - 2), Token::Word(_))
+        {
+            start -= 2;
+        }
+        if start < star {
+            edits.prepend(start, Token::LParen);
+            edits.append(star, Token::RParen);
+        }
+    }
+    edits.finish()
 }

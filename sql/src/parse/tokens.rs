@@ -12,7 +12,7 @@ use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES};
 use types::{Error, ErrorCode, Result};
 
 use super::dialect::BoundedDialect;
-use super::row_fields::plain_rows;
+use super::row_fields::{enclosed_rows, plain_rows};
 use super::unicode;
 use super::{
     depth, empty_lists, fetch, files, frames, group_by, json, lexical, locks, search_cycle,
@@ -127,11 +127,11 @@ impl<'a> Tokens<'a> {
         let tokens = files::with_plain_names(plain_user_functions(empty_lists::filled(tokens)));
         let tokens = fetch::as_limit(json::operators(unicode::unescaped(lexical::corrected(
             tokens,
-        )?)?));
+        )?)?))?;
         let tokens = lexical::substrings(locks::plain(tokens));
         let tokens = frames::plain_bounds(lexical::plain_sets(tokens));
         let tokens = lexical::join_names(short_forms::written_out(tokens));
-        let tokens = plain_rows(tokens);
+        let tokens = enclosed_rows(plain_rows(tokens));
         let tokens = group_by::without_quantifiers(search_cycle::moved(tokens));
         depth::check(&tokens)?;
         dialect.allow(tokens.len());

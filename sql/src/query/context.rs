@@ -434,8 +434,7 @@ fn external(code: ErrorCode, message: impl Into<String>) -> DataFusionError {
 }
 
 fn not_found(name: &str) -> DataFusionError {
-    let plain = name.strip_prefix("pg_catalog.").unwrap_or(name);
-    if let Some(message) = unsupported::of_name(plain).filter(|_| plain.starts_with("pg_")) {
+    if let Some(message) = unsupported::of_relation(name) {
         return external(ErrorCode::InvalidSql, message);
     }
     external(

@@ -76,6 +76,10 @@ const STARTS: &[(&str, &str)] = &[
         "Nested comparison: ",
         "not supported: comparing rows in this position; compare their values",
     ),
+    (
+        "Too many columns! The subquery",
+        "subquery must return only one column",
+    ),
     ("Divide by zero error", "division by zero"),
     ("Overflow happened on: ", "value out of range: overflow"),
     ("Unable to represent ", "interval out of range"),
@@ -193,6 +197,11 @@ fn unmatched(message: &str) -> Option<String> {
         let left = type_name(between(rest, "Was ", " but found ")?);
         let (_, right) = rest.split_once(" but found ")?;
         let right = type_name(right);
+        if left == right && left.ends_with("[]") {
+            let text = "not supported: arrays with different numbers of dimensions in a column of \
+                        VALUES; cast them to text";
+            return Some(text.to_owned());
+        }
         return Some(format!("VALUES types {left} and {right} cannot be matched"));
     }
     if let Some(rest) = message.strip_prefix("Recursive CTE '") {
@@ -247,6 +256,12 @@ fn misplaced(message: &str) -> Option<String> {
         && let [table, _] = names.split("\", \"").collect::<Vec<_>>().as_slice()
     {
         return Some(format!("missing FROM-clause entry for table \"{table}\""));
+    }
+    if message.starts_with("Cannot access field at argument ") {
+        let of = type_name(between(message, ": type ", " is not Struct")?);
+        return Some(format!(
+            "column notation applied to type {of}, which is not a composite type"
+        ));
     }
     if let Some(name) = between(message, "The window ", " is defined multiple times") {
         return Some(format!("window \"{name}\" is already defined"));

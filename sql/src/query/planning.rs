@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use datafusion::common::Result as DataFusionResult;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DataFusionError, Result as DataFusionResult, SchemaError};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::sql::sqlparser::ast;
@@ -21,7 +22,7 @@ use super::rewrite::{
     self, expanded_rows, grouping_id, guard, implicit_times, json_groups, lateral_functions,
     multisets, records, row_counts, subquery_columns, volatile,
 };
-use super::syntax::{ctid, params, result_names};
+use super::syntax::{ctid, params, refusals, result_names};
 use super::tables::index_order;
 use super::windows::replace;
 use super::{locked_tables, pg_catalog, pg_typeof, relations};
@@ -58,7 +59,16 @@ impl QueryEngine {
             }
             planned => planned,
         };
-        planned.map_err(|error| failure(error, Phase::Planning))
+        planned.map_err(|error| {
+            let mut failure = failure(error, Phase::Planning);
+            let is_aggregate = |name: &str| self.state.aggregate_functions().contains_key(name);
+            if let Failure::Refused(error) = &mut failure
+                && let Some(message) = refusals::explain(query, &error.message, &is_aggregate)
+            {
+                error.message = message;
+            }
+            failure
+        })
     }
 
     /// Replaces the parameters of a query with their values, then plans it. If planning fails, and
@@ -96,7 +106,8 @@ impl QueryEngine {
         subqueries: Subqueries,
     ) -> DataFusionResult<PlannedQuery> {
         let logical = self.logical_plan(read, bound.clone(), session, subqueries)?;
-        let physical = self.physical_plan(&logical).await?;
+        let physical = self.physical_plan(&logical).await;
+        let physical = physical.map_err(|error| of_optimizer(error, &logical))?;
         Ok(PlannedQuery { logical, physical })
     }
 
@@ -206,5 +217,25 @@ impl QueryEngine {
         };
         let planner = state.query_planner();
         planner.create_physical_plan(&checked, state).await
+    }
+}
+
+/// Returns the error for a plan whose names are all resolved, but that DataFusion cannot optimize.
+/// A missing column is then no mistake of the user: DataFusion has lost it in a subquery.
+fn of_optimizer(error: DataFusionError, plan: &LogicalPlan) -> DataFusionError {
+    let is_missing = matches!(error.find_root(), DataFusionError::SchemaError(error, _)
+        if matches!(**error, SchemaError::FieldNotFound { .. }));
+    if !is_missing {
+        return error;
+    }
+    let subquery = plan.apply_with_subqueries(|node| match node {
+        LogicalPlan::Subquery(_) => Ok(TreeNodeRecursion::Stop),
+        _ => Ok(TreeNodeRecursion::Continue),
+    });
+    match subquery {
+        Ok(TreeNodeRecursion::Stop) => DataFusionError::NotImplemented(
+            "this form of a subquery that uses columns of an outer query; use a join".to_owned(),
+        ),
+        _ => error,
     }
 }

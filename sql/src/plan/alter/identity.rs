@@ -104,8 +104,9 @@ impl Edit<'_> {
             full_name(&record.namespace, &record.name) == name && !self.draft.changes(&found.key)
         });
         // The sequence is missing here if the statement has changed it already.
-        let twice = "changes twice in one statement, which is not supported; use two statements";
-        Ok(found.pop().ok_or_else(|| self.not_possible(at, twice))?)
+        let twice = "not supported: two changes of the identity of a column in one statement; use \
+                     two statements";
+        Ok(found.pop().ok_or_else(|| failed(twice.to_owned()))?)
     }
 
     fn not_possible(&self, at: usize, problem: &str) -> Error {

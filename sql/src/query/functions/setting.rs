@@ -12,7 +12,6 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature,
     Volatility,
 };
-use types::{Error, ErrorCode};
 
 use crate::names;
 use crate::query::postgres::external;
@@ -68,9 +67,7 @@ impl CurrentSetting {
             value => value,
         };
         if value.is_none() && !is_lenient {
-            let message = format!("unrecognized configuration parameter \"{name}\"");
-            let error = Error::new(ErrorCode::InvalidParameter, message);
-            return Err(external(error));
+            return Err(external(settings::unknown(name)));
         }
         Ok(value)
     }

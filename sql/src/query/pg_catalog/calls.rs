@@ -1,6 +1,6 @@
 //! The functions of the catalog: their arguments, and the calculation of their results.
 
-use datafusion::common::{Result, internal_err};
+use datafusion::common::{Result, internal_err, not_impl_err};
 use types::schema::{AccessLevel, Role, Table, TableKind};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
@@ -385,8 +385,19 @@ fn type_named(catalog: &PgCatalog, name: &str) -> Result<Option<i64>> {
     if let Some(of) = pg_types::by_name(name) {
         return Ok(Some(of.oid.into()));
     }
-    let found = catalog.user_type_named(name).map_err(storage_error)?;
-    Ok(found.map(|of| enums::oid(of.id()).into()))
+    let element = name.trim_end().strip_suffix("[]");
+    let plain = element.unwrap_or(name);
+    if let Some(of) = catalog.user_type_named(plain).map_err(storage_error)? {
+        return Ok(Some(match element {
+            Some(_) => enums::array_oid(of.id()).into(),
+            None => enums::oid(of.id()).into(),
+        }));
+    }
+    let relation = catalog.relation_named(plain).map_err(storage_error)?;
+    match relation.map(|relation| &relation.kind) {
+        None | Some(RelationKind::Index(..) | RelationKind::Sequence(_)) => Ok(None),
+        Some(_) => not_impl_err!("the row type of a table as a regtype; use regclass"),
+    }
 }
 
 fn schema(catalog: &PgCatalog, name: &str) -> Result<Option<i64>> {

@@ -11,6 +11,7 @@ use types::{Error, Result};
 
 use super::by_row::{Arg, Function, Returns};
 use super::errors::failed;
+use crate::query::values::cast_error::END_OF_DAY;
 use crate::query::values::datetime::FIRST_INSTANT;
 use crate::query::values::datetime::infinite::{self, is_infinite};
 use crate::query::values::datetime::zones::{self, Zone};
@@ -119,7 +120,7 @@ pub const FUNCTIONS: &[Function] = &[
             };
             match micros_of_day(&args[0], &args[1], *seconds)? {
                 micros @ 0..MICROS_PER_DAY => Ok(Value::Time(micros)),
-                _ => Err(failed("24:00 is not supported as a value of type time")),
+                _ => Err(failed(END_OF_DAY)),
             }
         },
     },

@@ -200,7 +200,7 @@ pub fn check_cast(to: &Field) -> Result<()> {
 }
 
 fn unsupported_array<T>() -> Result<T> {
-    plan_err!("arrays of type character are not supported; cast the elements to TEXT")
+    plan_err!("not supported: arrays of type character; cast the elements to TEXT")
 }
 
 fn different_lengths<T>(what: &str, length: u32) -> Result<T> {

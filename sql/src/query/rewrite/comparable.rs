@@ -126,7 +126,11 @@ pub fn check(left: &Field, op: &str, right: &Field) -> Result<()> {
     if have_other_dimensions(left, right) {
         return not_impl_err!("operator {op} for arrays with different numbers of dimensions");
     }
+    let is_typed = has_row_type(left.data_type()) || has_row_type(right.data_type());
     let (left, right) = (name_of(left), name_of(right));
+    if is_typed && (left == "record" || right == "record") {
+        return not_impl_err!("operator {op} for {left} and {right}; cast both rows to one type");
+    }
     plan_err!(
         "operator does not exist: {left} {op} {right}; cast one of them to the type of the other"
     )

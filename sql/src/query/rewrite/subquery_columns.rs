@@ -1,6 +1,7 @@
 //! Computes subqueries as columns below the operator that uses them.
 //!
 //! - DataFusion does not run subqueries in DISTINCT ON.
+//! - It cannot name the result of EXISTS if the subquery has no columns.
 //! - It sorts the rows of the select list, which may lack columns that a subquery in ORDER BY uses.
 //! - A correlated subquery becomes a join, which changes the order of the rows. If they come from
 //!   an ORDER BY or from an array, they are numbered before the join and sorted again after it.
@@ -11,9 +12,10 @@ use std::sync::Arc;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
 use datafusion::functions_window::expr_fn::row_number;
+use datafusion::logical_expr::expr::Exists;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, DistinctOn, Expr, LogicalPlan, LogicalPlanBuilder, Projection, Sort,
+    Aggregate, Distinct, DistinctOn, Expr, LogicalPlan, LogicalPlanBuilder, Projection, Sort, lit,
 };
 
 use super::correlated_checks::{has_subquery, is_correlated, outer_columns};
@@ -27,7 +29,10 @@ pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !has_subquery(&plan)? {
         return Ok(plan);
     }
-    let plan = transform_plan(plan, |node| match node {
+    let plan = transform_plan(plan, |node| {
+        node.map_expressions(|expr| expr.transform_up(with_column))
+    })?;
+    let plan = transform_plan(plan.data, |node| match node {
         LogicalPlan::Sort(sort) => with_outer_columns(sort),
         node => Ok(Transformed::no(node)),
     })?;
@@ -44,6 +49,21 @@ pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
         node => Ok(Transformed::no(node)),
     })
     .data()
+}
+
+/// Gives the subquery of EXISTS a column if it has none.
+fn with_column(expr: Expr) -> Result<Transformed<Expr>> {
+    match expr {
+        Expr::Exists(Exists { subquery, negated })
+            if subquery.subquery.schema().fields().is_empty() =>
+        {
+            let rows = LogicalPlanBuilder::from(Arc::clone(&subquery.subquery));
+            let rows = rows.project([lit(true)])?.build()?;
+            let exists = Exists::new(subquery.with_plan(Arc::new(rows)), negated);
+            Ok(Transformed::yes(Expr::Exists(exists)))
+        }
+        expr => Ok(Transformed::no(expr)),
+    }
 }
 
 /// Adds the columns that the subqueries of an ORDER BY use to the select list below it, and removes

@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use types::{Error, ErrorCode, Result};
 
-use super::{empty_lists, ordered_sets, set_functions};
+use super::{empty_lists, ordered_sets, row_subqueries, set_functions};
 use crate::names;
 use crate::visitors::visit;
 
@@ -17,6 +17,8 @@ const IN_CASE: &str = "set-returning functions are not allowed in CASE";
 const IN_COALESCE: &str = "set-returning functions are not allowed in COALESCE";
 const IN_FROM: &str = "set-returning functions must appear at top level of FROM";
 const IN_VALUE: &str = "set-returning functions are not allowed in this clause";
+const OTHER_FRACTION: &str =
+    "not supported: NULL or an expression as the fraction of percentile_disc; use a number";
 
 /// Checks the calls in a query and its subqueries.
 ///
@@ -123,6 +125,11 @@ impl Visitor for Checker {
             let message = "subquery must return only one column";
             return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
         }
+        if row_subqueries::is_other_quantifier(expr) {
+            let message = "not supported: comparing a row with a subquery, except with = ANY and \
+                           <> ALL; use EXISTS";
+            return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
+        }
         if let Some(message) = refuses_rows(expr) {
             self.places.push(Some(message));
         }
@@ -142,6 +149,12 @@ impl Checker {
         let FunctionArguments::List(list) = &function.args else {
             return None;
         };
+        if name == "pg_get_keywords" {
+            // The function has only the first of PostgreSQL's columns, so its rows would differ.
+            return Some(format!(
+                "not supported: {name} in this position; use it in FROM"
+            ));
+        }
         if name == "unnest" || set_functions::returns_rows(name) {
             let place = self.places.last().copied().flatten();
             return match function.over {
@@ -165,9 +178,10 @@ impl Checker {
             ("percentile_disc", [FunctionArg::Unnamed(FunctionArgExpr::Expr(fraction))])
                 if !ordered_sets::is_fraction(fraction) =>
             {
-                Some(format!(
-                    "percentile value {fraction} is not a constant between 0 and 1"
-                ))
+                Some(match ordered_sets::is_constant(fraction) {
+                    true => format!("percentile value {fraction} is not between 0 and 1"),
+                    false => OTHER_FRACTION.to_owned(),
+                })
             }
             ("row", args @ [_, _, ..]) if args.iter().any(is_wildcard) => {
                 Some("not supported: table.* in ROW for this table; list the columns".to_owned())

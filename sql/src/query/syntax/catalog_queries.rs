@@ -22,6 +22,7 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 
 use super::empty_tables;
+use super::ordered_sets::cast;
 use super::set_functions::{call, unnamed};
 use crate::names;
 use crate::query::pg_catalog::{INFORMATION_SCHEMA, PG_CATALOG};
@@ -70,6 +71,7 @@ impl VisitorMut for Translator {
             *expr = value;
         }
         cast_through_oid(expr);
+        cast_listed_names(expr);
         if let Expr::Function(function) = expr {
             remove_schema(&mut function.name);
             keep_sequence_name(function);
@@ -97,6 +99,14 @@ impl VisitorMut for Translator {
                 expr: inner,
                 collation,
             } if names::has_no_effect(collation) => *expr = Expr::clone(inner),
+            // A literal has the type UNKNOWN without the cast, too.
+            Expr::Cast {
+                expr: inner,
+                data_type: DataType::Custom(name, _),
+                ..
+            } if is_untyped(inner) && custom_name(name).as_deref() == Some("unknown") => {
+                *expr = Expr::clone(inner);
+            }
             Expr::Cast {
                 expr: inner,
                 data_type,
@@ -304,6 +314,24 @@ fn cast_through_oid(expr: &mut Expr) {
         }
         **id = as_oid;
     }
+}
+
+/// Casts the names in `oid::regclass IN ('a', 'b')` to the type on the left.
+fn cast_listed_names(expr: &mut Expr) {
+    if let Expr::InList { expr: id, list, .. } = expr
+        && let Expr::Cast { data_type, .. } = &**id
+        && object_id_type(data_type).is_some()
+    {
+        for name in list.iter_mut().filter(|name| is_untyped(name)) {
+            *name = cast(name.clone(), data_type.clone());
+        }
+    }
+}
+
+/// Returns true for string literals and NULL.
+fn is_untyped(expr: &Expr) -> bool {
+    matches!(expr, Expr::Value(literal)
+        if matches!(literal.value, Value::SingleQuotedString(_) | Value::Null))
 }
 
 /// Returns the name of a type without `pg_catalog`.

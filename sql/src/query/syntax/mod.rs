@@ -36,6 +36,7 @@
 //! - [`row_fields`] finds the fields of rows, and the columns of functions that return rows.
 //! - [`filled_rows`] gives the row of a table in `jsonb_populate_record` the type of this table.
 //! - [`case_columns`] lets a column that is a CASE keep the type JSON.
+//! - [`refusals`] names the missing feature if the planner blames a valid query.
 //! - [`copies`] limits the size of what these rewrites create.
 
 pub mod arrays;
@@ -67,6 +68,7 @@ pub mod outer_names;
 pub mod param_uses;
 pub mod params;
 pub mod recursive_queries;
+pub mod refusals;
 pub mod repeated_columns;
 pub mod result_names;
 pub mod row_fields;

@@ -106,13 +106,30 @@ fn percentiles(function: &Function, order: &OrderByExpr, fractions: &[Expr]) -> 
 
 /// Returns true for constants from 0 to 1, which `percentile_disc` takes.
 pub fn is_fraction(expr: &Expr) -> bool {
+    all_constants(expr, |text| {
+        text.parse::<f64>()
+            .is_ok_and(|number| (0.0..=1.0).contains(&number))
+    })
+}
+
+/// Returns true for constants other than NULL, also if they are negative, and for arrays of them.
+pub fn is_constant(expr: &Expr) -> bool {
     match expr {
-        Expr::Array(array) => array.elem.iter().all(is_fraction),
-        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => is_fraction(inner),
+        Expr::UnaryOp { expr, .. } => is_constant(expr),
+        expr => all_constants(expr, |_| true),
+    }
+}
+
+/// Returns true for a constant whose text fits, and for an array of such constants.
+fn all_constants(expr: &Expr, fits: fn(&str) -> bool) -> bool {
+    match expr {
+        Expr::Array(array) => array
+            .elem
+            .iter()
+            .all(|element| all_constants(element, fits)),
+        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => all_constants(inner, fits),
         Expr::Value(literal) => match &literal.value {
-            Value::Number(text, _) | Value::SingleQuotedString(text) => text
-                .parse::<f64>()
-                .is_ok_and(|number| (0.0..=1.0).contains(&number)),
+            Value::Number(text, _) | Value::SingleQuotedString(text) => fits(text),
             _ => false,
         },
         // A parameter.
@@ -124,7 +141,7 @@ pub fn is_fraction(expr: &Expr) -> bool {
             let name = name.0.last().and_then(|name| name.as_ident());
             match list.args.as_slice() {
                 [FunctionArg::Unnamed(FunctionArgExpr::Expr(value))] => {
-                    name.is_some_and(|name| name.value == MARKER) && is_fraction(value)
+                    name.is_some_and(|name| name.value == MARKER) && all_constants(value, fits)
                 }
                 _ => false,
             }

@@ -387,6 +387,9 @@ fn suggested(expr: &Expr) -> Option<Name> {
             SelectItem::ExprWithAlias { alias, .. } => Some(Name::Own(names::fold(alias))),
             _ => None,
         },
+        Expr::QualifiedWildcard(table, _) => {
+            Some(Name::Own(names::fold(table.0.last()?.as_ident()?)))
+        }
         Expr::Exists { negated: false, .. } => own("exists"),
         Expr::Array(_) => own("array"),
         Expr::Tuple(_) => own("row"),

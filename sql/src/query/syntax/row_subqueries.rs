@@ -56,6 +56,21 @@ pub fn quantified(left: &Expr, op: &BinaryOperator, right: &Expr, is_all: bool) 
     Some(member(left, subquery, negated).unwrap_or_else(unchanged))
 }
 
+/// Returns true if a row is compared with ANY or ALL of a subquery in a way that has no form with
+/// IN, as in `(a, b) < ANY (SELECT …)`.
+pub fn is_other_quantifier(expr: &Expr) -> bool {
+    use BinaryOperator::{Eq, NotEq};
+    let (left, right) = match expr {
+        Expr::AnyOp { compare_op: Eq, .. }
+        | Expr::AllOp {
+            compare_op: NotEq, ..
+        } => return false,
+        Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => (left, right),
+        _ => return false,
+    };
+    matches!(**right, Expr::Subquery(_)) && row(left).is_some_and(|values| values.len() > 1)
+}
+
 /// Returns `left [NOT] IN (subquery)` in a form that DataFusion accepts, or `None` if nothing has
 /// to change.
 pub fn member(left: &Expr, subquery: &Query, negated: bool) -> Option<Expr> {

@@ -18,10 +18,10 @@ use datafusion::arrow::datatypes::Field;
 use datafusion::common::Result;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{
-    CastKind, DataType, ExactNumberInfo, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArguments, Ident, ObjectName, Parens, Query, Select, SelectItem, SetExpr, SetOperator,
-    SetQuantifier, TimezoneInfo, TypedString, UnaryOperator, Value, Values, Visit, Visitor,
-    VisitorMut,
+    BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, Function, FunctionArg,
+    FunctionArgExpr, FunctionArguments, Ident, ObjectName, Parens, Query, Select, SelectItem,
+    SetExpr, SetOperator, SetQuantifier, TimezoneInfo, TypedString, UnaryOperator, Value, Values,
+    Visit, Visitor, VisitorMut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -161,6 +161,8 @@ impl Typer<'_> {
                 if has_labels {
                     cast(cell, &to);
                     arrays::wrap(cell, arrays::CELL_CAST);
+                } else if to == DataType::Text && has_length(cell) {
+                    forget_length(cell);
                 } else if !matches!(of(cell), Cell::Typed(known) if *known == to) {
                     cast(cell, &to);
                 }
@@ -228,6 +230,31 @@ impl Typer<'_> {
         let fields = plan.schema().fields().iter();
         fields.map(|field| sql_type(field)).collect()
     }
+}
+
+/// Returns true for a cast to VARCHAR(n), also within other casts.
+fn has_length(cell: &Expr) -> bool {
+    use DataType::{CharVarying, CharacterVarying, Varchar};
+    match cell {
+        Expr::Cast {
+            data_type: Varchar(Some(_)) | CharacterVarying(Some(_)) | CharVarying(Some(_)),
+            ..
+        } => true,
+        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => has_length(inner),
+        _ => false,
+    }
+}
+
+/// Makes a cell a plain TEXT by appending an empty text. A cast alone would keep the length in the
+/// metadata of the cell's type.
+fn forget_length(cell: &mut Expr) {
+    cast(cell, &DataType::Text);
+    let empty = Expr::Value(Value::SingleQuotedString(String::new()).into());
+    *cell = Expr::BinaryOp {
+        left: Box::new(std::mem::replace(cell, empty.clone())),
+        op: BinaryOperator::StringConcat,
+        right: Box::new(empty),
+    };
 }
 
 /// Returns true for an expression such as `ARRAY['a'::mood]`.

@@ -10,7 +10,7 @@ use datafusion::common::{DFSchema, DataFusionError, SchemaError};
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Query,
-    SelectItem, TableFactor, Value, Visitor, VisitorMut,
+    Select, SelectItem, TableFactor, Value, Visitor, VisitorMut,
 };
 
 pub use super::set_functions::ROW_OF;
@@ -107,6 +107,7 @@ pub fn replace_names(query: &mut Query, error: &DataFusionError) -> bool {
     let mut replacer = Replacer {
         tables: tables.0,
         count: 0,
+        depth: 0,
     };
     let ControlFlow::Continue(()) = visit_mut(query, &mut replacer);
     replacer.count > 0
@@ -157,10 +158,36 @@ impl Visitor for Tables {
 struct Replacer {
     tables: BTreeSet<String>,
     count: usize,
+    /// Nesting depth of the visited query, from 1.
+    depth: usize,
 }
 
 impl VisitorMut for Replacer {
     type Break = Infallible;
+
+    fn pre_visit_query(&mut self, _: &mut Query) -> ControlFlow<Infallible> {
+        self.depth += 1;
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Infallible> {
+        self.depth -= 1;
+        ControlFlow::Continue(())
+    }
+
+    /// Keeps the names of the columns of subqueries, because outer queries refer to them.
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Infallible> {
+        for item in &mut select.projection {
+            if let SelectItem::UnnamedExpr(Expr::Identifier(name)) = item
+                && self.depth > 1
+                && self.tables.contains(&names::fold(name))
+            {
+                let (expr, alias) = (Expr::Identifier(name.clone()), name.clone());
+                *item = SelectItem::ExprWithAlias { expr, alias };
+            }
+        }
+        ControlFlow::Continue(())
+    }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
         if let Expr::Identifier(name) = expr

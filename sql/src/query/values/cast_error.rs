@@ -13,8 +13,10 @@ use super::interval::{self, LastField};
 /// The end of the error for a time that is too late.
 pub const LATE_YEARS: &str = "years after 262142 are not supported";
 /// The error for an interval whose time does not fit into Arrow's type.
-pub const LONG_INTERVAL: &str = "interval out of range; more than 2562047 hours besides months and \
-                                 days are not supported";
+pub const LONG_INTERVAL: &str = "not supported: an interval with more than 2562047 hours besides \
+                                 months and days; use days";
+/// The error for a time that is or rounds to 24:00.
+pub const END_OF_DAY: &str = "not supported: the time 24:00; use 23:59:59.999999";
 /// Maximum number of characters that an error quotes from a value.
 const QUOTED_MAX_CHARS: usize = 40;
 
@@ -80,30 +82,41 @@ fn shortened(text: &str) -> String {
 fn invalid_time(invalid: &Invalid, quoted: &str, to: DataType) -> String {
     let name = to.name().postgres;
     match invalid {
+        Invalid::Syntax if has_units(quoted) => {
+            format!("not supported: a date with units, as in \"{quoted}\"; write it as YYYY-MM-DD")
+        }
         Invalid::Syntax => format!("invalid input syntax for type {name}: \"{quoted}\""),
         Invalid::Field => format!("date/time field value out of range: \"{quoted}\""),
         Invalid::Offset => format!("time zone displacement out of range: \"{quoted}\""),
         Invalid::Zone(zone) => format!("time zone \"{}\" not recognized", shortened(zone)),
         Invalid::Range if to == DataType::Date => format!("date out of range: \"{quoted}\""),
         Invalid::Range => format!("timestamp out of range: \"{quoted}\""),
-        Invalid::Year(year) => {
-            let message = invalid_time(&Invalid::Range, quoted, to);
-            match (to, *year) {
-                // PostgreSQL has these years.
-                (DataType::Date, ..=5_874_897) | (_, ..=294_276) => {
-                    format!("{message}; {LATE_YEARS}")
-                }
-                _ => message,
+        Invalid::Year(year) => match (to, *year) {
+            // PostgreSQL has these years.
+            (DataType::Date, ..=5_874_897) | (_, ..=294_276) => {
+                format!("not supported: years after 262142, as in \"{quoted}\"; use 'infinity'")
             }
-        }
-        Invalid::EndOfDay => {
-            format!("24:00 is not supported as a value of type time: \"{quoted}\"")
-        }
+            _ => invalid_time(&Invalid::Range, quoted, to),
+        },
+        Invalid::EndOfDay => END_OF_DAY.to_owned(),
         Invalid::Relative => format!(
             "\"{quoted}\" is not supported here, because it changes with time; use a function such \
              as now()"
         ),
     }
+}
+
+/// Returns true for a text that begins like `Y2024M07D01`, which PostgreSQL 15 accepts as a date.
+fn has_units(text: &str) -> bool {
+    let mut parts = text
+        .trim_start()
+        .split_inclusive(|c: char| !c.is_ascii_digit());
+    let units = [('y', false), ('m', true), ('d', true)];
+    units.into_iter().all(|(unit, follows_number)| {
+        parts.next().is_some_and(|part| {
+            part.to_ascii_lowercase().ends_with(unit) && (part.len() > 1) == follows_number
+        })
+    })
 }
 
 /// Returns the error for a value, other than text, that cannot be cast to the type.
@@ -128,6 +141,9 @@ fn not_finite(number: &Numeric, to: DataType) -> Error {
     };
     mismatch(match to {
         DataType::Numeric(_) => format!("numeric field overflow: {to} cannot be {name}"),
+        DataType::Decimal { .. } if number.is_nan() => {
+            format!("not supported: NaN in {to}; use NUMERIC")
+        }
         DataType::Decimal { .. } => {
             format!("numeric field overflow: {to} cannot be {name}; use NUMERIC")
         }

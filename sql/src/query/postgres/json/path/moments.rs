@@ -454,7 +454,7 @@ fn date(text: &str, fields: &Fields) -> Result<Option<NaiveDate>> {
 fn of_date(date: Option<NaiveDate>) -> types::Result<NaiveDate> {
     date.ok_or_else(|| {
         failed(format!(
-            "a JSON path supports only dates of the years 1 to {YEAR_MAX}"
+            "not supported: years before 1 or after {YEAR_MAX} in a JSON path; compare the texts"
         ))
     })
 }

@@ -1,0 +1,70 @@
+//! Refuses the statements that a READ ONLY transaction cannot have.
+
+use sql::Statement;
+use sql::names::{QualifiedName, quoted};
+use sql::temporary::PG_TEMP;
+use types::{Error, ErrorCode, Result};
+
+use super::super::session_state::SessionState;
+use super::Session;
+
+/// A statement that writes or locks rows.
+struct Write {
+    kind: &'static str,
+    /// The table of an INSERT, UPDATE or DELETE.
+    table: Option<QualifiedName>,
+}
+
+impl Session {
+    /// Returns an error if a statement writes or locks rows.
+    pub(super) async fn check_reads(&self, state: &mut SessionState, text: &str) -> Result<()> {
+        let text = text.to_owned();
+        // Parse on a thread that may block, because a long text would keep a thread of the runtime
+        // busy for too long.
+        let found = tokio::task::spawn_blocking(move || first_write(&text)).await;
+        let found = found.map_err(|error| {
+            let message = format!("cannot parse the statement: {error}");
+            Error::new(ErrorCode::InternalError, message)
+        })?;
+        let Some(Write { kind, table }) = found? else {
+            return Ok(());
+        };
+        let message = match table {
+            // PostgreSQL allows this.
+            Some(table) if self.is_temporary(state, &table).await => format!(
+                "not supported: {kind} on a temporary table in a READ ONLY transaction; use a READ \
+                 WRITE transaction"
+            ),
+            _ => format!("cannot execute {kind} in a read-only transaction"),
+        };
+        Err(Error::new(ErrorCode::InvalidSql, message))
+    }
+
+    /// Returns true if the name is that of a temporary table of this session.
+    async fn is_temporary(&self, state: &mut SessionState, table: &QualifiedName) -> bool {
+        let may_be = matches!(table.namespace.as_deref(), None | Some(PG_TEMP));
+        let query = format!("SELECT 1 FROM {PG_TEMP}.{}", quoted(&table.name));
+        may_be
+            && state.tables.namespace().is_some()
+            && self.describe_in(state, &query, &[]).await.is_ok()
+    }
+}
+
+/// Returns the first statement in a text that writes or locks rows.
+fn first_write(text: &str) -> Result<Option<Write>> {
+    let is_allowed = |statement: &Statement| match statement {
+        Statement::AdvisoryLocks(_) | Statement::SetConstraints(_) => true,
+        _ => statement.is_read() && !statement.locks_rows(),
+    };
+    let statements = sql::parse(text)?;
+    let found = statements.iter().find(|statement| !is_allowed(statement));
+    Ok(found.map(|statement| Write {
+        kind: statement.kind(),
+        table: match statement {
+            Statement::Insert(insert) => Some(insert.table.clone()),
+            Statement::Update(update) => Some(update.table.clone()),
+            Statement::Delete(delete) => Some(delete.table.clone()),
+            _ => None,
+        },
+    }))
+}

@@ -10,13 +10,16 @@ use std::sync::Arc;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{
     Constraint, Constraints, DFSchema, DataFusionError, FunctionalDependencies, Result,
+    not_impl_err,
 };
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::planner::ContextProvider;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
+use datafusion::sql::sqlparser::ast::Query;
 use types::schema::Table;
 
 use super::messages;
+use super::syntax::group_by;
 use super::tables::provider::StoredTable;
 use crate::visitors::transform_plan;
 
@@ -34,6 +37,30 @@ pub fn may_help(error: &DataFusionError) -> bool {
     }
 }
 
+/// Plans a query with the primary keys of its tables. `plan_of` returns DataFusion's plan.
+///
+/// # Errors
+/// Those of `plan_of`. Also refuses a query that is valid with the keys, but has grouping sets next
+/// to them. DataFusion would add the other columns of the table to every set, even those that some
+/// sets leave out.
+pub fn plan(
+    mut query: Query,
+    context: &impl KeyContext,
+    plan_of: &dyn Fn(Query) -> Result<LogicalPlan>,
+) -> Result<LogicalPlan> {
+    let has_sets = group_by::add_common_columns(&mut query);
+    context.show_keys(true);
+    let plan = plan_of(query);
+    context.show_keys(false);
+    match (plan?, has_sets) {
+        (plan, false) => forget(plan),
+        (_, true) => not_impl_err!(
+            "columns that depend on a primary key, in a query with GROUPING SETS, ROLLUP or CUBE; \
+             add the columns to GROUP BY"
+        ),
+    }
+}
+
 /// Returns the primary key of a table in DataFusion's form, or `None` if it has none.
 pub fn of(table: &Table) -> Option<Constraints> {
     let place = |id| table.columns.iter().position(|column| column.id == id);
@@ -46,7 +73,7 @@ pub fn of(table: &Table) -> Option<Constraints> {
 ///
 /// # Errors
 /// Returns DataFusion's errors for an invalid plan.
-pub fn forget(plan: LogicalPlan) -> Result<LogicalPlan> {
+fn forget(plan: LogicalPlan) -> Result<LogicalPlan> {
     let plan = transform_plan(plan, |node| match node {
         LogicalPlan::TableScan(scan) => without_key(scan).map(Transformed::yes),
         node => node.recompute_schema().map(Transformed::yes),

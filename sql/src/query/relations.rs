@@ -118,10 +118,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     repeated_columns::move_to_from(&mut bound);
     let planned = match plan_of(bound.clone()) {
         Err(error) if grouped_keys::may_help(&error) => {
-            context.show_keys(true);
-            let plan = plan_of(bound.clone());
-            context.show_keys(false);
-            plan.and_then(grouped_keys::forget)
+            grouped_keys::plan(bound.clone(), context, &plan_of)
         }
         planned => planned,
     };

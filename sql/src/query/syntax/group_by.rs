@@ -71,6 +71,46 @@ pub fn replace_numbers(query: &mut Query) -> Result<()> {
     })
 }
 
+/// Adds the columns that are in all grouping sets of a GROUP BY as plain elements, which does not
+/// change its groups. Returns false if no GROUP BY has both grouping sets and such columns.
+pub fn add_common_columns(query: &mut Query) -> bool {
+    let mut adder = CommonColumns { is_found: false };
+    let _: ControlFlow<()> = visit_mut(query, &mut adder);
+    adder.is_found
+}
+
+struct CommonColumns {
+    is_found: bool,
+}
+
+impl VisitorMut for CommonColumns {
+    type Break = ();
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        let GroupByExpr::Expressions(items, _) = &mut select.group_by else {
+            return ControlFlow::Continue(());
+        };
+        let mut common: Vec<Expr> = Vec::new();
+        for item in &*items {
+            if let Expr::GroupingSets(sets) = item
+                && let Some((first, others)) = sets.split_first()
+            {
+                let is_common = |column: &&Expr| others.iter().all(|set| set.contains(column));
+                common.extend(first.iter().filter(is_common).cloned());
+            }
+        }
+        items.append(&mut common);
+        let is_sets = |item: &Expr| {
+            matches!(
+                item,
+                Expr::Cube(_) | Expr::Rollup(_) | Expr::GroupingSets(_)
+            )
+        };
+        self.is_found |= items.iter().any(is_sets) && !items.iter().all(is_sets);
+        ControlFlow::Continue(())
+    }
+}
+
 /// Changes the elements of a GROUP BY, next to which it gets the result columns.
 type Change = fn(&mut Vec<Expr>, &[SelectItem], &mut Copies) -> Result<()>;
 

@@ -71,6 +71,13 @@ pub const FUNCTIONS: &[Function] = &[
         let escape = cast::cast(args[1].clone(), DataType::Bytes)?;
         with_backslashes(bytes(args, 0), bytes(&[escape], 0))
     }),
+    function("bit_length", &[B], Always(DataType::Int), |args| {
+        integer(bytes(args, 0).len().saturating_mul(8))
+    }),
+    function("strpos", &[B, B], Always(DataType::Int), position),
+    // One of the arguments can be a literal.
+    function("strpos", &[B, Arg::Text], Always(DataType::Int), position),
+    function("strpos", &[Arg::Text, B], Always(DataType::Int), position),
     function("bit_count", &[B], Always(DataType::BigInt), |args| {
         let ones = bytes(args, 0)
             .iter()
@@ -89,6 +96,25 @@ fn bytes(args: &[Value], at: usize) -> &[u8] {
 /// Returns a text with one character for each byte, so that LIKE can match it.
 fn letters(bytes: &[u8]) -> String {
     bytes.iter().copied().map(char::from).collect()
+}
+
+/// Returns the position, from 1, at which the first argument contains the second one, or else 0.
+fn position(args: &[Value]) -> Result<Value> {
+    // The search in texts takes linear time.
+    let text = |at: usize| -> Result<String> {
+        let value = cast::cast(args[at].clone(), DataType::Bytes)?;
+        Ok(letters(bytes(&[value], 0)))
+    };
+    let (all, part) = (text(0)?, text(1)?);
+    integer(
+        all.find(&part)
+            .map_or(0, |at| all[..at].chars().count() + 1),
+    )
+}
+
+fn integer(number: usize) -> Result<Value> {
+    let number = i32::try_from(number).map_err(|_| failed("integer out of range"))?;
+    Ok(Value::Int(number))
 }
 
 /// Returns the same pattern of LIKE with a backslash as its escape character.

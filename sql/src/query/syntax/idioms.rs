@@ -227,6 +227,8 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
         }
         Expr::CompoundFieldAccess { root, access_chain } => with_calls(root, access_chain),
         Expr::UnaryOp { op, expr } => unary(op, expr),
+        // DataFusion would call its own function, which does not accept BYTEA.
+        Expr::Position { expr, r#in } => Some(call_of("strpos", [r#in, expr])),
         Expr::AtTimeZone {
             timestamp,
             time_zone,

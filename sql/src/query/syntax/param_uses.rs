@@ -23,7 +23,8 @@ use crate::visitors::{visit, visit_mut};
 const COPIED_MAX: usize = 20;
 
 /// Returns the positions of the parameters whose first use is a cast, such as `$1::INT`, and the
-/// types to which they are cast. These are then the types of the parameters.
+/// types to which they are cast. These are then the types of the parameters. The numbers of rows in
+/// window functions, as in `ntile($1)`, count as casts to INT.
 pub fn casts(query: &Query) -> Vec<(usize, DataType)> {
     let mut casts = Casts::default();
     let ControlFlow::Continue(()) = visit(query, &mut casts);
@@ -43,16 +44,35 @@ impl Visitor for Casts {
         let (value, to) = match expr {
             Expr::Cast {
                 expr, data_type, ..
-            } => (unnested(expr), Some(data_type)),
+            } => (unnested(expr), Some(data_type.clone())),
+            Expr::Function(call) if let Some(count) = window_count(call) => {
+                (count, Some(DataType::Int(None)))
+            }
             expr => (expr, None),
         };
         if let Some(at) = position(value)
             && self.seen.insert(at)
             && let Some(to) = to
         {
-            self.found.push((at, to.clone()));
+            self.found.push((at, to));
         }
         ControlFlow::Continue(())
+    }
+}
+
+/// Returns the argument of a window function that is a number of rows or of groups.
+fn window_count(call: &Function) -> Option<&Expr> {
+    let (Some(_), FunctionArguments::List(list)) = (&call.over, &call.args) else {
+        return None;
+    };
+    let at = match names::fold(call.name.0.last()?.as_ident()?).as_str() {
+        "ntile" => 0,
+        "lag" | "lead" | "nth_value" => 1,
+        _ => return None,
+    };
+    match list.args.get(at)? {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(count)) => Some(unnested(count)),
+        _ => None,
     }
 }
 

@@ -90,8 +90,8 @@ pub struct UndecodableProposal {
 
 /// A [`types::command::Entry`] in the log, as bytes. Clones share the bytes.
 ///
-/// Every node decodes an entry when it applies it, also the leader. The log keeps its latest
-/// entries in memory, and a decoded entry takes several times as much memory as its bytes.
+/// Every node, including the leader, decodes an entry when it applies it. The decoded form is not
+/// kept, because the log holds its latest entries in memory and that form is several times larger.
 #[derive(Clone, PartialEq)]
 pub struct Proposal {
     encoded: Bytes,

@@ -176,6 +176,11 @@ pub fn fold(ident: &Ident) -> String {
     }
 }
 
+/// Returns the folded name of an object without its namespace, such as `t` for `demo.T`.
+pub(crate) fn last_part(name: &ObjectName) -> Option<String> {
+    name.0.last()?.as_ident().map(fold)
+}
+
 /// Checks the name of a new object. `what` describes it in the error, such as `"user name"`.
 ///
 /// # Errors

@@ -392,7 +392,7 @@ impl Running {
         if found.is_some_and(|found| is_of(number, &found)) {
             return Ok(true);
         }
-        // A renamed sequence has another key.
+        // A renamed sequence has another key, so look for its time of creation.
         let all = catalog.all_sequences(read)?;
         work::step(all.len())?;
         Ok(all

@@ -85,7 +85,7 @@ pub fn value(name: &str, changed: Option<&BTreeMap<String, String>>) -> Option<S
     })
 }
 
-/// Returns the error for a setting that has no value.
+/// Returns the error for a setting that does not exist here.
 pub fn unknown(name: &str) -> Error {
     let message = unsupported::of_setting(&name.to_ascii_lowercase());
     let message =

@@ -270,7 +270,7 @@ pub const ARRAY_ELEMENTS_MAX: usize = 100_000;
 /// Maximum number of dimensions of an array, as in PostgreSQL. Beyond: 400 `SQL_EXECUTION_ERROR`.
 pub const ARRAY_DIMENSIONS_MAX: usize = 6;
 /// Maximum number of characters in a column of type NAME. Beyond: the value is refused, while
-/// PostgreSQL truncates it.
+/// PostgreSQL truncates it. A cast to NAME truncates a text to this number of bytes.
 pub const NAME_COLUMN_MAX_CHARS: u32 = 63;
 /// Maximum number of tokens of a constant after TO or DEFAULT in a CYCLE clause, as in
 /// `DOUBLE PRECISION '1'`. Beyond: INVALID_SQL.

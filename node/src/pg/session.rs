@@ -134,7 +134,8 @@ impl Session {
         Ok(outcome)
     }
 
-    /// Sets a savepoint. Unlike the client, the node can do so in a transaction without BEGIN.
+    /// Sets a savepoint for the node's own use. Unlike a client's SAVEPOINT, this also works in an
+    /// implicit transaction.
     pub async fn set_savepoint(&self, name: &str) -> PgWireResult<()> {
         let (mut state, text) = (self.state.lock().await, format!("SAVEPOINT {name}"));
         self.run_in(&mut state, &text, Vec::new()).await.map(drop)

@@ -49,7 +49,7 @@ impl Timeouts {
         names.map(move |name| (name.to_owned(), shown_timeout(self.get(name))))
     }
 
-    /// Returns the time that a statement may take if the server allows it `allowed_ms`.
+    /// Returns the shorter of `statement_timeout` and the server's limit, which is `allowed_ms`.
     pub fn deadline(self, allowed_ms: u64) -> Deadline {
         let timeout_ms = u64::from(self.statement_ms);
         let is_timeout = (1..=allowed_ms).contains(&timeout_ms);

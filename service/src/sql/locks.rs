@@ -163,8 +163,8 @@ impl Locks {
         }
     }
 
-    /// Same as [`Locks::wait`], until the deadline of a call or the `lock_timeout` of its session.
-    /// `since` is the time at which the statement first asked for the lock.
+    /// Same as [`Locks::wait`], but ends at the deadline of a call or at the `lock_timeout` of its
+    /// session, whichever is earlier. The `lock_timeout` counts from `since`.
     ///
     /// # Errors
     /// Those of [`Locks::wait`], and WRITE_CONFLICT at the `lock_timeout`.
@@ -180,7 +180,8 @@ impl Locks {
             return self.wait(client, wanted, call.deadline).await;
         };
         let waited = self.wait(client, wanted, until).await;
-        // As with NOWAIT, the cause is the other transaction, and not a slow statement.
+        // Report a conflict instead of DEADLINE_EXCEEDED, as NOWAIT does: the cause is the other
+        // transaction, and not a slow statement.
         waited.map_err(|error| Error::new(ErrorCode::WriteConflict, error.message))
     }
 

@@ -24,7 +24,7 @@ pub struct PrepareStatement {
     /// The declared types of its first parameters. `None` for a type that follows from the
     /// statement.
     pub params: Vec<Option<DataType>>,
-    /// A query that is valid if the declared types exist. `None` if all of them are built in.
+    /// A query that fails to plan if a declared type does not exist. `None` if all are built in.
     pub types_query: Option<String>,
     /// The text of the prepared statement.
     pub text: String,
@@ -113,7 +113,7 @@ pub fn prepare(text: &str) -> Result<PrepareStatement> {
     let mut offsets = Offsets::new(text);
     let casts = named_types.into_iter().map(|(start, end)| {
         let (start, end) = (offsets.of(start), offsets.of(end));
-        // The text of the type can end with a comment.
+        // The line break ends a `--` comment that may follow the type.
         format!("NULL::{}\nIS NULL", &text[start..end])
     });
     let casts: Vec<String> = casts.collect();

@@ -10,7 +10,7 @@ use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
 use super::changes::{check_key, key_detail, unique_violation};
-use crate::names::fold;
+use crate::names::last_part;
 use crate::parse;
 use crate::query::{CompiledExpr, key_of_result};
 use crate::visitors::visit_expressions_mut;
@@ -242,8 +242,8 @@ fn entry_of(
     })
 }
 
-/// Returns an expression that takes parts of JSONB where this one takes parts of JSON. It has the
-/// values that an earlier version has stored; see [`Index::has_written_json`].
+/// Rewrites the expression of an older index so that `->` and similar operators and functions
+/// normalize their results, as they did for its existing entries; see [`Index::has_written_json`].
 fn with_jsonb(text: &str) -> types::Result<String> {
     fn is_part(expr: &Expr) -> bool {
         use BinaryOperator::{Arrow, HashArrow, HashLongArrow, LongArrow};
@@ -268,12 +268,7 @@ fn with_jsonb(text: &str) -> types::Result<String> {
                 };
             }
             Expr::Function(call) => {
-                let name = call
-                    .name
-                    .0
-                    .last()
-                    .and_then(|name| name.as_ident())
-                    .map(fold);
+                let name = last_part(&call.name);
                 if let Some(rest @ ("extract_path" | "extract_path_text" | "strip_nulls")) =
                     name.as_deref().and_then(|name| name.strip_prefix("json_"))
                 {

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, JoinConstraint, ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind,
-    TableFactor, TableWithJoins, Visitor,
+    Expr, JoinConstraint, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, TableFactor,
+    TableWithJoins, Visitor,
 };
 use storage::keys::catalog as keys;
 use types::ids::TableId;
@@ -26,7 +26,7 @@ use super::{jobs, temporary, type_users, view_writes};
 use crate::answer::{Answer, ResultColumn};
 use crate::catalog::Found;
 use crate::failure::Result;
-use crate::names::{QualifiedName, SYSTEM_NAMESPACE, check_new, check_new_dotted, fold};
+use crate::names::{QualifiedName, SYSTEM_NAMESPACE, check_new, check_new_dotted, fold, last_part};
 use crate::query::{
     Declared, enums, has_pg_table, is_pg_schema, is_pg_table, join_constraint, params,
     table_columns, uses_ctid,
@@ -456,16 +456,12 @@ impl Names {
             match join_constraint(&join.join_operator) {
                 Some(JoinConstraint::Natural) => self.has_wildcard = true,
                 Some(JoinConstraint::Using(columns)) => {
-                    self.bare.extend(columns.iter().filter_map(last));
+                    self.bare.extend(columns.iter().filter_map(last_part));
                 }
                 _ => {}
             }
         }
     }
-}
-
-fn last(name: &ObjectName) -> Option<String> {
-    name.0.last()?.as_ident().map(fold)
 }
 
 impl Visitor for Names {
@@ -485,7 +481,7 @@ impl Visitor for Names {
                 SelectItem::QualifiedWildcard(
                     SelectItemQualifiedWildcardKind::ObjectName(name),
                     _,
-                ) => self.whole.extend(last(name)),
+                ) => self.whole.extend(last_part(name)),
                 SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..) => {
                     self.has_wildcard = true;
                 }

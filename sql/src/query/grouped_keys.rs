@@ -40,9 +40,8 @@ pub fn may_help(error: &DataFusionError) -> bool {
 /// Plans a query with the primary keys of its tables. `plan_of` returns DataFusion's plan.
 ///
 /// # Errors
-/// Those of `plan_of`. Also refuses a query that is valid with the keys, but has grouping sets next
-/// to them. DataFusion would add the other columns of the table to every set, even those that some
-/// sets leave out.
+/// Those of `plan_of`. Also refuses a query that needs the keys and has grouping sets, because
+/// DataFusion would add all other columns of the table to every set and so change the groups.
 pub fn plan(
     mut query: Query,
     context: &impl KeyContext,

@@ -220,8 +220,8 @@ impl QueryEngine {
     }
 }
 
-/// Returns the error for a plan whose names are all resolved, but that DataFusion cannot optimize.
-/// A missing column is then no mistake of the user: DataFusion has lost it in a subquery.
+/// Replaces the optimizer's error about a missing column with "not supported" if the plan has a
+/// subquery. All names are resolved by then, so the cause is DataFusion's rewrite of the subquery.
 fn of_optimizer(error: DataFusionError, plan: &LogicalPlan) -> DataFusionError {
     let is_missing = matches!(error.find_root(), DataFusionError::SchemaError(error, _)
         if matches!(**error, SchemaError::FieldNotFound { .. }));

@@ -82,9 +82,9 @@ pub struct Index {
     /// cannot be used.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_exact_extract: bool,
-    /// True if the expressions or the condition use parts of JSON, as with `->>`, and these parts
-    /// kept their text for all entries. Before this field existed, they were normalized as for
-    /// JSONB. Writes still normalize them for an older index, and queries do not use it.
+    /// True if the expressions or the condition extract parts of JSON, as with `->>`, and all
+    /// entries have these parts as they were written. Older versions normalized them like JSONB.
+    /// For an index of such a version, writes keep normalizing them, and queries do not use it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_written_json: bool,
     /// The job that adds existing rows to the index. Until it ends, writes maintain the index, but
@@ -171,7 +171,8 @@ impl Index {
         !self.has_exact_extract && self.uses_extract()
     }
 
-    /// Returns true if the expressions or the condition may use parts of JSON.
+    /// Returns true if the expressions or the condition may extract parts of JSON. This searches
+    /// their texts, so a string literal that contains `->` counts too.
     pub fn uses_json_parts(&self) -> bool {
         const SIGNS: [&str; 4] = ["->", "#>", "json_extract_path", "json_strip_nulls"];
         let texts = self.expressions.iter().chain(&self.condition);

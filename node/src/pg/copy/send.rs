@@ -143,7 +143,7 @@ impl Source {
             if let Some(name) = generated.iter().find(|name| named.contains(name)) {
                 let message = format!(
                     "column \"{name}\" is a generated column; generated columns cannot be used in \
-                     COPY, so copy a query"
+                     COPY, so use COPY (SELECT …) TO"
                 );
                 return Err(errors::of(&Error::new(ErrorCode::InvalidSql, message)));
             }

@@ -30,7 +30,7 @@ impl Session {
             return Ok(());
         };
         let message = match table {
-            // PostgreSQL allows this.
+            // PostgreSQL allows writes to temporary tables here, so name the missing feature.
             Some(table) if self.is_temporary(state, &table).await => format!(
                 "not supported: {kind} on a temporary table in a READ ONLY transaction; use a READ \
                  WRITE transaction"
@@ -40,7 +40,8 @@ impl Session {
         Err(Error::new(ErrorCode::InvalidSql, message))
     }
 
-    /// Returns true if the name is that of a temporary table of this session.
+    /// Returns true if the name is that of a temporary table of this session. A failed lookup
+    /// counts as false, because the result only selects the text of an error.
     async fn is_temporary(&self, state: &mut SessionState, table: &QualifiedName) -> bool {
         let may_be = matches!(table.namespace.as_deref(), None | Some(PG_TEMP));
         let query = format!("SELECT 1 FROM {PG_TEMP}.{}", quoted(&table.name));

@@ -100,7 +100,7 @@ fn letters(bytes: &[u8]) -> String {
 
 /// Returns the position, from 1, at which the first argument contains the second one, or else 0.
 fn position(args: &[Value]) -> Result<Value> {
-    // The search in texts takes linear time.
+    // Search in texts instead of bytes, because `str::find` takes linear time.
     let text = |at: usize| -> Result<String> {
         let value = cast::cast(args[at].clone(), DataType::Bytes)?;
         Ok(letters(bytes(&[value], 0)))

@@ -45,7 +45,8 @@ pub fn typed(values: &[Expr], schema: &DFSchema) -> Option<Expr> {
     })
 }
 
-/// Returns the type of a value if its Arrow type does not say how a row shows it.
+/// Returns the type of a value that is JSON, an array of JSON or a CHAR(n). Only the metadata of a
+/// field tells these from TEXT.
 fn kept_type(value: &Field) -> Option<Field> {
     if let Some(element) = lists::element_of(value) {
         return (element.innermost() == DataType::Json).then(|| lists::field("", element, true));

@@ -17,7 +17,7 @@ const IN_CASE: &str = "set-returning functions are not allowed in CASE";
 const IN_COALESCE: &str = "set-returning functions are not allowed in COALESCE";
 const IN_FROM: &str = "set-returning functions must appear at top level of FROM";
 const IN_VALUE: &str = "set-returning functions are not allowed in this clause";
-const OTHER_FRACTION: &str =
+const UNSUPPORTED_FRACTION: &str =
     "not supported: NULL or an expression as the fraction of percentile_disc; use a number";
 
 /// Checks the calls in a query and its subqueries.
@@ -125,7 +125,7 @@ impl Visitor for Checker {
             let message = "subquery must return only one column";
             return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
         }
-        if row_subqueries::is_other_quantifier(expr) {
+        if row_subqueries::is_unsupported_comparison(expr) {
             let message = "not supported: comparing a row with a subquery, except with = ANY and \
                            <> ALL; use EXISTS";
             return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
@@ -150,7 +150,7 @@ impl Checker {
             return None;
         };
         if name == "pg_get_keywords" {
-            // The function has only the first of PostgreSQL's columns, so its rows would differ.
+            // Here it would return only the first of PostgreSQL's columns.
             return Some(format!(
                 "not supported: {name} in this position; use it in FROM"
             ));
@@ -180,7 +180,7 @@ impl Checker {
             {
                 Some(match ordered_sets::is_constant(fraction) {
                     true => format!("percentile value {fraction} is not between 0 and 1"),
-                    false => OTHER_FRACTION.to_owned(),
+                    false => UNSUPPORTED_FRACTION.to_owned(),
                 })
             }
             ("row", args @ [_, _, ..]) if args.iter().any(is_wildcard) => {

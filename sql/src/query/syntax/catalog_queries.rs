@@ -99,7 +99,7 @@ impl VisitorMut for Translator {
                 expr: inner,
                 collation,
             } if names::has_no_effect(collation) => *expr = Expr::clone(inner),
-            // A literal has the type UNKNOWN without the cast, too.
+            // Drop the cast, because such a literal already has the type UNKNOWN.
             Expr::Cast {
                 expr: inner,
                 data_type: DataType::Custom(name, _),

@@ -41,16 +41,13 @@ pub fn add_casts(query: &mut Query, plan: Plan<'_>) -> Result<()> {
         .map_or(Ok(()), Err)
 }
 
+/// Collects the tables of a query and of its subqueries.
 #[derive(Default)]
 struct Tables {
-    /// The table for each name in FROM. `None` if the name stands for something else somewhere.
+    /// The table for each name in FROM. `None` if the name is ambiguous or not a plain table.
     named: BTreeMap<String, Option<ObjectName>>,
     /// The names of WITH queries, which hide tables.
     hidden: BTreeSet<String>,
-}
-
-fn last(name: &ObjectName) -> Option<String> {
-    name.0.last()?.as_ident().map(names::fold)
 }
 
 impl Visitor for Tables {
@@ -72,7 +69,7 @@ impl Visitor for Tables {
             _ => None,
         };
         let name = alias.map(|alias| names::fold(&alias.name));
-        if let Some(name) = name.or_else(|| table.and_then(last)) {
+        if let Some(name) = name.or_else(|| table.and_then(names::last_part)) {
             let table = table.filter(|_| alias.is_none_or(|alias| alias.columns.is_empty()));
             let known = self.named.entry(name).or_insert_with(|| table.cloned());
             if known.as_ref() != table {
@@ -83,9 +80,10 @@ impl Visitor for Tables {
     }
 }
 
+/// Adds the casts to the calls of a query.
 struct Caster<'a> {
     tables: Tables,
-    /// The result of [`Caster::needs_cast`] for each table so far.
+    /// The result of [`Caster::needs_cast`] for each name in FROM so far.
     checked: BTreeMap<String, bool>,
     plan: Plan<'a>,
 }
@@ -97,7 +95,7 @@ impl Caster<'_> {
         };
         let name = match &*row {
             FunctionArgExpr::Expr(Expr::Identifier(name)) => Some(names::fold(name)),
-            FunctionArgExpr::QualifiedWildcard(name) => last(name),
+            FunctionArgExpr::QualifiedWildcard(name) => names::last_part(name),
             _ => None,
         };
         let name = name.unwrap_or_default();
@@ -116,14 +114,14 @@ impl Caster<'_> {
         Ok(())
     }
 
-    /// Returns true if the type of a table has details that its row lacks. Returns false if it has
-    /// other fields than the row, which happens in a view that is older than a column.
+    /// Returns true if a column of the table has a modifier; see [`has_modifier`]. Returns false if
+    /// the table's type has other fields than its row, as in a view that is older than a column.
     fn needs_cast(&self, alias: &str, table: &ObjectName) -> Result<bool> {
         let is_hidden = |name: String| self.tables.hidden.contains(&name);
         let text = format!("SELECT NULL::{table} AS \"$type\", * FROM {table}");
         let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(&text);
         let planned = match parser.and_then(|mut parser| parser.parse_query()) {
-            Ok(query) if !last(table).is_some_and(is_hidden) => (self.plan)(*query)?,
+            Ok(query) if !names::last_part(table).is_some_and(is_hidden) => (self.plan)(*query)?,
             _ => None,
         };
         let Some(plan) = planned else {
@@ -141,12 +139,14 @@ impl Caster<'_> {
             // A column with the name of the table takes precedence over the row.
             names().eq(columns)
                 && names().all(|name| name != alias)
-                && row.fields.iter().any(|(_, field)| has_details(field))
+                && row.fields.iter().any(|(_, field)| has_modifier(field))
         }))
     }
 }
 
-fn has_details(field: &Shape) -> bool {
+/// Returns true if a cast can check or change the values of a field: it has a length or precision,
+/// is JSONB, or is not of a plain type.
+fn has_modifier(field: &Shape) -> bool {
     let Shape::Plain(column) = field else {
         return true;
     };

@@ -45,7 +45,7 @@ pub fn json_aggregate(function: &Function) -> Option<Expr> {
             Some(call(&format!("${kind}_of_list"), vec![unnamed(values)]))
         }
         ("json" | "jsonb", "object_agg", [name, value]) if !is_distinct => {
-            // A name has the text that it would have as a value, so a CHAR(n) keeps its blanks.
+            // Convert the name through JSON, because a cast to TEXT would trim a CHAR(n).
             let name = call("to_json", vec![unnamed((*name).clone())]);
             let name = call("json_extract_path_text", vec![unnamed(name)]);
             let value = call(to_json, vec![unnamed((*value).clone())]);

@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, JoinOperator,
-    ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableFactor,
-    TableWithJoins, Value, VisitMut, Visitor, VisitorMut, With,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, JoinOperator, Query,
+    Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableFactor, TableWithJoins,
+    Value, VisitMut, Visitor, VisitorMut, With,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -109,7 +109,7 @@ impl Visitor for Uses {
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         match expr {
             Expr::Identifier(name) => self.plain.extend([names::fold(name)]),
-            Expr::QualifiedWildcard(table, _) => self.wildcards.extend(last(table)),
+            Expr::QualifiedWildcard(table, _) => self.wildcards.extend(names::last_part(table)),
             Expr::Function(Function {
                 args: FunctionArguments::List(list),
                 ..
@@ -288,7 +288,7 @@ impl Lister<'_> {
     fn spread(&mut self, list: &mut Vec<Expr>) -> Result<()> {
         for expr in std::mem::take(list) {
             let name = match &expr {
-                Expr::QualifiedWildcard(table, _) => last(table),
+                Expr::QualifiedWildcard(table, _) => names::last_part(table),
                 _ => None,
             };
             list.extend(self.values(name)?.unwrap_or_else(|| vec![expr]));
@@ -352,7 +352,7 @@ impl Lister<'_> {
         let FunctionArguments::List(list) = &mut function.args else {
             return Ok(());
         };
-        let is_row = last(&function.name).is_some_and(|name| name == "row");
+        let is_row = names::last_part(&function.name).is_some_and(|name| name == "row");
         let is_alone = list.args.len() == 1;
         for arg in std::mem::take(&mut list.args) {
             let name = arg_table(&arg);
@@ -545,7 +545,9 @@ impl VisitorMut for Lister<'_> {
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
         let row = match &mut *expr {
             Expr::Function(function) => return flow(self.arguments(function)),
-            Expr::QualifiedWildcard(table, _) => self.row(&last(table).unwrap_or_default(), None),
+            Expr::QualifiedWildcard(table, _) => {
+                self.row(&names::last_part(table).unwrap_or_default(), None)
+            }
             Expr::Identifier(name) => {
                 self.row(&names::fold(name), Some(&Expr::Identifier(name.clone())))
             }
@@ -568,14 +570,10 @@ fn is_function(factor: &TableFactor) -> bool {
     )
 }
 
-fn last(name: &ObjectName) -> Option<String> {
-    name.0.last()?.as_ident().map(names::fold)
-}
-
 /// Returns `t` for the argument `t.*`.
 fn arg_table(arg: &FunctionArg) -> Option<String> {
     match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => last(table),
+        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => names::last_part(table),
         _ => None,
     }
 }
@@ -584,7 +582,7 @@ fn arg_table(arg: &FunctionArg) -> Option<String> {
 fn item_table(item: &SelectItem) -> Option<String> {
     match item {
         SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), _) => {
-            last(table)
+            names::last_part(table)
         }
         _ => None,
     }
@@ -598,7 +596,9 @@ fn factors(from: &TableWithJoins) -> impl Iterator<Item = &TableFactor> {
 fn name_of(factor: &TableFactor) -> Option<String> {
     match factor {
         _ if let Some(alias) = names::alias_of(factor) => Some(names::fold(&alias.name)),
-        TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => last(name),
+        TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => {
+            names::last_part(name)
+        }
         TableFactor::UNNEST { .. } => Some("unnest".to_owned()),
         _ => None,
     }

@@ -120,7 +120,7 @@ pub fn is_constant(expr: &Expr) -> bool {
     }
 }
 
-/// Returns true for a constant whose text fits, and for an array of such constants.
+/// Returns true for a constant whose text `fits` accepts, and for an array of such constants.
 fn all_constants(expr: &Expr, fits: fn(&str) -> bool) -> bool {
     match expr {
         Expr::Array(array) => array

@@ -46,15 +46,13 @@ pub fn explain(
     })
 }
 
-fn last(name: &ObjectName) -> Option<String> {
-    name.0.last()?.as_ident().map(names::fold)
-}
-
 /// Returns true if a query refers to this item of FROM by the name.
 fn is_named(factor: &TableFactor, name: &str) -> bool {
     match (names::alias_of(factor), factor) {
         (Some(alias), _) => names::fold(&alias.name) == name,
-        (None, TableFactor::Table { name: own, .. }) => last(own).as_deref() == Some(name),
+        (None, TableFactor::Table { name: own, .. }) => {
+            names::last_part(own).as_deref() == Some(name)
+        }
         (
             None,
             TableFactor::NestedJoin {
@@ -141,7 +139,7 @@ impl Visitor for WholeRows<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
-        let is_meant = |table: &ObjectName| last(table).as_deref() == Some(self.name);
+        let is_meant = |table: &ObjectName| names::last_part(table).as_deref() == Some(self.name);
         let is_row = match expr {
             Expr::Identifier(name) => names::fold(name) == self.name,
             Expr::QualifiedWildcard(table, _) => is_meant(table),
@@ -166,7 +164,7 @@ impl Visitor for WholeRows<'_> {
 // ---- Aggregates -------------------------------------------------------------------------------
 
 /// Stops at a query whose result columns or HAVING contain a subquery with one of the query's own
-/// aggregates in its WHERE.
+/// aggregates in its WHERE. The function returns true for the names of aggregates.
 struct OuterAggregates<'a>(&'a dyn Fn(&str) -> bool);
 
 impl Visitor for OuterAggregates<'_> {
@@ -201,7 +199,7 @@ impl Visitor for Subqueries<'_> {
 
 impl Subqueries<'_> {
     fn is_of_outer(&self, call: &Function, inner: &Select) -> bool {
-        if !last(&call.name).is_some_and(|name| (self.is_aggregate)(&name)) {
+        if !names::last_part(&call.name).is_some_and(|name| (self.is_aggregate)(&name)) {
             return false;
         }
         let mut has_outer = false;

@@ -58,7 +58,7 @@ pub fn quantified(left: &Expr, op: &BinaryOperator, right: &Expr, is_all: bool) 
 
 /// Returns true if a row is compared with ANY or ALL of a subquery in a way that has no form with
 /// IN, as in `(a, b) < ANY (SELECT …)`.
-pub fn is_other_quantifier(expr: &Expr) -> bool {
+pub fn is_unsupported_comparison(expr: &Expr) -> bool {
     use BinaryOperator::{Eq, NotEq};
     let (left, right) = match expr {
         Expr::AnyOp { compare_op: Eq, .. }

@@ -21,10 +21,15 @@ use crate::visitors::{visit, visit_expressions_mut, visit_mut};
 /// The name of the row proposed for insertion in ON CONFLICT DO UPDATE.
 pub const EXCLUDED: &str = "excluded";
 
+/// The first argument of [`ROW_OF`] for `t.*`, whose fields have the names of the columns.
+const NAMED_FIELDS: Value = Value::Null;
+/// The first argument of [`ROW_OF`] for `ROW(t.*)`, whose fields are `f1`, `f2` and so on.
+const NUMBERED_FIELDS: Value = Value::Boolean(false);
+
 /// Returns the row for `t.*` in an expression. Returns `None` for other expressions.
 pub fn of_wildcard(expr: &Expr) -> Option<Expr> {
     match expr {
-        Expr::QualifiedWildcard(table, _) => row_of(table, Value::Null),
+        Expr::QualifiedWildcard(table, _) => row_of(table, NAMED_FIELDS),
         _ => None,
     }
 }
@@ -38,7 +43,7 @@ pub fn of_constructor(function: &Function) -> Option<Expr> {
         [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))]
             if function.name.to_string().eq_ignore_ascii_case("row") =>
         {
-            row_of(table, Value::Boolean(false))
+            row_of(table, NUMBERED_FIELDS)
         }
         _ => None,
     }
@@ -52,7 +57,7 @@ pub fn replace_arguments(function: &mut Function) {
     };
     for arg in &mut list.args {
         if let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) = arg
-            && let Some(row) = row_of(table, Value::Null)
+            && let Some(row) = row_of(table, NAMED_FIELDS)
         {
             *arg = unnamed(row);
         }
@@ -75,7 +80,7 @@ pub fn replace_items(items: &mut [SelectItem]) {
     }
 }
 
-/// Returns the row of a table. `kind` is false for `ROW(t.*)`, and NULL for `t.*`.
+/// Returns the row of a table. `kind` is [`NAMED_FIELDS`] or [`NUMBERED_FIELDS`].
 fn row_of(table: &ObjectName, kind: Value) -> Option<Expr> {
     let name = table.0.last()?.as_ident()?;
     let args = [kind, Value::SingleQuotedString(names::fold(name))];

@@ -39,6 +39,7 @@ pub fn byte_of_number(number: i64) -> Result<String> {
     }
 }
 
+/// Returns the text of a `"char"` as PostgreSQL shows it: bytes above 127 have octal digits.
 fn shown(byte: u8) -> String {
     match byte {
         0 => String::new(),

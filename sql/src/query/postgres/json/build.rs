@@ -256,7 +256,7 @@ fn object(args: &[Value], comma: &str, colon: &str) -> Result<Value> {
 }
 
 /// Finds the part of the first argument to which the other arguments lead, and converts it with
-/// `result`.
+/// `result`. With `is_jsonb` the part is normalized; otherwise it keeps its text.
 fn extract(
     args: &[Value],
     is_jsonb: bool,
@@ -272,13 +272,10 @@ fn extract(
     // The argument can be a string literal, which is neither checked nor normalized yet.
     let (value, path) = (parsed(args)?, path?);
     match is_jsonb {
-        true => result(
-            value
-                .at_path(&path)
-                .map(Json::to_text)
-                .transpose()?
-                .as_deref(),
-        ),
+        true => {
+            let part = value.at_path(&path).map(Json::to_text).transpose()?;
+            result(part.as_deref())
+        }
         false => result(written::at_path(&json_text::plain(&args[0])?, &path)?),
     }
 }

@@ -39,6 +39,8 @@ const CONNECTIONS: usize = 64;
 const EFFECT_MAX: Duration = Duration::from_secs(30);
 /// Longest wait for a response after the limit was raised again.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// Pause before a client connects again.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// The operating system's error text for a process without a free file descriptor.
 const TOO_MANY: &str = "Too many open files";
 
@@ -143,7 +145,7 @@ async fn ended(cluster: &mut Cluster, which: usize) -> bool {
     true
 }
 
-/// Clients that connect, send one request and stay connected.
+/// Clients that connect until they get a response to one request, and then stay connected.
 struct Tasks {
     size: usize,
     tasks: JoinSet<()>,
@@ -163,8 +165,17 @@ impl Tasks {
         for _ in 0..self.size {
             let answered = Arc::clone(&self.answered);
             self.tasks.spawn(async move {
-                // The caller compares the number of responses, so the error is not needed.
-                drop(ask(http, &answered).await);
+                // A node with few descriptors closes new connections of an address that has many
+                // already, so that other addresses get the rest. All clients here have one address.
+                let _open = loop {
+                    match ask(http).await {
+                        Ok(connection) => break connection,
+                        // sleep: a refused client must not connect again in a busy loop
+                        Err(_) => tokio::time::sleep(RECONNECT_PAUSE).await,
+                    }
+                };
+                answered.fetch_add(1, Ordering::Relaxed);
+                std::future::pending::<()>().await;
             });
         }
     }
@@ -175,13 +186,12 @@ impl Tasks {
 
     /// Waits for the remaining responses, but for at most [`ANSWER_MAX`]. Returns the total number
     /// of responses.
-    async fn finish(mut self) -> u64 {
+    async fn finish(self) -> u64 {
         let expected = self.size as u64;
         let all = async {
-            while self.answered.load(Ordering::Relaxed) < expected && !self.tasks.is_empty() {
+            while self.answered.load(Ordering::Relaxed) < expected {
                 // sleep: interval between two checks of the count
                 tokio::time::sleep(Duration::from_millis(20)).await;
-                while self.tasks.try_join_next().is_some() {}
             }
         };
         // A timeout is no error here, because the caller checks the number of responses.
@@ -190,15 +200,11 @@ impl Tasks {
     }
 }
 
-/// Connects, sends a request, counts the response, and keeps the connection open.
-async fn ask(http: SocketAddr, answered: &AtomicU64) -> std::io::Result<()> {
+/// Connects and sends a request. Returns the connection once the response has begun.
+async fn ask(http: SocketAddr) -> std::io::Result<TcpStream> {
     let mut connection = TcpStream::connect(http).await?;
     let request = format!("GET /ready HTTP/1.1\r\nHost: {http}\r\n\r\n");
     connection.write_all(request.as_bytes()).await?;
-    let mut answer = [0; 4_096];
-    if connection.read(&mut answer).await? > 0 {
-        answered.fetch_add(1, Ordering::Relaxed);
-    }
-    while connection.read(&mut answer).await? > 0 {}
-    Ok(())
+    connection.read_u8().await?;
+    Ok(connection)
 }

@@ -93,7 +93,7 @@ fn new_kinds_of_indexes_and_keys_require_that_all_members_know_them() {
     let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, doc JSON)"]);
     let required = CommandKind::RequireVersion(RequireVersion { apply_version: 9 });
     for sql in [
-        "CREATE INDEX ON t USING gin ((doc -> 'tags'))",
+        "CREATE INDEX ON t USING gin (doc)",
         "CREATE TABLE u (id INT UNIQUE NULLS NOT DISTINCT)",
         "CREATE TABLE v (a INT, b INT REFERENCES t ON DELETE SET NULL (b))",
     ] {

@@ -46,8 +46,8 @@ use crate::names::QualifiedName;
 pub enum Statement {
     /// SELECT, VALUES or WITH … SELECT.
     Select(Box<ast::Query>),
-    /// A query that changes sequences with `nextval` or `setval`, or that belongs to a statement
-    /// which changes rows.
+    /// A query that only the leader can run: it changes sequences with `nextval` or `setval`, locks
+    /// rows, or belongs to a statement which changes rows.
     SelectNext(Box<ast::Query>),
     /// A query that only takes or releases advisory locks.
     AdvisoryLocks(Box<AdvisoryLocks>),

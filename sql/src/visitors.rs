@@ -41,6 +41,22 @@ pub fn has_subquery(expr: &Expr) -> bool {
     found.is_break()
 }
 
+/// Returns true if a part of a statement contains a query with FOR UPDATE or FOR SHARE.
+pub fn has_locks(node: &impl Visit) -> bool {
+    struct Search;
+    impl Visitor for Search {
+        type Break = ();
+
+        fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+            match query.locks.is_empty() {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
+        }
+    }
+    visit(node, &mut Search).is_break()
+}
+
 /// Converts the result of a visitor's method, so that an error ends the visit.
 pub fn flow<E>(result: Result<(), E>) -> ControlFlow<E> {
     result.map_or_else(ControlFlow::Break, ControlFlow::Continue)

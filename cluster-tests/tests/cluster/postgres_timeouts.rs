@@ -132,6 +132,8 @@ async fn lock_timeout_ends_the_wait_for_a_lock_on_every_node() {
             assert_eq!(message, "canceling statement due to lock timeout");
             client.batch_execute("ROLLBACK").await.unwrap();
         }
+        let (state, _) = failure(&client, row).await;
+        assert_eq!(state, SqlState::LOCK_NOT_AVAILABLE, "without BEGIN");
         // The shorter timeout determines the error.
         let set = "SET lock_timeout = '1min'; SET statement_timeout = 50; BEGIN";
         client.batch_execute(set).await.unwrap();

@@ -142,7 +142,7 @@ impl StatementSession {
         in_transaction: bool,
     ) -> sql::Result<Plan> {
         let (planner, session) = (&self.planner, self.for_planner(&*state)?);
-        if !statement.is_read() || self.locking.is_some() {
+        if !statement.is_read() {
             return planner
                 .plan(state, statement, &session, params, in_transaction)
                 .await;

@@ -22,7 +22,7 @@ use crate::statement::{
     ConflictAction, Delete, ExecuteAs, Insert, InsertSource, InsertValue, OnConflict, Overriding,
     Statement, Update,
 };
-use crate::visitors::visit;
+use crate::visitors::{has_locks, visit};
 
 pub(super) fn select(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let at = tokens.location();
@@ -35,7 +35,8 @@ pub(super) fn select(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if let Some(locks) = advisory::calls(&query, at)? {
         return Ok(Statement::AdvisoryLocks(Box::new(locks)));
     }
-    Ok(match changes_sequences(&query) {
+    // Only the leader hands out the numbers of sequences, and knows which rows are locked.
+    Ok(match changes_sequences(&query) || has_locks(&query) {
         true => Statement::SelectNext(query),
         false => Statement::Select(query),
     })

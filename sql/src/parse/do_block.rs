@@ -3,12 +3,13 @@
 
 use datafusion::sql::sqlparser::ast::{SelectItem, SetExpr};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token};
-use types::Result;
 use types::limits::{SQL_BLOCK_DEPTH_MAX, STATEMENTS_MAX};
+use types::{Error, Result};
 
 use super::dialect::BoundedDialect;
 use super::tokens::{Tokens, invalid};
 use crate::statement::{CONDITIONS, DoBlock, DoBranch, DoStep, Statement};
+use crate::visitors::has_locks;
 
 /// Words that end a list of statements.
 const ENDS: [&str; 6] = ["ELSE", "ELSEIF", "ELSIF", "END", "EXCEPTION", "WHEN"];
@@ -241,13 +242,20 @@ impl BlockParser<'_> {
         if let SetExpr::Select(select) = &mut *query.body {
             select.projection = vec![SelectItem::UnnamedExpr(condition)];
         }
-        without_locks(Statement::Select(query), at)
+        match has_locks(&query) {
+            true => Err(no_locks(at)),
+            false => Ok(Statement::Select(query)),
+        }
     }
 }
 
 fn without_locks(statement: Statement, at: Location) -> Result<Statement> {
     match statement.locks_rows() {
-        true => Err(invalid("not supported: FOR UPDATE and FOR SHARE in DO", at)),
+        true => Err(no_locks(at)),
         false => Ok(statement),
     }
+}
+
+fn no_locks(at: Location) -> Error {
+    invalid("not supported: FOR UPDATE and FOR SHARE in DO", at)
 }

@@ -15,7 +15,6 @@ use types::{Error, ErrorCode};
 
 use super::context::Context;
 use super::draft::Plan;
-use super::subqueries::has_locks;
 use super::{delete, insert, update};
 use crate::answer::Answer;
 use crate::failure::Result;
@@ -23,14 +22,14 @@ use crate::locks::RowLocks;
 use crate::query::{LockedTable, params};
 use crate::session::Param;
 use crate::statement::{InsertSource, InsertValue, Statement};
-use crate::visitors::visit_mut;
+use crate::visitors::{has_locks, visit_mut};
 
 impl Statement {
     /// Returns true for LOCK TABLE, and for statements that contain a query with FOR UPDATE or FOR
     /// SHARE.
     pub fn locks_rows(&self) -> bool {
         match self {
-            Statement::Select(query) | Statement::SelectNext(query) => has_locks(&**query),
+            Statement::SelectNext(query) => has_locks(&**query),
             Statement::Insert(insert) => match &insert.source {
                 InsertSource::Query(query) => has_locks(&**query),
                 InsertSource::Values(rows) => rows.iter().flatten().any(|value| match value {
@@ -80,7 +79,7 @@ pub(super) async fn plan_part(context: &Context<'_>, statement: &Statement) -> R
         return context.planner.plan_in(context, statement).await;
     };
     match statement {
-        Statement::Select(query) | Statement::SelectNext(query) if !query.locks.is_empty() => {
+        Statement::SelectNext(query) if !query.locks.is_empty() => {
             if has_locks(&query.body) || has_locks(&query.with) {
                 return Err(nested().into());
             }
@@ -102,7 +101,7 @@ async fn plan_with_subqueries(
 ) -> Result<Plan> {
     // The keys of locked rows become parameters, numbered after those of the client.
     let highest = match statement {
-        Statement::Select(query) | Statement::SelectNext(query) => params::highest(&**query)?,
+        Statement::SelectNext(query) => params::highest(&**query)?,
         Statement::Insert(insert) => insert::highest_param(insert)?,
         Statement::Update(update) => update::highest_param(update)?,
         Statement::Delete(delete) => delete::highest_param(delete)?,
@@ -141,15 +140,7 @@ async fn plan_with_subqueries(
         params: &params,
         in_transaction: context.in_transaction,
     };
-    match &statement {
-        Statement::Select(query) => {
-            let engine = &context.planner.engine;
-            let read = Arc::clone(&inner.read);
-            let rows = engine.select(read, query, &inner.session, inner.params);
-            Ok(Plan::nothing(Answer::Rows(rows.await?)))
-        }
-        statement => context.planner.plan_in(&inner, statement).await,
-    }
+    context.planner.plan_in(&inner, &statement).await
 }
 
 /// Finds the subqueries that lock rows, or replaces them in the same order.
@@ -165,7 +156,7 @@ struct Subqueries {
 impl Subqueries {
     fn visit(&mut self, statement: &mut Statement) -> types::Result<()> {
         let visited = match statement {
-            Statement::Select(query) | Statement::SelectNext(query) => {
+            Statement::SelectNext(query) => {
                 visit_mut(&mut **query, self)
             }
             Statement::Insert(insert) => match &mut insert.source {

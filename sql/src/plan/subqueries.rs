@@ -4,9 +4,7 @@
 //! get these values as additional columns, so the expressions are columns for the code that uses
 //! them.
 
-use std::ops::ControlFlow;
-
-use datafusion::sql::sqlparser::ast::{Expr, Query, Visit, Visitor};
+use datafusion::sql::sqlparser::ast::Expr;
 use types::value::Value;
 use types::{Error, ErrorCode};
 
@@ -14,7 +12,7 @@ use super::context::Context;
 use crate::answer::ResultColumn;
 use crate::failure::Result;
 use crate::query::Relation;
-use crate::visitors::visit;
+use crate::visitors::has_locks;
 
 /// Those expressions of a clause that contain subqueries.
 #[derive(Default)]
@@ -78,20 +76,4 @@ impl Subqueries {
         }
         Ok(selected.columns)
     }
-}
-
-/// Returns true if a part of a statement contains a query with FOR UPDATE or FOR SHARE.
-pub(super) fn has_locks(node: &impl Visit) -> bool {
-    struct Search;
-    impl Visitor for Search {
-        type Break = ();
-
-        fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
-            match query.locks.is_empty() {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
-            }
-        }
-    }
-    visit(node, &mut Search).is_break()
 }

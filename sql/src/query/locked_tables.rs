@@ -17,6 +17,7 @@ use types::{Error, ErrorCode};
 
 use super::engine::QueryEngine;
 use super::lookup;
+use super::tables::stored_rows::CTID;
 use crate::failure::Result;
 use crate::locks::IfLocked;
 use crate::names::fold;
@@ -31,7 +32,7 @@ pub struct LockedTable {
     pub qualifier: Ident,
     /// The table.
     pub table: Arc<Table>,
-    /// The primary keys of the selected rows.
+    /// The values of [`LockedTable::key_columns`] in the selected rows.
     pub keys: Vec<Vec<Value>>,
     /// True for FOR SHARE.
     pub is_shared: bool,
@@ -40,12 +41,15 @@ pub struct LockedTable {
 }
 
 impl LockedTable {
-    /// Returns the columns of the primary key, as expressions of the query.
+    /// Returns the columns of the primary key, as expressions of the query. Without a primary key,
+    /// `ctid` identifies the rows.
     pub fn key_columns(&self) -> impl Iterator<Item = Expr> {
         let columns = self.table.primary_key.iter();
         let columns = columns.filter_map(move |id| self.table.column(*id));
-        columns.map(move |column| {
-            let name = Ident::with_quote('"', &column.name);
+        let row_id = (!self.table.has_primary_key()).then_some(CTID);
+        let names = columns.map(|column| column.name.as_str()).chain(row_id);
+        names.map(move |name| {
+            let name = Ident::with_quote('"', name);
             Expr::CompoundIdentifier(vec![self.qualifier.clone(), name])
         })
     }
@@ -101,8 +105,8 @@ impl QueryEngine {
                     "cannot be applied to a view"
                 } else if relation.is_nullable {
                     "cannot be applied to the nullable side of an outer join"
-                } else if !table.has_primary_key() {
-                    "needs a table with a primary key"
+                } else if !table.has_primary_key() && table.column_named(CTID).is_some() {
+                    "needs a primary key in a table with its own column ctid"
                 } else {
                     let known = tables.iter().position(|(known, _)| *known == name);
                     let table = relation.locked(table, clause);

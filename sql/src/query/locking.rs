@@ -144,7 +144,7 @@ fn found_rows(
     rows: &mut Rows,
     session: &Session<'_>,
 ) -> Result<Vec<FoundRow>> {
-    let added: usize = tables.iter().map(|t| t.table.primary_key.len()).sum();
+    let added: usize = tables.iter().map(|t| t.key_columns().count()).sum();
     let width = rows.columns.len().saturating_sub(added);
     rows.columns.truncate(width);
     let mut found = Vec::with_capacity(rows.rows.len());
@@ -153,7 +153,7 @@ fn found_rows(
         let (mut keys, mut locks) = (Vec::new(), Vec::new());
         for locked in tables {
             let table = &*locked.table;
-            let others = rest.split_off(table.primary_key.len().min(rest.len()));
+            let others = rest.split_off(locked.key_columns().count().min(rest.len()));
             let values = std::mem::replace(&mut rest, others);
             let key = found_key(table, owner(table, session), &values);
             let stored = read.get(&key)?;

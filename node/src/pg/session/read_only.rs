@@ -31,7 +31,7 @@ impl Session {
         };
         let message = match table {
             // PostgreSQL allows writes to temporary tables here, so name the missing feature.
-            Some(table) if self.is_temporary(state, &table).await => format!(
+            Some(table) if self.is_temporary(state, &table).await? => format!(
                 "not supported: {kind} on a temporary table in a READ ONLY transaction; use a READ \
                  WRITE transaction"
             ),
@@ -40,14 +40,18 @@ impl Session {
         Err(Error::new(ErrorCode::InvalidSql, message))
     }
 
-    /// Returns true if the name is that of a temporary table of this session. A failed lookup
-    /// counts as false, because the result only selects the text of an error.
-    async fn is_temporary(&self, state: &mut SessionState, table: &QualifiedName) -> bool {
+    /// Returns true if the name is that of a temporary table of this session.
+    async fn is_temporary(&self, state: &mut SessionState, table: &QualifiedName) -> Result<bool> {
         let may_be = matches!(table.namespace.as_deref(), None | Some(PG_TEMP));
+        if !may_be || state.tables.namespace().is_none() {
+            return Ok(false);
+        }
         let query = format!("SELECT 1 FROM {PG_TEMP}.{}", quoted(&table.name));
-        may_be
-            && state.tables.namespace().is_some()
-            && self.describe_in(state, &query, &[]).await.is_ok()
+        match self.describe_in(state, &query, &[]).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.code == ErrorCode::TableNotFound => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -55,7 +59,7 @@ impl Session {
 fn first_write(text: &str) -> Result<Option<Write>> {
     let is_allowed = |statement: &Statement| match statement {
         Statement::AdvisoryLocks(_) | Statement::SetConstraints(_) => true,
-        _ => statement.is_read() && !statement.locks_rows(),
+        _ => statement.is_read(),
     };
     let statements = sql::parse(text)?;
     let found = statements.iter().find(|statement| !is_allowed(statement));

@@ -600,6 +600,8 @@ fn reads_are_recognised() {
         ("INSERT INTO t VALUES (1)", false),
         ("SELECT currval('s'), 'nextval()'", true),
         ("SELECT nextval('s')", false),
+        ("SELECT a FROM t FOR UPDATE", false),
+        ("SELECT (SELECT a FROM t FOR SHARE)", false),
         ("SELECT a FROM t WHERE a < (SELECT setval('s', 1))", false),
         ("WITH a AS (SELECT 1) SELECT * FROM a", true),
         ("WITH a AS (SELECT 1) DELETE FROM t", false),

@@ -361,7 +361,7 @@ impl Database {
             ..self.session(who, temporary.as_ref())
         };
         let planned = block_on(async {
-            if statement.is_read() && session.locking.is_none() {
+            if statement.is_read() {
                 let answer = self.planner.read(read, statement, &session, params).await?;
                 return Ok(Plan::nothing(answer));
             }

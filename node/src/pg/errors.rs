@@ -2,7 +2,7 @@
 
 use pgwire::error::{ErrorInfo, PgWireError};
 use pgwire::messages::response::NoticeResponse;
-use service::sql::{LOCKS_LOST, TABLES_LOST};
+use service::sql::{DEADLOCK, LOCK_NOT_FREE, LOCK_TIMED_OUT, LOCKS_LOST, TABLES_LOST};
 use types::{Error, ErrorCode};
 
 use super::{states, violations};
@@ -162,9 +162,9 @@ fn of_conflict(message: &str) -> &'static str {
     let starts: &[(&str, &str)] = &[
         (LOCKS_LOST, "57P01"),
         (TABLES_LOST, "57P01"),
-        ("deadlock detected", "40P01"),
-        ("could not obtain lock", "55P03"),
-        ("canceling statement due to lock timeout", "55P03"),
+        (DEADLOCK, "40P01"),
+        (LOCK_NOT_FREE, "55P03"),
+        (LOCK_TIMED_OUT, "55P03"),
     ];
     by_start(message, starts).unwrap_or("40001")
 }

@@ -20,6 +20,13 @@ use types::{Error, ErrorCode, Result};
 use crate::call::Call;
 use crate::consensus::too_late;
 
+/// Start of the error for a client that would wait for its own locks, through other clients.
+pub const DEADLOCK: &str = "deadlock detected";
+/// Start of the error for a client that has waited for a lock for too long.
+pub const LOCK_TIMED_OUT: &str = "canceling statement due to lock timeout";
+/// Start of the error for a statement with NOWAIT that needs the lock of another client.
+pub const LOCK_NOT_FREE: &str = "could not obtain lock";
+
 /// Something that can be locked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LockKey {
@@ -197,7 +204,7 @@ impl Locks {
                 return Ok(());
             }
             if table.closes_cycle(client, wanted) {
-                let message = "deadlock detected: another client waits for this one";
+                let message = format!("{DEADLOCK}: another client waits for this one");
                 return Err(Error::new(ErrorCode::WriteConflict, message));
             }
             let Some(lock) = table.locks.get_mut(&wanted.key) else {
@@ -217,7 +224,7 @@ impl Locks {
         let changed = tokio::time::timeout_at(deadline.into(), released.changed()).await;
         match changed.is_ok() {
             true => Ok(()),
-            false => Err(too_late("canceling statement due to lock timeout")),
+            false => Err(too_late(LOCK_TIMED_OUT)),
         }
     }
 

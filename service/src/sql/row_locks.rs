@@ -17,7 +17,7 @@ use types::{Error, ErrorCode, Result};
 use super::SqlService;
 use super::batch::StatementBatch;
 use super::contention::Turn;
-use super::locks::{Client, LockKey, Locks, OwnedLocks, Wanted};
+use super::locks::{Client, LOCK_NOT_FREE, LockKey, Locks, OwnedLocks, Wanted};
 use super::write::{Planned, Unplanned};
 use crate::call::Call;
 use crate::consensus::{View, too_late};
@@ -128,7 +128,7 @@ impl SqlService {
             // then skips it.
             IfLocked::Skip => Ok(()),
             IfLocked::Fail => {
-                let message = "could not obtain lock on row: another transaction has locked it";
+                let message = format!("{LOCK_NOT_FREE} on row: another transaction has locked it");
                 Err(Error::new(ErrorCode::WriteConflict, message))
             }
         }

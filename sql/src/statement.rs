@@ -1,6 +1,7 @@
 //! Parsed statements. The names in them have not been looked up yet.
 
 mod advisory;
+mod comments;
 mod composite_types;
 mod do_block;
 mod domains;
@@ -24,6 +25,7 @@ use types::ids::{Offset, PartitionId};
 use types::schema::{PayloadMode, Role, RowOp};
 
 pub use self::advisory::*;
+pub use self::comments::*;
 pub use self::composite_types::*;
 pub use self::do_block::*;
 pub use self::domains::*;
@@ -161,7 +163,9 @@ pub enum Statement {
     DropGroup(DropGroup),
     /// ALTER … OWNER TO.
     ChangeOwner(ChangeOwner),
-    /// VACUUM, ANALYZE, COMMENT or CREATE EXTENSION.
+    /// COMMENT ON.
+    Comment(Box<SetComment>),
+    /// VACUUM, ANALYZE or CREATE EXTENSION.
     NoEffect(NoEffect),
     /// SET CONSTRAINTS.
     SetConstraints(SetConstraints),
@@ -260,6 +264,7 @@ impl Statement {
             Statement::ResetGroup(_) => "RESET CONSUMER GROUP",
             Statement::DropGroup(_) => "DROP CONSUMER GROUP",
             Statement::ChangeOwner(_) => "ALTER OWNER",
+            Statement::Comment(_) => "COMMENT",
             Statement::NoEffect(statement) => statement.kind,
             Statement::SetConstraints(_) => "SET CONSTRAINTS",
             Statement::Begin(_) => "BEGIN",

@@ -14,7 +14,7 @@ use types::ids::Version;
 use types::interval::Interval;
 use types::numeric::Numeric;
 use types::row;
-use types::schema::{AccessLevel, Column, PayloadMode, RowOp, Table, TableKind};
+use types::schema::{AccessLevel, Column, KeyComments, PayloadMode, RowOp, Table, TableKind};
 use types::value::{DataType, Value};
 
 fn column(id: u32, name: &str, data_type: DataType) -> Column {
@@ -33,6 +33,7 @@ fn column(id: u32, name: &str, data_type: DataType) -> Column {
         default: None,
         generated: None,
         missing: None,
+        comment: None,
     }
 }
 
@@ -60,6 +61,8 @@ fn table(schema_version: u32, columns: Vec<Column>, primary_key: Vec<u32>) -> Ta
         rewrite: None,
         view: None,
         on_commit: None,
+        comment: None,
+        key_comments: KeyComments::default(),
     }
 }
 

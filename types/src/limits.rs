@@ -283,6 +283,8 @@ pub const WINDOW_COPIED_ROWS_MAX: usize = 16;
 pub const ASSIGNED_SUBSCRIPTS_MAX: usize = 32;
 /// Longest query of a view. Beyond: 400 `INVALID_INPUT`.
 pub const VIEW_MAX_BYTES: usize = 64 * KIB;
+/// Longest text of COMMENT ON. Beyond: 400 `INVALID_INPUT`.
+pub const COMMENT_MAX_BYTES: usize = 8 * KIB;
 /// Deepest nesting of views that read other views. Beyond: 400 `SQL_EXECUTION_ERROR`.
 pub const VIEW_DEPTH_MAX: usize = 16;
 /// Maximum number of tables that one query with a view or a WITH clause can read. A table that is

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use self::foreign_keys::{CheckTime, ForeignKey, ReferenceAction};
-pub use self::indexes::{GIN, INDEXED_EXPRESSION, Index, Indexed, KeyOrder};
+pub use self::indexes::{GIN, INDEXED_EXPRESSION, Index, Indexed, KeyComments, KeyOrder};
 pub use self::routes::{PayloadMode, Route, RowOp};
 use crate::enum_type::EnumType;
 use crate::ids::{ColumnId, JobId, LogIndex, NamespaceId, TableId, TopicId, WallTimeUs};
@@ -35,6 +35,9 @@ pub struct Namespace {
     /// The session that has its temporary tables here. `None` for all other namespaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<TemporarySession>,
+    /// The text of COMMENT ON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 /// Determines who owns the rows of a table.
@@ -185,6 +188,9 @@ pub struct Column {
     /// The value of the column in rows that are older than the column, as an encoded field. None
     /// for NULL.
     pub missing: Option<Vec<u8>>,
+    /// The text of COMMENT ON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 /// The first version of apply whose builds know columns that are arrays of an enum type.
@@ -241,6 +247,9 @@ pub struct Check {
     /// The job that checks existing rows. New writes must already satisfy the constraint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checked_by: Option<JobId>,
+    /// The text of COMMENT ON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 impl Check {
@@ -330,6 +339,12 @@ pub struct Table {
     /// ON COMMIT of a temporary table. `None` if it keeps its rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_commit: Option<OnCommit>,
+    /// The text of COMMENT ON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+    /// The comments on the primary key.
+    #[serde(default, skip_serializing_if = "KeyComments::is_empty")]
+    pub key_comments: KeyComments,
 }
 
 /// The query of a view. It runs whenever a statement uses the view, with the permissions of the

@@ -41,6 +41,9 @@ pub struct Sequence {
     pub owner: Option<SequenceOwner>,
     /// Time of creation.
     pub created_at: WallTimeUs,
+    /// The text of COMMENT ON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 /// The column that owns a sequence.
@@ -116,6 +119,7 @@ mod tests {
             is_called: false,
             owner: None,
             created_at: 0,
+            comment: None,
         }
     }
 

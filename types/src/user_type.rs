@@ -91,6 +91,9 @@ pub struct TypeRecord {
     pub used_by: Vec<TableId>,
     /// Time of creation.
     pub created_at: WallTimeUs,
+    /// The text of COMMENT ON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 impl UserType {

@@ -350,7 +350,7 @@ fn corrupt(key: &[u8]) -> storage::Error {
 mod tests {
     use storage::memory::MemoryEngine;
     use storage::{Durability, Engine, Op};
-    use types::schema::{AccessLevel, Column, PayloadMode, RowOp, Table, TableKind};
+    use types::schema::{AccessLevel, Column, KeyComments, PayloadMode, RowOp, Table, TableKind};
 
     use super::*;
 
@@ -402,6 +402,7 @@ mod tests {
             default: None,
             generated: None,
             missing: None,
+            comment: None,
         };
         let table = Table {
             id: TABLE,
@@ -426,6 +427,8 @@ mod tests {
             rewrite: None,
             view: None,
             on_commit: None,
+            comment: None,
+            key_comments: KeyComments::default(),
         };
         let json = serde_json::to_vec(&table).expect("JSON");
         put(&engine, keys::table(TABLE), &json);

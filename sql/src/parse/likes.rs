@@ -7,12 +7,13 @@ use types::Result;
 use super::tokens::Tokens;
 use crate::statement::{LikeClause, LikePart};
 
-/// The words after INCLUDING and EXCLUDING. Tables have no comments, compression, statistics or
-/// storage options, so these words have no effect.
+/// The words after INCLUDING and EXCLUDING. Tables have no compression, statistics or storage
+/// options, so these words have no effect.
 const PARTS: [(&str, &[LikePart]); 10] = [
     (
         "ALL",
         &[
+            LikePart::Comments,
             LikePart::Constraints,
             LikePart::Defaults,
             LikePart::Generated,
@@ -20,7 +21,7 @@ const PARTS: [(&str, &[LikePart]); 10] = [
             LikePart::Indexes,
         ],
     ),
-    ("COMMENTS", &[]),
+    ("COMMENTS", &[LikePart::Comments]),
     ("COMPRESSION", &[]),
     ("CONSTRAINTS", &[LikePart::Constraints]),
     ("DEFAULTS", &[LikePart::Defaults]),

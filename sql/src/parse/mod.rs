@@ -11,6 +11,7 @@ mod cache;
 mod clauses;
 mod column_sequences;
 mod column_types;
+mod comments;
 mod composite_types;
 mod constraints;
 mod copy;
@@ -202,7 +203,7 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
         "ANALYZE" | "ANALYSE" => no_effect::maintenance(tokens, "ANALYZE"),
         "REINDEX" => no_effect::rebuild(tokens, "REINDEX"),
         "CLUSTER" => no_effect::rebuild(tokens, "CLUSTER"),
-        "COMMENT" => no_effect::comment(tokens),
+        "COMMENT" => comments::comment(tokens),
         _ => {
             tokens.step_back();
             let refusal = no_effect::refusal(&word);

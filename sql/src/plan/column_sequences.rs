@@ -75,6 +75,7 @@ pub(super) fn new_sequence(
         is_called: false,
         owner: None,
         created_at: context.session.now,
+        comment: None,
     };
     set_options(&mut sequence, options, true)?;
     Ok(sequence)
@@ -192,7 +193,7 @@ pub(super) fn changed(
 /// Returns a new record of a sequence, which continues after the last number that was taken.
 /// Positions count from 1 again. The plan expects that no statement takes another number in the
 /// meantime.
-fn continued(
+pub(super) fn continued(
     context: &Context<'_>,
     draft: &mut Draft,
     found: &Found<Sequence>,

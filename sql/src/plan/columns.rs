@@ -67,6 +67,7 @@ pub(super) fn new_column(
         default: None,
         generated: generated_text(context, definition, namespace)?,
         missing: None,
+        comment: None,
     };
     set_type(context, &mut column, definition.type_name.as_ref())?;
     set_default(context, &mut column, definition.default.clone())?;

@@ -41,6 +41,7 @@ pub(super) fn add_check(
         condition,
         not_valid: constraint.not_valid,
         checked_by: None,
+        comment: None,
     });
     Ok(())
 }

@@ -122,6 +122,7 @@ fn add_check(domain: &mut Domain, constraint: &CheckConstraint) -> types::Result
         // Existing values are always checked.
         not_valid: false,
         checked_by: None,
+        comment: None,
     });
     Ok(())
 }

@@ -148,6 +148,7 @@ pub(super) fn add_foreign_key(
         deferrable: constraint.deferrable,
         not_valid: constraint.not_valid,
         checked_by: None,
+        comment: None,
     });
     Ok(table.indexes.last().filter(|_| is_new).cloned())
 }

@@ -14,12 +14,12 @@ use super::draft::Draft;
 use crate::failure::Result;
 use crate::names::QualifiedName;
 use crate::parse;
-use crate::query::is_internal_index;
+use crate::query::{index_keys, is_internal_index};
 use crate::recreate::{self, FullName, TypeNames};
 use crate::sequences::split_name;
 use crate::statement::{
     CheckConstraint, ColumnDefinition, ColumnSequence, CreateIndex, CreateTable, IndexKey,
-    IndexedValue, LikePart, SequenceKind, SequenceOptions, UniqueConstraint,
+    IndexedValue, LikeClause, LikePart, SequenceKind, SequenceOptions, UniqueConstraint,
 };
 
 /// Replaces the LIKE clauses of a statement by the columns and constraints that they copy. Returns
@@ -79,6 +79,64 @@ pub(super) fn expand(
     }
     create.columns.extend(own);
     Ok(indexes)
+}
+
+/// Copies the comments that the LIKE clauses include to the new table, which already has the copied
+/// columns, constraints and indexes.
+pub(super) fn copy_comments(
+    context: &Context<'_>,
+    likes: &[LikeClause],
+    table: &mut Table,
+) -> Result<()> {
+    for like in likes {
+        if !like.parts.contains(&LikePart::Comments) {
+            continue;
+        }
+        let source = context.relation(&like.source)?.record;
+        for copy in &mut table.columns {
+            if let Some(column) = source.column_named(&copy.name) {
+                copy.comment.clone_from(&column.comment);
+            }
+        }
+        if like.parts.contains(&LikePart::Constraints) {
+            for copy in &mut table.checks {
+                if let Some(check) = source.checks.iter().find(|check| check.name == copy.name) {
+                    copy.comment.clone_from(&check.comment);
+                }
+            }
+        }
+        if like.parts.contains(&LikePart::Indexes) {
+            copy_index_comments(&source, table);
+        }
+    }
+    Ok(())
+}
+
+/// Copies the comments on indexes. The copies have new names, so they are found by their keys.
+fn copy_index_comments(source: &Table, table: &mut Table) {
+    if source.has_primary_key() {
+        let comment = &source.key_comments.index;
+        table.key_comments.index.clone_from(comment);
+    }
+    let described = |table: &Table| -> Vec<_> {
+        let indexes = table.indexes.iter().enumerate();
+        let describe = |(at, index): (usize, &Index)| {
+            let kind = (index.unique, index.standalone, index.condition.is_some());
+            (index_keys(table, Some(at)), kind)
+        };
+        indexes.map(describe).collect()
+    };
+    let mut copies: Vec<_> = described(table).into_iter().enumerate().collect();
+    for (index, wanted) in source.indexes.iter().zip(described(source)) {
+        if is_internal_index(source, index) {
+            continue;
+        }
+        if let Some(found) = copies.iter().position(|(_, copy)| *copy == wanted) {
+            let (at, _) = copies.remove(found);
+            let comment = &index.comments.index;
+            table.indexes[at].comments.index.clone_from(comment);
+        }
+    }
 }
 
 /// Returns the definition of a copied column.

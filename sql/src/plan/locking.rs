@@ -156,9 +156,7 @@ struct Subqueries {
 impl Subqueries {
     fn visit(&mut self, statement: &mut Statement) -> types::Result<()> {
         let visited = match statement {
-            Statement::SelectNext(query) => {
-                visit_mut(&mut **query, self)
-            }
+            Statement::SelectNext(query) => visit_mut(&mut **query, self),
             Statement::Insert(insert) => match &mut insert.source {
                 InsertSource::Query(query) => visit_mut(&mut **query, self),
                 InsertSource::Values(rows) => self.visit_values(rows.iter_mut().flatten()),

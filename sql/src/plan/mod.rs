@@ -15,6 +15,7 @@ mod assignments;
 mod changes;
 mod column_sequences;
 mod columns;
+mod comments;
 mod composite_types;
 mod constraints;
 mod context;
@@ -210,6 +211,7 @@ impl Planner {
             Statement::CreateDomain(create) => domains::create(context, create),
             Statement::AlterDomain(alter) => domains::alter(context, alter),
             Statement::DropDomain(drop) => type_cascade::drop_domain(context, drop),
+            Statement::Comment(comment) => comments::plan(context, comment),
             Statement::CreateUser(create) => users::create(context, create),
             Statement::AlterUser(alter) => users::alter(context, alter),
             Statement::DropUsers(drop) => users::drop(context, drop).await,

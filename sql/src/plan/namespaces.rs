@@ -90,6 +90,7 @@ fn create_empty(context: &Context<'_>, create: &CreateNamespace) -> Result<Plan>
         name: create.name.clone(),
         created_at: context.session.now,
         session: None,
+        comment: None,
     };
     draft.put_new(keys::namespace(&create.name), json(&namespace));
     audit(context, &mut draft, "CREATE NAMESPACE", &create.name);

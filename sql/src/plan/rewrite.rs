@@ -17,7 +17,7 @@ use types::limits::{
     DEADLINE_MAX_MS, JOB_CHECK_ROWS, JOB_REWRITE_BYTES, JOB_REWRITE_ROWS, JOB_STATEMENT_MAX_BYTES,
     JOB_STEP_BYTES,
 };
-use types::schema::{Column, Role, RowOp, Table, TableKind, TableRewrite};
+use types::schema::{Column, KeyComments, Role, RowOp, Table, TableKind, TableRewrite};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, row};
 
@@ -343,6 +343,7 @@ pub(super) fn definition_after(table: &Table, rewrite: &Rewrite) -> Table {
         }
         after.primary_key.clone_from(&key.columns);
         after.key_name.clone_from(&key.name);
+        after.key_comments = KeyComments::default();
         after.schema_version += 1;
     }
     after

@@ -9,7 +9,6 @@ use types::schema::{INDEXED_EXPRESSION, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
-use super::constraints::has_constraint;
 use super::context::{Context, failed, no_column, no_namespace, not_found};
 use super::{column_sequences, indexes, owner};
 use crate::answer::{Answer, ResultColumn, Rows};
@@ -60,15 +59,6 @@ fn check_exists(context: &Context<'_>, object: &NamedObject) -> Result<()> {
             let mut columns = columns.iter();
             let missing = columns.find(|column| table.column_named(column).is_none());
             missing.map(|column| no_column(&table, column))
-        }
-        NamedObject::Constraint { name, table } => {
-            let table = visible(context, table)?;
-            (!has_constraint(&table, name)).then(|| {
-                let table = &table.name;
-                failed(format!(
-                    "constraint \"{name}\" for table \"{table}\" does not exist"
-                ))
-            })
         }
         NamedObject::Index(name) => {
             let table = indexes::table_of(context, name)?;

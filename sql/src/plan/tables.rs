@@ -3,7 +3,7 @@
 use storage::keys::catalog as keys;
 use types::ids::{ColumnId, TableId};
 use types::limits::{COLUMNS_MAX, INDEXES_MAX};
-use types::schema::{AccessLevel, Column, Index, Namespace, Table, TableKind};
+use types::schema::{AccessLevel, Column, Index, KeyComments, Namespace, Table, TableKind};
 use types::{Error, ErrorCode};
 
 use super::columns::{new_column, require_defaults};
@@ -46,6 +46,7 @@ pub(super) fn create_in(
     if let Some(plan) = wait_for_parents(context, name, create.foreign_keys.iter())? {
         return Ok(plan);
     }
+    let like_clauses = &create.likes;
     let (mut draft, mut create) = (Draft::default(), create.clone());
     let copied = likes::expand(context, &mut draft, &mut create)?;
     let id = temporary::table_id(context, &mut draft, namespace.record.id)?;
@@ -63,6 +64,7 @@ pub(super) fn create_in(
     for index in &copied {
         indexes::add_unnamed(context, &mut draft, &mut table, index)?;
     }
+    likes::copy_comments(context, like_clauses, &mut table)?;
     draft.require_support(&table);
     require_defaults(context, &mut draft, &table)?;
     type_users::register(context, &mut draft, &table)?;
@@ -160,6 +162,8 @@ pub(super) fn new_table(
         rewrite: None,
         view: None,
         on_commit: None,
+        comment: None,
+        key_comments: KeyComments::default(),
     }
 }
 

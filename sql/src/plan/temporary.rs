@@ -248,6 +248,7 @@ impl Planner {
             session: Some(TemporarySession {
                 user: user.to_owned(),
             }),
+            comment: None,
         };
         let mut draft = Draft::default();
         draft.require_version(ENUM_VERSION);

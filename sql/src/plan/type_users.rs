@@ -167,6 +167,7 @@ pub(super) fn put_new(
         definition,
         used_by: Vec::new(),
         created_at: context.session.now,
+        comment: None,
     };
     draft.put_new(key, json(&record));
     touch(draft, namespace);

@@ -182,6 +182,7 @@ fn columns(
             default: None,
             generated: None,
             missing: None,
+            comment: None,
         });
     }
     Ok(columns)
@@ -194,7 +195,7 @@ fn columns(
 fn replace(
     draft: &mut Draft,
     found: Found<Table>,
-    columns: Vec<Column>,
+    mut columns: Vec<Column>,
     view: View,
     (kind, access): (TableKind, AccessLevel),
 ) -> types::Result<Table> {
@@ -202,7 +203,8 @@ fn replace(
     if columns.len() < before.len() {
         return Err(failed("cannot drop columns from view"));
     }
-    for (old, new) in before.iter().zip(&columns) {
+    for (old, new) in before.iter().zip(&mut columns) {
+        new.comment.clone_from(&old.comment);
         if old.name != new.name {
             return Err(failed(format!(
                 "cannot change name of view column \"{}\" to \"{}\"",

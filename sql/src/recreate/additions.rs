@@ -1,11 +1,11 @@
-//! Creates the statements for views, the sources of topics, and grants.
+//! Creates the statements for views, the sources of topics, comments and grants.
 
 use std::collections::BTreeMap;
 
 use types::grant::{Grant, GrantObject, Grantee};
 use types::schema::{CheckOption, Table, View, ViewSource};
 
-use super::names::{FullName, identifier, identifiers};
+use super::names::{FullName, identifier, identifiers, literal};
 use super::objects::{NewNamespace, NewTable, NewTopic, Objects};
 use super::texts::{self, Relation};
 use crate::failure::Result;
@@ -36,6 +36,12 @@ impl Objects<'_> {
                     statement: format!("CREATE VIEW {} ({columns}) AS {query}", view.name),
                 });
             }
+        }
+        for NewTable { original, name } in &self.tables {
+            additions.extend(comments(original, name));
+        }
+        for view in &self.views {
+            additions.extend(comments(&view.original, &view.name));
         }
         additions.extend(self.grants()?);
         Ok(additions)
@@ -182,4 +188,22 @@ impl Objects<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the comments on a table or view and on its columns. `name` is its new name.
+fn comments(original: &Table, name: &FullName) -> Vec<Addition> {
+    let addition = |what: String, object: String, text: &str| Addition {
+        what: format!("comment on {what}"),
+        statement: format!("COMMENT ON {object} IS {}", literal(text)),
+    };
+    let kind = original.view.as_ref().map_or("TABLE", |_| "VIEW");
+    let before = original.qualified_name();
+    let own = original.comment.as_deref();
+    let own = own.map(|text| addition(before.clone(), format!("{kind} {name}"), text));
+    let of_columns = original.columns.iter().filter_map(|column| {
+        let text = column.comment.as_deref()?;
+        let object = format!("COLUMN {name}.{}", identifier(&column.name));
+        Some(addition(format!("{before}.{}", column.name), object, text))
+    });
+    own.into_iter().chain(of_columns).collect()
 }

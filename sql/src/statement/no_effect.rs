@@ -20,13 +20,6 @@ pub struct NoEffect {
 pub enum NamedObject {
     /// A table or view, and some of its columns.
     Relation(QualifiedName, Vec<String>),
-    /// A constraint of a table.
-    Constraint {
-        /// Its name.
-        name: String,
-        /// The table.
-        table: QualifiedName,
-    },
     /// An index.
     Index(QualifiedName),
     /// An expression in an index, with its position among the indexed values, from 1.

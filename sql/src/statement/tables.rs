@@ -91,6 +91,8 @@ pub struct LikeClause {
 /// A part of a table that LIKE copies only on request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LikePart {
+    /// COMMENTS: the comments on the copied columns, CHECK constraints and indexes.
+    Comments,
     /// CONSTRAINTS: the CHECK constraints.
     Constraints,
     /// DEFAULTS: the defaults of columns.

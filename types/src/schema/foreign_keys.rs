@@ -80,6 +80,9 @@ pub struct ForeignKey {
     /// The job that checks existing rows. New writes must already satisfy the constraint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checked_by: Option<JobId>,
+    /// The text of COMMENT ON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 impl ForeignKey {

@@ -91,6 +91,28 @@ pub struct Index {
     /// no lookup can use it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub built_by: Option<JobId>,
+    /// The comments on the index and on its constraint.
+    #[serde(default, skip_serializing_if = "KeyComments::is_empty")]
+    pub comments: KeyComments,
+}
+
+/// The comments on an index or a primary key. As in PostgreSQL, a constraint and its index each
+/// have their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyComments {
+    /// The text of COMMENT ON INDEX.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<String>,
+    /// The text of COMMENT ON CONSTRAINT.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub constraint: Option<String>,
+}
+
+impl KeyComments {
+    /// Returns true if there is no comment.
+    pub fn is_empty(&self) -> bool {
+        self.index.is_none() && self.constraint.is_none()
+    }
 }
 
 /// An indexed value.
@@ -122,6 +144,7 @@ impl Index {
             has_exact_extract: false,
             has_written_json: false,
             built_by: None,
+            comments: KeyComments::default(),
         }
     }
 

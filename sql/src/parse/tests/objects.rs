@@ -144,10 +144,6 @@ fn statements_without_effect_name_their_objects() {
         let columns = columns.iter().map(|column| (*column).to_owned());
         NamedObject::Relation(name(table), columns.collect())
     };
-    let constraint = NamedObject::Constraint {
-        name: "c".to_owned(),
-        table: name("t"),
-    };
     for (text, kind, objects) in [
         ("VACUUM", "VACUUM", vec![]),
         (
@@ -161,26 +157,6 @@ fn statements_without_effect_name_their_objects() {
             vec![relation("t", &[])],
         ),
         ("ANALYZE VERBOSE t", "ANALYZE", vec![relation("t", &[])]),
-        (
-            "COMMENT ON COLUMN n.t.a IS 'x'",
-            "COMMENT",
-            vec![relation("n.t", &["a"])],
-        ),
-        (
-            "COMMENT ON COLUMN t.a IS NULL",
-            "COMMENT",
-            vec![relation("t", &["a"])],
-        ),
-        (
-            "COMMENT ON CONSTRAINT c ON t IS 'x'",
-            "COMMENT",
-            vec![constraint],
-        ),
-        (
-            "COMMENT ON SCHEMA s IS 'x'",
-            "COMMENT",
-            vec![NamedObject::Other(OwnedKind::Namespace, name("s"))],
-        ),
         ("COMMENT ON DATABASE d IS 'x'", "COMMENT", vec![]),
         (
             "CREATE EXTENSION IF NOT EXISTS \"uuid-ossp\" WITH SCHEMA public",

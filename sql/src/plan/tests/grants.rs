@@ -38,15 +38,27 @@ fn refuses(database: &Database, who: &str, statement: &str) {
 #[test]
 fn statements_without_an_effect_do_not_reveal_columns() {
     let database = database();
-    for statement in [
-        "COMMENT ON COLUMN t.v IS 'text'",
-        "COMMENT ON COLUMN t.other IS 'text'",
-        "COMMENT ON CONSTRAINT t_pkey ON t IS 'key'",
-        "ANALYZE t (v)",
-    ] {
+    for statement in ["ANALYZE t (v)", "ANALYZE t (other)"] {
         refuses(&database, "alice", statement);
     }
-    database.ok("agent", "COMMENT ON COLUMN t.v IS 'text'");
+    database.ok("agent", "ANALYZE t (v)");
+}
+
+#[test]
+fn only_administrators_write_comments() {
+    let database = database();
+    for object in [
+        "TABLE t",
+        "COLUMN t.v",
+        "COLUMN t.other",
+        "CONSTRAINT t_pkey ON t",
+        "INDEX t_pkey",
+        "SEQUENCE s",
+        "TYPE mood",
+        "SCHEMA demo",
+    ] {
+        refuses(&database, "agent", &format!("COMMENT ON {object} IS 'x'"));
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod alter;
 mod catalog;
 mod changes;
+mod comments;
 mod conflicts;
 mod constraints;
 mod describe;

@@ -36,6 +36,8 @@ const SCHEMA: &str = "
     );
     CREATE STREAM TABLE seen (part INT PRIMARY KEY, seen_at TIMESTAMP DEFAULT NOW())
         WITH (TTL_SECONDS = 60);
+    COMMENT ON TABLE parts IS 'what''s sold';
+    COMMENT ON COLUMN parts.price IS 'in euros';
     ALTER TABLE seen RENAME TO views_of_parts";
 
 fn database() -> Database {
@@ -99,6 +101,12 @@ fn a_namespace_is_created_again_with_all_its_properties() {
     // A UNIQUE constraint is created as a constraint, and not only as an index.
     let unique = "SELECT count(*) FROM pg_constraint WHERE conname = 'parts_code_key'";
     assert_eq!(database.texts("root", unique), ["2"]);
+    let comments = "SELECT description FROM pg_description
+        WHERE objoid = '\"Copy\".parts'::regclass ORDER BY objsubid";
+    assert_eq!(
+        database.texts("root", comments),
+        ["what's sold", "in euros"]
+    );
 }
 
 /// Objects that depend on the tables of [`SCHEMA`].

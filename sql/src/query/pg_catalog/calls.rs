@@ -9,7 +9,7 @@ use super::fixed_names::{PG_CATALOG, ROOT};
 use super::objects::{PgCatalog, Relation, RelationKind, identifiers, qualified};
 use super::signatures::{Call, CatalogFunction, Returns};
 use super::sizes::{self, Part};
-use super::{oids, pg_types, shown, user_types};
+use super::{definitions, descriptions, oids, pg_types, shown, user_types};
 use crate::query::failure::storage_error;
 use crate::query::postgres::{external, quote_ident};
 use crate::query::values::{cast, enums};
@@ -82,8 +82,13 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
             format!("unknown (OID={oid})")
         })))
     }),
-    // These functions return NULL, because there are no functions, triggers, rules, comments,
-    // partitions and tablespaces that they could describe.
+    text("obj_description", 2, object_comment),
+    text("col_description", 2, |catalog, args| {
+        let column = args.get(1).and_then(number);
+        comment(catalog, &args[0], &[oids::PG_CLASS], column)
+    }),
+    // These functions return NULL, because there are no functions, triggers, rules, partitions,
+    // tablespaces and comments on roles or databases that they could describe.
     text("pg_get_functiondef", 1, none),
     text("pg_get_function_arguments", 1, none),
     text("pg_get_function_identity_arguments", 1, none),
@@ -92,9 +97,7 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
     text("pg_get_ruledef", 2, none),
     text("pg_get_partkeydef", 1, none),
     text("pg_get_statisticsobjdef_columns", 1, none),
-    text("obj_description", 2, none),
     text("shobj_description", 2, none),
-    text("col_description", 2, none),
     text("pg_tablespace_location", 1, |_, _| {
         Ok(Value::Text(String::new()))
     }),
@@ -516,6 +519,40 @@ fn serial_sequence(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
     Ok(sequence.map_or(Value::Null, |sequence| {
         Value::Text(qualified(&sequence.schema, &sequence.name))
     }))
+}
+
+// ---- Comments ---------------------------------------------------------------------------------
+
+/// Returns the comment on an object. The second argument names the catalog table that lists it.
+fn object_comment(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
+    let classes = match args.get(1) {
+        Some(Value::Text(name)) => {
+            let class = definitions::find(PG_CATALOG, name);
+            class.map(|class| class.oid).into_iter().collect()
+        }
+        Some(_) => Vec::new(),
+        // A table and a namespace can have the same object id. Clients then mean the table.
+        None => match relation(catalog, &args[0])? {
+            Some(_) => vec![oids::PG_CLASS],
+            None => vec![oids::PG_NAMESPACE, oids::PG_TYPE, oids::PG_CONSTRAINT],
+        },
+    };
+    comment(catalog, &args[0], &classes, Some(0))
+}
+
+/// Returns the comment on an object that one of the catalog tables in `classes` lists. `column` is
+/// the number of its column, or 0 for the object itself.
+fn comment(
+    catalog: &PgCatalog,
+    object: &Value,
+    classes: &[u32],
+    column: Option<i64>,
+) -> Result<Value> {
+    let all = descriptions::of(catalog.objects().map_err(storage_error)?);
+    let oid = number(object).and_then(|oid| u32::try_from(oid).ok());
+    let mut classes = classes.iter();
+    let text = classes.find_map(|class| all.get(&(oid?, *class, column?)));
+    Ok(text.cloned().map_or(Value::Null, Value::Text))
 }
 
 // ---- Permissions ------------------------------------------------------------------------------

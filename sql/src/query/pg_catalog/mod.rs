@@ -5,8 +5,8 @@
 //! - [`objects`] finds the relations that a session may use, and [`oids`] calculates their object
 //!   ids.
 //! - [`tables`] and [`information_schema`] list the rows. [`attributes`] describes columns,
-//!   [`user_types`] user-defined types, and [`shown`] indexes and constraints. [`rows`]
-//!   converts the rows to Arrow.
+//!   [`user_types`] user-defined types, and [`shown`] indexes and constraints.
+//!   [`descriptions`] collects the comments. [`rows`] converts the rows to Arrow.
 //! - [`calls`] contains the functions, [`signatures`] the type that describes a function, and
 //!   [`functions`] adapts them to DataFusion. [`sizes`] estimates the sizes of tables.
 //! - [`shown_names`] converts object ids in results to names, as for `oid::regclass`.
@@ -15,6 +15,7 @@
 mod attributes;
 mod calls;
 pub mod definitions;
+mod descriptions;
 mod fixed_names;
 mod functions;
 mod information_schema;

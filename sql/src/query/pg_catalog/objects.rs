@@ -45,8 +45,12 @@ pub struct Objects {
     pub schemas: BTreeMap<String, u32>,
     /// The tables, views, indexes and sequences that the session may use.
     pub relations: Vec<Relation>,
+    /// The namespaces that users have created.
+    pub namespaces: Vec<Arc<Namespace>>,
+    /// The comments, which are collected when they are needed for the first time.
+    pub descriptions: OnceLock<Descriptions>,
     /// The user-defined types.
-    types: Vec<Arc<TypeRecord>>,
+    pub types: Vec<Arc<TypeRecord>>,
     /// The users that the session may see, with their object ids.
     pub users: Vec<(u32, Arc<User>)>,
     /// The positions in `relations`, by object id.
@@ -56,6 +60,10 @@ pub struct Objects {
     /// All tables, because a foreign key may reference one that the session cannot use.
     tables: BTreeMap<TableId, Arc<Table>>,
 }
+
+/// Comments by the key of `pg_description`: the object id, the object id of the catalog table that
+/// lists the object, and the number of a column or 0.
+pub type Descriptions = BTreeMap<(u32, u32, i64), String>;
 
 /// A table, view, index or sequence.
 pub struct Relation {
@@ -268,8 +276,9 @@ impl Objects {
             (INFORMATION_SCHEMA.to_owned(), oids::INFORMATION_SCHEMA),
             (SYSTEM_NAMESPACE.to_owned(), oids::SYSTEM),
         ]);
-        for namespace in catalog.all_namespaces(read)? {
-            let namespace = namespace.record;
+        let namespaces = catalog.all_namespaces(read)?.into_iter();
+        let namespaces: Vec<_> = namespaces.map(|found| found.record).collect();
+        for namespace in &namespaces {
             let oid = match namespace.name.as_str() {
                 "public" => oids::PUBLIC,
                 _ => oids::of_id(namespace.id),
@@ -321,6 +330,8 @@ impl Objects {
             by_name,
             by_oid: by_oid.map(|(at, relation)| (relation.oid, at)).collect(),
             schemas,
+            namespaces,
+            descriptions: OnceLock::new(),
             relations,
             types: types.map(|found| found.record).collect(),
             users,

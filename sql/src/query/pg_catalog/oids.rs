@@ -38,6 +38,12 @@ pub const SYSTEM: u32 = 15_000;
 /// The table `pg_class`. In columns such as `pg_depend.classid`, it says that an object id belongs
 /// to a table, an index or a sequence.
 pub const PG_CLASS: u32 = 1259;
+/// The table `pg_constraint`.
+pub const PG_CONSTRAINT: u32 = 2606;
+/// The table `pg_namespace`.
+pub const PG_NAMESPACE: u32 = 2615;
+/// The table `pg_type`.
+pub const PG_TYPE: u32 = 1247;
 /// The access method of tables.
 pub const HEAP: u32 = 2;
 /// The access method of indexes.

@@ -7,7 +7,7 @@ use super::fixed_names::ROOT;
 use super::objects::{Objects, PgCatalog, Relation, RelationKind, numbers, qualified};
 use super::rows::{Cell, Rows};
 use super::shown::{self, ConstraintKind};
-use super::{attributes, oids, pg_types, user_types};
+use super::{attributes, descriptions, oids, pg_types, user_types};
 use crate::query::values::enums;
 use crate::settings;
 use crate::temporary::is_temporary;
@@ -26,6 +26,7 @@ const FILLED: &[(&str, Fill)] = &[
     ("pg_constraint", constraints),
     ("pg_database", databases),
     ("pg_depend", dependencies),
+    ("pg_description", comments),
     ("pg_enum", user_types::labels),
     ("pg_index", indexes),
     ("pg_indexes", index_definitions),
@@ -412,6 +413,18 @@ fn dependencies(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::R
             ("refobjid", Cell::from(oids::of_id(table.id))),
             ("refobjsubid", Cell::from(number)),
             ("deptype", Cell::from(if is_identity { "i" } else { "a" })),
+        ]);
+    }
+    Ok(())
+}
+
+fn comments(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
+    for ((oid, class, column), text) in descriptions::of(objects) {
+        rows.add([
+            ("objoid", Cell::from(*oid)),
+            ("classoid", Cell::from(*class)),
+            ("objsubid", Cell::from(*column)),
+            ("description", Cell::from(text.as_str())),
         ]);
     }
     Ok(())

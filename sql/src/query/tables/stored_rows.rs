@@ -53,6 +53,7 @@ fn with_keys(table: &Table, name: &str, id: ColumnId) -> Table {
         default: None,
         generated: None,
         missing: None,
+        comment: None,
     });
     table
 }

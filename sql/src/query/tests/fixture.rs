@@ -13,8 +13,8 @@ use storage::{Durability, Engine, Op, Read, Snapshot};
 use types::ids::{Version, WallTimeUs};
 use types::row;
 use types::schema::{
-    AccessLevel, Column, DefaultExpr, Namespace, PayloadMode, Role, Route, RowOp, ScramVerifier,
-    Table, TableKind, Topic, User,
+    AccessLevel, Column, DefaultExpr, KeyComments, Namespace, PayloadMode, Role, Route, RowOp,
+    ScramVerifier, Table, TableKind, Topic, User,
 };
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
@@ -102,6 +102,7 @@ pub fn column(id: u32, name: &str, data_type: DataType) -> Column {
         default: None,
         generated: None,
         missing: None,
+        comment: None,
     }
 }
 
@@ -129,6 +130,7 @@ impl Database {
                 name: name.to_owned(),
                 created_at: NOW,
                 session: None,
+                comment: None,
             };
             let json = serde_json::to_vec(&namespace).expect("JSON");
             database.put(keys::namespace(name), json);
@@ -191,6 +193,8 @@ impl Database {
             rewrite: None,
             view: None,
             on_commit: None,
+            comment: None,
+            key_comments: KeyComments::default(),
         };
         self.define(&table);
         table

@@ -23,6 +23,7 @@ fn database() -> Database {
         name: "app".to_owned(),
         created_at: NOW,
         session: None,
+        comment: None,
     };
     let json = serde_json::to_vec(&namespace).expect("JSON");
     database.put(keys::namespace("app"), json);
@@ -55,6 +56,7 @@ fn database() -> Database {
         condition: "score > 0".to_owned(),
         not_valid: false,
         checked_by: None,
+        comment: None,
     }];
     users.referenced_by = vec![11];
     let mut posts = in_app(table(
@@ -83,6 +85,7 @@ fn database() -> Database {
         deferrable: None,
         not_valid: false,
         checked_by: None,
+        comment: None,
     }];
     let mut view = in_app(table(12, "v", vec![column(1, "id", DataType::BigInt)]));
     view.primary_key = Vec::new();
@@ -143,6 +146,7 @@ fn sequence(name: &str, owner: Option<SequenceOwner>) -> Sequence {
         is_called: false,
         owner,
         created_at: NOW,
+        comment: None,
     }
 }
 

@@ -62,6 +62,7 @@ pub fn column_of(data_type: DataType) -> Column {
         default: None,
         generated: None,
         missing: None,
+        comment: None,
     }
 }
 

@@ -6,11 +6,13 @@
 //! each sequence to the last position that the plan has taken. `docs/adr/0014-sequences.md`
 //! explains why no number repeats.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use storage::Snapshot;
+use storage::keys::catalog as keys;
 use types::ids::Version;
 use types::limits::SESSION_SEQUENCES_MAX;
 use types::sequence::{Sequence, TakenNumber};
@@ -127,7 +129,7 @@ impl Known {
             self.numbers.remove(0);
         }
         self.numbers.push(TakenNumber {
-            sequence: Bytes::copy_from_slice(&found.key),
+            sequence: Bytes::copy_from_slice(&first_key(found)),
             created_at: found.record.created_at,
             number,
             is_latest: is_latest || was_latest,
@@ -137,7 +139,15 @@ impl Known {
 
 /// Returns true if the number was taken from this sequence.
 fn is_of(known: &TakenNumber, found: &Found<Sequence>) -> bool {
-    known.created_at == found.record.created_at && known.sequence == found.key
+    known.created_at == found.record.created_at && *known.sequence == *first_key(found)
+}
+
+/// Returns the key that the record of a sequence had when it was created.
+fn first_key(found: &Found<Sequence>) -> Cow<'_, [u8]> {
+    match &found.record.first_name {
+        Some((namespace, name)) => Cow::Owned(keys::sequence(*namespace, name)),
+        None => Cow::Borrowed(&found.key),
+    }
 }
 
 /// Positions that an interrupted attempt to run the statement has taken, and that its next attempt
@@ -392,12 +402,10 @@ impl Running {
         if found.is_some_and(|found| is_of(number, &found)) {
             return Ok(true);
         }
-        // A renamed sequence has another key, so look for its time of creation.
+        // A renamed sequence has another key.
         let all = catalog.all_sequences(read)?;
         work::step(all.len())?;
-        Ok(all
-            .iter()
-            .any(|found| found.record.created_at == number.created_at))
+        Ok(all.iter().any(|found| is_of(number, found)))
     }
 
     fn look_up(&self, text: &str, path: &[String]) -> Result<Found<Sequence>, Failure> {

@@ -41,6 +41,10 @@ pub struct Sequence {
     pub owner: Option<SequenceOwner>,
     /// Time of creation.
     pub created_at: WallTimeUs,
+    /// The namespace and the name with which the sequence was created, if it was renamed or moved
+    /// since. Together with `created_at`, they identify it for `currval` and `lastval`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_name: Option<(NamespaceId, String)>,
     /// The text of COMMENT ON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
@@ -59,7 +63,7 @@ pub struct SequenceOwner {
 /// The session sends it with its calls to other nodes.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct TakenNumber {
-    /// Key of the sequence's record.
+    /// Key of the sequence's record when the sequence was created.
     #[prost(bytes = "bytes", tag = "1")]
     pub sequence: Bytes,
     /// Time at which the sequence was created. A later sequence of the same name has another one.
@@ -119,6 +123,7 @@ mod tests {
             is_called: false,
             owner: None,
             created_at: 0,
+            first_name: None,
             comment: None,
         }
     }

@@ -75,6 +75,7 @@ pub(super) fn new_sequence(
         is_called: false,
         owner: None,
         created_at: context.session.now,
+        first_name: None,
         comment: None,
     };
     set_options(&mut sequence, options, true)?;
@@ -262,10 +263,13 @@ pub(super) fn rename(
     if is_taken(context, namespace, name)? {
         return Err(failed(format!("relation \"{name}\" already exists")).into());
     }
+    let before = &found.record;
+    let first_name = before.first_name.clone();
     let sequence = Sequence {
         namespace_id: namespace.id,
         namespace: namespace.name.clone(),
         name: name.to_owned(),
+        first_name: first_name.or_else(|| Some((before.namespace_id, before.name.clone()))),
         ..continued(context, draft, found)?
     };
     remove(draft, found);

@@ -146,6 +146,7 @@ fn sequence(name: &str, owner: Option<SequenceOwner>) -> Sequence {
         is_called: false,
         owner,
         created_at: NOW,
+        first_name: None,
         comment: None,
     }
 }

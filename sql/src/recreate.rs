@@ -16,6 +16,7 @@ mod names;
 mod objects;
 mod schema;
 mod texts;
+mod views;
 
 use storage::Read;
 
@@ -24,6 +25,7 @@ pub use self::foreign_keys::NewForeignKey;
 pub use self::names::{FullName, identifier};
 pub use self::objects::{NewTable, Selection};
 pub(crate) use self::texts::{Relation, TypeNames, expression, query};
+pub(crate) use self::views::{current_query, former_columns};
 use crate::catalog::Catalog;
 use crate::failure::Result;
 

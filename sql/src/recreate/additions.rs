@@ -1,13 +1,11 @@
 //! Creates the statements for views, the sources of topics, comments and grants.
 
-use std::collections::BTreeMap;
-
 use types::grant::{Grant, GrantObject, Grantee};
-use types::schema::{CheckOption, Table, View, ViewSource};
+use types::schema::{CheckOption, Table};
 
 use super::names::{FullName, identifier, identifiers, literal};
 use super::objects::{NewNamespace, NewTable, NewTopic, Objects};
-use super::texts::{self, Relation};
+use super::{texts, views};
 use crate::failure::Result;
 
 /// An object that the new tables do not need. Its statement can fail, because the object may depend
@@ -29,7 +27,9 @@ impl Objects<'_> {
                 let columns = view.original.columns.iter();
                 let columns = identifiers(columns.map(|column| column.name.as_str()));
                 let option = query.check_option.map(CheckOption::as_str);
-                let mut query = texts::query(query, &self.relations(query)?, &self.type_names);
+                let new_name = |table: &Table| self.new_name(table);
+                let relations = views::relations(self.read, self.catalog, query, new_name)?;
+                let mut query = texts::query(query, &relations, &self.type_names);
                 query.extend(option.map(|option| format!(" WITH {option} CHECK OPTION")));
                 additions.push(Addition {
                     what: format!("view {}", view.original.qualified_name()),
@@ -78,22 +78,6 @@ impl Objects<'_> {
 
     // ---- Views --------------------------------------------------------------------------------
 
-    /// Returns the tables and views that a view reads, by the names in its query.
-    fn relations(&self, view: &View) -> Result<BTreeMap<FullName, Relation>> {
-        let mut relations = BTreeMap::new();
-        for source in &view.sources {
-            let found = self.catalog.table_by_id(self.read, source.table_id)?;
-            if let Some(found) = found {
-                let relation = Relation {
-                    name: self.new_name(&found.record),
-                    columns: self.used_columns(&found.record, source)?,
-                };
-                relations.insert(FullName::new(&source.namespace, &source.name), relation);
-            }
-        }
-        Ok(relations)
-    }
-
     /// Returns the name of a table or view after the restore. Those that are not created again keep
     /// their name.
     fn new_name(&self, table: &Table) -> FullName {
@@ -104,28 +88,6 @@ impl Objects<'_> {
             Some((_, name)) => name.clone(),
             None => FullName::new(&table.namespace, &table.name),
         }
-    }
-
-    /// Returns the current name of each column that the view can use, with the name of the column
-    /// in the view's query. The list is empty if the table has not changed since the view was
-    /// created.
-    fn used_columns(&self, table: &Table, source: &ViewSource) -> Result<Vec<(String, String)>> {
-        let version = source.schema_version;
-        let before = self
-            .catalog
-            .table_version(self.read, table.id, version)?
-            .filter(|_| version != table.schema_version);
-        let Some(before) = before else {
-            return Ok(Vec::new());
-        };
-        let columns = before.record.columns.iter().filter_map(|used| {
-            let now = table.column(used.id)?;
-            Some((now.name.clone(), used.name.clone()))
-        });
-        let columns: Vec<(String, String)> = columns.collect();
-        let is_same =
-            columns.len() == table.columns.len() && columns.iter().all(|(now, used)| now == used);
-        Ok(if is_same { Vec::new() } else { columns })
     }
 
     // ---- Grants -------------------------------------------------------------------------------

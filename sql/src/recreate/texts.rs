@@ -20,7 +20,7 @@ use crate::visitors::visit;
 /// The new names of user-defined types, by their original names.
 pub type TypeNames = BTreeMap<FullName, FullName>;
 
-/// A table or view, as a query must name it after the restore.
+/// A table or view, as a query must name it from now on.
 #[derive(Clone, Debug)]
 pub struct Relation {
     /// Its new name.

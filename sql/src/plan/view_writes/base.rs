@@ -7,7 +7,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{
     Distinct, Expr, Query, Select, SelectItem, SetExpr, TableFactor,
 };
-use types::schema::{CheckOption, Table, View, ViewSource};
+use types::schema::{CheckOption, Table, View};
 
 use super::resolver::{Resolver, Shown, TARGET, is_grouped, qualified, unsupported};
 use crate::catalog::Found;
@@ -314,7 +314,7 @@ fn with_current_names(context: &Context<'_>, view: &View) -> Result<String> {
         let table = &found.record;
         let relation = Relation {
             name: FullName::new(&table.namespace, &table.name),
-            columns: former_columns(context, table, source)?,
+            columns: recreate::former_columns(context.snapshot(), catalog, table, source)?,
         };
         let mut namespaces = vec![source.namespace.as_str()];
         if table.is_temporary() {
@@ -336,24 +336,4 @@ fn with_current_names(context: &Context<'_>, view: &View) -> Result<String> {
         }
     }
     Ok(recreate::query(view, &relations, &TypeNames::new()))
-}
-
-/// Returns the current name of each column that a view can use, with its name in the query of the
-/// view. Returns none if the table still has the same columns.
-fn former_columns(
-    context: &Context<'_>,
-    table: &Table,
-    source: &ViewSource,
-) -> Result<Vec<(String, String)>> {
-    if table.schema_version == source.schema_version {
-        return Ok(Vec::new());
-    }
-    let catalog = context.catalog();
-    let before = catalog.table_version(context.snapshot(), table.id, source.schema_version)?;
-    let before = before.iter().flat_map(|before| &before.record.columns);
-    let names =
-        before.filter_map(|old| Some((table.column(old.id)?.name.clone(), old.name.clone())));
-    let names: Vec<(String, String)> = names.collect();
-    let is_same = names.len() == table.columns.len() && names.iter().all(|(now, old)| now == old);
-    Ok(if is_same { Vec::new() } else { names })
 }

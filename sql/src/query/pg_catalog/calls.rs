@@ -489,7 +489,9 @@ fn view_definition(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
         Some(RelationKind::Table(table)) => table.view.as_ref(),
         _ => None,
     };
-    Ok(view.map_or(Value::Null, |view| Value::Text(format!(" {};", view.query))))
+    let query = view.map(|view| catalog.view_definition(view)).transpose();
+    let query = query.map_err(storage_error)?;
+    Ok(query.map_or(Value::Null, Value::Text))
 }
 
 /// Returns the name of the sequence that a column owns.

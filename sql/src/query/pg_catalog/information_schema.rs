@@ -17,7 +17,7 @@ use super::{pg_types, user_types};
 const TEXT_MAX_BYTES: i64 = 1 << 30;
 
 /// Adds the rows of one view.
-type Fill = fn(&mut Rows, &Objects);
+type Fill = fn(&mut Rows, &PgCatalog, &Objects) -> storage::Result<()>;
 
 /// The views that can have rows.
 const FILLED: &[(&str, Fill)] = &[
@@ -53,7 +53,7 @@ pub fn is_always_empty(name: &str) -> bool {
 pub fn rows(table: &'static Definition, catalog: &PgCatalog) -> storage::Result<Rows> {
     let mut rows = Rows::new(table);
     if let Some(fill) = fill(table.name) {
-        fill(&mut rows, catalog.objects()?);
+        fill(&mut rows, catalog, catalog.objects()?)?;
     }
     Ok(rows)
 }
@@ -62,17 +62,19 @@ fn yes_or_no(value: bool) -> Cell {
     Cell::from(if value { "YES" } else { "NO" })
 }
 
-fn catalog_name(rows: &mut Rows, _: &Objects) {
+fn catalog_name(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<()> {
     rows.add([("catalog_name", Cell::from(DATABASE))]);
+    Ok(())
 }
 
-fn enabled_roles(rows: &mut Rows, objects: &Objects) {
+fn enabled_roles(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for (_, user) in &objects.users {
         rows.add([("role_name", Cell::from(user.name.as_str()))]);
     }
+    Ok(())
 }
 
-fn schemata(rows: &mut Rows, objects: &Objects) {
+fn schemata(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for name in objects.schemas.keys() {
         rows.add([
             ("catalog_name", Cell::from(DATABASE)),
@@ -80,9 +82,10 @@ fn schemata(rows: &mut Rows, objects: &Objects) {
             ("schema_owner", Cell::from(ROOT)),
         ]);
     }
+    Ok(())
 }
 
-fn tables(rows: &mut Rows, objects: &Objects) {
+fn tables(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for relation in &objects.relations {
         let is_table = match &relation.kind {
             RelationKind::Table(table) => table.view.is_none(),
@@ -103,9 +106,10 @@ fn tables(rows: &mut Rows, objects: &Objects) {
             ("is_typed", Cell::from("NO")),
         ]);
     }
+    Ok(())
 }
 
-fn columns(rows: &mut Rows, objects: &Objects) {
+fn columns(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     let sequences = objects.identity_sequences();
     for relation in &objects.relations {
         let table = match &relation.kind {
@@ -122,6 +126,7 @@ fn columns(rows: &mut Rows, objects: &Objects) {
             add_column(rows, relation, column, sequence, is_updatable);
         }
     }
+    Ok(())
 }
 
 /// Adds the row of a column. `sequence` is the sequence of an identity column.
@@ -244,7 +249,7 @@ fn type_cells(column: &Attribute<'_>) -> [(&'static str, Cell); 10] {
     ]
 }
 
-fn domains(rows: &mut Rows, objects: &Objects) {
+fn domains(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for domain in objects.domains() {
         if let Some(base) = &domain.composite {
             let base = objects.user_types().find(|of| of.id() == base.id);
@@ -273,16 +278,20 @@ fn domains(rows: &mut Rows, objects: &Objects) {
             ("dtd_identifier", Cell::from("1")),
         ]));
     }
+    Ok(())
 }
 
-fn views(rows: &mut Rows, objects: &Objects) {
+fn views(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for (_, table) in objects.tables() {
         if let Some(view) = &table.view {
             rows.add([
                 ("table_catalog", Cell::from(DATABASE)),
                 ("table_schema", Cell::from(table.namespace.as_str())),
                 ("table_name", Cell::from(table.name.as_str())),
-                ("view_definition", Cell::from(format!(" {};", view.query))),
+                (
+                    "view_definition",
+                    Cell::from(catalog.view_definition(view)?),
+                ),
                 (
                     "check_option",
                     Cell::from(view.check_option.map_or("NONE", CheckOption::as_str)),
@@ -295,9 +304,10 @@ fn views(rows: &mut Rows, objects: &Objects) {
             ]);
         }
     }
+    Ok(())
 }
 
-fn view_tables(rows: &mut Rows, objects: &Objects) {
+fn view_tables(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for (_, table) in objects.tables() {
         for source in table.view.iter().flat_map(|view| &view.sources) {
             // Look the table up by its id, because it may have been renamed since the view was
@@ -314,10 +324,11 @@ fn view_tables(rows: &mut Rows, objects: &Objects) {
             }
         }
     }
+    Ok(())
 }
 
 /// Lists the sequences, except for those of identity columns.
-fn sequences(rows: &mut Rows, objects: &Objects) {
+fn sequences(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     let internal = objects.identity_sequences();
     let is_internal = |sequence: &Sequence| {
         let owner = sequence
@@ -350,6 +361,7 @@ fn sequences(rows: &mut Rows, objects: &Objects) {
             ]);
         }
     }
+    Ok(())
 }
 
 // ---- Constraints ------------------------------------------------------------------------------
@@ -360,7 +372,7 @@ fn constraints(objects: &Objects) -> impl Iterator<Item = Constraint<'_>> {
     tables.flat_map(|(_, table)| shown::constraints(table))
 }
 
-fn table_constraints(rows: &mut Rows, objects: &Objects) {
+fn table_constraints(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for constraint in constraints(objects) {
         let (table, initially) = (constraint.table, constraint.deferrable());
         let kind = match constraint.kind {
@@ -389,9 +401,10 @@ fn table_constraints(rows: &mut Rows, objects: &Objects) {
             ),
         ]);
     }
+    Ok(())
 }
 
-fn check_constraints(rows: &mut Rows, objects: &Objects) {
+fn check_constraints(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for constraint in constraints(objects) {
         if let ConstraintKind::Check(check) = constraint.kind {
             rows.add([
@@ -413,9 +426,10 @@ fn check_constraints(rows: &mut Rows, objects: &Objects) {
             ("check_clause", Cell::from(format!("({})", check.condition))),
         ]);
     }
+    Ok(())
 }
 
-fn domain_constraints(rows: &mut Rows, objects: &Objects) {
+fn domain_constraints(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for (_, domain, check) in user_types::constraints(objects) {
         rows.add([
             ("constraint_catalog", Cell::from(DATABASE)),
@@ -428,9 +442,10 @@ fn domain_constraints(rows: &mut Rows, objects: &Objects) {
             ("initially_deferred", Cell::from("NO")),
         ]);
     }
+    Ok(())
 }
 
-fn key_columns(rows: &mut Rows, objects: &Objects) {
+fn key_columns(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for constraint in constraints(objects) {
         let table = constraint.table;
         let parent_key = match constraint.kind {
@@ -465,9 +480,10 @@ fn key_columns(rows: &mut Rows, objects: &Objects) {
             ]);
         }
     }
+    Ok(())
 }
 
-fn references(rows: &mut Rows, objects: &Objects) {
+fn references(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for constraint in constraints(objects) {
         let ConstraintKind::Foreign(key) = constraint.kind else {
             continue;
@@ -499,10 +515,11 @@ fn references(rows: &mut Rows, objects: &Objects) {
             ("delete_rule", Cell::from(shown::action_name(key.on_delete))),
         ]);
     }
+    Ok(())
 }
 
 /// Lists the columns that constraints use. For a foreign key, these are the referenced columns.
-fn constraint_columns(rows: &mut Rows, objects: &Objects) {
+fn constraint_columns(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for constraint in constraints(objects) {
         let (table, columns) = match constraint.kind {
             ConstraintKind::Foreign(key) => match objects.table(key.parent) {
@@ -526,9 +543,10 @@ fn constraint_columns(rows: &mut Rows, objects: &Objects) {
             ]);
         }
     }
+    Ok(())
 }
 
-fn constraint_tables(rows: &mut Rows, objects: &Objects) {
+fn constraint_tables(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for constraint in constraints(objects) {
         let parent = match constraint.kind {
             ConstraintKind::Foreign(key) => objects.table(key.parent).map(|parent| &**parent),
@@ -547,6 +565,7 @@ fn constraint_tables(rows: &mut Rows, objects: &Objects) {
             ("constraint_name", Cell::from(constraint.name.as_str())),
         ]);
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use storage::Snapshot;
 use types::ids::{ColumnId, TableId, WallTimeUs};
-use types::schema::{Column, DefaultExpr, Index, Namespace, Role, Table, User};
+use types::schema::{Column, DefaultExpr, Index, Namespace, Role, Table, User, View};
 use types::sequence::Sequence;
 use types::user_type::{Domain, TypeRecord, UserType};
 
@@ -19,6 +19,7 @@ use crate::query::postgres::quote_ident;
 use crate::query::system;
 use crate::query::system::rows::Columns;
 use crate::query::values::enums;
+use crate::recreate;
 use crate::session::Session;
 use crate::temporary::PG_TEMP;
 
@@ -146,6 +147,12 @@ impl PgCatalog {
         let position = crate::catalog::sequence_position(self.read.as_ref(), sequence)?;
         let last = sequence.number(position);
         Ok(last.filter(|_| position > 0 || sequence.is_called))
+    }
+
+    /// Returns the query of a view, as `pg_get_viewdef` shows it.
+    pub fn view_definition(&self, view: &View) -> storage::Result<String> {
+        let query = recreate::current_query(self.read.as_ref(), &self.catalog, view)?;
+        Ok(format!(" {query};"))
     }
 
     /// Returns the objects.

@@ -466,14 +466,14 @@ fn table_statistics(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storag
     Ok(())
 }
 
-fn views(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
+fn views(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for (_, table) in objects.tables() {
         if let Some(view) = &table.view {
             rows.add([
                 ("schemaname", Cell::from(table.namespace.as_str())),
                 ("viewname", Cell::from(table.name.as_str())),
                 ("viewowner", Cell::from(ROOT)),
-                ("definition", Cell::from(format!(" {};", view.query))),
+                ("definition", Cell::from(catalog.view_definition(view)?)),
             ]);
         }
     }

@@ -36,6 +36,7 @@ pub struct PgCatalog {
     temporary: Option<Arc<Found<Namespace>>>,
     now: WallTimeUs,
     backend_pid: i32,
+    settings: Option<Arc<BTreeMap<String, String>>>,
     /// Read from the snapshot when a table or function needs them for the first time.
     objects: OnceLock<Objects>,
 }
@@ -108,6 +109,7 @@ impl PgCatalog {
             temporary: session.temporary.map(Arc::clone),
             now: session.now,
             backend_pid: session.backend_pid,
+            settings: session.settings.map(Arc::clone),
             objects: OnceLock::new(),
         }
     }
@@ -125,7 +127,7 @@ impl PgCatalog {
             sequences: None,
             uploads: None,
             backend_pid: self.backend_pid,
-            settings: None,
+            settings: self.settings.as_ref(),
             locking: None,
             types: None,
             temporary: self.temporary.as_ref(),

@@ -636,16 +636,29 @@ fn collations(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<()
     Ok(())
 }
 
-fn all_settings(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<()> {
-    for (name, value) in settings::SETTINGS {
+fn all_settings(rows: &mut Rows, catalog: &PgCatalog, _: &Objects) -> storage::Result<()> {
+    let changed = catalog.session().settings.map(|changed| &**changed);
+    let fixed = settings::SETTINGS.iter().map(|of| (of, "internal"));
+    let free = settings::DEFAULT_SETTINGS.iter().map(|of| (of, "user"));
+    for ((name, default), context) in fixed.chain(free) {
+        let value = settings::value(name, changed).unwrap_or_default();
+        // Unlike SHOW, this table has timeouts as numbers without a unit.
+        let ms = settings::timeout_ms(name, &value).ok();
+        let ms = ms.filter(|_| name.ends_with("_timeout"));
+        let source = if value == *default {
+            "default"
+        } else {
+            "session"
+        };
         rows.add([
             ("name", Cell::from(*name)),
-            ("setting", Cell::from(settings::value(name, None))),
-            ("context", Cell::from("internal")),
-            ("vartype", Cell::from("string")),
-            ("source", Cell::from("default")),
-            ("boot_val", Cell::from(*value)),
-            ("reset_val", Cell::from(*value)),
+            ("setting", Cell::from(ms.map_or(value, |ms| ms.to_string()))),
+            ("unit", Cell::from(ms.map(|_| "ms"))),
+            ("context", Cell::from(context)),
+            ("vartype", Cell::from(ms.map_or("string", |_| "integer"))),
+            ("source", Cell::from(source)),
+            ("boot_val", Cell::from(*default)),
+            ("reset_val", Cell::from(*default)),
         ]);
     }
     Ok(())

@@ -77,6 +77,14 @@ const STARTS: &[(&str, &str)] = &[
         "not supported: comparing rows in this position; compare their values",
     ),
     (
+        "Unsupported CAST from Struct(",
+        "not supported: rows of different types in one column; list their values instead",
+    ),
+    (
+        "RANGE window frames are not supported for ORDER BY type Struct(",
+        "not supported: a row in the ORDER BY of a window; list its values instead",
+    ),
+    (
         "Too many columns! The subquery",
         "subquery must return only one column",
     ),

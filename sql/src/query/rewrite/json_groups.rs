@@ -8,10 +8,9 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef, Fields};
+use datafusion::arrow::datatypes::{DataType as ArrowType, Fields};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result, not_impl_err, plan_err};
-use datafusion::functions::core::expr_fn::{get_field, r#struct};
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::expr::{
     AggregateFunction, Case, InSubquery, SetComparison, Sort, WindowFunction,
@@ -27,7 +26,7 @@ use types::value::DataType;
 use super::grouping_id::is_grouping;
 use super::json_syntax::{self, is_json, json_key};
 use super::{
-    arrays, distinct_lists, interval_keys, kept_types, numerics, operands, rows, table_rows,
+    arrays, distinct_lists, interval_keys, kept_types, numerics, operands, row_keys, rows,
 };
 use crate::query::expr_types::ExprTypes;
 use crate::query::functions::intervals;
@@ -101,21 +100,7 @@ fn key_of_text(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
 
 /// Returns a row with the [`key`] of each value, or `None` if no value has one.
 fn key_of_row(row: Expr, fields: &Fields, schema: &DFSchema) -> Result<Option<Expr>> {
-    let is_call = matches!(&row, Expr::ScalarFunction(call) if call.func.name() == "struct");
-    let mut values: Vec<Expr> = match &row {
-        Expr::ScalarFunction(call) if is_call => call.args.clone(),
-        Expr::Column(_) => {
-            let value = |field: &FieldRef| {
-                let value = get_field(row.clone(), field.name().as_str());
-                kept_types::as_field(value, field.as_ref().clone().with_nullable(true))
-            };
-            fields.iter().map(value).collect()
-        }
-        _ => match table_rows::columns(&row) {
-            Some(columns) => columns.iter().skip(1).step_by(2).cloned().collect(),
-            None => return Ok(None),
-        },
-    };
+    let mut values = row_keys::values(&row, fields);
     let mut has_key = false;
     for value in &mut values {
         has_key |= replace(value, schema)?;
@@ -125,14 +110,7 @@ fn key_of_row(row: Expr, fields: &Fields, schema: &DFSchema) -> Result<Option<Ex
             has_key = true;
         }
     }
-    let key = r#struct(values);
-    Ok(has_key.then(|| match row {
-        Expr::Column(_) => {
-            let whens = vec![(Box::new(row.is_not_null()), Box::new(key))];
-            Expr::Case(Case::new(None, whens, None))
-        }
-        _ => key,
-    }))
+    Ok(has_key.then(|| row_keys::unless_null(row, values)))
 }
 
 /// Replaces an expression with its [`key`]. Returns false if it has none.

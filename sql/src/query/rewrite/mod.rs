@@ -34,6 +34,7 @@
 //!   plans whole rows of tables, and [`outer_rows`] makes such a row NULL if an outer join found no
 //!   match. [`correlated_checks`] and [`subquery_columns`] prepare the joins of subqueries, and
 //!   [`grouping_id`] lets windows follow calls of `grouping`.
+//! - [`row_keys`] sorts and compares rows as values.
 //! - [`joined_bytes`] implements `string_agg` of BYTEAs.
 //! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
 
@@ -84,6 +85,7 @@ pub mod records;
 pub mod relative_times;
 mod result_types;
 pub mod row_counts;
+mod row_keys;
 mod rows;
 mod set_operations;
 pub mod subquery_columns;
@@ -106,7 +108,7 @@ use datafusion::logical_expr::expr::{
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, LogicalPlan, Operator, WindowFunctionDefinition, lit,
+    BinaryExpr, Expr, LogicalPlan, Operator, WindowFunctionDefinition, binary_expr, lit,
 };
 use types::ids::WallTimeUs;
 
@@ -145,11 +147,7 @@ pub fn plan(plan: LogicalPlan, now: WallTimeUs, compile: Compile<'_>) -> Result<
                 let count = transform(expr, &schema, compile)?.data;
                 conversion::to_row_count(count, &schema).map(Transformed::yes)
             }
-            expr if is_sort => {
-                let expr = arrays::sort_key(named(expr)?.data, &schema)?;
-                let expr = operands::without_negative_zero(expr, &schema);
-                json_syntax::sort_key(expr, &schema).map(Transformed::yes)
-            }
+            expr if is_sort => row_keys::sort_key(named(expr)?.data, &schema).map(Transformed::yes),
             // A grouping set has no name, but the columns in it have names.
             Expr::GroupingSet(_) => expr.map_children(named),
             expr => named(expr),
@@ -328,38 +326,8 @@ fn rewrite_binary(
         comparable::check_condition(&op.to_string(), &left, schema)?;
         comparable::check_condition(&op.to_string(), &right, schema)?;
     }
-    if is_comparison(op)
-        && let Some(compared) = arrays::comparison(&left, op, &right, schema)?
-    {
-        return Ok(Transformed::yes(compared));
-    }
-    if is_comparison(op)
-        && let Some(compared) = json_syntax::comparison(&left, op, &right, schema)?
-    {
-        return Ok(Transformed::yes(compared));
-    }
-    if is_comparison(op)
-        && let Some(compared) = numerics::binary(&left, op, &right, schema)?
-    {
-        return Ok(Transformed::yes(compared));
-    }
     if is_comparison(op) {
-        comparable::check_operands(&left, &op.to_string(), &right, schema)?;
-        let is_interval = |of: &Expr| interval_keys::is_interval(of, schema);
-        if is_interval(&left) || is_interval(&right) {
-            let (left, right) = (interval_keys::key(left)?, interval_keys::key(right)?);
-            return Ok(Transformed::yes(same(left, right)));
-        }
-        let (of_left, of_right) = (Operand::of(&left, schema), Operand::of(&right, schema));
-        let left = operands::match_type(left, &of_right)?;
-        let right = operands::match_type(right, &of_left)?;
-        let left = operands::widen(left, &of_left, &of_right);
-        let right = operands::widen(right, &of_right, &of_left);
-        let types = [&of_left, &of_right].into_iter().filter_map(Operand::arrow);
-        let time = comparable::common_time(types);
-        let left = operands::as_time(left, of_left.arrow(), time);
-        let right = operands::as_time(right, of_right.arrow(), time);
-        return Ok(Transformed::yes(same(left, right)));
+        return rewrite_comparison(left, op, right, schema).map(Transformed::yes);
     }
     if is_of_bits(op) {
         operators::check_bits(&left, op, &right, schema)?;
@@ -402,6 +370,39 @@ fn rewrite_binary(
     let left = operands::widen_literal(left, &of_right);
     let right = operands::widen_literal(right, &of_left);
     Ok(Transformed::yes(same(left, right)))
+}
+
+fn rewrite_comparison(left: Expr, op: Operator, right: Expr, schema: &DFSchema) -> Result<Expr> {
+    if let Some(compared) = arrays::comparison(&left, op, &right, schema)? {
+        return Ok(compared);
+    }
+    if let Some(compared) = json_syntax::comparison(&left, op, &right, schema)? {
+        return Ok(compared);
+    }
+    if let Some(compared) = numerics::binary(&left, op, &right, schema)? {
+        return Ok(compared);
+    }
+    comparable::check_operands(&left, &op.to_string(), &right, schema)?;
+    if let Some((left, mut others)) =
+        row_keys::compared(&left, std::slice::from_ref(&right), schema)?
+    {
+        return Ok(binary_expr(left, op, others.remove(0)));
+    }
+    let is_interval = |of: &Expr| interval_keys::is_interval(of, schema);
+    if is_interval(&left) || is_interval(&right) {
+        let (left, right) = (interval_keys::key(left)?, interval_keys::key(right)?);
+        return Ok(binary_expr(left, op, right));
+    }
+    let (of_left, of_right) = (Operand::of(&left, schema), Operand::of(&right, schema));
+    let left = operands::match_type(left, &of_right)?;
+    let right = operands::match_type(right, &of_left)?;
+    let left = operands::widen(left, &of_left, &of_right);
+    let right = operands::widen(right, &of_right, &of_left);
+    let types = [&of_left, &of_right].into_iter().filter_map(Operand::arrow);
+    let time = comparable::common_time(types);
+    let left = operands::as_time(left, of_left.arrow(), time);
+    let right = operands::as_time(right, of_right.arrow(), time);
+    Ok(binary_expr(left, op, right))
 }
 
 /// Rewrites `left || right` for BYTEAs, and for text next to any type except arrays.
@@ -501,6 +502,14 @@ fn rewrite_like(mut like: Like, schema: &DFSchema) -> Result<Expr> {
     })
 }
 
+/// Returns the keys by which an expression is compared with each of the values.
+fn keys(expr: Expr, values: Vec<Expr>, schema: &DFSchema) -> Result<(Expr, Vec<Expr>)> {
+    match row_keys::compared(&expr, &values, schema)? {
+        Some(keys) => Ok(keys),
+        None => json_syntax::sort_keys(expr, values, schema),
+    }
+}
+
 /// Rewrites `expr IN (a, b, …)`. A literal gets the type of the values next to it.
 fn rewrite_list(mut list: InList, schema: &DFSchema) -> Result<Expr> {
     time_tz::convert_times(list.list.iter_mut().chain([&mut *list.expr]), schema);
@@ -526,7 +535,7 @@ fn rewrite_list(mut list: InList, schema: &DFSchema) -> Result<Expr> {
     };
     let list = list.into_iter();
     let list = list.map(|item| operands::compared_with(item, &of, schema));
-    let (expr, list) = json_syntax::sort_keys(expr, list.collect::<Result<_>>()?, schema)?;
+    let (expr, list) = keys(expr, list.collect::<Result<_>>()?, schema)?;
     Ok(Expr::InList(InList {
         expr: Box::new(expr),
         list,
@@ -551,14 +560,16 @@ fn rewrite_between(mut between: Between, schema: &DFSchema) -> Result<Expr> {
         comparable::check_operands(&expr, "<=", &high, schema)?;
     }
     let (expr, bounds) = if have_keys || json_syntax::is_json(&expr, schema) {
-        json_syntax::sort_keys(*expr, vec![*low, *high], schema)?
+        keys(*expr, vec![*low, *high], schema)?
     } else {
         let of = Operand::of(&expr, schema);
         comparable::check_operands(&expr, ">=", &low, schema)?;
         comparable::check_operands(&expr, "<=", &high, schema)?;
         let low = operands::compared_with(*low, &of, schema)?;
         let high = operands::compared_with(*high, &of, schema)?;
-        comparable::of_one_time(*expr, vec![low, high], schema)
+        let bounds = vec![low, high];
+        let of_rows = row_keys::compared(&expr, &bounds, schema)?;
+        of_rows.unwrap_or_else(|| comparable::of_one_time(*expr, bounds, schema))
     };
     let [low, high] = <[Expr; 2]>::try_from(bounds)
         .or_else(|_| internal_err!("BETWEEN takes exactly two bounds"))?;
@@ -602,7 +613,7 @@ fn rewrite_case(case: Case, schema: &DFSchema) -> Result<Case> {
     let mut whens: Vec<Expr> = whens.collect::<Result<_>>()?;
     let expr = match expr {
         Some(expr) => {
-            let (expr, keys) = json_syntax::sort_keys(*expr, whens, schema)?;
+            let (expr, keys) = self::keys(*expr, whens, schema)?;
             whens = keys;
             Some(Box::new(expr))
         }

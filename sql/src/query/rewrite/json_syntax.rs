@@ -90,6 +90,10 @@ pub fn is_json(expr: &Expr, schema: &DFSchema) -> bool {
                 .chain(&case.else_expr)
                 .any(|result| is_json(result, schema))
         }
+        // These calls get their type only when `compared` replaces them.
+        Expr::ScalarFunction(call) if OF_VALUES.iter().any(|(of, _)| *of == call.func.name()) => {
+            call.args.iter().any(|arg| is_json(arg, schema))
+        }
         expr => expr.field(schema).is_ok_and(|field| {
             field.data_type().is_string() && convert::data_type(&field) == DataType::Json
         }),

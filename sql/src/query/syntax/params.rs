@@ -5,10 +5,10 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArgumentList, FunctionArguments, Ident, ObjectName, TimezoneInfo, UnaryOperator,
-    Value as Literal, ValueWithSpan, Visit, VisitMut, Visitor, VisitorMut, WindowFrameBound,
-    WindowType,
+    BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, FunctionArg,
+    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, TimezoneInfo,
+    UnaryOperator, Value as Literal, ValueWithSpan, Visit, VisitMut, Visitor, VisitorMut,
+    WindowFrameBound, WindowType,
 };
 use types::cell::to_text;
 use types::limits::PARAM_USES_MAX_BYTES;
@@ -144,6 +144,9 @@ impl VisitorMut for Binder<'_> {
         {
             return ControlFlow::Break(error);
         }
+        if let Expr::BinaryOp { left, op, .. } = expr {
+            type_json_operand(left, op);
+        }
         let Expr::Value(place) = expr else {
             return ControlFlow::Continue(());
         };
@@ -226,6 +229,25 @@ impl Binder<'_> {
             _ => {}
         }
         Ok(())
+    }
+}
+
+/// Casts a parameter before an operator such as `->` to JSON. Its value becomes a string literal
+/// without a type, and the other operand does not determine one.
+fn type_json_operand(left: &mut Expr, op: &BinaryOperator) {
+    use BinaryOperator::{
+        Arrow, AtQuestion, HashArrow, HashLongArrow, HashMinus, LongArrow, Question, QuestionAnd,
+        QuestionPipe,
+    };
+    let is_of_json = matches!(
+        op,
+        Arrow | LongArrow | HashArrow | HashLongArrow | HashMinus
+    ) || matches!(op, Question | QuestionAnd | QuestionPipe | AtQuestion);
+    if is_of_json
+        && let Expr::Value(place) = left
+        && matches!(place.value, Literal::Placeholder(_))
+    {
+        *left = cast(place.value.clone(), SqlType::JSON);
     }
 }
 

@@ -154,6 +154,32 @@ impl BoundedDialect {
         Some(literal)
     }
 
+    /// Parses a column or table whose name sqlparser would take for the start of an expression, as
+    /// in `interval + 1`. PostgreSQL does not reserve these words.
+    fn unreserved_name(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        const WORDS: [Keyword; 3] = [Keyword::EXISTS, Keyword::INTERVAL, Keyword::TRIM];
+        let [first, next] = parser.peek_tokens_ref();
+        let name = match &first.token {
+            Token::Word(word) if WORDS.contains(&word.keyword) => word.to_ident(first.span),
+            _ => return None,
+        };
+        let is_continued = matches!(
+            next.token,
+            Token::LParen
+                | Token::SingleQuotedString(_)
+                | Token::EscapedStringLiteral(_)
+                | Token::UnicodeStringLiteral(_)
+                | Token::DollarQuotedString(_)
+                | Token::Number(..)
+                | Token::Placeholder(_)
+        );
+        if is_continued {
+            return None;
+        }
+        parser.advance_token();
+        Some(Ok(Expr::Identifier(name)))
+    }
+
     /// Parses `current_schema` and `current_role`. sqlparser would take them for columns, unless
     /// there are parentheses after them.
     fn session_value(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
@@ -303,6 +329,7 @@ impl Dialect for BoundedDialect {
             Some(left) if left > 0 => {
                 self.steps_left.set(left);
                 self.signed(parser)
+                    .or_else(|| BoundedDialect::unreserved_name(parser))
                     .or_else(|| BoundedDialect::interval(parser))
                     .or_else(|| BoundedDialect::session_value(parser))
                     .or_else(|| BoundedDialect::variadic(parser))

@@ -6,7 +6,8 @@
 //! returns a row. [`is_miscomputed`] finds other subqueries with wrong results. The rewrite in this
 //! module works for all of them, but reads the outer rows twice:
 //!
-//! 1. The *keys* are the distinct values of the outer columns.
+//! 1. The *keys* are the distinct values of the outer columns. If the subquery is volatile, each
+//!    outer row has its own key.
 //! 2. [`OuterKeys::rows`] plans the rows of the subquery for all keys at once, each with its key.
 //! 3. These rows are aggregated to one row per key. It holds the value of EXISTS, IN or the scalar
 //!    subquery, and is joined to the outer rows.
@@ -37,10 +38,10 @@ use types::{Error, ErrorCode};
 
 use super::correlated_checks::{
     compared_values, has_grouping_sets, has_subquery, has_ungrouped_aggregate, is_constant,
-    is_miscomputed, needs_both_inputs, outer_columns,
+    is_miscomputed, is_volatile, needs_both_inputs, outer_columns,
 };
 use super::correlated_rows::OuterKeys;
-use crate::visitors::{is_lateral, transform_plan};
+use crate::visitors::{is_lateral, subquery_of, transform_plan};
 
 /// The correlated subqueries to rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -286,7 +287,10 @@ impl Joiner {
         let mut sought = compared_values(&expr);
         let first_sought = keys.len();
         keys.extend(sought.iter().filter(|value| !is_constant(value)).cloned());
-        let outer_keys = OuterKeys::new(&outer.input, columns, &keys, id)?;
+        let mut outer_keys = OuterKeys::new(&outer.input, columns, &keys, id)?;
+        if subquery_of(&expr).map_or(Ok(false), is_volatile)? {
+            outer.joined = outer_keys.for_each_row(&outer.input, &outer.joined, id)?;
+        }
         let [first, second] = ["first", "second"].map(|n| format!("?{n} {id}"));
         let column = |name: &String| Expr::from(Column::from_name(name));
         let varying = sought.iter_mut().filter(|value| !is_constant(value));
@@ -432,14 +436,18 @@ impl Joiner {
         }
         self.count += 1;
         let keys: Vec<Expr> = columns.iter().cloned().map(Expr::from).collect();
-        let outer_keys = OuterKeys::new(&join.left, columns, &keys, self.count)?;
+        let mut outer_keys = OuterKeys::new(&join.left, columns, &keys, self.count)?;
+        let left = match is_volatile(&join.right)? {
+            true => outer_keys.for_each_row(&join.left, &join.left, self.count)?,
+            false => join.left,
+        };
         let rows = self.rows(&outer_keys, &join.right)?;
         let same = outer_keys.pairs().into_iter();
         let same = same.map(|(outer, key)| binary_expr(outer, Operator::IsNotDistinctFrom, key));
         let filter = same.chain(join.filter).reduce(Expr::and);
         let all = join.schema.columns().into_iter().map(Expr::from);
         let joined = Join::try_new(
-            join.left,
+            left,
             Arc::new(rows),
             join.on,
             filter,

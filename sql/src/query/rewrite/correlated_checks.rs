@@ -18,8 +18,12 @@ use crate::visitors::subquery_of;
 ///   DataFusion looks them up without their table names;
 /// - the conditions are below a join, which may have such conditions in both inputs;
 /// - the conditions are below an aggregate without GROUP BY, and an operator other than a
-///   projection uses the row that the aggregate returns for an empty input.
+///   projection uses the row that the aggregate returns for an empty input;
+/// - the subquery [`is_volatile`], because several outer rows would share its result.
 pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> {
+    if is_volatile(subquery)? && is_correlated(subquery, outer)? {
+        return Ok(true);
+    }
     let mut compared: BTreeSet<&Column> = BTreeSet::new();
     let mut results: BTreeSet<Column> = BTreeSet::new();
     let mut is_projected_only = true;
@@ -131,6 +135,19 @@ pub fn has_subquery(plan: &LogicalPlan) -> Result<bool> {
         Ok(match found {
             true => TreeNodeRecursion::Stop,
             false => TreeNodeRecursion::Continue,
+        })
+    })?;
+    Ok(found)
+}
+
+/// Returns true if the plan calls a volatile function, such as `random`. PostgreSQL runs such a
+/// subquery for each outer row, even if the outer columns have the same values.
+pub fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
+    let mut found = false;
+    plan.apply_with_subqueries(|node| {
+        node.apply_expressions(|expr| {
+            found |= expr.is_volatile();
+            Ok(TreeNodeRecursion::Continue)
         })
     })?;
     Ok(found)

@@ -110,6 +110,34 @@ impl OuterKeys {
         })
     }
 
+    /// Adds a key that tells apart the outer rows whose other keys are equal, so that each row gets
+    /// its own rows of the subquery. `outer` is the plan for which the keys were created. Returns
+    /// `joined`, which has the same rows, with the column for the new key.
+    ///
+    /// Both plans number the rows on their own. Their order does not matter, because rows with
+    /// equal keys are interchangeable.
+    pub fn for_each_row(
+        &mut self,
+        outer: &Arc<LogicalPlan>,
+        joined: &Arc<LogicalPlan>,
+        id: usize,
+    ) -> Result<Arc<LogicalPlan>> {
+        let name = format!("?copy {id}");
+        let number = row_number().partition_by(self.outer.clone()).build()?;
+        let numbered = |plan: &Arc<LogicalPlan>| {
+            let plan = LogicalPlanBuilder::from(Arc::clone(plan));
+            plan.window([number.clone().alias(&name)])
+        };
+        self.names.push(format!("?key {id}.{}", self.names.len()));
+        self.outer.push(Column::from_name(&name).into());
+        self.types.push(None);
+        self.arrays.push(None);
+        let keys = self.outer.iter().zip(&self.names);
+        let keys = keys.map(|(key, name)| key.clone().alias(name));
+        self.values = Arc::new(numbered(outer)?.project(keys)?.build()?);
+        Ok(Arc::new(numbered(joined)?.build()?))
+    }
+
     fn key(&self, at: usize) -> Expr {
         Column::from_name(&self.names[at]).into()
     }

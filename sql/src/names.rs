@@ -16,6 +16,9 @@ pub const SYSTEM_NAMESPACE: &str = "system";
 /// Names of PostgreSQL's system columns, which other columns cannot have.
 pub const SYSTEM_COLUMNS: [&str; 6] = ["cmax", "cmin", "ctid", "tableoid", "xmax", "xmin"];
 
+/// The functions that take or return the numbers of sequences.
+pub const SEQUENCE_FUNCTIONS: [&str; 4] = ["currval", "lastval", "nextval", "setval"];
+
 /// Precedes the name of a join in the list of its columns. `USING (a) AS j` is parsed as `USING (a,
 /// "\u{1f}j")`, because sqlparser does not support such names. No column has this name, because it
 /// contains a control character.

@@ -164,6 +164,8 @@ struct Running {
     /// The index of each sequence in `used`, by its name in the statement.
     names: BTreeMap<String, usize>,
     used: Vec<Used>,
+    /// True if `lastval` has returned its number for several rows at once.
+    is_latest_shared: bool,
     spare: Spare,
 }
 
@@ -177,6 +179,8 @@ struct Used {
     /// The positions that the statement has taken, in order.
     taken: Vec<u64>,
     spare: VecDeque<u64>,
+    /// True if `currval` or `lastval` has returned its number for several rows at once.
+    is_shared_by_rows: bool,
 }
 
 /// The effect of a statement on one sequence.
@@ -228,6 +232,7 @@ impl SequenceSession {
             temporary: temporary.map(str::to_owned),
             names: BTreeMap::new(),
             used: Vec::new(),
+            is_latest_shared: false,
             spare,
         });
     }
@@ -272,6 +277,9 @@ impl SequenceSession {
         self.call(Some("nextval"), |running, known| {
             let at = running.find(name, path)?;
             let used = &mut running.used[at];
+            if used.is_shared_by_rows || running.is_latest_shared {
+                return Err(out_of_order().into());
+            }
             let number = used
                 .next(&running.counters)
                 .ok_or_else(|| ended(used.record()))?;
@@ -290,6 +298,9 @@ impl SequenceSession {
         self.call(Some("setval"), |running, known| {
             let at = running.find(name, path)?;
             let used = &mut running.used[at];
+            if used.is_shared_by_rows {
+                return Err(out_of_order().into());
+            }
             used.set(number, is_called)?;
             if is_called {
                 known.set(&used.found, number, false);
@@ -298,13 +309,15 @@ impl SequenceSession {
         })
     }
 
-    /// The function `currval`.
+    /// The function `currval`. `rows` is the number of rows for which it is evaluated at once.
     ///
     /// # Errors
-    /// `TABLE_NOT_FOUND`; `SQL_EXECUTION_ERROR` if the session has not used the sequence.
-    pub fn current(&self, name: &str, path: &[String]) -> Result<i64> {
+    /// `TABLE_NOT_FOUND`; `SQL_EXECUTION_ERROR` if the session has not used the sequence;
+    /// `INVALID_SQL` if PostgreSQL could return another number for each of the rows.
+    pub fn current(&self, name: &str, path: &[String], rows: usize) -> Result<i64> {
         self.call(None, |running, known| {
             let at = running.find(name, path)?;
+            running.used[at].share(rows)?;
             let found = &running.used[at].found;
             Ok(known.of(found).ok_or_else(|| {
                 let name = &found.record.name;
@@ -315,13 +328,20 @@ impl SequenceSession {
         })
     }
 
-    /// The function `lastval`.
+    /// The function `lastval`. `rows` is the same as for [`SequenceSession::current`].
     ///
     /// # Errors
     /// `SQL_EXECUTION_ERROR` if the session has not taken a number, or if its sequence was dropped.
-    pub fn latest(&self) -> Result<i64> {
+    pub fn latest(&self, rows: usize) -> Result<i64> {
         self.call(None, |running, known| {
-            match known.numbers.iter().find(|known| known.is_latest) {
+            running.is_latest_shared |= rows > 1;
+            let latest = known.numbers.iter().find(|known| known.is_latest);
+            for used in &mut running.used {
+                if latest.is_some_and(|latest| is_of(latest, &used.found)) {
+                    used.share(rows)?;
+                }
+            }
+            match latest {
                 Some(latest) if running.has_sequence_of(latest)? => Ok(latest.number),
                 _ => Err(failed("lastval is not yet defined in this session").into()),
             }
@@ -387,6 +407,7 @@ impl Running {
                     replaced: None,
                     taken: Vec::new(),
                     spare: spare.map(|(_, positions)| positions).unwrap_or_default(),
+                    is_shared_by_rows: false,
                 });
                 self.used.len() - 1
             }
@@ -438,6 +459,18 @@ impl Used {
         self.replaced.as_ref().unwrap_or(&self.found.record)
     }
 
+    /// Records that the last number is read for this many rows at once.
+    ///
+    /// PostgreSQL evaluates one row after the other, and Duet one column after the other. The
+    /// results differ if the statement takes numbers between the rows.
+    fn share(&mut self, rows: usize) -> Result<()> {
+        if rows > 1 && self.taken.len() > 1 {
+            return Err(out_of_order());
+        }
+        self.is_shared_by_rows |= rows > 1;
+        Ok(())
+    }
+
     /// Takes the next number. Returns `None` if the sequence has ended.
     fn next(&mut self, counters: &SequenceCounters) -> Option<i64> {
         // No other statement can take numbers from a record that this transaction wrote.
@@ -473,6 +506,12 @@ impl Used {
         self.spare.clear();
         Ok(())
     }
+}
+
+fn out_of_order() -> Error {
+    let message = "not supported: currval or lastval for several rows while the statement changes \
+                   its result; call nextval in a subquery and use its column";
+    Error::new(ErrorCode::InvalidSql, message)
 }
 
 /// Returns the error for a sequence that has no more numbers.

@@ -261,7 +261,7 @@ pub(super) fn changes_sequences(tree: &impl Visit) -> bool {
 }
 
 /// Returns true if a query or an expression calls one of these functions.
-pub(super) fn calls(tree: &impl Visit, names: &[&str]) -> bool {
+pub fn calls(tree: &impl Visit, names: &[&str]) -> bool {
     let found = visit_expressions(tree, |expr| match expr {
         Expr::Function(function) if is_named(function, names) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),

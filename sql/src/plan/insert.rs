@@ -1,6 +1,7 @@
 //! Plans INSERT.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem, SetExpr};
@@ -20,6 +21,8 @@ use super::{jobs, references, view_writes};
 use crate::answer::Answer;
 use crate::catalog::Found;
 use crate::failure::Result;
+use crate::names::SEQUENCE_FUNCTIONS;
+use crate::parse;
 use crate::query::{is_with_part, params, result_item};
 use crate::statement::{Insert, InsertSource, InsertValue, Overriding, Statement};
 use crate::visitors::has_subquery;
@@ -239,7 +242,7 @@ async fn subquery_values(context: &Context<'_>, rows: &[Vec<InsertValue>]) -> Re
     if items.is_empty() {
         return Ok(Vec::new());
     }
-    let mut query = crate::parse::query("SELECT 1")?;
+    let mut query = parse::query("SELECT 1")?;
     if let SetExpr::Select(select) = &mut *query.body {
         select.projection = items;
     }
@@ -257,6 +260,11 @@ fn literal_rows(
     mut found: std::vec::IntoIter<Value>,
 ) -> Result<Vec<Vec<Value>>> {
     check_count(rows.len())?;
+    if let [row] = rows
+        && row.iter().any(calls_sequence)
+    {
+        return Ok(vec![in_column_order(writer, columns, row, found)?]);
+    }
     let mut full = Vec::with_capacity(rows.len());
     for row in rows {
         work::step(1 + row.len() / 4)?;
@@ -274,6 +282,41 @@ fn literal_rows(
         full.push(full_row(writer, columns, given)?);
     }
     Ok(full)
+}
+
+/// Returns true if the value calls a function such as `currval`.
+fn calls_sequence(value: &InsertValue) -> bool {
+    match value {
+        // Most values are literals, so do not search them.
+        InsertValue::Expr(Expr::Value(_)) | InsertValue::Default => false,
+        InsertValue::Expr(expr) => parse::calls(expr, &SEQUENCE_FUNCTIONS),
+    }
+}
+
+/// Returns the only row of VALUES. As in PostgreSQL, defaults and calls of functions on sequences
+/// are evaluated in the order of the table's columns, so `currval` sees the id of the same row.
+/// `found` is the same as for [`literal_rows`].
+fn in_column_order(
+    writer: &RowWriter<'_>,
+    columns: &[usize],
+    row: &[InsertValue],
+    mut found: std::vec::IntoIter<Value>,
+) -> Result<Vec<Value>> {
+    let (mut early, mut given, mut late) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for (value, at) in row.iter().zip(columns) {
+        given.push(match subquery(value).and_then(|_| found.next()) {
+            Some(known) => known,
+            None if calls_sequence(value) || matches!(value, InsertValue::Default) => {
+                late.insert(*at, value);
+                continue;
+            }
+            None => evaluate(writer, value, *at)?,
+        });
+        early.push(*at);
+    }
+    completed(writer, &early, given, |at| {
+        evaluate(writer, late.get(&at).unwrap_or(&&InsertValue::Default), at)
+    })
 }
 
 /// Calls [`check_given`] for all columns that get a value from VALUES. This must happen before a
@@ -366,6 +409,16 @@ pub(super) fn full_row(
     columns: &[usize],
     given: Vec<Value>,
 ) -> Result<Vec<Value>> {
+    completed(writer, columns, given, |at| writer.default(at))
+}
+
+/// Same as [`full_row`], but `other` returns the value of each column that has no given value.
+fn completed(
+    writer: &RowWriter<'_>,
+    columns: &[usize],
+    given: Vec<Value>,
+    other: impl Fn(usize) -> types::Result<Value>,
+) -> Result<Vec<Value>> {
     let all = &writer.prepared.table.columns;
     let mut row = vec![None; all.len()];
     for (at, value) in columns.iter().zip(given) {
@@ -374,7 +427,7 @@ pub(super) fn full_row(
     let values = row.into_iter().enumerate().map(|(at, value)| match value {
         _ if all[at].generated.is_some() => Ok(Value::Null),
         Some(value) => Ok(value),
-        None => writer.converted(writer.default(at)?, at),
+        None => writer.converted(other(at)?, at),
     });
     let values: Vec<Value> = values.collect::<types::Result<_>>()?;
     for (at, value) in values.iter().enumerate() {

@@ -72,7 +72,8 @@ struct SequenceFunction {
 }
 
 impl SequenceFunction {
-    fn call(&self, args: &[&Value]) -> types::Result<Value> {
+    /// Returns the result for one of `rows` rows that are evaluated together.
+    fn call(&self, args: &[&Value], rows: usize) -> types::Result<Value> {
         let Some(sequences) = &self.sequences else {
             let message = format!(
                 "{}() can only be called by a running statement",
@@ -90,8 +91,8 @@ impl SequenceFunction {
         let path = &self.path;
         let number = match (self.kind, args) {
             (Kind::Next, [Value::Text(name)]) => sequences.next(name, path)?,
-            (Kind::Current, [Value::Text(name)]) => sequences.current(name, path)?,
-            (Kind::Latest, []) => sequences.latest()?,
+            (Kind::Current, [Value::Text(name)]) => sequences.current(name, path, rows)?,
+            (Kind::Latest, []) => sequences.latest(rows)?,
             (Kind::Set, [Value::Text(name), Value::BigInt(number)]) => {
                 sequences.set(name, path, *number, true)?
             }
@@ -167,7 +168,7 @@ impl ScalarUDFImpl for SequenceFunction {
         let numbers: types::Result<Vec<Value>> = (0..rows)
             .map(|row| {
                 let args: Vec<&Value> = columns.iter().map(|column| &column[row]).collect();
-                self.call(&args)
+                self.call(&args, rows)
             })
             .collect();
         let numbers = numbers.map_err(|error| DataFusionError::External(Box::new(error)))?;

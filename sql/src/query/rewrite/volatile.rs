@@ -7,6 +7,8 @@
 //! - DataFusion moves the calculation of columns before a filter or a sort if that leaves fewer
 //!   columns. The functions would then be called for rows that the filter removes, or before the
 //!   rows are sorted.
+//! - DataFusion calculates one column after the other. In `SELECT nextval('s'), currval('s')`, all
+//!   rows would then see the last number.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,13 +22,16 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Projection, Sort};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
-use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use futures::{TryStreamExt, stream};
 
+use crate::names::SEQUENCE_FUNCTIONS;
 use crate::visitors::{subquery_of, transform_plan};
 
 /// DataFusion's rule that moves filters towards the tables.
@@ -173,15 +178,14 @@ impl PhysicalOptimizerRule for KeepColumns {
                 return Ok(Transformed::no(plan));
             };
             let is_leaf = columns.input().children().is_empty();
-            if is_leaf
-                || !columns
-                    .expr()
-                    .iter()
-                    .any(|column| is_volatile(&column.expr))
-            {
+            let mut exprs = columns.expr().iter();
+            let has_volatile = exprs.any(|column| is_volatile(&column.expr));
+            let by_row = has_volatile && sequence_calls(columns)? > 1;
+            if !has_volatile || (is_leaf && !by_row) {
                 return Ok(Transformed::no(plan));
             }
-            let input: Arc<dyn ExecutionPlan> = Arc::new(Boundary(Arc::clone(columns.input())));
+            let input = Arc::clone(columns.input());
+            let input: Arc<dyn ExecutionPlan> = Arc::new(Boundary { input, by_row });
             replace_children_if_necessary(plan, vec![input]).map(Transformed::yes)
         })
         .data()
@@ -196,9 +200,27 @@ impl PhysicalOptimizerRule for KeepColumns {
     }
 }
 
+/// Returns the number of calls of functions such as `nextval` and `currval` in the columns.
+fn sequence_calls(columns: &ProjectionExec) -> Result<usize> {
+    let mut count = 0;
+    for column in columns.expr() {
+        column.expr.apply(|part| {
+            let call = part.downcast_ref::<ScalarFunctionExpr>();
+            count +=
+                usize::from(call.is_some_and(|call| SEQUENCE_FUNCTIONS.contains(&call.name())));
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+    }
+    Ok(count)
+}
+
 /// An operator that returns the rows of its input. DataFusion does not move columns past it.
 #[derive(Debug)]
-struct Boundary(Arc<dyn ExecutionPlan>);
+struct Boundary {
+    input: Arc<dyn ExecutionPlan>,
+    /// True if it returns each row in a batch of its own.
+    by_row: bool,
+}
 
 impl DisplayAs for Boundary {
     fn fmt_as(&self, _format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -212,7 +234,7 @@ impl ExecutionPlan for Boundary {
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
-        self.0.properties()
+        self.input.properties()
     }
 
     fn maintains_input_order(&self) -> Vec<bool> {
@@ -220,7 +242,7 @@ impl ExecutionPlan for Boundary {
     }
 
     fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.0]
+        vec![&self.input]
     }
 
     fn apply_expressions(
@@ -234,7 +256,8 @@ impl ExecutionPlan for Boundary {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Boundary(children.swap_remove(0))))
+        let (input, by_row) = (children.swap_remove(0), self.by_row);
+        Ok(Arc::new(Boundary { input, by_row }))
     }
 
     fn execute(
@@ -242,6 +265,14 @@ impl ExecutionPlan for Boundary {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        self.0.execute(partition, context)
+        let batches = self.input.execute(partition, context)?;
+        if !self.by_row {
+            return Ok(batches);
+        }
+        let rows = batches.map_ok(|batch| {
+            stream::iter((0..batch.num_rows()).map(move |row| Ok(batch.slice(row, 1))))
+        });
+        let rows = RecordBatchStreamAdapter::new(self.input.schema(), rows.try_flatten());
+        Ok(Box::pin(rows))
     }
 }

@@ -37,7 +37,8 @@ use crate::schema::{PayloadMode, RowOp};
 ///   column which foreign keys use. They also normalize the values of JSONB columns. In indexes,
 ///   their EXTRACT returns a NUMERIC, and `->>` keeps the text of JSON. They can read composite
 ///   types, arrays of enum types, WITH CHECK OPTION, TIME WITH TIME ZONE, and NUMERIC with a scale
-///   below 0 or above its precision. They keep comments when they change a definition.
+///   below 0 or above its precision. They keep comments when they change a definition, and
+///   support CHECK constraints that depend on the time.
 pub const APPLY_VERSION: u32 = 10;
 
 /// One entry of the log.

@@ -239,8 +239,12 @@ impl Column {
 pub struct Check {
     /// Name of the constraint, unique in the table.
     pub name: String,
-    /// SQL text of the condition, which depends only on the columns of a row.
+    /// SQL text of the condition over the columns of a row.
     pub condition: String,
+    /// True if the condition also depends on the time or the session, as `born <= CURRENT_DATE`
+    /// does. A row that satisfied it when it was written may violate it later.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_changing: bool,
     /// True for NOT VALID: rows that are older than the constraint may violate it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub not_valid: bool,
@@ -253,7 +257,7 @@ pub struct Check {
 }
 
 impl Check {
-    /// Returns true if all rows satisfy the constraint.
+    /// Returns true if all rows satisfied the constraint when they were checked.
     pub fn is_valid(&self) -> bool {
         self.checked_by.is_none() && !self.not_valid
     }
@@ -278,6 +282,8 @@ const NULLS_VERSION: u32 = 9;
 const JSONB_VERSION: u32 = 10;
 /// The first version of apply whose builds enforce WITH CHECK OPTION.
 const CHECK_OPTION_VERSION: u32 = 10;
+/// The first version of apply whose builds support [`Check::is_changing`].
+const CHANGING_CHECK_VERSION: u32 = 10;
 
 /// A table. The record under its id is the current definition. Older definitions are stored under
 /// the id and the schema version, while rows or messages of that version exist.
@@ -422,6 +428,9 @@ impl Table {
         };
         if self.view.iter().any(|view| view.check_option.is_some()) {
             return CHECK_OPTION_VERSION;
+        }
+        if self.checks.iter().any(|check| check.is_changing) {
+            return CHANGING_CHECK_VERSION;
         }
         let sets_some = |key: &ForeignKey| !key.delete_columns.is_empty();
         let has_new_values = |index: &Index| index.has_exact_extract || index.has_written_json;

@@ -18,8 +18,7 @@ const CHECK: &str = "check constraint";
 /// Adds a constraint to the definition of a table. Existing rows are not checked.
 ///
 /// # Errors
-/// `INVALID_SQL` if the condition does not depend on the columns of a row alone; see
-/// [`compile_check`].
+/// Those of [`compile_check`].
 pub(super) fn add_check(
     context: &Context<'_>,
     table: &mut Table,
@@ -30,7 +29,7 @@ pub(super) fn add_check(
         return Err(invalid(message).into());
     }
     let condition = text_in(context, &table.namespace, &constraint.condition, CHECK)?;
-    compile_check(context, table, &condition)?;
+    let is_changing = compile_check(context, table, &condition)?.depends_on_session();
     let columns = columns_in(table, &condition)?;
     let column = columns.first().filter(|_| columns.len() == 1);
     let column = column.and_then(|only| table.column(*only));
@@ -39,6 +38,7 @@ pub(super) fn add_check(
     table.checks.push(Check {
         name,
         condition,
+        is_changing,
         not_valid: constraint.not_valid,
         checked_by: None,
         comment: None,

@@ -16,7 +16,7 @@ use super::columns::{check_column, new_column};
 use super::context::{Context, failed, invalid, skipping};
 use super::draft::{Draft, Plan, json};
 use super::enum_types::{self, audit, described};
-use super::expressions::{CHANGING_CHECK, expression_text};
+use super::expressions::expression_text;
 use super::prepared::first_violation;
 use super::type_texts::{names_user_type, part_with};
 use super::type_users::{
@@ -119,6 +119,7 @@ fn add_check(domain: &mut Domain, constraint: &CheckConstraint) -> types::Result
     domain.checks.push(Check {
         name,
         condition: expression_text(&constraint.condition, "check constraint")?,
+        is_changing: false,
         // Existing values are always checked.
         not_valid: false,
         checked_by: None,
@@ -159,7 +160,9 @@ fn check_expressions(context: &Context<'_>, domain: &Domain) -> types::Result<()
     for (condition, _) in time_zone::in_utc(|| engine.compile_domain(domain, &context.session))? {
         condition.check_condition("CHECK")?;
         if condition.depends_on_session() {
-            return Err(Error::new(ErrorCode::InvalidSql, CHANGING_CHECK));
+            let message = "not supported: a CHECK constraint of a domain that depends on the time, \
+                           the user or a random value; add it to the table instead";
+            return Err(Error::new(ErrorCode::InvalidSql, message));
         }
     }
     Ok(())

@@ -14,7 +14,7 @@ use types::{Error, ErrorCode};
 use super::columns::literal_default;
 use super::context::{Context, invalid};
 use super::index_entries::PreparedIndex;
-use super::prepared::{Prepared, PreparedCheck};
+use super::prepared::{Condition, Prepared, PreparedCheck};
 use super::type_users::with_namespaces;
 use crate::catalog::Found;
 use crate::failure::Result;
@@ -141,20 +141,41 @@ pub(super) fn compile(
     }
 }
 
-/// The error message for a CHECK constraint whose result can change while the row stays the same.
-pub(super) const CHANGING_CHECK: &str = "not supported: a CHECK constraint that depends on the \
-    time, the user or a random value; compare with a column that has DEFAULT now(), or check in \
-    the application";
-
-/// Compiles the condition of a CHECK constraint.
+/// Compiles the condition of a CHECK constraint. If it depends on the time or the session, the
+/// result is valid only for this statement.
+///
+/// # Errors
+/// `INVALID_SQL` if it is not a condition on the columns of a row, or if it is volatile.
 pub(super) fn compile_check(
     context: &Context<'_>,
     table: &Table,
     condition: &str,
 ) -> types::Result<CompiledExpr> {
-    let compiled = compile(context, table, condition, CHANGING_CHECK)?;
+    let compiled = compile_in_utc(context, table, condition)?;
     compiled.check_condition("CHECK")?;
-    Ok(compiled)
+    let problem = if compiled.is_volatile() {
+        "calls a volatile function, such as random, nextval or clock_timestamp"
+    } else if compiled.has_relative_time() {
+        // PostgreSQL would replace the literal with the time at which the constraint is created.
+        "contains a literal such as 'today'"
+    } else {
+        return Ok(compiled);
+    };
+    let message = format!(
+        "not supported: a CHECK constraint that {problem}; use now() or CURRENT_DATE for the time"
+    );
+    Err(Error::new(ErrorCode::InvalidSql, message))
+}
+
+/// Compiles a condition for which [`Check::is_changing`] is true, with the time, the user and the
+/// time zone of this statement.
+pub(super) fn compile_changing(
+    context: &Context<'_>,
+    table: &Table,
+    condition: &Expr,
+) -> types::Result<CompiledExpr> {
+    let (engine, session) = (&context.planner.engine, in_table(context, table));
+    engine.compile(table, condition, &session, &[])
 }
 
 /// Compiles the expression of a generated column. Returns `None` for other columns.
@@ -289,8 +310,7 @@ fn prepare_checks(context: &Context<'_>, table: &Table) -> types::Result<Vec<Pre
         let engine = &context.planner.engine;
         let constraints = engine.compile_domain(domain, &context.session)?.into_iter();
         prepared.extend(constraints.map(|(condition, violation)| PreparedCheck {
-            condition,
-            column: Some(at),
+            condition: Condition::Column(at, condition),
             is_valid: true,
             violation,
         }));
@@ -300,22 +320,26 @@ fn prepare_checks(context: &Context<'_>, table: &Table) -> types::Result<Vec<Pre
     for check in checks {
         // The condition may be invalid, because an older version of the server may have accepted
         // it.
-        let condition = compile_check(context, table, &check.condition).map_err(|mut error| {
-            error.message = format!(
-                "the CHECK constraint \"{}\" is invalid: {}; drop it with ALTER TABLE … DROP \
+        let compile = || {
+            compile_check(context, table, &check.condition).map_err(|mut error| {
+                error.message = format!(
+                    "the CHECK constraint \"{}\" is invalid: {}; drop it with ALTER TABLE … DROP \
                  CONSTRAINT",
-                check.name, error.message
-            );
-            error
-        });
+                    check.name, error.message
+                );
+                error
+            })
+        };
         let message = format!(
             "new row for relation \"{}\" violates check constraint \"{}\"",
             table.name, check.name
         );
         prepared.push(PreparedCheck {
-            condition: condition?,
-            column: None,
-            is_valid: check.is_valid(),
+            condition: match check.is_changing {
+                true => Condition::Changing(Box::new(parse::expression(&check.condition)?)),
+                false => Condition::Row(compile()?),
+            },
+            is_valid: check.is_valid() && !check.is_changing,
             violation: Error::new(ErrorCode::CheckViolation, message),
         });
     }

@@ -4,6 +4,7 @@
 use std::iter;
 use std::sync::Arc;
 
+use datafusion::sql::sqlparser::ast::Expr;
 use quick_cache::sync::Cache;
 use types::Error;
 use types::ids::{TableId, Version};
@@ -40,24 +41,39 @@ pub(super) struct Prepared {
 
 /// A constraint that is ready to check rows.
 pub(super) struct PreparedCheck {
-    pub condition: CompiledExpr,
-    /// The position of the column whose domain has the constraint. The condition then sees only the
-    /// value of this column. `None` for a constraint of the table.
-    pub column: Option<usize>,
+    pub condition: Condition,
     /// False if existing rows may violate the constraint, as for NOT VALID.
     pub is_valid: bool,
     /// The error for a row that violates the constraint.
     pub violation: Error,
 }
 
+/// The condition of a constraint.
+pub(super) enum Condition {
+    /// A CHECK constraint of the table.
+    Row(CompiledExpr),
+    /// A constraint of the domain of the column at this position. It sees only this column.
+    Column(usize, CompiledExpr),
+    /// A CHECK constraint that depends on the time or the session, so each statement compiles it.
+    Changing(Box<Expr>),
+}
+
 impl PreparedCheck {
-    /// Returns the position of the first row that violates the constraint.
-    pub fn first_violation(&self, rows: &[&[Value]]) -> types::Result<Option<usize>> {
-        let Some(at) = self.column else {
-            return first_violation(&self.condition, rows);
-        };
-        let values: Vec<&[Value]> = rows.iter().map(|row| &row[at..=at]).collect();
-        first_violation(&self.condition, &values)
+    /// Returns the position of the first row that violates the constraint. `compile` compiles a
+    /// [`Condition::Changing`].
+    pub fn first_violation(
+        &self,
+        rows: &[&[Value]],
+        compile: impl FnOnce(&Expr) -> types::Result<CompiledExpr>,
+    ) -> types::Result<Option<usize>> {
+        match &self.condition {
+            Condition::Row(condition) => first_violation(condition, rows),
+            Condition::Column(at, condition) => {
+                let values: Vec<&[Value]> = rows.iter().map(|row| &row[*at..=*at]).collect();
+                first_violation(condition, &values)
+            }
+            Condition::Changing(condition) => first_violation(&compile(condition)?, rows),
+        }
     }
 }
 

@@ -22,7 +22,7 @@ use super::changes::{RowChange, check_key, key_detail, too_many_rows, unique_vio
 use super::columns::compile_default;
 use super::context::{Context, failed};
 use super::draft::{Draft, within_envelope};
-use super::expressions::prepared;
+use super::expressions::{compile_changing, prepared};
 use super::files;
 use super::index_entries::{IndexEntry, IndexedRow, owner_and_row};
 use super::prepared::Prepared;
@@ -278,7 +278,7 @@ impl<'a> RowWriter<'a> {
 
     /// Returns `CHECK_VIOLATION` or `NOT_NULL_VIOLATION` if a row violates a CHECK constraint or a
     /// domain. `are_new` is false for copies of existing rows. These may violate a constraint that
-    /// is NOT VALID.
+    /// is NOT VALID or depends on the time.
     pub fn check<'v>(
         &self,
         rows: impl Iterator<Item = &'v [Value]>,
@@ -292,9 +292,10 @@ impl<'a> RowWriter<'a> {
             return Ok(());
         }
         let mut first: Option<(usize, &Error)> = None;
-        let checks = self.prepared.checks.iter();
+        let (table, checks) = (&self.prepared.table, self.prepared.checks.iter());
         for check in checks.filter(|check| are_new || check.is_valid) {
-            if let Some(row) = check.first_violation(&rows)?
+            let compile = |condition: &_| compile_changing(self.context, table, condition);
+            if let Some(row) = check.first_violation(&rows, compile)?
                 && first.is_none_or(|(earlier, _)| row < earlier)
             {
                 first = Some((row, &check.violation));
@@ -639,7 +640,7 @@ impl<'a> RowWriter<'a> {
         if self.prepared.table.ttl_seconds.is_some() {
             return Ok(changes);
         }
-        // As in PostgreSQL, these rows must satisfy the constraints that are NOT VALID too.
+        // As in PostgreSQL, these rows must satisfy the constraints that they may violate now.
         if self.prepared.checks.iter().any(|check| !check.is_valid) {
             self.check(changes.iter().filter_map(RowChange::after), true)?;
         }

@@ -42,6 +42,7 @@ pub struct CompiledExpr {
     is_condition: bool,
     name: String,
     depends_on_session: bool,
+    has_relative_time: bool,
     shows_instant: bool,
     is_volatile: bool,
 }
@@ -112,6 +113,7 @@ impl CompiledExpr {
             is_condition: true,
             name: String::new(),
             depends_on_session: false,
+            has_relative_time: false,
             shows_instant: false,
             is_volatile: false,
         }
@@ -175,6 +177,11 @@ impl CompiledExpr {
     /// expression must not be stored for later use.
     pub fn depends_on_session(&self) -> bool {
         self.depends_on_session
+    }
+
+    /// Returns true if the expression contains a literal such as `'today'`.
+    pub fn has_relative_time(&self) -> bool {
+        self.has_relative_time
     }
 
     /// Returns true if the expression converts a DATETIME to text. As in PostgreSQL, an index
@@ -370,6 +377,7 @@ impl QueryEngine {
         let mut compiled = compiled.map_err(|error| refusal(error, Phase::Planning))?;
         compiled.name = result_names::of_expr(expr);
         compiled.depends_on_session = logical.depends_on_session;
+        compiled.has_relative_time = logical.has_relative_time;
         compiled.shows_instant = logical.shows_instant;
         compiled.is_volatile = logical.expr.is_volatile();
         Ok(compiled)
@@ -432,6 +440,7 @@ impl QueryEngine {
             is_condition: matches!(field.data_type(), ArrowType::Boolean | ArrowType::Null),
             name: String::new(),
             depends_on_session: false,
+            has_relative_time: false,
             shows_instant: false,
             is_volatile: false,
         })
@@ -505,6 +514,7 @@ fn compile_simple(
         is_condition: is_null || data_type == DataType::Boolean,
         name: result_names::of_expr(expr),
         depends_on_session: false,
+        has_relative_time: false,
         shows_instant: false,
         is_volatile: false,
     }))

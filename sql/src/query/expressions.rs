@@ -72,6 +72,7 @@ impl ExprPlanner<'_> {
         Ok(Logical {
             shows_instant: shows_instant.map_err(|error| refusal(error, Phase::Planning))?,
             expr,
+            has_relative_time: is_relative,
             depends_on_session: is_relative || context.depends_on_session(),
         })
     }
@@ -134,6 +135,8 @@ pub struct Logical {
     pub expr: Expr,
     /// True if the value depends on the session or the time, or is random.
     pub depends_on_session: bool,
+    /// True if it contains a literal such as `'today'`.
+    pub has_relative_time: bool,
     /// True if the expression converts a DATETIME to text.
     pub shows_instant: bool,
 }

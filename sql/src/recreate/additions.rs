@@ -1,7 +1,7 @@
 //! Creates the statements for views, the sources of topics, comments and grants.
 
 use types::grant::{Grant, GrantObject, Grantee};
-use types::schema::{CheckOption, Table};
+use types::schema::{Check, CheckOption, Table};
 
 use super::names::{FullName, identifier, identifiers, literal};
 use super::objects::{NewNamespace, NewTable, NewTopic, Objects};
@@ -38,6 +38,7 @@ impl Objects<'_> {
             }
         }
         for NewTable { original, name } in &self.tables {
+            additions.extend(changing_checks(original, name));
             additions.extend(comments(original, name));
         }
         for view in &self.views {
@@ -150,6 +151,26 @@ impl Objects<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the CHECK constraints that depend on the time or the session. They are added as NOT
+/// VALID after the rows, which may no longer satisfy them. `name` is the new name of the table.
+fn changing_checks(original: &Table, name: &FullName) -> Vec<Addition> {
+    let checks = original.checks.iter();
+    let checks = checks.filter(|check| check.is_changing && check.is_valid());
+    let addition = |check: &Check| Addition {
+        what: format!(
+            "constraint {} of table {}",
+            check.name,
+            original.qualified_name()
+        ),
+        statement: format!(
+            "ALTER TABLE {name} ADD CONSTRAINT {} CHECK ({}) NOT VALID",
+            identifier(&check.name),
+            check.condition
+        ),
+    };
+    checks.map(addition).collect()
 }
 
 /// Returns the comments on a table or view and on its columns. `name` is its new name.

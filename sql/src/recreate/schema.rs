@@ -118,7 +118,8 @@ impl Objects<'_> {
             let nulls = index.nulls_clause();
             elements.push(format!("{name}UNIQUE{nulls} ({columns}){deferrable}"));
         }
-        for check in table.checks.iter().filter(|check| check.is_valid()) {
+        let checks = table.checks.iter();
+        for check in checks.filter(|check| check.is_valid() && !check.is_changing) {
             let (name, condition) = (identifier(&check.name), &check.condition);
             elements.push(format!("CONSTRAINT {name} CHECK ({condition})"));
         }

@@ -172,11 +172,8 @@ fn rows_must_satisfy_check_constraints() {
         );
     }
     for (element, part) in [
-        ("CHECK (now() IS NOT NULL)", "that depends on the time"),
-        (
-            "CHECK (DATE '2024-01-01' < 'today')",
-            "that depends on the time",
-        ),
+        ("CHECK (random() < 2)", "that calls a volatile function"),
+        ("CHECK (DATE '2024-01-01' < 'today')", "such as 'today'"),
         (
             "CHECK (x > (SELECT 1))",
             "cannot use subquery in check constraint",
@@ -350,4 +347,23 @@ fn generated_columns_follow_changes_of_the_table() {
     database.ok("alice", "UPDATE t SET y = 0, z = 1");
     database.ok("root", "ALTER TABLE t DROP COLUMN z CASCADE");
     assert_eq!(database.texts("alice", "SELECT * FROM t"), ["1|0", "2|0"]);
+}
+
+#[test]
+fn a_check_sees_the_time_of_each_statement() {
+    let database = Database::new();
+    database.set_time(1_000);
+    database.ok("root", "CREATE NAMESPACE demo");
+    let create = "CREATE TABLE leases (id INT, until TIMESTAMPTZ CHECK (until > now()))";
+    database.ok("root", create);
+    let insert = "INSERT INTO leases SELECT count(*), to_timestamp(2000) FROM leases";
+    database.ok("root", insert);
+
+    database.set_time(3_000);
+    for statement in [insert, "UPDATE leases SET id = id"] {
+        let error = database.refused("root", statement);
+        assert_error(&error, ErrorCode::CheckViolation, "leases_until_check");
+    }
+    // As in PostgreSQL, old rows do not prevent changes of the table.
+    database.ok("root", "ALTER TABLE leases ADD PRIMARY KEY (id)");
 }

@@ -498,7 +498,7 @@ fn names_of_sequences_are_checked() {
         (
             "ALTER TABLE t ADD CHECK (a < nextval('t_id_seq'))",
             ErrorCode::InvalidSql,
-            "that depends on the time, the user",
+            "that calls a volatile function",
         ),
         (
             "ALTER TABLE t ADD b INT DEFAULT nextval('t_id_seq'), ALTER a TYPE BIGINT",

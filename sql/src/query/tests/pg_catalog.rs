@@ -54,6 +54,7 @@ fn database() -> Database {
     users.checks = vec![Check {
         name: "users_score_check".to_owned(),
         condition: "score > 0".to_owned(),
+        is_changing: false,
         not_valid: false,
         checked_by: None,
         comment: None,

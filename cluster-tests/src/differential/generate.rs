@@ -263,7 +263,12 @@ impl Generator {
                 self.enter("b.", &COLUMNS);
                 let join = self.pick(&["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
                 let on = self.pick(&["a.n = b.n", "a.name = b.name", "a.id = b.n", "a.big = b.n"]);
-                let join = format!(" FROM {table} a {join} other b ON {on}{{?and}}");
+                // The branches of a UNION ALL reach the join as separate streams.
+                let other = match self.chance(0.25) {
+                    true => format!("(SELECT * FROM other UNION ALL SELECT * FROM {table})"),
+                    false => "other".to_owned(),
+                };
+                let join = format!(" FROM {table} a {join} {other} b ON {on}{{?and}}");
                 Tree::of("?from", &join, |_| {
                     if self.chance(0.7) {
                         return Tree::leaf("?and", "");

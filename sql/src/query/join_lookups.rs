@@ -63,6 +63,9 @@ pub struct LookUpJoins;
 impl PhysicalOptimizerRule for LookUpJoins {
     fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
         plan.transform_up(|plan| {
+            if has_partitions(&plan) {
+                return Ok(Transformed::no(plan));
+            }
             let keys = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
                 [indexed_keys(join, LEFT), indexed_keys(join, RIGHT)].concat()
             } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
@@ -89,6 +92,13 @@ impl PhysicalOptimizerRule for LookUpJoins {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+/// Returns true if an input of the operator has several partitions, as a UNION ALL has. A lookup
+/// creates the operator again when it runs, but all partitions must run in the same one.
+fn has_partitions(plan: &Plan) -> bool {
+    let mut inputs = plan.children().into_iter();
+    inputs.any(|input| input.properties().output_partitioning().partition_count() > 1)
 }
 
 /// Runs the hash join or filter below it, with narrower scans if possible.

@@ -104,7 +104,7 @@ impl QueryEngine {
         work::long()?;
         let mut named = query.clone();
         result_names::assign(&mut named, true)?;
-        let named = self.with.attach(named);
+        let mut named = self.with.attach(named);
         let keys = |table: &Arc<Table>| self.keys_of(table, session);
         let source = Source {
             read: Arc::clone(read),
@@ -120,6 +120,11 @@ impl QueryEngine {
         if let Some(names) = context.get_type_planner() {
             for (at, to) in param_uses::casts(&named) {
                 types[at] = ParamType::of_cast(&to, &*names);
+            }
+            for (at, of) in param_uses::numbers(&mut named) {
+                if let Some(unknown @ None) = types.get_mut(at) {
+                    *unknown = ParamType::of_cast(&of, &*names);
+                }
             }
         }
         let row_counts = param_uses::row_counts(&named);

@@ -187,7 +187,7 @@ impl ExprPlanner for JsonSyntax {
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawFieldAccessExpr>> {
         if subscripts::continues(&expr) || !is_json(&expr.expr, schema) {
-            let expr = from_one(expr, schema);
+            let expr = from_one(with_position(expr, schema), schema);
             if let Some(planned) = subscripts::plan(&expr, schema)? {
                 return Ok(PlannerResult::Planned(planned));
             }
@@ -407,6 +407,19 @@ fn with_number(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<RawBinaryEx
         expr.right = operands::match_type(expr.right, &of)?;
     }
     Ok(expr)
+}
+
+/// Converts the text in `array['2']` to a number. A parameter without a type becomes such a text.
+fn with_position(mut expr: RawFieldAccessExpr, schema: &DFSchema) -> RawFieldAccessExpr {
+    if let GetFieldAccess::NamedStructField { name } = &expr.field_access
+        && let Some(Some(text)) = name.try_as_str()
+        && let Ok(position) = text.trim().parse::<i64>()
+        && matches!(expr.expr.get_type(schema), Ok(ArrowType::List(_)))
+    {
+        let key = Box::new(lit(position));
+        expr.field_access = GetFieldAccess::ListIndex { key };
+    }
+    expr
 }
 
 /// Adds 1 to the subscript of a vector, such as an `int2vector`, because the subscripts of vectors

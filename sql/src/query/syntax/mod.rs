@@ -1,7 +1,7 @@
 //! Rewrites the syntax tree of a statement before it is planned, and evaluates what needs no plan.
 //!
 //! - [`params`] replaces parameters with their values, [`param_uses`] finds their types, and
-//!   [`literal`] evaluates literals.
+//!   [`literal`] evaluates literals. [`number_arguments`] knows which arguments are numbers.
 //! - [`result_names`] names the columns of results, [`numbered_names`] makes their names unique,
 //!   and [`cast_names`] names casts.
 //! - [`idioms`] rewrites expressions that DataFusion evaluates differently than PostgreSQL, and
@@ -61,6 +61,7 @@ pub mod list_aggregates;
 pub mod listed_rows;
 pub mod literal;
 pub mod named_arguments;
+pub mod number_arguments;
 pub mod numbered_names;
 pub mod ordered_sets;
 pub mod other_names;

@@ -8,13 +8,14 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CaseWhen, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArguments, LimitClause, Query, Select, UnaryOperator, Value, Visitor, VisitorMut,
+    FunctionArguments, LimitClause, Query, Select, TableFactor, UnaryOperator, Value, Visitor,
+    VisitorMut,
 };
 use types::{Error, Result};
 
 use super::copies::{Copies, count_copied};
-use super::ordered_sets;
 use super::params::number;
+use super::{number_arguments, ordered_sets};
 use crate::names;
 use crate::query::limits::recursion;
 use crate::visitors::{visit, visit_mut};
@@ -91,6 +92,37 @@ fn position(expr: &Expr) -> Option<usize> {
             _ => None,
         },
         _ => None,
+    }
+}
+
+/// Returns the positions of the parameters that must be numbers because they are arguments of
+/// functions, as in `left(name, $1)`, with their types. The query does not change.
+pub fn numbers(query: &mut Query) -> Vec<(usize, DataType)> {
+    let mut numbers = Numbers(Vec::new());
+    let ControlFlow::Continue(()) = visit_mut(query, &mut numbers);
+    numbers.0
+}
+
+struct Numbers(Vec<(usize, DataType)>);
+
+impl Numbers {
+    fn add(&mut self, arguments: Vec<(&mut Expr, DataType)>) -> ControlFlow<Infallible> {
+        let params = arguments.into_iter();
+        let params = params.filter_map(|(value, of)| Some((position(value)?, of)));
+        self.0.extend(params);
+        ControlFlow::Continue(())
+    }
+}
+
+impl VisitorMut for Numbers {
+    type Break = Infallible;
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        self.add(number_arguments::of_expr(expr))
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
+        self.add(number_arguments::of_table(factor))
     }
 }
 

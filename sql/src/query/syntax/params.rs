@@ -6,9 +6,9 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, TimezoneInfo,
-    UnaryOperator, Value as Literal, ValueWithSpan, Visit, VisitMut, Visitor, VisitorMut,
-    WindowFrameBound, WindowType,
+    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, TableFactor,
+    TimezoneInfo, UnaryOperator, Value as Literal, ValueWithSpan, Visit, VisitMut, Visitor,
+    VisitorMut, WindowFrameBound, WindowType,
 };
 use types::cell::to_text;
 use types::limits::PARAM_USES_MAX_BYTES;
@@ -17,6 +17,7 @@ use types::value::Value;
 use types::{Error, ErrorCode, Result};
 
 use super::arrays::{WITH_ELEMENT, WITH_SLICE};
+use super::number_arguments;
 use crate::query::values::{array_text, numbers};
 use crate::session::Param;
 pub use crate::statement::param_number as number;
@@ -144,6 +145,7 @@ impl VisitorMut for Binder<'_> {
         {
             return ControlFlow::Break(error);
         }
+        self.type_texts(number_arguments::of_expr(expr));
         if let Expr::BinaryOp { left, op, .. } = expr {
             type_json_operand(left, op);
         }
@@ -179,6 +181,11 @@ impl VisitorMut for Binder<'_> {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Error> {
+        self.type_texts(number_arguments::of_table(factor));
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_value(&mut self, place: &mut ValueWithSpan) -> ControlFlow<Error> {
         match self.set(place) {
             Ok(()) => ControlFlow::Continue(()),
@@ -188,6 +195,25 @@ impl VisitorMut for Binder<'_> {
 }
 
 impl Binder<'_> {
+    /// Casts the string literals and text parameters among these arguments to their types.
+    fn type_texts(&self, arguments: Vec<(&mut Expr, SqlType)>) {
+        for (argument, to) in arguments {
+            let Expr::Value(place) = argument else {
+                continue;
+            };
+            let is_text = match &place.value {
+                Literal::SingleQuotedString(_) => true,
+                Literal::Placeholder(name) => {
+                    matches!(value(name, self.params), Ok(Value::Text(_)))
+                }
+                _ => false,
+            };
+            if is_text {
+                *argument = cast(place.value.clone(), to);
+            }
+        }
+    }
+
     /// Replaces parameters in the bounds of a window frame, where the planner expects a plain
     /// number.
     fn set_frame(&mut self, function: &mut Function) -> Result<()> {

@@ -207,8 +207,10 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
             Some(negated_if(*op == BinaryOperator::NotEq, equal))
         }
         Expr::BinaryOp { left, op, right } if is_of_rows(op) => {
-            let right = row(right)?;
-            let left = row(left).filter(|left| left.len() == right.len())?;
+            let left = row(left)?;
+            let columns = row_subqueries::columns(right, left.len());
+            let right = columns.map(Cow::Owned).or_else(|| row(right));
+            let right = right.filter(|right| left.len() == right.len())?;
             match op {
                 BinaryOperator::Overlaps => overlaps(&left, &right),
                 op => ordered_rows(&left, op, &right),

@@ -18,7 +18,7 @@ use types::{Error, ErrorCode};
 use super::context::{Context, Planner, may_act_as};
 use super::execute_as::highest_param;
 use super::with::{self, Step};
-use super::{delete, insert, merge, update, view_writes};
+use super::{delete, insert, merge, update, upserted, view_writes};
 use crate::answer::{Answer, ResultColumn, Rows};
 use crate::failure::Result;
 use crate::names::QualifiedName;
@@ -188,8 +188,8 @@ impl Planner {
                     others: &[],
                 };
                 insert_params(context, insert, &relations, found)?;
-                let returning = insert.returning.as_deref();
-                self.describe_returning(context, &relations, returning, found)
+                let returning = upserted::items(&table, insert, false);
+                self.describe_returning(context, &relations, returning.as_deref(), found)
                     .await
             }
             Statement::Update(update) => {

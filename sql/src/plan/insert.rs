@@ -14,9 +14,10 @@ use super::changes::{RowChange, too_many_rows};
 use super::columns::{column_position, is_always_identity};
 use super::context::Context;
 use super::draft::Plan;
-use super::returning::{Returning, shows_query};
+use super::returning::shows_query;
 use super::rows::RowWriter;
 use super::upsert::{self, Upsert};
+use super::upserted::Upserted;
 use super::{jobs, references, view_writes};
 use crate::answer::Answer;
 use crate::catalog::Found;
@@ -53,8 +54,7 @@ async fn plan_for(
     }
     params::check_count(highest_param(insert)?, context.params)?;
     let alias = insert.alias.as_deref();
-    let returning = insert.returning.as_deref();
-    let returning = Returning::new(context, &table.record, alias, returning)?;
+    let returning = Upserted::new(context, &table.record, insert)?;
     let mut rows = source_rows(context, &writer, &table.record, insert, is_implied).await?;
     writer.generate(&mut rows)?;
     let changes = match &insert.on_conflict {
@@ -72,11 +72,7 @@ async fn plan_for(
     };
     let row_count = changes.len() as u64;
     let returned = match returning {
-        Some(returning) => {
-            let rows = changes.iter().filter_map(RowChange::after);
-            let rows = rows.map(<[Value]>::to_vec).collect();
-            Some(returning.rows(context, rows).await?)
-        }
+        Some(returning) => Some(returning.rows(context, &changes).await?),
         None => None,
     };
     let changes = writer.without_unchanged(changes)?;

@@ -78,6 +78,7 @@ mod type_texts;
 mod type_users;
 mod update;
 mod upsert;
+mod upserted;
 mod users;
 mod view_writes;
 mod views;

@@ -1,13 +1,17 @@
 //! Converts single expressions from text to syntax trees, and back to text.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{Expr, Value};
+use types::ids::ColumnId;
+use types::schema::Table;
 use types::{Error, ErrorCode, Result};
 
 use super::dialect::BoundedDialect;
 use super::tokens::Tokens;
-use crate::visitors::visit_expressions_mut;
+use crate::names::fold;
+use crate::visitors::{visit_expressions, visit_expressions_mut};
 
 /// Parses the text of a single expression, such as the filter of a topic's source.
 pub fn expression(text: &str) -> Result<Expr> {
@@ -63,4 +67,23 @@ pub fn unqualified(text: &str) -> Result<String> {
         ControlFlow::Continue(())
     });
     expression_text(&expr)
+}
+
+/// Returns the columns that an expression from the definition of a table uses.
+///
+/// # Errors
+/// `INVALID_SQL` if the text is not an expression.
+pub fn columns_in(table: &Table, text: &str) -> Result<BTreeSet<ColumnId>> {
+    let mut columns = BTreeSet::new();
+    let _: ControlFlow<()> = visit_expressions(&expression(text)?, |expr| {
+        let name = match expr {
+            Expr::Identifier(name) => Some(name),
+            Expr::CompoundIdentifier(parts) => parts.last(),
+            _ => None,
+        };
+        let column = name.and_then(|name| table.column_named(&fold(name)));
+        columns.extend(column.map(|column| column.id));
+        ControlFlow::Continue(())
+    });
+    Ok(columns)
 }

@@ -7,9 +7,10 @@ use types::schema::{Check, Table};
 use types::{Error, ErrorCode};
 
 use super::context::{Context, failed, invalid};
-use super::expressions::{columns_in, compile_check, text_in};
+use super::expressions::{compile_check, text_in};
 use crate::failure::Result;
 use crate::names::{check_new, generated};
+use crate::parse::columns_in;
 use crate::statement::{CheckConstraint, UniqueConstraint};
 
 /// The name of a CHECK condition in error messages.

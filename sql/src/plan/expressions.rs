@@ -1,12 +1,10 @@
 //! The expressions in the definition of a table: those of CHECK constraints, generated columns,
 //! indexes and topic sources.
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::Expr;
-use types::ids::ColumnId;
 use types::limits::TABLE_EXPRESSION_MAX_BYTES;
 use types::schema::{Check, Column, Index, Route, Table};
 use types::{Error, ErrorCode};
@@ -19,7 +17,7 @@ use super::type_users::with_namespaces;
 use crate::catalog::Found;
 use crate::failure::Result;
 use crate::names::fold;
-use crate::parse;
+use crate::parse::{self, columns_in};
 use crate::query::is_assignable;
 use crate::query::{CompiledExpr, enums};
 use crate::session::Session;
@@ -72,22 +70,6 @@ pub(super) fn generated_text(
     let expr = definition.generated.as_deref();
     expr.map(|expr| text_in(context, namespace, expr, GENERATED))
         .transpose()
-}
-
-/// Returns the columns that an expression from the definition of a table uses.
-pub(super) fn columns_in(table: &Table, text: &str) -> types::Result<BTreeSet<ColumnId>> {
-    let mut columns = BTreeSet::new();
-    let _: ControlFlow<()> = visit_expressions(&parse::expression(text)?, |expr| {
-        let name = match expr {
-            Expr::Identifier(name) => Some(name),
-            Expr::CompoundIdentifier(parts) => parts.last(),
-            _ => None,
-        };
-        let column = name.and_then(|name| table.column_named(&fold(name)));
-        columns.extend(column.map(|column| column.id));
-        ControlFlow::Continue(())
-    });
-    Ok(columns)
 }
 
 /// Returns true if an expression from the definition of a table uses the whole row, which has the

@@ -5,8 +5,8 @@ use types::schema::Column;
 
 use super::Edit;
 use crate::failure::Result;
+use crate::parse::columns_in;
 use crate::plan::context::failed;
-use crate::plan::expressions::columns_in;
 
 impl Edit<'_> {
     /// Drops the generated columns that depend on a dropped column.

@@ -523,12 +523,12 @@ fn constraint_columns(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> stor
     for constraint in constraints(objects) {
         let (table, columns) = match constraint.kind {
             ConstraintKind::Foreign(key) => match objects.table(key.parent) {
-                Some(parent) => (&**parent, key.parent_columns.as_slice()),
+                Some(parent) => (&**parent, key.parent_columns.clone()),
                 None => continue,
             },
-            _ => (constraint.table, constraint.columns()),
+            _ => (constraint.table, constraint.used_columns()),
         };
-        for column in objects::columns(table, columns) {
+        for column in objects::columns(table, &columns) {
             rows.add([
                 ("table_catalog", Cell::from(DATABASE)),
                 ("table_schema", Cell::from(table.namespace.as_str())),

@@ -5,11 +5,13 @@ use types::schema::{
     Check, CheckTime, Column, DefaultExpr, ForeignKey, Index, Indexed, KeyOrder, ReferenceAction,
     Table,
 };
+use types::value::{DataType, Value};
 
 use super::objects::{self, Objects, PgCatalog, is_internal};
 use super::{oids, pg_types};
 use crate::parse;
 use crate::query::postgres::quote_ident;
+use crate::query::values::cast;
 
 /// A constraint of a table, except NOT NULL.
 pub struct Constraint<'a> {
@@ -74,6 +76,17 @@ impl Constraint<'_> {
             ConstraintKind::Check(_) => &[],
             ConstraintKind::Foreign(key) => &key.columns,
         }
+    }
+
+    /// Same as [`Constraint::columns`], but also returns the columns in the condition of a CHECK.
+    pub fn used_columns(&self) -> Vec<u32> {
+        let ConstraintKind::Check(check) = self.kind else {
+            return self.columns().to_vec();
+        };
+        // An older version may have accepted a condition that is invalid now. Writes report that,
+        // and clients must still be able to read the catalog to find the constraint.
+        let columns = parse::columns_in(self.table, &check.condition);
+        columns.into_iter().flatten().collect()
     }
 
     /// If the constraint is DEFERRABLE, returns whether it is INITIALLY IMMEDIATE or INITIALLY
@@ -202,18 +215,27 @@ pub fn index_keys(table: &Table, at: Option<usize>) -> Vec<(String, KeyOrder)> {
     }
 }
 
+/// Returns the keys of an index as [`index_keys`] does, but with the order that its definition has
+/// in PostgreSQL. Without ASC or DESC, NULL comes first in Duet's indexes, and last in theirs.
+pub fn declared_keys(table: &Table, at: Option<usize>) -> Vec<(String, KeyOrder)> {
+    let index = at.and_then(|at| table.indexes.get(at));
+    let has_order = index.is_some_and(|index| !index.order.is_empty());
+    let mut keys = index_keys(table, at);
+    for (_, order) in &mut keys {
+        order.nulls_first &= has_order;
+    }
+    keys
+}
+
 /// Returns the statement that creates an index. `table_name` is the table's name as SQL.
 pub fn index(table: &Table, at: Option<usize>, name: &str, table_name: &str) -> String {
     let index = at.and_then(|at| table.indexes.get(at));
-    // An index without an order in its definition was created without NULLS FIRST. Do not show
-    // NULLS FIRST then, although NULL comes first in this index.
-    let has_order = index.is_some_and(|index| !index.order.is_empty());
-    let keys = index_keys(table, at).into_iter().map(|(key, order)| {
+    let keys = declared_keys(table, at).into_iter().map(|(key, order)| {
         let order = match (order.descending, order.nulls_first) {
             (true, true) => " DESC",
             (true, false) => " DESC NULLS LAST",
-            (false, true) if has_order => " NULLS FIRST",
-            (false, _) => "",
+            (false, true) => " NULLS FIRST",
+            (false, false) => "",
         };
         key + order
     });
@@ -271,10 +293,7 @@ pub fn default(column: &Column) -> Option<String> {
             match &column.enum_type {
                 Some(of) if column.is_enum_array() => format!("{sql}::{}[]", quote_ident(&of.name)),
                 Some(of) => format!("{sql}::{}", quote_ident(&of.name)),
-                None => {
-                    let (oid, _) = pg_types::of_column(column);
-                    format!("{sql}::{}", pg_types::format(oid.into(), None))
-                }
+                None => typed_literal(sql, column),
             }
         }
         DefaultExpr::Literal(sql) => match sql.rsplit_once("::") {
@@ -293,4 +312,20 @@ pub fn default(column: &Column) -> Option<String> {
         }
         DefaultExpr::Identity { .. } => return None,
     })
+}
+
+/// Returns a string literal or NULL as PostgreSQL shows it in the default of a column.
+fn typed_literal(sql: &str, column: &Column) -> String {
+    let text = Value::Text(sql.trim_matches('\'').to_owned());
+    let is_plain = sql != "NULL" && matches!(column.data_type, DataType::Boolean | DataType::Int);
+    match is_plain.then(|| cast::cast(text, column.data_type)) {
+        Some(Ok(Value::Boolean(value))) => value.to_string(),
+        Some(Ok(Value::Int(value @ 0..))) => value.to_string(),
+        // A cast to `character` would keep only the first character.
+        _ if column.char_length().is_some() => format!("{sql}::bpchar"),
+        _ => {
+            let (oid, _) = pg_types::of_column(column);
+            format!("{sql}::{}", pg_types::format(oid.into(), None))
+        }
+    }
 }

@@ -225,7 +225,10 @@ fn indexes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result
         };
         let (columns, is_unique) = shown::index_parts(table, *at);
         let count = column_count(relation);
-        let zeros = || Cell::from(vec![0_i64; columns.len()]);
+        // The first bit of an option means DESC, and the second one NULLS FIRST.
+        let options = shown::declared_keys(table, *at).into_iter();
+        let options =
+            options.map(|(_, by)| i64::from(by.descending) + 2 * i64::from(by.nulls_first));
         let collation = |id: &u32| {
             let of = table.column(*id).map(pg_types::of_column);
             let of = of.and_then(|(oid, _)| pg_types::by_oid(oid));
@@ -257,8 +260,8 @@ fn indexes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result
                 "indcollation",
                 Cell::from(columns.iter().map(collation).collect::<Vec<i64>>()),
             ),
-            ("indclass", zeros()),
-            ("indoption", zeros()),
+            ("indclass", Cell::from(vec![0_i64; columns.len()])),
+            ("indoption", Cell::from(options.collect::<Vec<i64>>())),
             (
                 "indexprs",
                 Cell::from(expressions.filter(|text| !text.is_empty())),
@@ -294,7 +297,7 @@ fn constraints(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Re
             let parent_columns =
                 parent_columns.map(|(key, parent)| numbers(parent, &key.parent_columns));
             let deleted = key.filter(|key| !key.delete_columns.is_empty());
-            let (columns, initially) = (constraint.columns(), constraint.deferrable());
+            let (columns, initially) = (constraint.used_columns(), constraint.deferrable());
             rows.add([
                 ("oid", Cell::from(constraint.oid)),
                 ("conname", Cell::from(constraint.name.as_str())),
@@ -331,7 +334,7 @@ fn constraints(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Re
                 ("connoinherit", Cell::from(kind != "c")),
                 (
                     "conkey",
-                    Cell::from((!columns.is_empty()).then(|| numbers(table, columns))),
+                    Cell::from((!columns.is_empty()).then(|| numbers(table, &columns))),
                 ),
                 ("confkey", Cell::from(parent_columns)),
                 (

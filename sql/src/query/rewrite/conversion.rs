@@ -9,6 +9,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, plan_err};
+use datafusion::functions_nested::expr_fn::array_to_string;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
@@ -75,8 +76,9 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
     if given == DataType::Interval && wanted == given && modifier(to).is_none() {
         return Ok(expr);
     }
-    if postgres::is_record(from.data_type()) && wanted == DataType::Text {
-        let text = postgres::record_text(expr);
+    if wanted == DataType::Text
+        && let Some(text) = own_text(&expr, &from)
+    {
         return Ok(converted(text, Arc::clone(to), modifier(to), is_try));
     }
     if let Some(of) = lists::enum_of(to) {
@@ -139,6 +141,15 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
         _ => expr,
     };
     Ok(converted(expr, Arc::clone(to), modifier, is_try))
+}
+
+/// Returns the text of a row, or of a vector such as `pg_index.indkey`, which has no braces and
+/// commas. Returns `None` for other types. `from` is the type of the expression.
+fn own_text(expr: &Expr, from: &Field) -> Option<Expr> {
+    if postgres::is_record(from.data_type()) {
+        return Some(postgres::record_text(expr.clone()));
+    }
+    wire_types::starts_at_zero(from).then(|| array_to_string(expr.clone(), lit(" ")))
 }
 
 /// Checks that there is a cast between the types, so that an invalid one fails without rows too.

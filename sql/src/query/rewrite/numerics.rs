@@ -337,10 +337,10 @@ impl ExprPlanner for NumericSyntax {
             args = typed_literals(name, [first, second], schema).into();
         }
         if let ("round" | "trunc", [number, places]) = (func.name(), args.as_mut_slice())
-            && places.any_column_refs()
+            && !matches!(places, Expr::Literal(..))
             && number.get_type(schema).is_ok_and(|of| of.is_decimal())
         {
-            // All values of a DECIMAL have the same number of places.
+            // The type of a DECIMAL fixes its places, and only a literal tells them in advance.
             *number = to_type(std::mem::take(number), DataType::Numeric(None));
         }
         if func.name() == SERIES {

@@ -244,7 +244,7 @@ pub struct Check {
     /// True if the condition also depends on the time or the session, as `born <= CURRENT_DATE`
     /// does. A row that satisfied it when it was written may violate it later.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_changing: bool,
+    pub depends_on_session: bool,
     /// True for NOT VALID: rows that are older than the constraint may violate it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub not_valid: bool,
@@ -282,8 +282,8 @@ const NULLS_VERSION: u32 = 9;
 const JSONB_VERSION: u32 = 10;
 /// The first version of apply whose builds enforce WITH CHECK OPTION.
 const CHECK_OPTION_VERSION: u32 = 10;
-/// The first version of apply whose builds support [`Check::is_changing`].
-const CHANGING_CHECK_VERSION: u32 = 10;
+/// The first version of apply whose builds support [`Check::depends_on_session`].
+const SESSION_CHECK_VERSION: u32 = 10;
 
 /// A table. The record under its id is the current definition. Older definitions are stored under
 /// the id and the schema version, while rows or messages of that version exist.
@@ -429,8 +429,8 @@ impl Table {
         if self.view.iter().any(|view| view.check_option.is_some()) {
             return CHECK_OPTION_VERSION;
         }
-        if self.checks.iter().any(|check| check.is_changing) {
-            return CHANGING_CHECK_VERSION;
+        if self.checks.iter().any(|check| check.depends_on_session) {
+            return SESSION_CHECK_VERSION;
         }
         let sets_some = |key: &ForeignKey| !key.delete_columns.is_empty();
         let has_new_values = |index: &Index| index.has_exact_extract || index.has_written_json;

@@ -30,7 +30,7 @@ pub(super) fn add_check(
         return Err(invalid(message).into());
     }
     let condition = text_in(context, &table.namespace, &constraint.condition, CHECK)?;
-    let is_changing = compile_check(context, table, &condition)?.depends_on_session();
+    let depends_on_session = compile_check(context, table, &condition)?.depends_on_session();
     let columns = columns_in(table, &condition)?;
     let column = columns.first().filter(|_| columns.len() == 1);
     let column = column.and_then(|only| table.column(*only));
@@ -39,7 +39,7 @@ pub(super) fn add_check(
     table.checks.push(Check {
         name,
         condition,
-        is_changing,
+        depends_on_session,
         not_valid: constraint.not_valid,
         checked_by: None,
         comment: None,

@@ -119,7 +119,7 @@ fn add_check(domain: &mut Domain, constraint: &CheckConstraint) -> types::Result
     domain.checks.push(Check {
         name,
         condition: expression_text(&constraint.condition, "check constraint")?,
-        is_changing: false,
+        depends_on_session: false,
         // Existing values are always checked.
         not_valid: false,
         checked_by: None,

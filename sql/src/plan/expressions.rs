@@ -91,7 +91,11 @@ fn in_table<'a>(context: &Context<'a>, table: &'a Table) -> Session<'a> {
 
 /// Compiles an expression from the definition of a table in the time zone UTC, so that its values
 /// are the same in all sessions.
-fn compile_in_utc(context: &Context<'_>, table: &Table, text: &str) -> types::Result<CompiledExpr> {
+pub(super) fn compile_in_utc(
+    context: &Context<'_>,
+    table: &Table,
+    text: &str,
+) -> types::Result<CompiledExpr> {
     let expr = parse::expression(text)?;
     let (engine, session) = (&context.planner.engine, in_table(context, table));
     let compile = || engine.compile(table, &expr, &session, &[]);
@@ -136,28 +140,46 @@ pub(super) fn compile_check(
     let compiled = compile_in_utc(context, table, condition)?;
     compiled.check_condition("CHECK")?;
     let problem = if compiled.is_volatile() {
-        "calls a volatile function, such as random, nextval or clock_timestamp"
+        "calls a volatile function, such as random or clock_timestamp; check the value in the \
+         application, or use now() for the time"
     } else if compiled.has_relative_time() {
         // PostgreSQL would replace the literal with the time at which the constraint is created.
-        "contains a literal such as 'today'"
+        "contains a literal such as 'today'; use CURRENT_DATE or now()"
     } else {
         return Ok(compiled);
     };
-    let message = format!(
-        "not supported: a CHECK constraint that {problem}; use now() or CURRENT_DATE for the time"
-    );
+    let message = format!("not supported: a CHECK constraint that {problem}");
     Err(Error::new(ErrorCode::InvalidSql, message))
 }
 
-/// Compiles a condition for which [`Check::is_changing`] is true, with the time, the user and the
-/// time zone of this statement.
-pub(super) fn compile_changing(
+/// Compiles the condition of an existing CHECK constraint, to check rows in this statement.
+pub(super) fn compile_stored_check(
+    context: &Context<'_>,
+    table: &Table,
+    check: &Check,
+) -> types::Result<CompiledExpr> {
+    match check.depends_on_session {
+        true => compile_for_session(context, table, &parse::expression(&check.condition)?),
+        false => time_zone::in_utc(|| compile_check(context, table, &check.condition)),
+    }
+}
+
+/// Compiles a condition for which [`Check::depends_on_session`] is true, with the time, the user
+/// and the time zone of this statement. Uses UTC instead if the condition contains a time without
+/// an offset, which must have the same meaning in all sessions.
+pub(super) fn compile_for_session(
     context: &Context<'_>,
     table: &Table,
     condition: &Expr,
 ) -> types::Result<CompiledExpr> {
     let (engine, session) = (&context.planner.engine, in_table(context, table));
-    engine.compile(table, condition, &session, &[])
+    let compile = || engine.compile(table, condition, &session, &[]);
+    time_zone::begin_definition();
+    let compiled = compile()?;
+    match time_zone::end_definition() {
+        Ok(()) => Ok(compiled),
+        Err(_has_local_time) => time_zone::in_utc(compile),
+    }
 }
 
 /// Compiles the expression of a generated column. Returns `None` for other columns.
@@ -306,7 +328,7 @@ fn prepare_checks(context: &Context<'_>, table: &Table) -> types::Result<Vec<Pre
             compile_check(context, table, &check.condition).map_err(|mut error| {
                 error.message = format!(
                     "the CHECK constraint \"{}\" is invalid: {}; drop it with ALTER TABLE … DROP \
-                 CONSTRAINT",
+                     CONSTRAINT",
                     check.name, error.message
                 );
                 error
@@ -317,11 +339,11 @@ fn prepare_checks(context: &Context<'_>, table: &Table) -> types::Result<Vec<Pre
             table.name, check.name
         );
         prepared.push(PreparedCheck {
-            condition: match check.is_changing {
-                true => Condition::Changing(Box::new(parse::expression(&check.condition)?)),
+            condition: match check.depends_on_session {
+                true => Condition::OfSession(Box::new(parse::expression(&check.condition)?)),
                 false => Condition::Row(compile()?),
             },
-            is_valid: check.is_valid() && !check.is_changing,
+            is_valid: check.is_valid() && !check.depends_on_session,
             violation: Error::new(ErrorCode::CheckViolation, message),
         });
     }

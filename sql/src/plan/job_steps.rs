@@ -19,7 +19,7 @@ use types::{Error, ErrorCode};
 use super::context::{Context, Planner, failed};
 use super::draft::{Draft, Plan, json};
 use super::edits::remove_storage;
-use super::expressions::compile_check;
+use super::expressions::compile_stored_check;
 use super::indexes::{self, IndexBuilder};
 use super::jobs::StepResult;
 use super::prepared::first_violation;
@@ -332,7 +332,7 @@ fn check_constraint(
     let Chunk { rows, next } = rows_from(&context.read, table, next, size)?;
     let (mut checks, mut keys) = (table.checks.iter(), table.foreign_keys.iter());
     if let Some(check) = checks.find(|check| check.checked_by == Some(job)) {
-        let condition = compile_check(context, table, &check.condition)?;
+        let condition = compile_stored_check(context, table, check)?;
         let values: Vec<_> = rows.iter().map(|row| row.values.as_slice()).collect();
         if first_violation(&condition, &values)?.is_some() {
             return Err(constraints::violated_by_rows(table, &check.name).into());

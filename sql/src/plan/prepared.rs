@@ -55,12 +55,12 @@ pub(super) enum Condition {
     /// A constraint of the domain of the column at this position. It sees only this column.
     Column(usize, CompiledExpr),
     /// A CHECK constraint that depends on the time or the session, so each statement compiles it.
-    Changing(Box<Expr>),
+    OfSession(Box<Expr>),
 }
 
 impl PreparedCheck {
     /// Returns the position of the first row that violates the constraint. `compile` compiles a
-    /// [`Condition::Changing`].
+    /// [`Condition::OfSession`].
     pub fn first_violation(
         &self,
         rows: &[&[Value]],
@@ -72,7 +72,7 @@ impl PreparedCheck {
                 let values: Vec<&[Value]> = rows.iter().map(|row| &row[*at..=*at]).collect();
                 first_violation(condition, &values)
             }
-            Condition::Changing(condition) => first_violation(&compile(condition)?, rows),
+            Condition::OfSession(condition) => first_violation(&compile(condition)?, rows),
         }
     }
 }

@@ -22,7 +22,7 @@ use super::changes::{RowChange, check_key, key_detail, too_many_rows, unique_vio
 use super::columns::compile_default;
 use super::context::{Context, failed};
 use super::draft::{Draft, within_envelope};
-use super::expressions::{compile_changing, prepared};
+use super::expressions::{compile_for_session, prepared};
 use super::files;
 use super::index_entries::{IndexEntry, IndexedRow, owner_and_row};
 use super::prepared::Prepared;
@@ -294,7 +294,7 @@ impl<'a> RowWriter<'a> {
         let mut first: Option<(usize, &Error)> = None;
         let (table, checks) = (&self.prepared.table, self.prepared.checks.iter());
         for check in checks.filter(|check| are_new || check.is_valid) {
-            let compile = |condition: &_| compile_changing(self.context, table, condition);
+            let compile = |condition: &_| compile_for_session(self.context, table, condition);
             if let Some(row) = check.first_violation(&rows, compile)?
                 && first.is_none_or(|(earlier, _)| row < earlier)
             {
@@ -640,7 +640,8 @@ impl<'a> RowWriter<'a> {
         if self.prepared.table.ttl_seconds.is_some() {
             return Ok(changes);
         }
-        // As in PostgreSQL, these rows must satisfy the constraints that they may violate now.
+        // As in PostgreSQL, check unchanged rows too, because they may violate a constraint that is
+        // NOT VALID or depends on the time.
         if self.prepared.checks.iter().any(|check| !check.is_valid) {
             self.check(changes.iter().filter_map(RowChange::after), true)?;
         }

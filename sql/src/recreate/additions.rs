@@ -38,7 +38,7 @@ impl Objects<'_> {
             }
         }
         for NewTable { original, name } in &self.tables {
-            additions.extend(changing_checks(original, name));
+            additions.extend(session_checks(original, name));
             additions.extend(comments(original, name));
         }
         for view in &self.views {
@@ -155,9 +155,9 @@ impl Objects<'_> {
 
 /// Returns the CHECK constraints that depend on the time or the session. They are added as NOT
 /// VALID after the rows, which may no longer satisfy them. `name` is the new name of the table.
-fn changing_checks(original: &Table, name: &FullName) -> Vec<Addition> {
+fn session_checks(original: &Table, name: &FullName) -> Vec<Addition> {
     let checks = original.checks.iter();
-    let checks = checks.filter(|check| check.is_changing && check.is_valid());
+    let checks = checks.filter(|check| check.depends_on_session);
     let addition = |check: &Check| Addition {
         what: format!(
             "constraint {} of table {}",

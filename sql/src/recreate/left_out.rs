@@ -33,7 +33,8 @@ impl Objects<'_> {
         let indexes = indexes.map(|index| format!("index {}", index.name));
         let columns = table.columns.iter().filter(|c| c.checked_by.is_some());
         let columns = columns.map(|column| format!("NOT NULL of {}", column.name));
-        let checks = table.checks.iter().filter(|check| !check.is_valid());
+        let checks = table.checks.iter();
+        let checks = checks.filter(|check| !check.is_valid() && !check.depends_on_session);
         let checks = checks.map(|check| format!("constraint {}", check.name));
         let keys = table.foreign_keys.iter().filter(|key| !key.is_valid());
         let keys = keys.map(|key| format!("foreign key {}", key.name));

@@ -119,7 +119,7 @@ impl Objects<'_> {
             elements.push(format!("{name}UNIQUE{nulls} ({columns}){deferrable}"));
         }
         let checks = table.checks.iter();
-        for check in checks.filter(|check| check.is_valid() && !check.is_changing) {
+        for check in checks.filter(|check| check.is_valid() && !check.depends_on_session) {
             let (name, condition) = (identifier(&check.name), &check.condition);
             elements.push(format!("CONSTRAINT {name} CHECK ({condition})"));
         }

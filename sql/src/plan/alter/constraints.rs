@@ -14,7 +14,7 @@ use crate::plan::constraints::{add_check, has_constraint, index_name, violated_b
 use crate::plan::context::{Context, failed, invalid};
 use crate::plan::draft::Plan;
 use crate::plan::edits::Edits;
-use crate::plan::expressions::{compile_check, uses_row};
+use crate::plan::expressions::{compile_stored_check, uses_row};
 use crate::plan::foreign_keys::{add_foreign_key, check_unused};
 use crate::plan::indexes::IndexBuilder;
 use crate::plan::prepared::first_violation;
@@ -137,8 +137,8 @@ impl Edit<'_> {
         if uses_only_new {
             let mut row = vec![Value::Null; table.columns.len() - 1];
             row.push(value.clone());
-            let compile = || compile_check(self.context, table, &check.condition);
-            match first_violation(&time_zone::in_utc(compile)?, &[&row]) {
+            let condition = compile_stored_check(self.context, table, check)?;
+            match first_violation(&condition, &[&row]) {
                 Ok(None) => return Ok(()),
                 Ok(Some(_)) => return self.expect_no_rows(violated_by_rows(table, &check.name)),
                 // The condition fails for the value, which is an error only if there are rows.
@@ -206,8 +206,7 @@ impl Edit<'_> {
             return Ok(());
         };
         let check = &self.table.checks[at];
-        let compile = || compile_check(self.context, &self.table, &check.condition);
-        let condition = time_zone::in_utc(compile)?;
+        let condition = compile_stored_check(self.context, &self.table, check)?;
         let rows: Vec<_> = rows.iter().map(|row| row.values.as_slice()).collect();
         for rows in rows.chunks(ROWS_AT_ONCE_MAX) {
             work::step(rows.len())?;

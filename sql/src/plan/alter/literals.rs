@@ -18,7 +18,7 @@ use crate::failure::Result;
 use crate::names::{OF_ONE_TYPE, fold};
 use crate::parse::{self, columns_in};
 use crate::plan::context::Context;
-use crate::plan::expressions::{compile, expression_text};
+use crate::plan::expressions::{compile_in_utc, expression_text};
 use crate::query::is_assignable;
 use crate::statement::TypeChange;
 use crate::time_zone;
@@ -74,8 +74,7 @@ fn with_types(
         if !columns_in(table, &other)?.contains(&column) {
             return Ok(());
         }
-        let problem = "an expression in the definition of a table must be immutable";
-        let of = time_zone::in_utc(|| compile(context, table, &other, problem))?.data_type();
+        let of = time_zone::in_utc(|| compile_in_utc(context, table, &other))?.data_type();
         for literal in literals {
             if let Some(typed) = with_type(literal, of)? {
                 (*literal, is_changed) = (typed, true);

@@ -222,3 +222,20 @@ fn assert_missing(database: &Database, selection: &Selection, name: &str) {
         other => panic!("{other:?}"),
     }
 }
+
+#[test]
+fn a_check_of_the_time_does_not_refuse_restored_rows() {
+    let database = database();
+    database.ok(
+        "root",
+        "CREATE TABLE leases (until DATE CHECK (until > CURRENT_DATE))",
+    );
+    // The second restore starts from the result of the first one.
+    for (from, to) in [("leases", "once"), ("once", "twice")] {
+        let new = create(&database, &table(from, to));
+        assert!(!new.schema.concat().contains("CHECK"), "{:?}", new.schema);
+        assert!(new.left_out.is_empty(), "{:?}", new.left_out);
+        let error = database.refused("root", &format!("INSERT INTO {to} VALUES ('1960-01-01')"));
+        assert_error(&error, ErrorCode::CheckViolation, "leases_until_check");
+    }
+}

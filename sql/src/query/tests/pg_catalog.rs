@@ -32,18 +32,12 @@ fn database() -> Database {
         namespace: "app".to_owned(),
         ..table
     };
+    let (precision, scale) = (10, 2);
     let mut columns = vec![
         column(1, "id", DataType::BigInt),
         column(2, "name", DataType::Text),
         column(3, "email", DataType::Text),
-        column(
-            4,
-            "score",
-            DataType::Decimal {
-                precision: 10,
-                scale: 2,
-            },
-        ),
+        column(4, "score", DataType::Decimal { precision, scale }),
     ];
     columns[0].default = Some(DefaultExpr::NextVal("app.users_id_seq".to_owned()));
     columns[1].nullable = false;
@@ -54,7 +48,7 @@ fn database() -> Database {
     users.checks = vec![Check {
         name: "users_score_check".to_owned(),
         condition: "score > 0".to_owned(),
-        is_changing: false,
+        depends_on_session: false,
         not_valid: false,
         checked_by: None,
         comment: None,

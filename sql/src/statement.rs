@@ -50,7 +50,7 @@ pub enum Statement {
     Select(Box<ast::Query>),
     /// A query that only the leader can run: it changes sequences with `nextval` or `setval`, locks
     /// rows, or belongs to a statement which changes rows.
-    SelectNext(Box<ast::Query>),
+    LeaderSelect(Box<ast::Query>),
     /// A query that only takes or releases advisory locks.
     AdvisoryLocks(Box<AdvisoryLocks>),
     /// EXPLAIN of a query.
@@ -211,7 +211,7 @@ impl Statement {
     /// Returns the kind of the statement, as metrics and the audit log spell it.
     pub fn kind(&self) -> &'static str {
         match self {
-            Statement::Select(_) | Statement::SelectNext(_) | Statement::AdvisoryLocks(_) => {
+            Statement::Select(_) | Statement::LeaderSelect(_) | Statement::AdvisoryLocks(_) => {
                 "SELECT"
             }
             Statement::Explain(..) | Statement::ExplainWrite(..) => "EXPLAIN",

@@ -151,7 +151,8 @@ fn streamable(call: &Call, statements: &[Statement]) -> Result<()> {
         return Ok(());
     }
     let message = "only the result of a single SELECT, VALUES, SHOW, DESCRIBE or EXPLAIN can \
-                   be sent in this format; request application/json";
+                   be sent in this format, and it cannot lock rows or change sequences; request \
+                   application/json";
     Err(Error::new(ErrorCode::InvalidInput, message))
 }
 

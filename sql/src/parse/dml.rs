@@ -37,7 +37,7 @@ pub(super) fn select(tokens: &mut Tokens<'_>) -> Result<Statement> {
     }
     // Only the leader hands out the numbers of sequences, and knows which rows are locked.
     Ok(match changes_sequences(&query) || has_locks(&query) {
-        true => Statement::SelectNext(query),
+        true => Statement::LeaderSelect(query),
         false => Statement::Select(query),
     })
 }

@@ -7,8 +7,7 @@ use types::schema::Role;
 
 use super::tokens::{Tokens, invalid};
 use super::users::role;
-use crate::names::QualifiedName;
-use crate::statement::{ChangeGrants, GrantTargets, NamedObject, NoEffect, OwnedKind, Statement};
+use crate::statement::{ChangeGrants, GrantTargets, NamedObject, NoEffect, Statement};
 
 /// Privileges of PostgreSQL that do not exist here.
 const OTHERS: [&str; 6] = ["USAGE", "CREATE", "CONNECT", "TEMPORARY", "TEMP", "EXECUTE"];
@@ -97,7 +96,9 @@ fn unprotected(
     };
     for kind in ["SEQUENCES", "FUNCTIONS", "PROCEDURES", "ROUTINES"] {
         if let Some(namespaces) = all_in(tokens, kind)? {
-            return Ok(Some(namespaces.into_iter().map(namespace).collect()));
+            return Ok(Some(
+                namespaces.into_iter().map(NamedObject::Namespace).collect(),
+            ));
         }
     }
     // Tables can have the names `sequence` and `database`, so look at the next word too.
@@ -129,14 +130,11 @@ fn unprotected(
     let of_namespaces = if is_grant { "USAGE" } else { "CREATE" };
     if are_of(&[of_namespaces]) && take_namespace(tokens) {
         let names = tokens.list(|tokens| tokens.name("a namespace"))?;
-        return Ok(Some(names.into_iter().map(namespace).collect()));
+        return Ok(Some(
+            names.into_iter().map(NamedObject::Namespace).collect(),
+        ));
     }
     Ok(None)
-}
-
-fn namespace(name: String) -> NamedObject {
-    let namespace = None;
-    NamedObject::Other(OwnedKind::Namespace, QualifiedName { namespace, name })
 }
 
 fn take_namespace(tokens: &mut Tokens<'_>) -> bool {

@@ -99,7 +99,7 @@ pub fn prepare(text: &str) -> Result<PrepareStatement> {
     let is_allowed = matches!(
         prepared,
         Statement::Select(_)
-            | Statement::SelectNext(_)
+            | Statement::LeaderSelect(_)
             | Statement::Insert(_)
             | Statement::Update(_)
             | Statement::Delete(_)

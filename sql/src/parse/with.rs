@@ -137,7 +137,7 @@ fn statement(tokens: &mut Tokens<'_>) -> Result<Statement> {
     } else if tokens.take_words(&["DELETE"]) {
         dml::delete(tokens)
     } else if tokens.at_query() {
-        dml::locking_query(tokens).map(Statement::SelectNext)
+        dml::locking_query(tokens).map(Statement::LeaderSelect)
     } else {
         Err(tokens.expected("SELECT, INSERT, UPDATE or DELETE"))
     }

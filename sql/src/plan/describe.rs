@@ -18,7 +18,7 @@ use types::{Error, ErrorCode};
 use super::context::{Context, Planner, may_act_as};
 use super::execute_as::highest_param;
 use super::with::{self, Step};
-use super::{delete, insert, merge, update, upserted, view_writes};
+use super::{delete, insert, insert_returning, merge, update, view_writes};
 use crate::answer::{Answer, ResultColumn, Rows};
 use crate::failure::Result;
 use crate::names::QualifiedName;
@@ -144,7 +144,7 @@ impl Planner {
                 self.describe_answer(&context, statement, found).await
             }
             Statement::Select(_)
-            | Statement::SelectNext(_)
+            | Statement::LeaderSelect(_)
             | Statement::Insert(_)
             | Statement::Update(_)
             | Statement::Delete(_)
@@ -172,7 +172,7 @@ impl Planner {
         found: &mut Params,
     ) -> Result<Option<Vec<ResultColumn>>> {
         match &*view_writes::on_table(context, statement)? {
-            Statement::Select(query) | Statement::SelectNext(query) => {
+            Statement::Select(query) | Statement::LeaderSelect(query) => {
                 self.describe_query(context, query, found).await.map(Some)
             }
             Statement::Insert(insert) => {
@@ -188,7 +188,7 @@ impl Planner {
                     others: &[],
                 };
                 insert_params(context, insert, &relations, found)?;
-                let returning = upserted::items(&table, insert, false);
+                let returning = insert_returning::items(&table, insert, false);
                 self.describe_returning(context, &relations, returning.as_deref(), found)
                     .await
             }

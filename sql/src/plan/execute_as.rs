@@ -43,7 +43,7 @@ pub(super) async fn plan(context: &Context<'_>, execute: &ExecuteAs) -> Result<P
         check_table(&inner, table)?;
     }
     let mut plan = match &*execute.statement {
-        Statement::Select(query) | Statement::SelectNext(query) => {
+        Statement::Select(query) | Statement::LeaderSelect(query) => {
             let engine = &context.planner.engine;
             let rows = engine
                 .select(
@@ -71,7 +71,7 @@ pub(super) async fn plan(context: &Context<'_>, execute: &ExecuteAs) -> Result<P
 /// Returns the highest parameter number in a query, INSERT, UPDATE, DELETE or MERGE.
 pub(super) fn highest_param(statement: &Statement) -> types::Result<usize> {
     match statement {
-        Statement::Select(query) | Statement::SelectNext(query) => params::highest(&**query),
+        Statement::Select(query) | Statement::LeaderSelect(query) => params::highest(&**query),
         Statement::Insert(insert) => insert::highest_param(insert),
         Statement::Update(update) => update::highest_param(update),
         Statement::Delete(delete) => delete::highest_param(delete),
@@ -120,7 +120,7 @@ fn check_table(context: &Context<'_>, name: &QualifiedName) -> Result<()> {
 pub(super) fn tables_of(statement: &Statement) -> Vec<QualifiedName> {
     let mut relations = Relations::default();
     match statement {
-        Statement::Select(query) | Statement::SelectNext(query) => relations.of(&**query),
+        Statement::Select(query) | Statement::LeaderSelect(query) => relations.of(&**query),
         Statement::Insert(insert) => {
             relations.found.push(insert.table.clone());
             match &insert.source {

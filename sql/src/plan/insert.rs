@@ -14,10 +14,10 @@ use super::changes::{RowChange, too_many_rows};
 use super::columns::{column_position, is_always_identity};
 use super::context::Context;
 use super::draft::Plan;
+use super::insert_returning::InsertReturning;
 use super::returning::shows_query;
 use super::rows::RowWriter;
 use super::upsert::{self, Upsert};
-use super::upserted::Upserted;
 use super::{jobs, references, view_writes};
 use crate::answer::Answer;
 use crate::catalog::Found;
@@ -54,7 +54,7 @@ async fn plan_for(
     }
     params::check_count(highest_param(insert)?, context.params)?;
     let alias = insert.alias.as_deref();
-    let returning = Upserted::new(context, &table.record, insert)?;
+    let returning = InsertReturning::new(context, &table.record, insert)?;
     let mut rows = source_rows(context, &writer, &table.record, insert, is_implied).await?;
     writer.generate(&mut rows)?;
     let changes = match &insert.on_conflict {

@@ -29,7 +29,7 @@ impl Statement {
     /// SHARE.
     pub fn locks_rows(&self) -> bool {
         match self {
-            Statement::SelectNext(query) => has_locks(&**query),
+            Statement::LeaderSelect(query) => has_locks(&**query),
             Statement::Insert(insert) => match &insert.source {
                 InsertSource::Query(query) => has_locks(&**query),
                 InsertSource::Values(rows) => rows.iter().flatten().any(|value| match value {
@@ -79,7 +79,7 @@ pub(super) async fn plan_part(context: &Context<'_>, statement: &Statement) -> R
         return context.planner.plan_in(context, statement).await;
     };
     match statement {
-        Statement::SelectNext(query) if !query.locks.is_empty() => {
+        Statement::LeaderSelect(query) if !query.locks.is_empty() => {
             if has_locks(&query.body) || has_locks(&query.with) {
                 return Err(nested().into());
             }
@@ -101,7 +101,7 @@ async fn plan_with_subqueries(
 ) -> Result<Plan> {
     // The keys of locked rows become parameters, numbered after those of the client.
     let highest = match statement {
-        Statement::SelectNext(query) => params::highest(&**query)?,
+        Statement::LeaderSelect(query) => params::highest(&**query)?,
         Statement::Insert(insert) => insert::highest_param(insert)?,
         Statement::Update(update) => update::highest_param(update)?,
         Statement::Delete(delete) => delete::highest_param(delete)?,
@@ -156,7 +156,7 @@ struct Subqueries {
 impl Subqueries {
     fn visit(&mut self, statement: &mut Statement) -> types::Result<()> {
         let visited = match statement {
-            Statement::SelectNext(query) => visit_mut(&mut **query, self),
+            Statement::LeaderSelect(query) => visit_mut(&mut **query, self),
             Statement::Insert(insert) => match &mut insert.source {
                 InsertSource::Query(query) => visit_mut(&mut **query, self),
                 InsertSource::Values(rows) => self.visit_values(rows.iter_mut().flatten()),

@@ -44,6 +44,7 @@ mod holders;
 mod index_entries;
 mod indexes;
 mod insert;
+mod insert_returning;
 mod job_steps;
 mod jobs;
 mod joined;
@@ -78,7 +79,6 @@ mod type_texts;
 mod type_users;
 mod update;
 mod upsert;
-mod upserted;
 mod users;
 mod view_writes;
 mod views;
@@ -166,7 +166,7 @@ impl Planner {
             params::check_count(statement.highest_given(), context.params)?;
         }
         match statement {
-            Statement::SelectNext(query) => {
+            Statement::LeaderSelect(query) => {
                 let read = Arc::clone(&context.read);
                 let rows = self
                     .engine
@@ -369,7 +369,7 @@ impl Planner {
 pub fn runs_query(statement: &Statement) -> bool {
     let has_subquery = |selection: &Option<_>| selection.as_ref().is_some_and(has_subquery);
     match statement {
-        Statement::SelectNext(_) => true,
+        Statement::LeaderSelect(_) => true,
         Statement::Insert(insert) => insert::needs_query(insert),
         Statement::Update(update) => {
             has_subquery(&update.selection)
@@ -397,7 +397,7 @@ pub fn runs_query(statement: &Statement) -> bool {
 fn takes_params(statement: &Statement) -> bool {
     matches!(
         statement,
-        Statement::SelectNext(_)
+        Statement::LeaderSelect(_)
             | Statement::AdvisoryLocks(_)
             | Statement::CreateTableAs(_)
             | Statement::Insert(_)

@@ -43,11 +43,7 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeOwner) -> Result<Answ
 }
 
 /// Returns the error for an object that does not exist, or `None` if it exists.
-pub(super) fn missing(
-    context: &Context<'_>,
-    kind: OwnedKind,
-    name: &QualifiedName,
-) -> Result<Option<Error>> {
+fn missing(context: &Context<'_>, kind: OwnedKind, name: &QualifiedName) -> Result<Option<Error>> {
     let (exists, missing) = match kind {
         OwnedKind::Namespace => {
             let found = context

@@ -78,7 +78,10 @@ fn check_exists(context: &Context<'_>, object: &NamedObject) -> Result<()> {
             None if context.find(name)?.is_none() => Some(not_found("relation", name)),
             None => Some(failed(format!("\"{name}\" is not a sequence"))),
         },
-        NamedObject::Other(kind, name) => owner::missing(context, *kind, name)?,
+        NamedObject::Namespace(name) => {
+            let found = context.catalog().namespace(context.snapshot(), name)?;
+            found.is_none().then(|| no_namespace(name))
+        }
     };
     missing.map_or(Ok(()), |missing| Err(missing.into()))
 }

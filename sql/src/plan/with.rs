@@ -42,7 +42,7 @@ pub(super) async fn plan(context: &Context<'_>, with: &WithStatement) -> Result<
                 continue;
             }
             Step::RunQuery(first) => {
-                query = Statement::SelectNext(first);
+                query = Statement::LeaderSelect(first);
                 (&query, &[])
             }
             Step::Run(statement, columns) => (statement, columns),
@@ -141,7 +141,7 @@ pub(super) fn steps(with: &WithStatement) -> types::Result<Vec<(&WithPart, Step<
             check_recursive(part, &used[at])?;
         }
         let step = match &part.statement {
-            Statement::SelectNext(query) => {
+            Statement::LeaderSelect(query) => {
                 let query = reading(with, part, query)?;
                 let runs_first = part.is_materialized
                     || part.statement.locks_rows()
@@ -162,7 +162,7 @@ pub(super) fn steps(with: &WithStatement) -> types::Result<Vec<(&WithPart, Step<
 /// Checks that a part of WITH RECURSIVE uses itself only if it is a query.
 fn check_recursive(part: &WithPart, used: &BTreeSet<String>) -> types::Result<()> {
     let name = &part.name;
-    if matches!(part.statement, Statement::SelectNext(_)) || !used.contains(name) {
+    if matches!(part.statement, Statement::LeaderSelect(_)) || !used.contains(name) {
         return Ok(());
     }
     let message = format!("recursive query \"{name}\" must not contain data-modifying statements");

@@ -95,7 +95,7 @@ impl PhysicalOptimizerRule for LookUpJoins {
 }
 
 /// Returns true if an input of the operator has several partitions, as a UNION ALL has. A lookup
-/// creates the operator again when it runs, but all partitions must run in the same one.
+/// would create the operator again for each partition, but they must share one instance.
 fn has_partitions(plan: &Plan) -> bool {
     let mut inputs = plan.children().into_iter();
     inputs.any(|input| input.properties().output_partitioning().partition_count() > 1)

@@ -106,7 +106,7 @@ impl QueryEngine {
                 } else if relation.is_nullable {
                     "cannot be applied to the nullable side of an outer join"
                 } else if !table.has_primary_key() && table.column_named(CTID).is_some() {
-                    "needs a primary key in a table with its own column ctid"
+                    "cannot be applied to a table that has a column named ctid and no primary key"
                 } else {
                     let known = tables.iter().position(|(known, _)| *known == name);
                     let table = relation.locked(table, clause);

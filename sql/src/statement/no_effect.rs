@@ -1,6 +1,5 @@
 //! Statements of PostgreSQL that have no effect here.
 
-use super::OwnedKind;
 use crate::names::QualifiedName;
 
 /// A statement that Duet accepts and ignores, such as VACUUM, so that the scripts of PostgreSQL's
@@ -26,6 +25,6 @@ pub enum NamedObject {
     IndexExpression(QualifiedName, usize),
     /// A sequence.
     Sequence(QualifiedName),
-    /// An object of another kind.
-    Other(OwnedKind, QualifiedName),
+    /// A namespace.
+    Namespace(String),
 }

@@ -9,7 +9,8 @@ pub struct WithStatement {
     pub is_recursive: bool,
     /// The parts of the clause, in order. Their names differ.
     pub parts: Vec<WithPart>,
-    /// The statement after the clause: [`Statement::SelectNext`], INSERT, UPDATE, DELETE or MERGE.
+    /// The statement after the clause: [`Statement::LeaderSelect`], INSERT, UPDATE, DELETE or
+    /// MERGE.
     pub statement: Statement,
 }
 
@@ -30,6 +31,6 @@ pub struct WithPart {
     pub columns: Vec<String>,
     /// True for MATERIALIZED.
     pub is_materialized: bool,
-    /// [`Statement::SelectNext`], INSERT, UPDATE or DELETE.
+    /// [`Statement::LeaderSelect`], INSERT, UPDATE or DELETE.
     pub statement: Statement,
 }

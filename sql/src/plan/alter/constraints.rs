@@ -360,7 +360,9 @@ impl Edit<'_> {
             nulls_not_distinct: false,
             deferrable: false,
         };
-        self.add_primary_key(&key)
+        let name = self.add_primary_key(&key)?;
+        self.table.key_comments.index = used.comments.index;
+        Ok(name)
     }
 
     /// Turns an index of CREATE UNIQUE INDEX into a constraint. Returns its name.

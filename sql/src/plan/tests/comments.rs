@@ -33,7 +33,11 @@ fn users_see_only_the_comments_of_tables_that_they_may_read() {
     database.ok("root", "COMMENT ON TABLE secret IS 'salaries'");
     database.ok("root", "COMMENT ON COLUMN secret.id IS 'employee'");
     database.ok("root", "COMMENT ON INDEX secret_pkey IS 'by employee'");
+    database.ok(
+        "root",
+        "CREATE TABLE open (id INT); COMMENT ON TABLE open IS 'prices'",
+    );
     let all = "SELECT description FROM pg_description";
-    assert_eq!(database.rows("root", all).len(), 3);
-    assert_eq!(database.rows("alice", all).len(), 0);
+    assert_eq!(database.rows("root", all).len(), 4);
+    assert_eq!(database.texts("alice", all), ["prices"]);
 }

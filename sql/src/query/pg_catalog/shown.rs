@@ -216,7 +216,7 @@ pub fn index_keys(table: &Table, at: Option<usize>) -> Vec<(String, KeyOrder)> {
 }
 
 /// Returns the keys of an index as [`index_keys`] does, but with the order that its definition has
-/// in PostgreSQL. Without ASC or DESC, NULL comes first in Duet's indexes, and last in theirs.
+/// in PostgreSQL. Without ASC or DESC, NULL comes first in Duet, and last in PostgreSQL.
 pub fn declared_keys(table: &Table, at: Option<usize>) -> Vec<(String, KeyOrder)> {
     let index = at.and_then(|at| table.indexes.get(at));
     let has_order = index.is_some_and(|index| !index.order.is_empty());

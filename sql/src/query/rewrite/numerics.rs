@@ -340,7 +340,7 @@ impl ExprPlanner for NumericSyntax {
             && !matches!(places, Expr::Literal(..))
             && number.get_type(schema).is_ok_and(|of| of.is_decimal())
         {
-            // The type of a DECIMAL fixes its places, and only a literal tells them in advance.
+            // A DECIMAL needs its scale at planning time, so use NUMERIC unless that is a literal.
             *number = to_type(std::mem::take(number), DataType::Numeric(None));
         }
         if func.name() == SERIES {

@@ -24,18 +24,22 @@ use crate::visitors::{has_subquery, visit_expressions, visit_expressions_mut};
 const XMAX: &str = "xmax";
 
 /// The compiled RETURNING clause of an INSERT.
-pub(super) struct Upserted {
+pub(super) struct InsertReturning {
     of_inserted: Returning,
     /// `None` if updated rows have the same clause.
     of_updated: Option<Returning>,
 }
 
-impl Upserted {
+impl InsertReturning {
     /// Compiles the clause. Returns `None` if the statement has none.
     ///
     /// # Errors
     /// Those of [`Returning::new`].
-    pub fn new(context: &Context<'_>, table: &Table, insert: &Insert) -> Result<Option<Upserted>> {
+    pub fn new(
+        context: &Context<'_>,
+        table: &Table,
+        insert: &Insert,
+    ) -> Result<Option<InsertReturning>> {
         let compile = |items: &[SelectItem]| {
             Returning::new(context, table, insert.alias.as_deref(), Some(items))
         };
@@ -44,7 +48,7 @@ impl Upserted {
         };
         let updated = items(table, insert, true).filter(|items| matches!(items, Cow::Owned(_)));
         let of_updated = updated.map(|items| compile(&items)).transpose()?.flatten();
-        Ok(compile(&inserted)?.map(|of_inserted| Upserted {
+        Ok(compile(&inserted)?.map(|of_inserted| InsertReturning {
             of_inserted,
             of_updated,
         }))

@@ -25,7 +25,7 @@ use crate::statement::{
     AlterTable, CheckConstraint, CreateIndex, ForeignKeyConstraint, IndexKey, IndexedValue,
     TableChange, TableConstraint, UniqueConstraint,
 };
-use crate::{time_zone, work};
+use crate::work;
 
 /// Returns the plan that creates the index for a new foreign key of a large table. A background job
 /// builds it. The statement has to be planned again after that.

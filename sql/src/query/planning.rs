@@ -20,7 +20,7 @@ use super::limits::{expansion, recursion, results, tables, windows};
 use super::rewrite::correlated::{self, Subqueries};
 use super::rewrite::{
     self, expanded_rows, grouping_id, guard, implicit_times, json_groups, lateral_functions,
-    multisets, records, row_counts, subquery_columns, volatile,
+    multisets, null_safe_joins, records, row_counts, subquery_columns, volatile,
 };
 use super::syntax::{ctid, params, refusals, result_names};
 use super::tables::index_order;
@@ -209,6 +209,7 @@ impl QueryEngine {
             LogicalPlan::Explain(_) => state.optimize(plan)?,
             plan => state.optimizer().optimize(plan.clone(), state, |_, _| {})?,
         };
+        let optimized = null_safe_joins::add_keys(optimized, state)?;
         let guarded = guard::plan(index_order::plan(optimized)?)?;
         let checked = match plan {
             // EXPLAIN does not run the plan, and should not show the checks.

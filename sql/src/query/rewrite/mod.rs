@@ -34,6 +34,7 @@
 //!   plans whole rows of tables, and [`outer_rows`] makes such a row NULL if an outer join found no
 //!   match. [`correlated_checks`] and [`subquery_columns`] prepare the joins of subqueries, and
 //!   [`grouping_id`] lets windows follow calls of `grouping`.
+//! - [`null_safe_joins`] plans joins on `IS NOT DISTINCT FROM`.
 //! - [`row_keys`] sorts and compares rows as values.
 //! - [`joined_bytes`] implements `string_agg` of BYTEAs.
 //! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
@@ -72,6 +73,7 @@ pub mod lateral_functions;
 mod members;
 pub mod missing_functions;
 pub mod multisets;
+pub mod null_safe_joins;
 pub mod numerics;
 mod opaque;
 mod operands;

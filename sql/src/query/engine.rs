@@ -32,6 +32,7 @@ use super::limits::memory::QueryMemory;
 use super::limits::sorted_joins::SortJoins;
 use super::limits::{bounded, checkpoints};
 use super::rewrite::composite_syntax::CompositeSyntax;
+use super::rewrite::dependencies::IndependentColumns;
 use super::rewrite::interval_syntax::IntervalSyntax;
 use super::rewrite::json_syntax::JsonSyntax;
 use super::rewrite::numerics::NumericSyntax;
@@ -258,7 +259,7 @@ Arc::new(CompositeSyntax),
             Arc::new(JsonSyntax),
             Arc::new(IntervalSyntax),
         ])
-        .with_relation_planners(vec![Arc::new(RepeatedColumns)])
+        .with_relation_planners(vec![Arc::new(IndependentColumns), Arc::new(RepeatedColumns)])
         .with_default_features()
         .with_optimizer_rules(checkpoints::optimizer_rules(guard::rules()))
         .with_physical_optimizer_rules(rules)

@@ -20,7 +20,7 @@ use types::{Error, ErrorCode};
 
 use super::grouped_keys::KeyContext;
 use super::relations;
-use super::rewrite::view_texts;
+use super::rewrite::{dependencies, view_texts};
 use super::syntax::{params, result_names};
 use crate::visitors::visit_mut;
 
@@ -92,6 +92,7 @@ pub fn plan(
 fn named(context: &impl KeyContext, query: &Query, columns: &[Column]) -> Result<LogicalPlan> {
     let bound = params::bind(query, &[]).map_err(external)?;
     let plan = view_texts::marked(relations::plan(bound, context)?)?;
+    let plan = dependencies::remove(plan)?;
     check_size(&plan)?;
     let values = plan.schema().columns().into_iter().zip(columns);
     let values: Vec<Expr> = values

@@ -18,7 +18,7 @@ use datafusion::logical_expr::utils::{merge_schema, split_binary_owned};
 use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, lit};
 use datafusion::optimizer::{Optimizer, OptimizerRule};
 
-use super::{null_safe_joins, volatile};
+use super::{dependencies, null_safe_joins, volatile};
 use crate::query::expr_types::ExprTypes;
 use crate::query::limits::expansion;
 use crate::query::postgres::{MIDNIGHT, NUMERIC_KEY};
@@ -86,7 +86,8 @@ pub fn rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     let mut rules = Optimizer::new().rules;
     rules.retain(|rule| rule.name() != SHARING_RULE);
     let rules = rules.into_iter().map(volatile::keep_filters);
-    rules.map(null_safe_joins::restrict).collect()
+    let rules = rules.map(null_safe_joins::restrict);
+    rules.flat_map(dependencies::hide_from).collect()
 }
 
 /// Guards every operand in `plan` that may fail, so that it is evaluated only if the result depends

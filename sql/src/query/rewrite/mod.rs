@@ -35,6 +35,7 @@
 //!   match. [`correlated_checks`] and [`subquery_columns`] prepare the joins of subqueries, and
 //!   [`grouping_id`] lets windows follow calls of `grouping`.
 //! - [`null_safe_joins`] plans joins on `IS NOT DISTINCT FROM`.
+//! - [`dependencies`] keeps DataFusion from dropping columns of ORDER BY and GROUP BY.
 //! - [`row_keys`] sorts and compares rows as values.
 //! - [`joined_bytes`] implements `string_agg` of BYTEAs.
 //! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
@@ -54,6 +55,7 @@ pub mod conversion;
 pub mod correlated;
 mod correlated_checks;
 mod correlated_rows;
+pub mod dependencies;
 mod dimensions;
 mod distinct_lists;
 pub mod domains;

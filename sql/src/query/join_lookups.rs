@@ -47,10 +47,11 @@ const RIGHT: usize = 1;
 const AHEAD_MAX_BYTES: usize = 4 << 20;
 
 /// The operators that return the rows of their input unchanged, although maybe in another order.
-const UNCHANGING: [&str; 5] = [
+const UNCHANGING: [&str; 6] = [
     "Checkpoint",
     "CooperativeExec",
     "JoinLookup",
+    "NotUnique",
     "SortExec",
     "Unordered",
 ];

@@ -7,19 +7,24 @@
 //!   row of the probe side.
 //! - DataFusion removes the ORDER BY of a subquery. PostgreSQL keeps it, so that a `LIMIT` above
 //!   returns the first rows and `array_agg` collects the values in order.
+//!
+//! Groups that are sorted by their unique keys are also sorted by any further columns, so
+//! DataFusion omits that sort too. It later loses track of the uniqueness, and rejects its own
+//! plan. [`HideUniqueKeys`] keeps the sort.
 
 use std::fmt;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Constraints, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{Distribution, EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -38,6 +43,7 @@ pub fn rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let mut rules = PhysicalOptimizer::new().rules;
     let sorting = rules.iter().position(|rule| rule.name() == SORTING_RULE);
     rules.insert(sorting.unwrap_or(0), Arc::new(HideBuildOrder));
+    rules.insert(sorting.unwrap_or(0), Arc::new(HideUniqueKeys));
     rules.insert(0, Arc::new(KeepSorts));
     rules.insert(0, Arc::new(KeepColumns));
     rules.insert(0, Arc::new(BoundRecursion));
@@ -104,7 +110,7 @@ impl PhysicalOptimizerRule for HideBuildOrder {
             let children = plan.children().into_iter().zip(&is_kept);
             let children = children
                 .map(|(child, is_kept)| match is_misleading((child, is_kept)) {
-                    true => Arc::new(Unordered::new(Arc::clone(child))),
+                    true => Arc::new(HideProperty::new(Arc::clone(child), Property::Order)),
                     false => Arc::clone(child),
                 })
                 .collect();
@@ -123,37 +129,88 @@ impl PhysicalOptimizerRule for HideBuildOrder {
     }
 }
 
-/// An operator that returns the rows of its input, but does not declare that they are sorted.
+/// Hides that the keys of sorted groups are unique, so that DataFusion keeps a sort by the keys and
+/// further columns.
 #[derive(Debug)]
-struct Unordered {
+struct HideUniqueKeys;
+
+impl PhysicalOptimizerRule for HideUniqueKeys {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        _config: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        plan.transform_up(|plan| {
+            let groups = plan.downcast_ref::<AggregateExec>();
+            let is_final = groups.is_some_and(|groups| *groups.mode() != AggregateMode::Partial);
+            if !is_final || plan.output_ordering().is_none() {
+                return Ok(Transformed::no(plan));
+            }
+            let hiding = HideProperty::new(plan, Property::UniqueKeys);
+            Ok(Transformed::yes(Arc::new(hiding)))
+        })
+        .data()
+    }
+
+    fn name(&self) -> &str {
+        "HideUniqueKeys"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// A property of the input that [`HideProperty`] hides from the optimizer.
+#[derive(Clone, Copy, Debug)]
+enum Property {
+    Order,
+    UniqueKeys,
+}
+
+/// An operator that returns the rows of its input, but does not declare one of their properties.
+#[derive(Debug)]
+struct HideProperty {
     input: Arc<dyn ExecutionPlan>,
+    hidden: Property,
     properties: Arc<PlanProperties>,
 }
 
-impl Unordered {
-    fn new(input: Arc<dyn ExecutionPlan>) -> Unordered {
+impl HideProperty {
+    fn new(input: Arc<dyn ExecutionPlan>, hidden: Property) -> HideProperty {
+        let declared = match hidden {
+            Property::Order => EquivalenceProperties::new(input.schema()),
+            Property::UniqueKeys => {
+                let all = input.equivalence_properties().clone();
+                all.with_constraints(Constraints::default())
+            }
+        };
         let properties = PlanProperties::new(
-            EquivalenceProperties::new(input.schema()),
+            declared,
             input.output_partitioning().clone(),
             input.pipeline_behavior(),
             input.boundedness(),
         );
-        Unordered {
+        HideProperty {
             input,
+            hidden,
             properties: Arc::new(properties),
         }
     }
 }
 
-impl DisplayAs for Unordered {
+impl DisplayAs for HideProperty {
     fn fmt_as(&self, _format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-impl ExecutionPlan for Unordered {
+impl ExecutionPlan for HideProperty {
     fn name(&self) -> &str {
-        "Unordered"
+        match self.hidden {
+            Property::Order => "Unordered",
+            Property::UniqueKeys => "NotUnique",
+        }
     }
 
     fn schema(&self) -> SchemaRef {
@@ -179,7 +236,10 @@ impl ExecutionPlan for Unordered {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Unordered::new(children.swap_remove(0))))
+        Ok(Arc::new(HideProperty::new(
+            children.swap_remove(0),
+            self.hidden,
+        )))
     }
 
     fn execute(

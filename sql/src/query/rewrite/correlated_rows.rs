@@ -7,14 +7,13 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DataFusionError, NullEquality, Result, not_impl_err};
 use datafusion::functions_window::expr_fn::row_number;
-use datafusion::logical_expr::expr::{
-    Exists, InSubquery, SetComparison, Sort as SortExpr, WindowFunction,
-};
+use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison, Sort as SortExpr};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::logical_plan::{Distinct, DistinctOn};
 use datafusion::logical_expr::{
     Aggregate, Expr, ExprFunctionExt, Join, JoinConstraint, JoinType, Limit, LogicalPlan,
-    LogicalPlanBuilder, MaterializedCtePlan, Operator, Projection, Sort, Window, binary_expr, lit,
+    LogicalPlanBuilder, MaterializedCtePlan, Operator, Projection, Sort, Window, WindowFrameUnits,
+    binary_expr, lit,
 };
 use types::value::DataType;
 use types::{Error, ErrorCode};
@@ -24,13 +23,16 @@ use super::interval_keys::is_interval;
 use super::json_syntax::is_json;
 use super::kept_types::as_field;
 use super::numerics::is_numeric;
-use super::row_counts;
+use super::{inherited_order, row_counts};
 use crate::query::expr_types::ExprTypes;
 use crate::query::values::{convert, lists};
 use crate::visitors::transform_expressions;
 
 /// Aggregates that return 0 for an empty input. The others return NULL.
 const COUNTS: [&str; 3] = ["count", "approx_distinct", "regr_count"];
+
+/// Window functions that give all rows the same value if the window has no ORDER BY.
+const RANKS: [&str; 4] = ["rank", "dense_rank", "percent_rank", "cume_dist"];
 
 /// The keys of a subquery: the distinct values of its outer columns.
 pub struct OuterKeys {
@@ -359,7 +361,8 @@ impl OuterKeys {
     /// and its ORDER BY, the LIMIT is applied first, because a projection does not change the
     /// number of rows.
     fn limit(&self, limit: &Limit, input: &LogicalPlan) -> Result<LogicalPlan> {
-        let (order, input): (&[SortExpr], &LogicalPlan) = match input {
+        let columns = input.schema().columns().into_iter().map(Expr::from);
+        let (order, input) = match input {
             LogicalPlan::Projection(Projection {
                 expr, input: below, ..
             }) => {
@@ -370,10 +373,10 @@ impl OuterKeys {
                 let exprs: Vec<Expr> = exprs.collect::<Result<_>>()?;
                 return self.project(self.limit(limit, below)?, exprs);
             }
-            LogicalPlan::Sort(sort) => (&sort.expr, &sort.input),
-            input => (&[], input),
+            LogicalPlan::Sort(sort) => (sort.expr.clone(), sort.input.as_ref().clone()),
+            input => self.with_order(input)?,
         };
-        let order = self.order(order)?;
+        let order = self.order(&order)?;
         let number = row_number().partition_by(self.keys());
         let number = match order.is_empty() {
             true => number.build()?,
@@ -382,12 +385,18 @@ impl OuterKeys {
         let name = format!("?number {}", self.names[0]);
         let condition = row_counts::is_returned(Column::from_name(&name).into(), limit)?;
         let condition = self.replace_outer(condition)?;
-        let columns = input.schema().columns().into_iter().map(Expr::from);
-        let numbered = LogicalPlanBuilder::from(self.rows(input)?)
+        let numbered = LogicalPlanBuilder::from(self.rows(&input)?)
             .window([number.alias(&name)])?
             .filter(condition)?
             .build()?;
         self.project(numbered, columns.collect())
+    }
+
+    /// Returns the order of the rows of `plan`, and a plan with the columns that this order needs.
+    /// The order is empty if no ORDER BY determines it.
+    fn with_order(&self, plan: &LogicalPlan) -> Result<(Vec<SortExpr>, LogicalPlan)> {
+        let exposed = inherited_order::expose(plan, &format!("?order {}", self.names[0]))?;
+        Ok(exposed.unwrap_or_else(|| (Vec::new(), plan.clone())))
     }
 
     fn aggregate(&self, aggregate: &Aggregate) -> Result<LogicalPlan> {
@@ -469,25 +478,38 @@ impl OuterKeys {
     }
 
     fn window(&self, window: &Window) -> Result<LogicalPlan> {
-        let exprs = window.window_expr.iter().cloned().map(|expr| {
-            let name = NamePreserver::new_for_projection().save(&expr);
-            let expr = self.replace_outer(expr)?.transform_up(|expr| match expr {
-                Expr::WindowFunction(function) => {
-                    let WindowFunction { fun, mut params } = *function;
-                    params.partition_by.extend(self.keys());
-                    let function = WindowFunction { fun, params };
-                    Ok(Transformed::yes(Expr::from(function)))
+        let (order, input) = self.with_order(&window.input)?;
+        // Functions that depend on the order of the input get it as their ORDER BY. They need their
+        // own operator, because all functions of one operator must have the same ORDER BY.
+        let (mut unchanged, mut reordered) = (Vec::new(), Vec::new());
+        for expr in &window.window_expr {
+            let name = NamePreserver::new_for_projection().save(expr);
+            let is_reordered =
+                !order.is_empty() && expr.exists(|part| Ok(reads_in_input_order(part)))?;
+            let expr = self.replace_outer(expr.clone())?;
+            let expr = expr.transform_up(|expr| match expr {
+                Expr::WindowFunction(mut function) => {
+                    function.params.partition_by.extend(self.keys());
+                    if is_reordered {
+                        function.params.order_by.clone_from(&order);
+                    }
+                    Ok(Transformed::yes(Expr::WindowFunction(function)))
                 }
                 expr => Ok(Transformed::no(expr)),
             })?;
-            Ok(name.restore(expr.data))
-        });
-        let exprs: Vec<Expr> = exprs.collect::<Result<_>>()?;
+            match is_reordered {
+                true => reordered.push(name.restore(expr.data)),
+                false => unchanged.push(name.restore(expr.data)),
+            }
+        }
+        let mut rows = LogicalPlanBuilder::from(self.rows(&input)?);
+        for functions in [unchanged, reordered] {
+            if !functions.is_empty() {
+                rows = rows.window(functions)?;
+            }
+        }
         let columns = window.schema.columns().into_iter().map(Expr::from);
-        let plan = LogicalPlanBuilder::from(self.rows(&window.input)?)
-            .window(exprs)?
-            .build()?;
-        self.project(plan, columns.collect())
+        self.project(rows.build()?, columns.collect())
     }
 
     /// Plans a RIGHT JOIN as a LEFT JOIN. The schema stays, so the columns keep their order.
@@ -541,6 +563,17 @@ impl OuterKeys {
         let columns = join.schema.columns().into_iter().map(Expr::from);
         self.project(LogicalPlan::Join(joined), columns.collect())
     }
+}
+
+/// Returns true for a window function without ORDER BY that may depend on the order of its input,
+/// such as `row_number() OVER ()`.
+fn reads_in_input_order(expr: &Expr) -> bool {
+    let Expr::WindowFunction(function) = expr else {
+        return false;
+    };
+    function.params.order_by.is_empty()
+        && function.params.window_frame.units == WindowFrameUnits::Rows
+        && !RANKS.contains(&function.fun.name())
 }
 
 fn is_count(expr: &Expr) -> bool {

@@ -36,6 +36,7 @@
 //!   [`grouping_id`] lets windows follow calls of `grouping`.
 //! - [`null_safe_joins`] plans joins on `IS NOT DISTINCT FROM`.
 //! - [`dependencies`] keeps DataFusion from dropping columns of ORDER BY and GROUP BY.
+//! - [`inherited_order`] finds the order of the rows of a correlated subquery.
 //! - [`row_keys`] sorts and compares rows as values.
 //! - [`joined_bytes`] implements `string_agg` of BYTEAs.
 //! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
@@ -65,6 +66,7 @@ pub mod expanded_rows;
 pub mod grouping_id;
 pub mod guard;
 pub mod implicit_times;
+mod inherited_order;
 pub mod interval_keys;
 pub mod interval_syntax;
 mod joined_bytes;

@@ -20,7 +20,7 @@ use super::limits::{expansion, recursion, results, tables, windows};
 use super::rewrite::correlated::{self, Subqueries};
 use super::rewrite::{
     self, expanded_rows, grouping_id, guard, implicit_times, json_groups, lateral_functions,
-    multisets, null_safe_joins, records, row_counts, subquery_columns, volatile,
+    multisets, null_safe_joins, records, row_counts, shared_rows, subquery_columns, volatile,
 };
 use super::syntax::{ctid, params, refusals, result_names};
 use super::tables::index_order;
@@ -165,7 +165,7 @@ impl QueryEngine {
             true => recursion::align_types(plan)?,
             false => plan,
         };
-        records::plan(volatile::after_sorts(plan)?)
+        records::plan(volatile::after_sorts(shared_rows::plan(plan)?)?)
     }
 
     /// Returns true if the GROUP BY of a view relies on the primary key of a table.

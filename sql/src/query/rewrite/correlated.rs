@@ -41,6 +41,7 @@ use super::correlated_checks::{
     is_miscomputed, is_volatile, needs_both_inputs, outer_columns,
 };
 use super::correlated_rows::OuterKeys;
+use super::shared_rows;
 use crate::visitors::{is_lateral, subquery_of, transform_plan};
 
 /// The correlated subqueries to rewrite.
@@ -78,7 +79,7 @@ pub fn may_be_unsupported(error: &DataFusionError) -> bool {
 
 struct Joiner {
     subqueries: Subqueries,
-    /// Number of subqueries joined so far, which makes the names of their columns unique.
+    /// A counter that makes the names of new columns and the ids of shared rows unique.
     count: usize,
     /// Number of operators in the plans of the joined subqueries.
     operators: usize,
@@ -131,7 +132,7 @@ impl Joiner {
         if !has_subquery(&plan)? {
             return Ok(plan);
         }
-        let joined = transform_plan(plan, |node| self.node(node))?;
+        let joined = transform_plan(plan, |node| self.node_with_shared_inputs(node))?;
         Ok(joined.data)
     }
 
@@ -143,6 +144,35 @@ impl Joiner {
         self.plan(rows)
     }
 
+    /// Same as [`Joiner::node`], but marks volatile inputs so that they are computed only once. The
+    /// rewrite reads each input twice: for the values that the subquery refers to, and for the
+    /// outer rows. Both must see the same rows.
+    fn node_with_shared_inputs(&mut self, node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+        let mut runs_subquery = node.inputs().into_iter().any(is_lateral);
+        node.apply_subqueries(|_| {
+            runs_subquery = true;
+            Ok(TreeNodeRecursion::Stop)
+        })?;
+        if !runs_subquery {
+            return self.node(node);
+        }
+        let mut ids = Vec::new();
+        let marked = node.clone().map_children(|input| {
+            if is_lateral(&input) || !is_volatile(&input)? {
+                return Ok(Transformed::no(input));
+            }
+            self.count += 1;
+            ids.push(self.count);
+            Ok(Transformed::yes(shared_rows::mark(input, self.count)))
+        })?;
+        let joined = self.node(marked.data)?;
+        Ok(match joined.transformed {
+            true => Transformed::yes(ids.into_iter().fold(joined.data, shared_rows::scope)),
+            false => Transformed::no(node),
+        })
+    }
+
+    /// Joins the subqueries of one operator to its inputs.
     fn node(&mut self, node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         match node {
             LogicalPlan::Filter(Filter {

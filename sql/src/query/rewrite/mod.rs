@@ -36,7 +36,8 @@
 //!   [`grouping_id`] lets windows follow calls of `grouping`.
 //! - [`null_safe_joins`] plans joins on `IS NOT DISTINCT FROM`.
 //! - [`dependencies`] keeps DataFusion from dropping columns of ORDER BY and GROUP BY.
-//! - [`inherited_order`] finds the order of the rows of a correlated subquery.
+//! - [`inherited_order`] finds the order of the rows of a correlated subquery, and
+//!   [`shared_rows`] computes its outer rows only once if they are volatile.
 //! - [`row_keys`] sorts and compares rows as values.
 //! - [`joined_bytes`] implements `string_agg` of BYTEAs.
 //! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
@@ -94,6 +95,7 @@ pub mod row_counts;
 mod row_keys;
 mod rows;
 mod set_operations;
+pub mod shared_rows;
 pub mod subquery_columns;
 mod subscripts;
 mod table_rows;

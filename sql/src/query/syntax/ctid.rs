@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::ast::{
 use super::using::constraint;
 use crate::names::fold;
 use crate::query::tables::stored_rows::CTID;
-use crate::visitors::{visit_expressions, visit_mut};
+use crate::visitors::{has_subquery, visit_expressions, visit_mut};
 
 /// Returns true if a query or an expression names the column.
 pub fn is_used(tree: &impl Visit) -> bool {
@@ -231,7 +231,7 @@ impl Expander<'_> {
 }
 
 impl Relations {
-    /// Returns true if the query passes a whole row of a table to a function, as in `to_json(t)`.
+    /// Returns true if the query uses a whole row of a table, as in `SELECT t` or `to_json(t.*)`.
     /// The row would include the hidden column.
     fn has_row_in(&self, select: &Select) -> bool {
         let tables = || {
@@ -258,7 +258,20 @@ impl Relations {
             }) if list.args.iter().any(is_row) => ControlFlow::Break(()),
             _ => ControlFlow::Continue(()),
         });
-        found.is_break()
+        // Do not search subqueries for names, because these may be columns of their own tables.
+        let shows_row = |item: &SelectItem| match item {
+            SelectItem::UnnamedExpr(expr)
+            | SelectItem::ExprWithAlias { expr, .. }
+            | SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(expr), _) => {
+                let found = visit_expressions(expr, |part| match part {
+                    Expr::Identifier(name) if is_table(name) => ControlFlow::Break(()),
+                    _ => ControlFlow::Continue(()),
+                });
+                found.is_break() && !has_subquery(expr)
+            }
+            _ => false,
+        };
+        found.is_break() || select.projection.iter().any(shows_row)
     }
 }
 

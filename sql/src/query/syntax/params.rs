@@ -2,6 +2,7 @@
 //! type depends on its context is marked; see [`crate::query::rewrite::parameters`]. Other literals
 //! are rewritten so that the planner gives them the right type.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
@@ -37,6 +38,7 @@ pub fn bind<T: Visit + VisitMut + Clone>(statement: &T, params: &[Param]) -> Res
     let mut bound = statement.clone();
     let mut binder = Binder {
         params,
+        uses: count_uses(statement),
         used_bytes: 0,
     };
     match visit_mut(&mut bound, &mut binder) {
@@ -112,6 +114,20 @@ pub fn value<'a>(name: &str, params: &'a [Param]) -> Result<&'a Param> {
     })
 }
 
+/// Returns how often each parameter occurs in `statement`, by its name.
+fn count_uses<T: Visit>(statement: &T) -> BTreeMap<String, usize> {
+    let mut uses = BTreeMap::new();
+    let _: ControlFlow<()> = visit_expressions(statement, |expr| {
+        if let Expr::Value(place) = expr
+            && let Literal::Placeholder(name) = &place.value
+        {
+            *uses.entry(name.clone()).or_default() += 1;
+        }
+        ControlFlow::Continue(())
+    });
+    uses
+}
+
 struct Search {
     highest: usize,
 }
@@ -132,6 +148,8 @@ impl Visitor for Search {
 
 struct Binder<'a> {
     params: &'a [Param],
+    /// Number of uses of each parameter, by its name.
+    uses: BTreeMap<String, usize>,
     /// Size of the values that have replaced parameters so far, in bytes.
     used_bytes: usize,
 }
@@ -204,7 +222,12 @@ impl Binder<'_> {
             let is_text = match &place.value {
                 Literal::SingleQuotedString(_) => true,
                 Literal::Placeholder(name) => {
-                    matches!(value(name, self.params), Ok(Value::Text(_)))
+                    // Cast a parameter only if it is used once, or if the argument must be an
+                    // integer. Otherwise another use may imply a different type, and the cast could
+                    // choose the wrong variant of a function such as `round`.
+                    let may_cast = matches!(to, SqlType::Int(_) | SqlType::BigInt(_))
+                        || self.uses.get(name) == Some(&1);
+                    may_cast && matches!(value(name, self.params), Ok(Value::Text(_)))
                 }
                 _ => false,
             };

@@ -86,6 +86,10 @@ def types(conn):
         assert found == [row, (2,) + (None,) * 12], found
     names = [column.name for column in cursor.description]
     assert names[:3] == ["id", "small", "big"], names
+    # A JSON parameter stays JSON, even where a text would also be valid.
+    nested = "SELECT jsonb_build_object('a', %s), %s || %s"
+    found = conn.execute(nested, [Jsonb([1]), Jsonb({"a": 1}), Jsonb({"b": 2})]).fetchone()
+    assert found == ({"a": [1]}, {"a": 1, "b": 2}), found
 
 
 def read_in_parts(conn):

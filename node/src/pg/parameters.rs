@@ -37,6 +37,7 @@ fn has_own_values(data_type: DataType) -> bool {
         | DataType::DateTime
         | DataType::Interval
         | DataType::Uuid
+        | DataType::Json
         | DataType::Bytes
         | DataType::Opaque(_) => true,
         DataType::Boolean
@@ -45,7 +46,6 @@ fn has_own_values(data_type: DataType) -> bool {
         | DataType::BigInt
         | DataType::Decimal { .. }
         | DataType::Text
-        | DataType::Json
         | DataType::File
         | DataType::Enum
         | DataType::Array(_) => false,
@@ -68,6 +68,7 @@ mod tests {
             ("1.50", Type::NUMERIC, Value::Numeric(exact)),
             ("2026-04-18", Type::DATE, Value::Date(20_561)),
             ("today", Type::DATE, text("today")),
+            ("[1]", Type::JSONB, Value::Json("[1]".to_owned())),
         ] {
             let read = read(Some(sent.as_bytes()), FieldFormat::Text, &of);
             assert_eq!(read, Ok(value), "{sent}");

@@ -375,6 +375,7 @@ fn hidden_type(param: &Param) -> Option<SqlType> {
         Value::Timestamp(_) => SqlType::Timestamp(None, TimezoneInfo::None),
         Value::DateTime(_) => SqlType::Timestamp(None, TimezoneInfo::WithTimeZone),
         Value::Uuid(_) => SqlType::Uuid,
+        Value::Json(_) => SqlType::JSON,
         Value::Interval(_) => SqlType::Interval {
             fields: None,
             precision: None,
@@ -392,7 +393,6 @@ fn hidden_type(param: &Param) -> Option<SqlType> {
         | Value::Decimal { .. }
         | Value::Numeric(_)
         | Value::Text(_)
-        | Value::Json(_)
         | Value::Bytes(_)
         | Value::File(_)
         | Value::Enum(_)

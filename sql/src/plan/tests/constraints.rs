@@ -3,7 +3,7 @@
 use types::ErrorCode;
 use types::command::{CommandKind, RequireVersion};
 
-use super::fixture::{Database, assert_error};
+use super::fixture::{Database, NOW, assert_error};
 
 fn database(tables: &[&str]) -> Database {
     let database = Database::new();
@@ -356,7 +356,8 @@ fn a_check_sees_the_time_of_each_statement() {
     database.ok("root", "CREATE NAMESPACE demo");
     let create = "CREATE TABLE leases (id INT, until TIMESTAMPTZ CHECK (until > now()))";
     database.ok("root", create);
-    let insert = "INSERT INTO leases SELECT count(*), to_timestamp(2000) FROM leases";
+    let until = NOW / 1_000_000 + 2_000;
+    let insert = &*format!("INSERT INTO leases SELECT count(*), to_timestamp({until}) FROM leases");
     database.ok("root", insert);
 
     database.set_time(3_000);

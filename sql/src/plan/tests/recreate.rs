@@ -164,14 +164,18 @@ fn a_namespace_is_created_again_with_its_views_topics_and_grants() {
 }
 
 #[test]
-fn a_single_table_keeps_its_grants() {
+fn a_single_table_keeps_its_comments_and_grants() {
     let database = database();
     database.ok("root", DEPENDENTS);
     let new = create(&database, &table("pieces", "old"));
-    let grants: Vec<&str> = new.additions.iter().map(|new| new.what.as_str()).collect();
+    let additions: Vec<&str> = new.additions.iter().map(|new| new.what.as_str()).collect();
     assert_eq!(
-        grants,
-        ["grant of SELECT, INSERT on table demo.pieces to user ann"]
+        additions,
+        [
+            "comment on demo.pieces",
+            "comment on demo.pieces.price",
+            "grant of SELECT, INSERT on table demo.pieces to user ann"
+        ]
     );
     let sources = new
         .left_out

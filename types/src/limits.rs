@@ -285,6 +285,9 @@ pub const ASSIGNED_SUBSCRIPTS_MAX: usize = 32;
 pub const VIEW_MAX_BYTES: usize = 64 * KIB;
 /// Longest text of COMMENT ON. Beyond: 400 `INVALID_INPUT`.
 pub const COMMENT_MAX_BYTES: usize = 8 * KIB;
+/// Size up to which comments can enlarge the stored definition of a table, view or type. Every
+/// change of the definition writes all of it to the log. Beyond: 400 `INVALID_INPUT`.
+pub const COMMENTED_RECORD_MAX_BYTES: usize = 512 * KIB;
 /// Deepest nesting of views that read other views. Beyond: 400 `SQL_EXECUTION_ERROR`.
 pub const VIEW_DEPTH_MAX: usize = 16;
 /// Maximum number of tables that one query with a view or a WITH clause can read. A table that is

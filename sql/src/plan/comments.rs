@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
+use serde::Serialize;
 use storage::keys::catalog as keys;
 use types::Error;
 use types::ids::NamespaceId;
-use types::limits::COMMENT_MAX_BYTES;
+use types::limits::{COMMENT_MAX_BYTES, COMMENTED_RECORD_MAX_BYTES};
 use types::schema::{Namespace, Role, Table};
 use types::user_type::{TypeRecord, UserType};
 
@@ -33,7 +34,7 @@ type Field<'a> = &'a mut Option<String>;
 ///
 /// # Errors
 /// `PERMISSION_DENIED` without the role `dba`, unless the object is temporary. `INVALID_INPUT` if
-/// the comment is longer than [`COMMENT_MAX_BYTES`].
+/// the comment is longer than [`COMMENT_MAX_BYTES`], or [`check_size`] fails.
 pub(super) fn plan(context: &Context<'_>, comment: &SetComment) -> Result<Plan> {
     let text = comment.text.clone();
     let bytes = text.as_ref().map_or(0, String::len);
@@ -66,6 +67,21 @@ pub(super) fn plan(context: &Context<'_>, comment: &SetComment) -> Result<Plan> 
             edit.user_type(domain, |record| of_domain_constraint(record, domain, name))
         }
     }
+}
+
+/// Checks a record before and after its comments were changed. Comments can always be shortened.
+///
+/// # Errors
+/// `INVALID_INPUT` if the record has grown, and is larger than [`COMMENTED_RECORD_MAX_BYTES`].
+pub(super) fn check_size<T: Serialize>(before: &T, after: &T) -> types::Result<()> {
+    let bytes = json(after).len();
+    if bytes <= COMMENTED_RECORD_MAX_BYTES || bytes <= json(before).len() {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "the definition with its comments would have {bytes} bytes, more than the limit of \
+         {COMMENTED_RECORD_MAX_BYTES}; shorten or remove other comments"
+    )))
 }
 
 /// Stores a comment in the record of an object.
@@ -101,6 +117,7 @@ impl Edit<'_> {
         }
         let mut table = Table::clone(&found.record);
         field(&mut table)?.clone_from(&self.text);
+        check_size(&*found.record, &table)?;
         let mut draft = Draft::default();
         draft.expect_unchanged(&found);
         draft.put(found.key, json(&table));
@@ -150,6 +167,7 @@ impl Edit<'_> {
         let found = found.ok_or_else(|| no_type(name))?;
         let mut record = TypeRecord::clone(&found.record);
         field(&mut record)?.clone_from(&self.text);
+        check_size(&*found.record, &record)?;
         let mut draft = Draft::default();
         draft.expect_unchanged(&found);
         draft.put(found.key, json(&record));

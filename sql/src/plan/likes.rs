@@ -93,6 +93,7 @@ pub(super) fn copy_comments(
             continue;
         }
         let source = context.relation(&like.source)?.record;
+        let before = table.clone();
         for copy in &mut table.columns {
             if let Some(column) = source.column_named(&copy.name) {
                 copy.comment.clone_from(&column.comment);
@@ -108,6 +109,7 @@ pub(super) fn copy_comments(
         if like.parts.contains(&LikePart::Indexes) {
             copy_index_comments(&source, table);
         }
+        super::comments::check_size(&before, table)?;
     }
     Ok(())
 }

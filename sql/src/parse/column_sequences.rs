@@ -176,14 +176,7 @@ fn owner(tokens: &mut Tokens<'_>) -> Result<Option<(QualifiedName, String)>> {
     if tokens.take_words(&["NONE"]) {
         return Ok(None);
     }
-    let first = tokens.name("a table")?;
-    tokens.expect(&Token::Period)?;
-    let second = tokens.name("a column")?;
-    let (namespace, name, column) = match tokens.take(&Token::Period) {
-        true => (Some(first), second, tokens.name("a column")?),
-        false => (None, first, second),
-    };
-    Ok(Some((QualifiedName { namespace, name }, column)))
+    tokens.qualified_column().map(Some)
 }
 
 fn number(tokens: &mut Tokens<'_>) -> Result<i64> {

@@ -1,6 +1,5 @@
 //! Parses COMMENT ON.
 
-use datafusion::sql::sqlparser::tokenizer::Token;
 use types::Result;
 
 use super::tokens::Tokens;
@@ -67,14 +66,8 @@ fn object(tokens: &mut Tokens<'_>) -> Result<Commented> {
 
 /// Parses `table.column` or `namespace.table.column`.
 fn column(tokens: &mut Tokens<'_>) -> Result<Commented> {
-    let first = tokens.name("a table")?;
-    tokens.expect(&Token::Period)?;
-    let second = tokens.name("a column")?;
-    let (namespace, name, column) = match tokens.take(&Token::Period) {
-        true => (Some(first), second, tokens.name("a column")?),
-        false => (None, first, second),
-    };
-    Ok(Commented::Column(QualifiedName { namespace, name }, column))
+    let (table, column) = tokens.qualified_column()?;
+    Ok(Commented::Column(table, column))
 }
 
 /// Parses `constraint ON table` or `constraint ON DOMAIN domain`.

@@ -354,6 +354,18 @@ impl<'a> Tokens<'a> {
         }
     }
 
+    /// Takes `table.column` or `namespace.table.column`.
+    pub(super) fn qualified_column(&mut self) -> Result<(QualifiedName, String)> {
+        let first = self.name("a table")?;
+        self.expect(&Token::Period)?;
+        let second = self.name("a column")?;
+        let (namespace, name, column) = match self.take(&Token::Period) {
+            true => (Some(first), second, self.name("a column")?),
+            false => (None, first, second),
+        };
+        Ok((QualifiedName { namespace, name }, column))
+    }
+
     /// Takes `name` or `namespace.name`.
     pub(super) fn qualified_name(&mut self, what: &str) -> Result<QualifiedName> {
         let first = self.name(what)?;

@@ -14,7 +14,7 @@
 use std::fmt::{self, Display, Write};
 use std::ops::ControlFlow;
 
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -119,6 +119,15 @@ pub fn transform_plan(
 ) -> Result<Transformed<LogicalPlan>> {
     let shared: &mut dyn FnMut(LogicalPlan) -> Result<Transformed<LogicalPlan>> = &mut function;
     plan.transform_up_with_subqueries(shared)
+}
+
+/// Returns true if `is_wanted` returns true for an operator of the plan or of its subqueries.
+pub fn any_operator(plan: &LogicalPlan, is_wanted: &dyn Fn(&LogicalPlan) -> bool) -> Result<bool> {
+    let search = plan.apply_with_subqueries(|node| match is_wanted(node) {
+        true => Ok(TreeNodeRecursion::Stop),
+        false => Ok(TreeNodeRecursion::Continue),
+    })?;
+    Ok(search == TreeNodeRecursion::Stop)
 }
 
 /// Calls a function for all expressions of a plan and of its subqueries, with the columns that they

@@ -36,7 +36,7 @@ use super::rewrite::dependencies::IndependentColumns;
 use super::rewrite::interval_syntax::IntervalSyntax;
 use super::rewrite::json_syntax::JsonSyntax;
 use super::rewrite::numerics::NumericSyntax;
-use super::rewrite::{guard, ordering};
+use super::rewrite::{logical_rules, ordering};
 use super::syntax::repeated_columns::RepeatedColumns;
 use super::syntax::{params, result_names};
 use super::system::SystemFacts;
@@ -261,7 +261,7 @@ Arc::new(CompositeSyntax),
         ])
         .with_relation_planners(vec![Arc::new(IndependentColumns), Arc::new(RepeatedColumns)])
         .with_default_features()
-        .with_optimizer_rules(checkpoints::optimizer_rules(guard::rules()))
+        .with_optimizer_rules(checkpoints::optimizer_rules(logical_rules::all()))
         .with_physical_optimizer_rules(rules)
         .build();
     bounded::remove_unbounded(&mut state);

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result as DataFusionResult, SchemaError};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
@@ -28,6 +27,7 @@ use super::windows::replace;
 use super::{locked_tables, pg_catalog, pg_typeof, relations};
 use crate::failure::{Failure, Result};
 use crate::session::{Param, Session};
+use crate::visitors::any_operator;
 
 /// A planned query.
 pub struct PlannedQuery {
@@ -229,12 +229,8 @@ fn of_optimizer(error: DataFusionError, plan: &LogicalPlan) -> DataFusionError {
     if !is_missing {
         return error;
     }
-    let subquery = plan.apply_with_subqueries(|node| match node {
-        LogicalPlan::Subquery(_) => Ok(TreeNodeRecursion::Stop),
-        _ => Ok(TreeNodeRecursion::Continue),
-    });
-    match subquery {
-        Ok(TreeNodeRecursion::Stop) => DataFusionError::NotImplemented(
+    match any_operator(plan, &|node| matches!(node, LogicalPlan::Subquery(_))) {
+        Ok(true) => DataFusionError::NotImplemented(
             "this form of a subquery that uses columns of an outer query; use a join".to_owned(),
         ),
         _ => error,

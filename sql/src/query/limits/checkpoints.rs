@@ -45,6 +45,7 @@ use futures::{Stream, StreamExt};
 
 use super::portions::{Portions, Widest, check_copies, check_copy};
 use super::{constants, results};
+use crate::query::rewrite::logical_rules::Rule;
 use crate::work;
 
 /// Maximum number of rows that a join receives at once.
@@ -69,17 +70,15 @@ const ORDERED: [&str; 5] = [
 const TEXT_ROWS_MAX: usize = 256;
 
 /// Makes each of the optimizer's rules check for cancellation.
-pub fn optimizer_rules(
-    rules: Vec<Arc<dyn OptimizerRule + Send + Sync>>,
-) -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
+pub fn optimizer_rules(rules: Vec<Rule>) -> Vec<Rule> {
     rules
         .into_iter()
-        .map(|rule| -> Arc<dyn OptimizerRule + Send + Sync> { Arc::new(CheckedRule(rule)) })
+        .map(|rule| -> Rule { Arc::new(CheckedRule(rule)) })
         .collect()
 }
 
 #[derive(Debug)]
-struct CheckedRule(Arc<dyn OptimizerRule + Send + Sync>);
+struct CheckedRule(Rule);
 
 impl OptimizerRule for CheckedRule {
     fn name(&self) -> &str {

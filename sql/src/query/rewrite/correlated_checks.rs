@@ -10,7 +10,7 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, MaterializedCtePlan};
 
 use super::rows;
-use crate::visitors::subquery_of;
+use crate::visitors::{any_operator, subquery_of};
 
 /// Returns true if DataFusion may return wrong results for a subquery that uses columns of `outer`.
 /// It moves the conditions with outer columns to the top of the subquery, which goes wrong if
@@ -129,15 +129,7 @@ pub fn outer_columns(subquery: &LogicalPlan, schema: &DFSchema) -> Result<Vec<Co
 
 /// Returns true if the plan contains a subquery.
 pub fn has_subquery(plan: &LogicalPlan) -> Result<bool> {
-    let mut found = false;
-    plan.apply_with_subqueries(|node| {
-        found |= matches!(node, LogicalPlan::Subquery(_));
-        Ok(match found {
-            true => TreeNodeRecursion::Stop,
-            false => TreeNodeRecursion::Continue,
-        })
-    })?;
-    Ok(found)
+    any_operator(plan, &|node| matches!(node, LogicalPlan::Subquery(_)))
 }
 
 /// Returns true if the plan calls a volatile function, such as `random`. PostgreSQL runs such a

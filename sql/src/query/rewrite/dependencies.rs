@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{DFSchema, FunctionalDependencies, Result};
 use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
@@ -19,20 +19,20 @@ use datafusion::logical_expr::{Distinct, LogicalPlan, MaterializedCtePlan};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use datafusion::sql::sqlparser::ast::{Ident, TableAlias, TableFactor};
 
-use crate::visitors::transform_plan;
-
-type Rule = Arc<dyn OptimizerRule + Send + Sync>;
+use super::logical_rules::Rule;
+use crate::visitors::{any_operator, transform_plan};
 
 /// DataFusion's rules that use functional dependencies.
-const RULES_THAT_USE_THEM: [&str; 4] = [
+pub(super) const RULES_THAT_USE_THEM: [&str; 4] = [
     "eliminate_duplicated_expr",
     "eliminate_join",
     "optimize_projections",
     "replace_distinct_aggregate",
 ];
 
-/// An alias that no statement can contain without quotes. DataFusion calls [`IndependentColumns`]
-/// again when that asks it to plan a subquery, and this alias ends the recursion.
+/// A temporary alias for a subquery. [`IndependentColumns`] asks DataFusion to plan the subquery,
+/// and DataFusion then offers it to all extensions again. The alias tells the two calls apart, so
+/// the second one does not ask again.
 const SECOND_CALL: &str = "?second call";
 
 /// Returns the rules to run in the place of `rule`, so that it sees no dependencies.
@@ -93,13 +93,9 @@ impl OptimizerRule for RemoveDependencies {
         _config: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
         // Most plans have none, and a search is cheaper than a transformation.
-        let search = plan.apply_with_subqueries(|node| match has_dependencies(node) {
-            true => Ok(TreeNodeRecursion::Stop),
-            false => Ok(TreeNodeRecursion::Continue),
-        })?;
-        match search {
-            TreeNodeRecursion::Stop => transform_plan(plan, remove_from_result),
-            _ => Ok(Transformed::no(plan)),
+        match any_operator(&plan, &has_dependencies)? {
+            true => transform_plan(plan, remove_from_result),
+            false => Ok(Transformed::no(plan)),
         }
     }
 }

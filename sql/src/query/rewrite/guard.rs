@@ -7,8 +7,6 @@
 //! has optimised the plan, because the optimiser moves filters, and combines those of a subquery
 //! with those of the enclosing query.
 
-use std::sync::Arc;
-
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, ScalarValue};
@@ -16,9 +14,7 @@ use datafusion::logical_expr::expr::{AggregateFunction, Case, Cast, ScalarFuncti
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{merge_schema, split_binary_owned};
 use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, lit};
-use datafusion::optimizer::{Optimizer, OptimizerRule};
 
-use super::{dependencies, null_safe_joins, volatile};
 use crate::query::expr_types::ExprTypes;
 use crate::query::limits::expansion;
 use crate::query::postgres::{MIDNIGHT, NUMERIC_KEY};
@@ -76,19 +72,6 @@ const SAFE_FUNCTIONS: [&str; 44] = [
     MIDNIGHT,
     NUMERIC_KEY,
 ];
-
-/// DataFusion's rule that evaluates common parts of expressions once, for all rows.
-const SHARING_RULE: &str = "common_sub_expression_eliminate";
-
-/// Returns DataFusion's rules for logical plans, except [`SHARING_RULE`], which would evaluate
-/// expressions outside of their guards.
-pub fn rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
-    let mut rules = Optimizer::new().rules;
-    rules.retain(|rule| rule.name() != SHARING_RULE);
-    let rules = rules.into_iter().map(volatile::keep_filters);
-    let rules = rules.map(null_safe_joins::restrict);
-    rules.flat_map(dependencies::hide_from).collect()
-}
 
 /// Guards every operand in `plan` that may fail, so that it is evaluated only if the result depends
 /// on it.

@@ -34,6 +34,7 @@
 //!   plans whole rows of tables, and [`outer_rows`] makes such a row NULL if an outer join found no
 //!   match. [`correlated_checks`] and [`subquery_columns`] prepare the joins of subqueries, and
 //!   [`grouping_id`] lets windows follow calls of `grouping`.
+//! - [`logical_rules`] lists the rules of the optimizer.
 //! - [`null_safe_joins`] plans joins on `IS NOT DISTINCT FROM`.
 //! - [`dependencies`] keeps DataFusion from dropping columns of ORDER BY and GROUP BY.
 //! - [`inherited_order`] finds the order of the rows of a correlated subquery, and
@@ -75,6 +76,7 @@ pub mod json_groups;
 pub mod json_syntax;
 pub mod kept_types;
 pub mod lateral_functions;
+pub mod logical_rules;
 mod members;
 pub mod missing_functions;
 pub mod multisets;

@@ -8,22 +8,21 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{NullEquality, Result};
 use datafusion::logical_expr::{JoinType, LogicalPlan};
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
-use crate::visitors::transform_plan;
-
-type Rule = Arc<dyn OptimizerRule + Send + Sync>;
+use super::logical_rules::Rule;
+use crate::visitors::{any_operator, transform_plan};
 
 /// DataFusion's rule that turns the conditions of a join into its keys.
-const KEY_RULE: &str = "extract_equijoin_predicate";
+pub(super) const KEY_RULE: &str = "extract_equijoin_predicate";
 
 /// DataFusion's rule that rebuilds adjacent inner joins, so that each has keys.
-const REORDERING_RULE: &str = "eliminate_cross_join";
+pub(super) const REORDERING_RULE: &str = "eliminate_cross_join";
 
 /// Restricts the two rules that would mix both kinds of keys. Other rules stay unchanged.
 pub fn restrict(rule: Rule) -> Rule {
@@ -98,15 +97,13 @@ impl OptimizerRule for KeepNullSafeJoins {
         plan: LogicalPlan,
         config: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
-        let search = plan.apply_with_subqueries(|node| match node {
-            LogicalPlan::Join(join) if join.join_type == JoinType::Inner && is_null_safe(node) => {
-                Ok(TreeNodeRecursion::Stop)
-            }
-            _ => Ok(TreeNodeRecursion::Continue),
-        })?;
-        match search {
-            TreeNodeRecursion::Stop => Ok(Transformed::no(plan)),
-            _ => self.0.rewrite(plan, config),
+        let must_be_kept = |node: &LogicalPlan| match node {
+            LogicalPlan::Join(join) => join.join_type == JoinType::Inner && is_null_safe(node),
+            _ => false,
+        };
+        match any_operator(&plan, &must_be_kept)? {
+            true => Ok(Transformed::no(plan)),
+            false => self.0.rewrite(plan, config),
         }
     }
 }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Result, internal_err, not_impl_err};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, Filter, LogicalPlan, MaterializedCte, MaterializedCteId,
@@ -16,7 +16,7 @@ use datafusion::logical_expr::{
     Signature, Volatility,
 };
 
-use crate::visitors::transform_plan;
+use crate::visitors::{any_operator, transform_plan};
 
 /// The name of the marks and of the materialized CTEs.
 const NAME: &str = "$shared_rows";
@@ -87,11 +87,7 @@ fn unsupported<T>() -> Result<T> {
 }
 
 fn has_marks(plan: &LogicalPlan) -> Result<bool> {
-    let search = plan.apply_with_subqueries(|node| match role(node) {
-        Some(_) => Ok(TreeNodeRecursion::Stop),
-        None => Ok(TreeNodeRecursion::Continue),
-    })?;
-    Ok(search == TreeNodeRecursion::Stop)
+    any_operator(plan, &|node| role(node).is_some())
 }
 
 /// The meaning of a mark, with the id of the shared rows.

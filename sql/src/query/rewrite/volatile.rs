@@ -31,11 +31,12 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::{TryStreamExt, stream};
 
+use super::logical_rules::Rule;
 use crate::names::SEQUENCE_FUNCTIONS;
 use crate::visitors::{subquery_of, transform_plan};
 
 /// DataFusion's rule that moves filters towards the tables.
-const FILTER_RULE: &str = "push_down_filter";
+pub(super) const FILTER_RULE: &str = "push_down_filter";
 
 // ---- After ORDER BY ---------------------------------------------------------------------------
 
@@ -103,9 +104,7 @@ fn has_subquery(expr: &Expr) -> bool {
 
 /// Changes DataFusion's rule for filters so that it does not move volatile conditions below a
 /// DISTINCT or GROUP BY. Other rules stay unchanged.
-pub fn keep_filters(
-    rule: Arc<dyn OptimizerRule + Send + Sync>,
-) -> Arc<dyn OptimizerRule + Send + Sync> {
+pub fn keep_filters(rule: Rule) -> Rule {
     let moves_filters = rule.name() == FILTER_RULE;
     match moves_filters {
         true => Arc::new(KeepFilters(rule)),
@@ -114,7 +113,7 @@ pub fn keep_filters(
 }
 
 #[derive(Debug)]
-struct KeepFilters(Arc<dyn OptimizerRule + Send + Sync>);
+struct KeepFilters(Rule);
 
 impl OptimizerRule for KeepFilters {
     fn name(&self) -> &str {

@@ -18,8 +18,9 @@ use super::failure::{Phase, failure};
 use super::limits::{expansion, recursion, results, tables, windows};
 use super::rewrite::correlated::{self, Subqueries};
 use super::rewrite::{
-    self, expanded_rows, grouping_id, guard, implicit_times, json_groups, lateral_functions,
-    multisets, null_safe_joins, records, row_counts, shared_rows, subquery_columns, volatile,
+    self, expanded_rows, grouping_id, guard, implicit_times, inherited_order, json_groups,
+    lateral_functions, multisets, null_safe_joins, records, row_counts, shared_rows,
+    subquery_columns, volatile,
 };
 use super::syntax::{ctid, params, refusals, result_names};
 use super::tables::index_order;
@@ -148,6 +149,7 @@ impl QueryEngine {
         };
         let plan = expanded_rows::plan(lateral_functions::plan(multisets::plan(plan)?)?)?;
         let plan = subquery_columns::plan(grouping_id::hide(plan)?)?;
+        let plan = inherited_order::plan(plan)?;
         let plan = row_counts::plan(correlated::plan(plan, subqueries)?)?;
         // The analyzer determines the final types of columns, because those of a UNION or CASE
         // depend on all branches. So `pg_typeof` is evaluated last.

@@ -1,12 +1,62 @@
 //! Finds the order that rows inherit from an ORDER BY further down in a plan, as in
 //! `SELECT * FROM (SELECT … ORDER BY x) t LIMIT 1`. [`super::correlated_rows`] needs it to number
-//! the rows of each key.
+//! the rows of each key, and aggregates such as `array_agg` collect their values in this order.
 
 use std::sync::Arc;
 
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::expr::Sort as SortExpr;
-use datafusion::logical_expr::{Distinct, Expr, Limit, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{Aggregate, Distinct, Expr, Limit, LogicalPlan, LogicalPlanBuilder};
+
+use crate::visitors::transform_plan;
+
+/// Gives calls of `array_agg` and `string_agg` without an ORDER BY the order of a sorted subquery,
+/// if another aggregate next to them has an ORDER BY. DataFusion would sort the rows for all of
+/// them in the order of that aggregate.
+pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
+    transform_plan(plan, |node| {
+        let LogicalPlan::Aggregate(groups) = &node else {
+            return Ok(Transformed::no(node));
+        };
+        let calls = || groups.aggr_expr.iter();
+        if !calls().any(has_order) || !calls().any(collects_unsorted) {
+            return Ok(Transformed::no(node));
+        }
+        let Some((order, rows)) = expose(&groups.input, "$collected")? else {
+            return Ok(Transformed::no(node));
+        };
+        let names = NamePreserver::new(&node);
+        let sorted = calls().cloned().map(|mut expr| {
+            let name = names.save(&expr);
+            if collects_unsorted(&expr)
+                && let Expr::AggregateFunction(call) = &mut expr
+            {
+                call.params.order_by.clone_from(&order);
+            }
+            name.restore(expr)
+        });
+        let sorted =
+            Aggregate::try_new(Arc::new(rows), groups.group_expr.clone(), sorted.collect());
+        Ok(Transformed::yes(LogicalPlan::Aggregate(sorted?)))
+    })
+    .data()
+}
+
+fn has_order(expr: &Expr) -> bool {
+    matches!(expr, Expr::AggregateFunction(call) if !call.params.order_by.is_empty())
+}
+
+/// Returns true for an aggregate that collects values in the order in which it receives them.
+fn collects_unsorted(expr: &Expr) -> bool {
+    let Expr::AggregateFunction(call) = expr else {
+        return false;
+    };
+    matches!(call.func.name(), "array_agg" | "string_agg")
+        && !call.params.distinct
+        && !has_order(expr)
+}
 
 /// Returns the order of the rows of `plan`, and a plan for the same rows with one more column for
 /// each part of the order. The names of these columns begin with `prefix`. Returns `None` if no

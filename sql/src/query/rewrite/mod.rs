@@ -37,8 +37,8 @@
 //! - [`logical_rules`] lists the rules of the optimizer.
 //! - [`null_safe_joins`] plans joins on `IS NOT DISTINCT FROM`.
 //! - [`dependencies`] keeps DataFusion from dropping columns of ORDER BY and GROUP BY.
-//! - [`inherited_order`] finds the order of the rows of a correlated subquery, and
-//!   [`shared_rows`] computes its outer rows only once if they are volatile.
+//! - [`inherited_order`] passes the order of a sorted subquery on to the enclosing query.
+//! - [`shared_rows`] computes the outer rows of a correlated subquery once if they are volatile.
 //! - [`row_keys`] sorts and compares rows as values.
 //! - [`joined_bytes`] implements `string_agg` of BYTEAs.
 //! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
@@ -68,7 +68,7 @@ pub mod expanded_rows;
 pub mod grouping_id;
 pub mod guard;
 pub mod implicit_times;
-mod inherited_order;
+pub mod inherited_order;
 pub mod interval_keys;
 pub mod interval_syntax;
 mod joined_bytes;

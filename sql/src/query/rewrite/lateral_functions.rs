@@ -4,16 +4,13 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{DFSchema, NullHandling, Result, ScalarValue, plan_err};
+use datafusion::common::{DFSchema, NullHandling, Result, ScalarValue};
 use datafusion::logical_expr::logical_plan::{Join, Projection, Subquery, SubqueryAlias, Unnest};
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder};
 
 use crate::visitors::transform_plan;
 
 /// Plans LATERAL joins with set-returning functions.
-///
-/// # Errors
-/// The errors of [`joined`].
 pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
     let planned = transform_plan(plan, |node| match &node {
         LogicalPlan::Join(join) => Ok(match joined(join)? {
@@ -26,10 +23,8 @@ pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 /// Plans `outer JOIN LATERAL function(outer.column)`. The plan calls the function for each outer
-/// row, and unnests the resulting lists. Returns `None` for other joins.
-///
-/// # Errors
-/// Returns an error for a LEFT JOIN with a condition, which the plan cannot check.
+/// row, and unnests the resulting lists. Returns `None` for other joins, and for a LEFT JOIN with a
+/// condition, which [`super::correlated`] plans like any other LATERAL subquery.
 fn joined(join: &Join) -> Result<Option<LogicalPlan>> {
     let (alias, right) = match &*join.right {
         LogicalPlan::SubqueryAlias(SubqueryAlias { alias, input, .. }) => (Some(alias), &**input),
@@ -69,7 +64,7 @@ fn joined(join: &Join) -> Result<Option<LogicalPlan>> {
     };
     let filter = join.filter.as_ref().filter(|filter| !is_always(filter));
     if is_left && filter.is_some() {
-        return plan_err!("not supported: LEFT JOIN with a set-returning function, except ON true");
+        return Ok(None);
     }
     let outer = || join.left.schema().columns().into_iter().map(Expr::from);
     let lists = lists.iter().cloned();

@@ -179,8 +179,11 @@ struct Used {
     /// The positions that the statement has taken, in order.
     taken: Vec<u64>,
     spare: VecDeque<u64>,
-    /// True if `currval` or `lastval` has returned its number for several rows at once.
-    is_shared_by_rows: bool,
+    /// True if `currval` or `lastval` has returned its number.
+    is_read: bool,
+    /// True if they have returned it earlier than PostgreSQL would, for example for several rows at
+    /// once. The statement must then not take another number.
+    is_read_early: bool,
 }
 
 /// The effect of a statement on one sequence.
@@ -262,6 +265,19 @@ impl SequenceSession {
         .collect()
     }
 
+    /// Records that the calls of `currval` and `lastval` so far came before their turn. Taking a
+    /// number from their sequences is an error for the rest of the statement.
+    pub fn mark_reads_as_early(&self) {
+        let mut state = lock(&self.state);
+        for used in state
+            .running
+            .iter_mut()
+            .flat_map(|running| &mut running.used)
+        {
+            used.is_read_early |= used.is_read;
+        }
+    }
+
     /// Returns the storage error that has ended the statement, if there is one.
     pub fn take_failure(&self) -> Option<storage::Error> {
         lock(&self.state).failure.take()
@@ -277,7 +293,7 @@ impl SequenceSession {
         self.call(Some("nextval"), |running, known| {
             let at = running.find(name, path)?;
             let used = &mut running.used[at];
-            if used.is_shared_by_rows || running.is_latest_shared {
+            if used.is_read_early || running.is_latest_shared {
                 return Err(out_of_order().into());
             }
             let number = used
@@ -298,7 +314,7 @@ impl SequenceSession {
         self.call(Some("setval"), |running, known| {
             let at = running.find(name, path)?;
             let used = &mut running.used[at];
-            if used.is_shared_by_rows {
+            if used.is_read_early {
                 return Err(out_of_order().into());
             }
             used.set(number, is_called)?;
@@ -407,7 +423,8 @@ impl Running {
                     replaced: None,
                     taken: Vec::new(),
                     spare: spare.map(|(_, positions)| positions).unwrap_or_default(),
-                    is_shared_by_rows: false,
+                    is_read: false,
+                    is_read_early: false,
                 });
                 self.used.len() - 1
             }
@@ -467,7 +484,8 @@ impl Used {
         if rows > 1 && self.taken.len() > 1 {
             return Err(out_of_order());
         }
-        self.is_shared_by_rows |= rows > 1;
+        self.is_read = true;
+        self.is_read_early |= rows > 1;
         Ok(())
     }
 
@@ -509,8 +527,8 @@ impl Used {
 }
 
 fn out_of_order() -> Error {
-    let message = "not supported: currval or lastval for several rows while the statement changes \
-                   its result; call nextval in a subquery and use its column";
+    let message = "not supported: currval or lastval for several rows or next to a subquery, while \
+                   the statement changes its result; call nextval in a subquery and use its column";
     Error::new(ErrorCode::InvalidSql, message)
 }
 

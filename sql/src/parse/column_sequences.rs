@@ -262,6 +262,16 @@ pub fn calls(tree: &impl Visit, names: &[&str]) -> bool {
     found.is_break()
 }
 
+/// Returns the number of calls of the functions with these names.
+pub fn count_calls(tree: &impl Visit, names: &[&str]) -> usize {
+    let mut count = 0;
+    let _: ControlFlow<()> = visit_expressions(tree, |expr| {
+        count += usize::from(matches!(expr, Expr::Function(call) if is_named(call, names)));
+        ControlFlow::Continue(())
+    });
+    count
+}
+
 pub(super) fn is_named(function: &Function, names: &[&str]) -> bool {
     let name = function.name.0.last().and_then(|part| part.as_ident());
     name.is_some_and(|name| names.contains(&fold(name).as_str()))

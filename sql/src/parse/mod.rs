@@ -68,7 +68,7 @@ mod with;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::column_sequences::calls;
+pub(crate) use self::column_sequences::{calls, count_calls};
 pub use cache::{Parsed, ParsedText, StatementCache};
 pub use copy::{CopyFormat, CopyOptions, CopyStatement, CopySubject, copy};
 pub use cursors::{CursorStatement, Movement, cursor};

@@ -9,13 +9,19 @@ use types::{Error, ErrorCode};
 use super::columns::{column_position, is_always_identity};
 use super::context::failed;
 use super::rows::RowWriter;
+use crate::names::SEQUENCE_FUNCTIONS;
+use crate::parse;
 use crate::query::CompiledExpr;
 use crate::statement::{Assignment, InsertValue};
 
 /// The compiled assignments of SET.
 pub(super) struct Assignments {
-    /// The position of each column and its new value. `None` stands for DEFAULT.
+    /// The position of each column and its new value. `None` stands for DEFAULT. They have the
+    /// order of the table's columns, in which PostgreSQL calls functions such as `nextval`.
     sets: Vec<(usize, Option<CompiledExpr>)>,
+    /// True if one value may depend on the numbers that another one has taken from a sequence. One
+    /// row is then completed before the next one.
+    by_row: bool,
 }
 
 impl Assignments {
@@ -54,7 +60,13 @@ impl Assignments {
                 InsertValue::Expr(expr) => sets.push((at, Some(compile(expr)?))),
             }
         }
-        Ok(Assignments { sets })
+        sets.sort_by_key(|(at, _)| *at);
+        let sequence_calls = assignments.iter().map(|set| match &set.value {
+            InsertValue::Default => 1,
+            InsertValue::Expr(expr) => parse::count_calls(expr, &SEQUENCE_FUNCTIONS),
+        });
+        let by_row = sequence_calls.sum::<usize>() > 1;
+        Ok(Assignments { sets, by_row })
     }
 
     /// Checks the total size of the constants in SET if they are written to this number of rows.
@@ -81,6 +93,21 @@ impl Assignments {
         rows: &[Vec<Value>],
     ) -> types::Result<Vec<Vec<Value>>> {
         let mut updated = rows.to_vec();
+        let at_once = if self.by_row { 1 } else { rows.len().max(1) };
+        for (old, new) in rows.chunks(at_once).zip(updated.chunks_mut(at_once)) {
+            self.assign(writer, old, new)?;
+        }
+        writer.generate(&mut updated)?;
+        Ok(updated)
+    }
+
+    /// Stores the new values of `rows` in `updated`, one column after the other.
+    fn assign(
+        &self,
+        writer: &RowWriter<'_>,
+        rows: &[Vec<Value>],
+        updated: &mut [Vec<Value>],
+    ) -> types::Result<()> {
         for (at, expr) in &self.sets {
             let values = match expr {
                 Some(expr) => expr.eval(rows)?,
@@ -93,8 +120,7 @@ impl Assignments {
                 row[*at] = writer.assign(value, *at)?;
             }
         }
-        writer.generate(&mut updated)?;
-        Ok(updated)
+        Ok(())
     }
 }
 

@@ -245,7 +245,12 @@ async fn subquery_values(context: &Context<'_>, rows: &[Vec<InsertValue>]) -> Re
     let params = &context.params[..params::highest(&*query)?];
     let (read, engine) = (Arc::clone(&context.read), &context.planner.engine);
     let selected = engine.select(read, &query, &context.session, params);
-    Ok(selected.await?.rows.pop().unwrap_or_default())
+    let values = selected.await?.rows.pop().unwrap_or_default();
+    // The other values and the defaults are evaluated later, even if their columns come first.
+    if let Some(sequences) = context.session.sequences {
+        sequences.mark_reads_as_early();
+    }
+    Ok(values)
 }
 
 /// Returns the rows of VALUES. `found` contains the values of the expressions with subqueries.

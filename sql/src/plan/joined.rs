@@ -57,8 +57,13 @@ pub(super) async fn update(
     let table = &*prepared.table;
     let mut sets = Vec::with_capacity(update.assignments.len());
     let mut values = Vec::new();
+    // PostgreSQL calls functions such as `nextval` in the order of the table's columns.
+    let mut by_column = Vec::with_capacity(update.assignments.len());
     for set in &update.assignments {
-        let at = column_position(table, &set.column)?;
+        by_column.push((column_position(table, &set.column)?, set));
+    }
+    by_column.sort_by_key(|(at, _)| *at);
+    for (at, set) in by_column {
         match &set.value {
             InsertValue::Default if table.columns[at].generated.is_some() => {}
             InsertValue::Default => sets.push((at, None)),

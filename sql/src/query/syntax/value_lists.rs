@@ -9,7 +9,8 @@
 //! EXCEPT.
 //!
 //! DataFusion does not run subqueries in VALUES, so the rows that contain one become SELECTs. So do
-//! the rows that use columns of an outer query.
+//! the rows that use columns of an outer query, and those that call functions on sequences if one
+//! of them calls `currval` or `lastval`. DataFusion would evaluate one column after the other.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -31,6 +32,8 @@ use types::{Error, ErrorCode};
 
 use super::arrays::{self, ARRAY_CAST};
 use super::params::MARKER;
+use crate::names::SEQUENCE_FUNCTIONS;
+use crate::parse;
 use crate::query::values::{enums, lists};
 use crate::visitors::{visit, visit_expressions, visit_mut};
 
@@ -102,15 +105,19 @@ impl Typer<'_> {
         match body {
             SetExpr::Values(values) => {
                 self.values(values);
-                if needs_select(&values.rows)
+                let reads_sequence = parse::calls(&values.rows, &["currval", "lastval"]);
+                let is_separate = |row: &Parens<Vec<Expr>>| {
+                    needs_select(row) || (reads_sequence && parse::calls(row, &SEQUENCE_FUNCTIONS))
+                };
+                if values.rows.iter().any(is_separate)
                     && let Some(select) = constant_select()
                 {
-                    let parts = separated(std::mem::take(&mut values.rows), &select);
+                    let parts = separated(std::mem::take(&mut values.rows), &select, &is_separate);
                     self.parts += parts.len();
                     if self.parts > SQL_SET_OPERATIONS_MAX {
                         let message = format!(
-                            "more than {SQL_SET_OPERATIONS_MAX} rows of VALUES contain subqueries \
-                             or columns"
+                            "more than {SQL_SET_OPERATIONS_MAX} rows of VALUES contain subqueries, \
+                             columns or currval"
                         );
                         let error = Error::new(ErrorCode::InvalidSql, message);
                         return ControlFlow::Break(Box::new(error));
@@ -299,11 +306,15 @@ fn needs_select(rows: &impl Visit) -> bool {
     column.is_break() || has_query(rows)
 }
 
-/// Returns a SELECT for each row that needs one, and VALUES with the rows between them.
-fn separated(rows: Vec<Parens<Vec<Expr>>>, select: &Select) -> Vec<SetExpr> {
+/// Returns a SELECT for each row that `is_separate` selects, and VALUES with the rows between them.
+fn separated(
+    rows: Vec<Parens<Vec<Expr>>>,
+    select: &Select,
+    is_separate: &dyn Fn(&Parens<Vec<Expr>>) -> bool,
+) -> Vec<SetExpr> {
     let mut parts = Vec::new();
     for row in rows {
-        if needs_select(&row) {
+        if is_separate(&row) {
             let named = |(at, expr): (usize, Expr)| SelectItem::ExprWithAlias {
                 expr,
                 alias: Ident::new(format!("column{}", at + 1)),

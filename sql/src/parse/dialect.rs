@@ -20,6 +20,7 @@ use datafusion::sql::sqlparser::keywords::{
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 
+use super::tokens::RESERVED;
 use crate::visitors::{text_length, visit_expressions};
 
 /// Number of operands that may be parsed per token. Some operands are parsed more than once.
@@ -214,10 +215,19 @@ impl BoundedDialect {
         is_list.then(|| parser.parse_query().map(Expr::Subquery))
     }
 
-    /// Parses a subquery whose first operand is in parentheses, as in `((SELECT 1) UNION …)`, after
-    /// the outer parenthesis. sqlparser would take the operand for the whole subquery.
+    /// Parses a subquery whose first operand is in parentheses, as in `((SELECT 1) UNION …)` or
+    /// `((SELECT …) LIMIT 1)`, after the outer parenthesis. sqlparser would take the operand for the
+    /// whole subquery.
     fn set_operation(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        const OPERATORS: [Keyword; 3] = [Keyword::UNION, Keyword::INTERSECT, Keyword::EXCEPT];
+        const AFTER_OPERAND: [Keyword; 7] = [
+            Keyword::UNION,
+            Keyword::INTERSECT,
+            Keyword::EXCEPT,
+            Keyword::ORDER,
+            Keyword::LIMIT,
+            Keyword::OFFSET,
+            Keyword::FETCH,
+        ];
         let is_one_of = |token: &Token, words: &[Keyword]| match token {
             Token::Word(word) => words.contains(&word.keyword),
             _ => false,
@@ -227,7 +237,8 @@ impl BoundedDialect {
         let rest = (parser.index()..).map(token).filter(is_code);
         let mut rest = rest.take_while(|token| **token != Token::EOF).peekable();
         rest.next_if_eq(&&Token::LParen)?;
-        if (0..parser.index()).rev().map(token).find(is_code) != Some(&Token::LParen) {
+        let mut before = (0..parser.index()).rev().map(token).filter(is_code);
+        if before.next() != Some(&Token::LParen) {
             return None;
         }
         let (mut depth, mut skipped) = (1, 0);
@@ -244,7 +255,14 @@ impl BoundedDialect {
             };
         }
         self.charge(skipped / STEPS_PER_TOKEN);
-        let is_operand = is_one_of(rest.next()?, &OPERATORS);
+        let next = rest.next()?;
+        // In `array_agg((SELECT …) ORDER BY a)`, the ORDER BY belongs to the call.
+        let is_call = before.next().is_some_and(|name| match name {
+            Token::Word(word) => !RESERVED.contains(&word.value.to_ascii_lowercase().as_str()),
+            _ => false,
+        });
+        let is_operand =
+            is_one_of(next, &AFTER_OPERAND) && !(is_call && is_one_of(next, &[Keyword::ORDER]));
         is_operand.then(|| parser.parse_query().map(Expr::Subquery))
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use datafusion::optimizer::{Optimizer, OptimizerRule};
 
-use super::{dependencies, null_safe_joins, volatile};
+use super::{dependencies, group_filters, null_safe_joins};
 
 /// A rule of the optimizer.
 pub type Rule = Arc<dyn OptimizerRule + Send + Sync>;
@@ -17,7 +17,7 @@ const SHARING_RULE: &str = "common_sub_expression_eliminate";
 pub fn all() -> Vec<Rule> {
     let mut rules = Optimizer::new().rules;
     rules.retain(|rule| rule.name() != SHARING_RULE);
-    let rules = rules.into_iter().map(volatile::keep_filters);
+    let rules = rules.into_iter().map(group_filters::restrict);
     let rules = rules.map(null_safe_joins::restrict);
     rules.flat_map(dependencies::hide_from).collect()
 }
@@ -32,7 +32,7 @@ mod tests {
         let rules = Optimizer::new().rules;
         let names = [
             SHARING_RULE,
-            volatile::FILTER_RULE,
+            group_filters::FILTER_RULE,
             null_safe_joins::KEY_RULE,
             null_safe_joins::REORDERING_RULE,
         ];

@@ -35,6 +35,7 @@
 //!   match. [`correlated_checks`] and [`subquery_columns`] prepare the joins of subqueries, and
 //!   [`grouping_id`] lets windows follow calls of `grouping`.
 //! - [`logical_rules`] lists the rules of the optimizer.
+//! - [`group_filters`] keeps conditions on groups from being applied to their rows.
 //! - [`null_safe_joins`] plans joins on `IS NOT DISTINCT FROM`.
 //! - [`dependencies`] keeps DataFusion from dropping columns of ORDER BY and GROUP BY.
 //! - [`inherited_order`] passes the order of a sorted subquery on to the enclosing query.
@@ -65,6 +66,7 @@ pub mod domains;
 mod enum_arrays;
 pub mod enums;
 pub mod expanded_rows;
+mod group_filters;
 pub mod grouping_id;
 pub mod guard;
 pub mod implicit_times;

@@ -2,8 +2,6 @@
 //!
 //! - PostgreSQL evaluates them after the ORDER BY. So `SELECT nextval('s'), x FROM t ORDER BY x
 //!   LIMIT 2` numbers the rows in their order, and uses two numbers.
-//! - DataFusion moves a condition such as `random() < 0.5` below a DISTINCT or GROUP BY, where it
-//!   would remove rows from the groups.
 //! - DataFusion moves the calculation of columns before a filter or a sort if that leaves fewer
 //!   columns. The functions would then be called for rows that the filter removes, or before the
 //!   rows are sorted.
@@ -18,10 +16,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, Tr
 use datafusion::common::{Column, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Projection, Sort};
-use datafusion::optimizer::optimizer::ApplyOrder;
-use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Sort};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -31,12 +26,8 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::{TryStreamExt, stream};
 
-use super::logical_rules::Rule;
 use crate::names::SEQUENCE_FUNCTIONS;
 use crate::visitors::{subquery_of, transform_plan};
-
-/// DataFusion's rule that moves filters towards the tables.
-pub(super) const FILTER_RULE: &str = "push_down_filter";
 
 // ---- After ORDER BY ---------------------------------------------------------------------------
 
@@ -98,65 +89,6 @@ fn has_subquery(expr: &Expr) -> bool {
     // The closure never fails.
     expr.exists(|part| Ok(subquery_of(part).is_some()))
         .unwrap_or(true)
-}
-
-// ---- Filters of groups ------------------------------------------------------------------------
-
-/// Changes DataFusion's rule for filters so that it does not move volatile conditions below a
-/// DISTINCT or GROUP BY. Other rules stay unchanged.
-pub fn keep_filters(rule: Rule) -> Rule {
-    let moves_filters = rule.name() == FILTER_RULE;
-    match moves_filters {
-        true => Arc::new(KeepFilters(rule)),
-        false => rule,
-    }
-}
-
-#[derive(Debug)]
-struct KeepFilters(Rule);
-
-impl OptimizerRule for KeepFilters {
-    fn name(&self) -> &str {
-        self.0.name()
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        self.0.apply_order()
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        config: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        let filter = match plan {
-            LogicalPlan::Filter(filter) if returns_groups(&filter.input) => filter,
-            plan => return self.0.rewrite(plan, config),
-        };
-        let conditions = split_conjunction_owned(filter.predicate.clone());
-        let (kept, others): (Vec<Expr>, Vec<Expr>) =
-            conditions.into_iter().partition(Expr::is_volatile);
-        match (conjunction(kept), conjunction(others)) {
-            (None, _) => self.0.rewrite(LogicalPlan::Filter(filter), config),
-            (Some(_), None) => Ok(Transformed::no(LogicalPlan::Filter(filter))),
-            // Split the filter: the volatile conditions stay above the groups, and the optimizer
-            // can move the others.
-            (Some(kept), Some(others)) => {
-                let below = LogicalPlan::Filter(Filter::new(others, filter.input));
-                let above = Filter::new(kept, Arc::new(below));
-                Ok(Transformed::yes(LogicalPlan::Filter(above)))
-            }
-        }
-    }
-}
-
-/// Returns true if the rows of the plan are groups, some of which may be filtered already.
-fn returns_groups(plan: &LogicalPlan) -> bool {
-    match plan {
-        LogicalPlan::Filter(filter) => returns_groups(&filter.input),
-        LogicalPlan::Distinct(_) | LogicalPlan::Aggregate(_) => true,
-        _ => false,
-    }
 }
 
 // ---- Physical plans ---------------------------------------------------------------------------

@@ -245,6 +245,9 @@ fn session_state(mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>) -
     // Skip the comparison of the logical with the physical schema. It would fail for correct plans,
     // because casts keep the metadata of columns in only one of them.
     options.execution.skip_physical_aggregate_schema_check = true;
+    // This optimization of ORDER BY … LIMIT over groups finds the sorted column by its name. For
+    // `lower(name) AS name`, it would keep the groups with the smallest original names.
+    options.optimizer.enable_topk_aggregation = false;
     options.execution.sort_spill_reservation_bytes = QUERY_MERGE_BYTES;
     let mut state = SessionStateBuilder::new()
         .with_config(config)

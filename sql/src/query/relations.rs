@@ -116,6 +116,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     value_lists::type_cells(&mut bound, &plan_of).map_err(refused)?;
     using::rewrite(&mut bound, &plan_of)?;
     repeated_columns::move_to_from(&mut bound);
+    cast_names::assign_to_lists(&mut bound);
     let planned = match plan_of(bound.clone()) {
         Err(error) if grouped_keys::may_help(&error) => {
             grouped_keys::plan(bound.clone(), context, &plan_of)
@@ -132,8 +133,12 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
         Err(error) if whole_rows::replace_names(&mut bound, &error) => plan_of(bound.clone()),
         planned => planned,
     };
+    let is_aggregate = |name: &str| context.get_aggregate_meta(name).is_some();
     let mut planned = match planned {
-        Err(error) if result_names::is_duplicate_name(&error) && cast_names::assign(&mut bound) => {
+        Err(error)
+            if result_names::is_duplicate_name(&error)
+                && cast_names::assign(&mut bound, &is_aggregate) =>
+        {
             plan_of(bound.clone())
         }
         planned => planned,

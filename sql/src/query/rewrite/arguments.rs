@@ -31,6 +31,14 @@ const OF_BYTES: [&str; 9] = [
     "sha512",
 ];
 
+/// Functions that DataFusion would calculate with the precision of a REAL. PostgreSQL has them only
+/// for DOUBLE PRECISION.
+const OF_DOUBLES: [&str; 25] = [
+    "acos", "acosh", "asin", "asinh", "atan", "atan2", "atanh", "cbrt", "ceil", "cos", "cosh",
+    "cot", "degrees", "exp", "floor", "ln", "log10", "radians", "round", "signum", "sin", "sinh",
+    "sqrt", "tan", "tanh",
+];
+
 /// Functions of DataFusion that treat infinite times as ordinary numbers, and would return a wrong
 /// result for them.
 const OF_FINITE_TIMES: [&str; 6] = [
@@ -52,7 +60,8 @@ pub fn for_bytes(function: Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> 
 }
 
 /// Converts the DECIMAL literals among the arguments of one of DataFusion's functions to DOUBLE if
-/// the function takes a DOUBLE. Arrow's cast could miss the nearest one.
+/// the function takes a DOUBLE. Arrow's cast could miss the nearest one. Also converts the REALs
+/// for the functions in [`OF_DOUBLES`].
 ///
 /// # Errors
 /// If the function would convert a number, BOOLEAN, time or enum value to text, which PostgreSQL
@@ -69,9 +78,10 @@ pub fn as_taken(function: &ScalarUDF, args: Vec<Expr>, schema: &DFSchema) -> Res
     };
     check_texts(function.name(), &types(&fields), &types(&taken))?;
     let args = args.into_iter().zip(&taken);
-    let args = args.map(|(arg, taken)| match taken.data_type().is_floating() {
-        true => conversion::as_double(arg),
-        false => arg,
+    let args = args.map(|(arg, taken)| match taken.data_type() {
+        ArrowType::Float32 if OF_DOUBLES.contains(&function.name()) => conversion::to_double(arg),
+        ArrowType::Float32 | ArrowType::Float64 => conversion::as_double(arg),
+        _ => arg,
     });
     Ok(args.collect())
 }

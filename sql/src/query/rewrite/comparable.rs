@@ -258,6 +258,9 @@ pub fn check_arguments(mut call: ScalarFunction, schema: &DFSchema) -> Result<Sc
             call.args[1] = operands::compared_with(second.clone(), &of_first, schema)?;
         } else if is_text_literal(first) {
             call.args[0] = operands::match_type(first.clone(), &of_second)?;
+        } else if of_first.is_float() || of_second.is_float() {
+            let (first, second) = for_comparison(first.clone(), vec![second.clone()], schema);
+            call.args = std::iter::once(first).chain(second).collect();
         }
         return Ok(call);
     }
@@ -421,18 +424,23 @@ pub fn common_time<'a>(types: impl IntoIterator<Item = &'a ArrowType>) -> Option
     found
 }
 
-/// Converts the dates to timestamps if one of the values that are compared is a timestamp; see
-/// [`operands::as_time`].
-pub fn of_one_time(expr: Expr, values: Vec<Expr>, schema: &DFSchema) -> (Expr, Vec<Expr>) {
+/// Converts values that are compared with each other. Dates next to a timestamp become timestamps;
+/// see [`operands::as_time`]. DECIMALs next to a REAL or DOUBLE become DOUBLEs, because DataFusion
+/// would round both to 15 decimal places.
+pub fn for_comparison(expr: Expr, values: Vec<Expr>, schema: &DFSchema) -> (Expr, Vec<Expr>) {
     // The planner reports what is wrong with an invalid expression.
     let type_of = |expr: &Expr| expr.get_type(schema).unwrap_or(ArrowType::Null);
     let of_expr = type_of(&expr);
     let types: Vec<ArrowType> = values.iter().map(type_of).collect();
-    let time = common_time(types.iter().chain([&of_expr]));
+    let all = || types.iter().chain([&of_expr]);
+    let (time, has_float) = (common_time(all()), all().any(ArrowType::is_floating));
+    let converted = |value, of: &ArrowType| match has_float && of.is_decimal() {
+        true => conversion::to_double(value),
+        false => operands::as_time(value, Some(of), time),
+    };
     let values = values.into_iter().zip(&types);
-    let values = values.map(|(value, of)| operands::as_time(value, Some(of), time));
-    let values = values.collect();
-    (operands::as_time(expr, Some(&of_expr), time), values)
+    let values = values.map(|(value, of)| converted(value, of)).collect();
+    (converted(expr, &of_expr), values)
 }
 
 /// Converts a date or time of type `given` to the type that [`common_time`] has returned. Other

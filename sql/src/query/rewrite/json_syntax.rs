@@ -492,7 +492,7 @@ pub fn sort_keys(expr: Expr, values: Vec<Expr>, schema: &DFSchema) -> Result<(Ex
         return match numerics::keys(&expr, &values, schema)? {
             Some(keys) => Ok(keys),
             None => {
-                let (expr, values) = comparable::of_one_time(expr, values, schema);
+                let (expr, values) = comparable::for_comparison(expr, values, schema);
                 interval_keys::keys(expr, values, schema)
             }
         };

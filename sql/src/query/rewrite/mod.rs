@@ -207,11 +207,16 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
             Ok(Transformed::yes(chars::typed(case, schema)))
         }
         Expr::InSubquery(mut is_in) => {
-            members::typed(&mut is_in.expr, "=", &is_in.subquery, schema)?;
+            members::typed(&mut is_in.expr, "=", &mut is_in.subquery, schema)?;
             Ok(Transformed::yes(Expr::InSubquery(is_in)))
         }
         Expr::SetComparison(mut any) => {
-            members::typed(&mut any.expr, &any.op.to_string(), &any.subquery, schema)?;
+            members::typed(
+                &mut any.expr,
+                &any.op.to_string(),
+                &mut any.subquery,
+                schema,
+            )?;
             Ok(Transformed::yes(Expr::SetComparison(any)))
         }
         Expr::ScalarFunction(ScalarFunction { func, mut args }) if func.name() == NAMED_CAST => {
@@ -581,7 +586,7 @@ fn rewrite_between(mut between: Between, schema: &DFSchema) -> Result<Expr> {
         let high = operands::compared_with(*high, &of, schema)?;
         let bounds = vec![low, high];
         let of_rows = row_keys::compared(&expr, &bounds, schema)?;
-        of_rows.unwrap_or_else(|| comparable::of_one_time(*expr, bounds, schema))
+        of_rows.unwrap_or_else(|| comparable::for_comparison(*expr, bounds, schema))
     };
     let [low, high] = <[Expr; 2]>::try_from(bounds)
         .or_else(|_| internal_err!("BETWEEN takes exactly two bounds"))?;

@@ -45,12 +45,15 @@ fn join_of_one_type(mut join: Join) -> Result<Join> {
     }
     let mut is_changed = false;
     let mut columns = Vec::new();
-    for (column, (left, right)) in join.left.schema().columns().into_iter().zip(&join.on) {
+    for (column, (left, right)) in join.left.schema().columns().into_iter().zip(&mut join.on) {
         let of_left = left.get_type(join.left.schema())?;
         let of_right = right.get_type(join.right.schema())?;
         let common = match comparable::common_time([&of_left, &of_right]) {
             Some(time) => Some(convert::arrow_type(time)),
-            None if of_left.is_floating() || of_right.is_floating() => Some(ArrowType::Float64),
+            None if [&of_left, &of_right].contains(&&ArrowType::Float64) => {
+                Some(ArrowType::Float64)
+            }
+            None if of_left.is_floating() || of_right.is_floating() => Some(ArrowType::Float32),
             None if [&of_left, &of_right].into_iter().any(numerics::is_numeric)
                 || comparable::have_different_scales([&of_left, &of_right]) =>
             {
@@ -58,16 +61,24 @@ fn join_of_one_type(mut join: Join) -> Result<Join> {
             }
             None => comparison_coercion(&of_left, &of_right),
         };
+        let float = match common {
+            Some(ArrowType::Float32) => Some(DataType::Float),
+            Some(ArrowType::Float64) => Some(DataType::Double),
+            _ => None,
+        };
+        if let Some(float) = float.filter(|_| is_exact(&of_right)) {
+            *right = conversion::to_type(std::mem::take(right), float);
+        }
         let expr = Expr::Column(column.clone());
         columns.push(match common.filter(|common| *common != of_left) {
             Some(common) => {
                 is_changed = true;
-                let converted = match common {
-                    _ if numerics::is_numeric(&of_left) => conversion::to_double(expr),
-                    common if numerics::is_numeric(&common) => {
+                let converted = match float {
+                    Some(float) => conversion::to_type(expr, float),
+                    None if numerics::is_numeric(&common) => {
                         conversion::to_type(expr, DataType::Numeric(None))
                     }
-                    common => Expr::Cast(Cast::new(Box::new(expr), common)),
+                    None => Expr::Cast(Cast::new(Box::new(expr), common)),
                 };
                 converted.alias_qualified(column.relation, column.name)
             }

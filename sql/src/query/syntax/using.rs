@@ -13,6 +13,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{Column, DataFusionError, Result, not_impl_err, plan_err};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{
@@ -28,6 +29,7 @@ use super::numbered_names::numbered;
 use super::outer_names;
 use super::set_functions::unnamed;
 use crate::names::{self, JOIN_NAME};
+use crate::query::values::numerics::is_numeric;
 use crate::visitors::{visit, visit_mut};
 
 /// Rewrites all USING and NATURAL joins in the query. `plan` returns DataFusion's plan for a query.
@@ -131,6 +133,7 @@ struct ScopeColumn {
     name: String,
     /// The qualified column, or the expression for a merged column.
     value: Expr,
+    data_type: ArrowType,
     is_merged: bool,
 }
 
@@ -362,7 +365,7 @@ impl Rewriter<'_> {
                 find_unique(&left, name, "left")?,
                 find_unique(&right, name, "right")?,
             );
-            let equal = parse(&format!("{left} = {right}"))?;
+            let equal = parse(&format!("{} = {}", left.value, right.value))?;
             condition = Some(match condition {
                 None => equal,
                 Some(condition) => Expr::BinaryOp {
@@ -371,15 +374,7 @@ impl Rewriter<'_> {
                     right: Box::new(equal),
                 },
             });
-            columns.push(ScopeColumn {
-                name: name.clone(),
-                value: match kept {
-                    MergedValue::Left => left.clone(),
-                    MergedValue::Right => right.clone(),
-                    MergedValue::Either => either(left, right)?,
-                },
-                is_merged: true,
-            });
+            columns.push(kept.column(left, right)?);
         }
         if let Some(name) = join_name(constraint) {
             self.named.push(NamedJoin {
@@ -421,15 +416,12 @@ impl Rewriter<'_> {
             cte_tables: self.ctes.clone(),
         });
         let plan = (self.plan)(*query)?;
-        let columns = plan
-            .schema()
-            .columns()
-            .into_iter()
-            .map(|column| ScopeColumn {
-                value: qualified(&column),
-                name: column.name,
-                is_merged: false,
-            });
+        let columns = plan.schema().iter().map(|(table, field)| ScopeColumn {
+            name: field.name().clone(),
+            value: qualified(&Column::from((table, field))),
+            data_type: field.data_type().clone(),
+            is_merged: false,
+        });
         Ok(columns.collect())
     }
 }
@@ -474,6 +466,38 @@ impl MergedValue {
             _ => MergedValue::Left,
         }
     }
+
+    /// Returns the column that merges those of both sides.
+    fn column(self, left: &ScopeColumn, right: &ScopeColumn) -> Result<ScopeColumn> {
+        let (kept, other) = match self {
+            MergedValue::Left | MergedValue::Either => (left, right),
+            MergedValue::Right => (right, left),
+        };
+        let is_widened = width(&kept.data_type) < width(&other.data_type);
+        // COALESCE also converts the value to the common type. It is avoided where possible, because
+        // conditions on it cannot use an index.
+        let value = match is_widened || matches!(self, MergedValue::Either) {
+            true => either(&kept.value, &other.value)?,
+            false => kept.value.clone(),
+        };
+        Ok(ScopeColumn {
+            name: kept.name.clone(),
+            value,
+            data_type: if is_widened { other } else { kept }.data_type.clone(),
+            is_merged: true,
+        })
+    }
+}
+
+/// Ranks numbers and times. A value behaves differently once it has a type with a higher rank, as
+/// an INT does in a division once it is a NUMERIC.
+fn width(of: &ArrowType) -> u8 {
+    match of {
+        ArrowType::Float64 => 3,
+        ArrowType::Float32 | ArrowType::Timestamp(_, Some(_)) => 2,
+        ArrowType::Timestamp(_, None) => 1,
+        of => u8::from(of.is_decimal() || is_numeric(of)),
+    }
 }
 
 /// Returns COALESCE of both values. For a chain of full joins, this is one call with all values,
@@ -492,10 +516,10 @@ fn either(left: &Expr, right: &Expr) -> Result<Expr> {
     Ok(value)
 }
 
-fn find_unique<'a>(columns: &'a [ScopeColumn], name: &str, side: &str) -> Result<&'a Expr> {
+fn find_unique<'a>(columns: &'a [ScopeColumn], name: &str, side: &str) -> Result<&'a ScopeColumn> {
     let mut found = columns.iter().filter(|column| column.name == name);
     match (found.next(), found.next()) {
-        (Some(column), None) => Ok(&column.value),
+        (Some(column), None) => Ok(column),
         (None, _) => {
             plan_err!("column \"{name}\" specified in USING clause does not exist in {side} table")
         }

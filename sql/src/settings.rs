@@ -85,6 +85,16 @@ pub fn value(name: &str, changed: Option<&BTreeMap<String, String>>) -> Option<S
     })
 }
 
+/// Returns the name of a setting as PostgreSQL spells it in results. `name` is in lower case.
+pub fn shown_name(name: &str) -> &str {
+    match name {
+        "datestyle" => "DateStyle",
+        "intervalstyle" => "IntervalStyle",
+        "timezone" => "TimeZone",
+        other => other,
+    }
+}
+
 /// Returns the error for a setting that does not exist here.
 pub fn unknown(name: &str) -> Error {
     let message = unsupported::of_setting(&name.to_ascii_lowercase());

@@ -26,6 +26,7 @@ use service::sql::{
 use service::topics::{ArrivalsRequest, STREAM};
 use sql::names::QualifiedName;
 use sql::parse::{Arguments, ExecuteStatement};
+use sql::settings::shown_name;
 use sql::statement::TransactionModes;
 use sql::{Param, TimeZone};
 use tokio::sync::Mutex;
@@ -43,7 +44,7 @@ use super::memory::Memory;
 use super::results::{Outcome, Response, ResultRows, outcome};
 use super::session_state::{Chosen, SessionState};
 use super::set_config::SetConfig;
-use super::settings::{ALL, Command, SHOWN_COLUMNS, Settings, column_name, schemas};
+use super::settings::{ALL, Command, SHOWN_COLUMNS, Settings, schemas};
 use super::sizes::Sizes;
 use super::timeouts::Timeouts;
 use super::words::{first_word, is_about_cursors, is_copy, is_one_of, is_query};
@@ -346,7 +347,7 @@ impl Session {
         state.check(control.as_ref())?;
         let columns = match Command::parse(text) {
             Some(Command::Show(name)) if name == ALL => SHOWN_COLUMNS.map(str::to_owned).to_vec(),
-            Some(Command::Show(name)) => vec![column_name(&name).to_owned()],
+            Some(Command::Show(name)) => vec![shown_name(&name).to_owned()],
             Some(Command::SetConfig(calls)) => {
                 let arguments = self.describe_in(&mut state, &calls.query, &params).await;
                 let columns = calls.columns.into_iter();

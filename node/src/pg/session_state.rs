@@ -9,7 +9,7 @@ use pgwire::api::results::Tag;
 use pgwire::error::PgWireResult;
 use service::session::ClientSession;
 use sql::names::quoted;
-use sql::settings::{shown_timeout, timeout_ms};
+use sql::settings::{shown_name, shown_timeout, timeout_ms};
 use sql::statement::TransactionModes;
 use sql::{ResultColumn, Rows, TimeZone};
 use types::ids::LogIndex;
@@ -26,7 +26,7 @@ use super::results::{Outcome, ResultRows};
 use super::set_config::Column;
 use super::settings::{
     ALL, COPY_IN_PARTS, Command, DEFAULT_DEFERRABLE, DEFAULT_READ_ONLY, PUBLIC, SERIALIZABLE,
-    SHOWN_COLUMNS, Settings, check_size, column_name, is_custom, names, schemas,
+    SHOWN_COLUMNS, Settings, check_size, is_custom, names, schemas,
 };
 use super::temporary::ClientTables;
 use super::timeouts::{TIMEOUTS, Timeouts};
@@ -519,7 +519,7 @@ impl SessionState {
     fn all_settings(&self) -> Result<ResultRows> {
         let columns = SHOWN_COLUMNS.map(|name| ResultColumn::new(name, DataType::Text));
         let rows = names().into_iter().map(|name| {
-            let shown = Value::Text(column_name(name).to_owned());
+            let shown = Value::Text(shown_name(name).to_owned());
             Ok(vec![shown, Value::Text(self.setting(name)?), Value::Null])
         });
         Ok(ResultRows::from(Rows {
@@ -541,7 +541,7 @@ impl SessionState {
                 return Ok(Outcome::Rows(self.all_settings()?, "SHOW"));
             }
             Command::Show(name) => {
-                let column = column_name(&name).to_owned();
+                let column = shown_name(&name).to_owned();
                 let rows = ResultRows::one(column, self.setting(&name)?);
                 return Ok(Outcome::Rows(rows, "SHOW"));
             }

@@ -76,16 +76,6 @@ pub fn names() -> BTreeSet<&'static str> {
     known.chain(["search_path"]).collect()
 }
 
-/// Returns the name that PostgreSQL gives the column in the result of SHOW.
-pub fn column_name(setting: &str) -> &str {
-    match setting {
-        "datestyle" => "DateStyle",
-        "intervalstyle" => "IntervalStyle",
-        "timezone" => "TimeZone",
-        other => other,
-    }
-}
-
 /// The settings of one connection that have no fixed value, except for the namespace, the time zone
 /// and the timeouts. Only [`COPY_IN_PARTS`] and those in [`OTHER_VALUES`] have an effect.
 #[derive(Debug, Default)]

@@ -657,7 +657,7 @@ fn all_settings(rows: &mut Rows, catalog: &PgCatalog, _: &Objects) -> storage::R
             "session"
         };
         rows.add([
-            ("name", Cell::from(*name)),
+            ("name", Cell::from(settings::shown_name(name))),
             ("setting", Cell::from(ms.map_or(value, |ms| ms.to_string()))),
             ("unit", Cell::from(ms.map(|_| "ms"))),
             ("context", Cell::from(context)),

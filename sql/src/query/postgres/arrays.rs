@@ -17,6 +17,14 @@ pub fn texts(value: &Value) -> Result<Vec<Option<String>>> {
         Value::Json(json) => serde_json::from_str(json)
             .map_err(|error| failed(format!("not an array of texts: {error}"))),
         Value::Text(literal) => parse(literal),
+        // An array of JSON contains the texts of its values.
+        Value::Array(values) => {
+            let text = |value: &Value| match value {
+                Value::Json(text) => Some(text.clone()),
+                _ => None,
+            };
+            Ok(values.iter().map(text).collect())
+        }
         _ => Ok(Vec::new()),
     }
 }

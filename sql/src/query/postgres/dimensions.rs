@@ -14,7 +14,7 @@ use super::errors::{external, failed};
 use crate::query::values::dimensions;
 
 /// Name of the function that checks the rows of an array.
-pub const NAME: &str = "$with_dimensions";
+const NAME: &str = "$with_dimensions";
 
 /// Returns true for the type of arrays whose elements are arrays.
 pub fn has_dimensions(of: &ArrowType) -> bool {

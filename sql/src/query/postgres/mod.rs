@@ -70,7 +70,7 @@ pub use self::regex::forget as forget_regexes;
 pub use by_row::{Arg, ByRow, Growth, each_row, type_name};
 pub use decimal_math::{Moments, quotient, root};
 pub use difference::difference;
-pub use dimensions::{NAME as WITH_DIMENSIONS, has_dimensions, with_dimensions};
+pub use dimensions::{has_dimensions, with_dimensions};
 pub use errors::external;
 pub use exact::{KEY as NUMERIC_KEY, NEGATIVE as MINUS};
 pub use floats::checked_float;

@@ -8,7 +8,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
+use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err, plan_err};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
@@ -22,7 +22,7 @@ use types::{Error, ErrorCode};
 use super::array_functions::{FUNCTIONS, OF_ONE_DIMENSION, Of, SLICE, SLICES, elements, key};
 use super::conversion::{conversion, normalized};
 use super::enum_arrays::{self, Labels};
-use super::{dimensions, parameters, whole_literals};
+use super::{dimensions, kept_types, parameters, whole_literals};
 use crate::query::expr_types::ExprTypes;
 use crate::query::limits::bounded;
 use crate::query::postgres::{Growth, external, type_name};
@@ -243,15 +243,30 @@ fn check_arrays(name: &str, args: &[Expr], most: usize, schema: &DFSchema) -> Re
 pub fn plan_added(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<Expr>> {
     match (name, args) {
         (VALUES, [array]) if dimensions::has_several(array, schema) => {
-            plan_call(name, args, schema)
+            let values = plan_call(name, args, schema)?;
+            Ok(values.map(|values| for_unnest(values, schema)))
         }
-        (VALUES, [array]) => Ok(Some(enum_arrays::for_unnest(array.clone(), schema))),
+        (VALUES, [array]) => Ok(Some(for_unnest(array.clone(), schema))),
         (CELL_CAST, [Expr::Cast(cast)]) => {
             conversion(Expr::clone(&cast.expr), &cast.field, false, schema).map(Some)
         }
         (CELL_CAST, [other]) => Ok(Some(other.clone())),
         (ARRAY_CAST, [cast]) => dimensions::cast(cast, schema).map(Some),
         _ => Ok(None),
+    }
+}
+
+/// Returns the argument of UNNEST. DataFusion takes the type of the rows from the Arrow type of the
+/// list, so a type such as JSON moves there.
+pub fn for_unnest(array: Expr, schema: &DFSchema) -> Expr {
+    let field = array.field(schema).ok();
+    let field = field.filter(|field| field.metadata().contains_key(lists::KEY));
+    match field.and_then(|field| lists::element_of(&field)) {
+        Some(of) => {
+            let item = convert::field(Field::LIST_FIELD_DEFAULT_NAME, of.into(), true);
+            kept_types::as_field(array, Field::new("", ArrowType::List(Arc::new(item)), true))
+        }
+        None => enum_arrays::for_unnest(array, schema),
     }
 }
 

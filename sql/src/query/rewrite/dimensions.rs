@@ -12,7 +12,7 @@ use datafusion::logical_expr::expr::{Cast, TryCast};
 use types::limits::ARRAY_DIMENSIONS_MAX;
 use types::value::ElementType;
 
-use super::{conversion, parameters, whole_literals};
+use super::{conversion, kept_types, parameters, whole_literals};
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{OR_EMPTY, POSITIONS, SUBSCRIPTS, has_dimensions, with_dimensions};
 use crate::query::syntax::cast_names::NAMED_CAST;
@@ -79,7 +79,8 @@ pub fn of_rows(elements: &[Expr], schema: &DFSchema) -> Result<Option<Expr>> {
     match elements.iter().map(depth).max().unwrap_or(0) {
         0 => Ok(None),
         most if most < ARRAY_DIMENSIONS_MAX => {
-            Ok(Some(with_dimensions(make_array(elements.to_vec()))))
+            let rows = kept_types::typed(make_array(elements.to_vec()), schema);
+            Ok(Some(with_dimensions(rows)))
         }
         most => plan_err!(
             "number of array dimensions ({}) exceeds the maximum allowed ({ARRAY_DIMENSIONS_MAX})",

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{Column, DFSchema, Result, plan_err};
 use datafusion::functions_nested::expr_fn::make_array;
-use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, RawScalarExpr,
 };
@@ -26,7 +26,7 @@ use super::{
     missing_functions, numerics, opaque, operands, parameters, rows, subscripts, table_rows,
 };
 use crate::query::expr_types::ExprTypes;
-use crate::query::postgres::{self, WITH_DIMENSIONS, type_name};
+use crate::query::postgres::{self, type_name};
 use crate::query::syntax::arrays::{WITH_ELEMENT, WITH_SLICE};
 use crate::query::syntax::case_columns::CASE_COLUMN;
 use crate::query::syntax::outer_names::{MAKE_ARRAY, MAKE_CELLS};
@@ -250,12 +250,12 @@ impl ExprPlanner for JsonSyntax {
         if let Some(planned) = arrays::plan_added(func.name(), &args, schema)? {
             return Ok(PlannerResult::Planned(planned));
         }
-        if let Some(name) = of_distinct_json(func.name(), &args, schema) {
+        if let Some(name) = of_json_agg(func.name(), &args, schema) {
             return call(name, args).map(PlannerResult::Planned);
         }
         if func.name() == MAKE_CELLS {
-            let cells = make_array(elements(args, schema)?);
-            return Ok(PlannerResult::Planned(cells));
+            let cells = kept_types::typed(make_array(elements(args, schema)?), schema);
+            return Ok(PlannerResult::Planned(arrays::for_unnest(cells, schema)));
         }
         if func.name() == MAKE_ARRAY {
             args = elements(args, schema)?;
@@ -313,14 +313,6 @@ fn json_checked(func: &ScalarUDF, mut args: Vec<Expr>, schema: &DFSchema) -> Res
             .into_iter()
             .map(|arg| row(arg, schema))
             .collect::<Result<_>>()?;
-        let is_aggregate = func.name().starts_with('$');
-        if !is_aggregate && args.iter().any(|arg| is_list_of_json(arg, schema)) {
-            return plan_err!(
-                "not supported: an array of JSON as an argument of {}; use jsonb_agg or \
-                     jsonb_build_array",
-                func.name()
-            );
-        }
     }
     for at in postgres::json_arguments(func, &args, schema) {
         let Some(arg) = args.get_mut(at) else {
@@ -335,16 +327,25 @@ fn json_checked(func: &ScalarUDF, mut args: Vec<Expr>, schema: &DFSchema) -> Res
     Ok(args)
 }
 
-/// Returns the function that replaces `to_json` in `to_json(array_agg(DISTINCT x))` if `x` is JSON.
-/// This call stands for `json_agg(DISTINCT x)`. Returns `None` for other calls.
-fn of_distinct_json(name: &str, args: &[Expr], schema: &DFSchema) -> Option<&'static str> {
-    let (replaced, list) = match (name, args) {
-        ("to_json", [Expr::AggregateFunction(list)]) => ("$json_of_list", list),
-        ("to_jsonb", [Expr::AggregateFunction(list)]) => ("$jsonb_of_list", list),
+/// Returns another function for a call that stands for `json_agg`, if the type of its values
+/// requires one. Returns `None` for other calls.
+fn of_json_agg(name: &str, args: &[Expr], schema: &DFSchema) -> Option<&'static str> {
+    let (is_distinct, value) = match args {
+        [Expr::AggregateFunction(list)] if list.func.name() == "array_agg" => {
+            (list.params.distinct, list.params.args.first()?)
+        }
+        [Expr::WindowFunction(list)] => (false, list.params.args.first()?),
         _ => return None,
     };
-    let is_of_json = list.params.args.iter().all(|arg| is_json(arg, schema));
-    (list.func.name() == "array_agg" && list.params.distinct && is_of_json).then_some(replaced)
+    match (name, value) {
+        ("to_json", _) if is_distinct && is_json(value, schema) => Some("$json_of_list"),
+        ("$json_of_list", Expr::ScalarFunction(to_json)) => {
+            let value = to_json.args.first()?;
+            let is_row = matches!(value, Expr::ScalarFunction(row) if row.func.name() == "$row");
+            (is_row || value.get_type(schema).ok()?.is_nested()).then_some("$json_of_rows")
+        }
+        _ => None,
+    }
 }
 
 /// Gives a CASE the type JSON if its results have this type.
@@ -593,15 +594,4 @@ pub fn columns_of(table: &str, schema: &DFSchema) -> Vec<Expr> {
             .then(|| [lit(result_names::shown(name)), column])
     });
     columns.flatten().collect()
-}
-
-/// Returns true for an array that contains JSON. The type of the array does not show this.
-fn is_list_of_json(expr: &Expr, schema: &DFSchema) -> bool {
-    let (name, args) = match expr {
-        Expr::ScalarFunction(ScalarFunction { func, args }) => (func.name(), args),
-        Expr::AggregateFunction(AggregateFunction { func, params }) => (func.name(), &params.args),
-        _ => return false,
-    };
-    let is_found = |arg: &Expr| is_json(arg, schema) || is_list_of_json(arg, schema);
-    matches!(name, MAKE_ARRAY | WITH_DIMENSIONS | "array_agg") && args.iter().any(is_found)
 }

@@ -18,7 +18,7 @@ use crate::query::values::{convert, enums, lists, wire_types};
 
 /// Gives CASE, subqueries, and the functions in [`OF_ONE_TYPE`], the type that their possible
 /// results have. DataFusion replaces some subqueries with a CASE. Gives ARRAY the type of its
-/// elements if this is an enum type or in [`types::opaque`]. Other expressions stay unchanged.
+/// elements; see [`lists::of_named`]. Other expressions stay unchanged.
 pub fn typed(expr: Expr, schema: &DFSchema) -> Expr {
     if let Some(field) = named_array(&expr, schema) {
         return as_field(expr, field);
@@ -52,7 +52,8 @@ pub fn typed(expr: Expr, schema: &DFSchema) -> Expr {
     };
     let (of, tagged) = (convert::data_type(kept), wire_types::tagged(kept));
     let is_same = |field: &FieldRef| {
-        let is_same = convert::data_type(field) == of && wire_types::tagged(field) == tagged;
+        let is_same = lists::data_type(field) == lists::data_type(kept)
+            && wire_types::tagged(field) == tagged;
         field.data_type().is_null() || is_same
     };
     // COALESCE has the right type here, but DataFusion replaces it with a CASE that does not.
@@ -65,13 +66,15 @@ pub fn typed(expr: Expr, schema: &DFSchema) -> Expr {
     }
     let field = match enums::of(kept) {
         Some(of) => enums::field("", &of, true),
-        None if lists::has_labels(kept) => kept.as_ref().clone().with_name("").with_nullable(true),
+        None if lists::has_labels(kept) || kept.metadata().contains_key(lists::KEY) => {
+            kept.as_ref().clone().with_name("").with_nullable(true)
+        }
         None => tagged.unwrap_or_else(|| convert::field("", of, true)),
     };
     as_field(expr, field)
 }
 
-/// Returns the field of an ARRAY whose elements have an enum type or one of [`types::opaque`].
+/// Returns the field of an ARRAY, if DataFusion would lose the type of its elements.
 fn named_array(expr: &Expr, schema: &DFSchema) -> Option<Field> {
     let Expr::ScalarFunction(call) = expr else {
         return None;
@@ -92,13 +95,14 @@ fn is_named(field: &Field) -> bool {
         DataType::Enum => field.metadata().get(enums::KEY).is_some(),
         DataType::Opaque(_) => true,
         _ if field.metadata().contains_key(lists::ENUM_KEY) => true,
+        _ if field.metadata().contains_key(lists::KEY) => true,
         _ if wire_types::tagged(field).is_some() => true,
         DataType::Text | DataType::File => false,
         _ => field.data_type().is_string(),
     }
 }
 
-/// Gives an expression the type of `field`. Its values must already have this type.
+/// Gives an expression the type of `field`. Its Arrow type may differ only in metadata.
 pub fn as_field(expr: Expr, field: Field) -> Expr {
     let function = ScalarUDF::new_from_impl(Typed {
         field: Arc::new(field),
@@ -133,7 +137,8 @@ impl ScalarUDFImpl for Typed {
 
     fn invoke_with_args(&self, mut args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         match args.args.pop() {
-            Some(value) => Ok(value),
+            Some(value) if value.data_type() == *self.field.data_type() => Ok(value),
+            Some(value) => value.cast_to(self.field.data_type(), None),
             None => internal_err!("a result must have exactly one value"),
         }
     }

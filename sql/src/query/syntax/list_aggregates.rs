@@ -1,5 +1,5 @@
-//! Rewrites aggregates that collect values: `jsonb_agg(x)` and `array_to_json(array_agg(x))`
-//! convert an array of texts to JSON, and the values of `array_agg(DISTINCT x)` are sorted.
+//! Rewrites aggregates that collect values: `jsonb_agg(x)` converts an array to JSON, and the
+//! values of `array_agg(DISTINCT x)` are sorted.
 
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
@@ -54,19 +54,6 @@ pub fn json_aggregate(function: &Function) -> Option<Expr> {
         }
         _ => None,
     }
-}
-
-/// Translates `array_to_json(array_agg(x))`, because there are no arrays of JSON.
-pub fn json_array(function: &Function) -> Option<Expr> {
-    let Expr::Function(aggregate) = argument(function, "array_to_json")? else {
-        return None;
-    };
-    let value = call(
-        "to_json",
-        vec![unnamed(argument(aggregate, "array_agg")?.clone())],
-    );
-    let values = array_agg(aggregate, value);
-    Some(call("$json_array", vec![unnamed(values)]))
 }
 
 /// Returns the only argument of a call, if it calls the function with this name.

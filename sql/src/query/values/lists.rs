@@ -122,12 +122,20 @@ pub fn with_enum_values(array: ArrayRef, field: &Field) -> Result<ArrayRef> {
     convert::to_type(&bytes, field.data_type())
 }
 
-/// Returns a field for arrays of such values, if they have an enum type or a type of
-/// [`types::opaque`].
+/// Returns a field for arrays of such values, if only the metadata of a field can name their type.
+/// This is so for JSON, UUID, enum types, the types of [`types::opaque`], and arrays of them.
 pub fn of_named(value: &Field) -> Option<Field> {
-    match convert::opaque_type(value) {
-        Some(of) => Some(field("", DataType::Opaque(of).try_into().ok()?, true)),
-        None => enums::of(value).map(|of| of_labels(Some(&of), 1)),
+    let of = data_type(value);
+    let is_named = match of {
+        DataType::Opaque(_) | DataType::Uuid => true,
+        // Rows also count as JSON.
+        DataType::Json => value.data_type().is_string(),
+        DataType::Array(_) => value.metadata().contains_key(KEY),
+        _ => false,
+    };
+    match is_named {
+        true => Some(field("", of.try_into().ok()?, true)),
+        false => enums::of(value).map(|of| of_labels(Some(&of), 1)),
     }
 }
 

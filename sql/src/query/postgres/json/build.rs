@@ -129,13 +129,10 @@ pub const FUNCTIONS: &[AnyFunction] = &[
         "$json_of_list",
         Made::Value(DataType::Json, |args| list(args, ", ")),
     ),
+    strict("$json_of_rows", Made::Value(DataType::Json, list_of_rows)),
     strict(
         "$jsonb_of_list",
         Made::Value(DataType::Json, |args| normal(list(args, ", ")?)),
-    ),
-    strict(
-        "$json_array",
-        Made::Value(DataType::Json, |args| list(args, ",")),
     ),
     of_any("$json_of_lists", (2, 2), DataType::Json, |args| {
         members(args, " : ")
@@ -290,9 +287,25 @@ fn list(args: &[Value], comma: &str) -> Result<Value> {
     Ok(Value::Json(format!("[{}]", elements.join(comma))))
 }
 
+/// Same as [`list`], but begins a new line for each row or array, as PostgreSQL's `json_agg` does.
+fn list_of_rows(args: &[Value]) -> Result<Value> {
+    let rows = args.first().map_or(Ok(Vec::new()), arrays::texts)?;
+    let mut out = String::from("[");
+    for (at, row) in rows.iter().enumerate() {
+        out.push_str(match (at, row) {
+            (0, _) => "",
+            (_, None) => ", ",
+            (_, Some(_)) => ", \n ",
+        });
+        out.push_str(row.as_deref().unwrap_or("null"));
+    }
+    out.push(']');
+    Ok(Value::Json(out))
+}
+
 /// Returns a JSON object with the names in the first list and the JSON texts in the second.
 fn members(args: &[Value], colon: &str) -> Result<Value> {
-    let [names @ Value::Json(_), values @ Value::Json(_)] = args else {
+    let [names @ Value::Json(_), values] = args else {
         return Ok(Value::Null);
     };
     let (names, values) = (arrays::texts(names)?, arrays::texts(values)?);

@@ -381,8 +381,8 @@ impl fmt::Display for DataType {
     }
 }
 
-/// A value of a column. `PartialEq` compares the representation, so NaN differs from NaN. The query
-/// engine implements SQL comparison.
+/// A value of a column. `PartialEq` compares the representation, but NaN differs from NaN; see
+/// [`Value::are_identical`]. The query engine implements SQL comparison.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// SQL NULL, of any type.
@@ -441,6 +441,19 @@ impl Value {
     /// Returns true for SQL NULL.
     pub fn is_null(&self) -> bool {
         matches!(self, Value::Null)
+    }
+
+    /// Returns true if two lists have values with the same representation. Unlike with `==`, NaN is
+    /// identical to NaN, and -0 is not identical to 0.
+    pub fn are_identical(left: &[Value], right: &[Value]) -> bool {
+        let same = |a: f64, b: f64| a.to_bits() == b.to_bits() || (a.is_nan() && b.is_nan());
+        left.len() == right.len()
+            && left.iter().zip(right).all(|pair| match pair {
+                (Value::Float(a), Value::Float(b)) => same(f64::from(*a), f64::from(*b)),
+                (Value::Double(a), Value::Double(b)) => same(*a, *b),
+                (Value::Array(a), Value::Array(b)) => Value::are_identical(a, b),
+                (a, b) => a == b,
+            })
     }
 
     /// Returns the first version of apply whose builds can read the value, if they know its type.

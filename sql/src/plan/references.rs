@@ -347,8 +347,7 @@ impl<'a> Enforcer<'a> {
             let values = values.pop().unwrap_or_default();
             // With SET DEFAULT, the new reference can be equal to the old one. The row then does
             // not change, so check here whether its parent exists.
-            let new = reference.referenced(&values);
-            if new.is_some() && new == reference.referenced(&before.values) {
+            if reference.is_same(&before.values, &values) {
                 let parent = reference.parent_key(owner.as_deref(), &key.old);
                 if self.state.get(&parent)?.is_none() {
                     let owner = owner.as_deref();
@@ -404,7 +403,7 @@ impl<'a> Enforcer<'a> {
                     key.checked_by.is_none() || !has_moved(&step.table, &before.values, values)
                 };
                 if matches!(change, RowChange::Update { before, .. }
-                    if reference.referenced(&before.values) == new && is_checked(before))
+                    if reference.is_same(&before.values, values) && is_checked(before))
                 {
                     continue;
                 }
@@ -459,7 +458,7 @@ impl<'a> Enforcer<'a> {
             return Ok(false);
         };
         let row = StoredRow::decode(&step.table, key, &stored)?;
-        Ok(reference.referenced(&row.values) == reference.referenced(values))
+        Ok(reference.is_same(&row.values, values))
     }
 }
 
@@ -606,7 +605,10 @@ impl<'a> Reference<'a> {
                 RowChange::Delete { before } => (before, None),
             };
             let old = key(&before.values);
-            let is_lost = new.as_ref() != Some(&old) && !old.iter().any(Value::is_null);
+            let is_kept = new
+                .as_ref()
+                .is_some_and(|new| Value::are_identical(new, &old));
+            let is_lost = !is_kept && !old.iter().any(Value::is_null);
             is_lost.then_some(LostKey { old, new })
         });
         lost.collect()
@@ -620,6 +622,12 @@ impl<'a> Reference<'a> {
             .map(|at| values[*at].clone())
             .collect();
         (!key.iter().any(Value::is_null)).then_some(key)
+    }
+
+    /// Returns true if both rows reference a key, and it is the same.
+    fn is_same(&self, row: &[Value], other: &[Value]) -> bool {
+        let keys = self.referenced(row).zip(self.referenced(other));
+        keys.is_some_and(|(key, other)| Value::are_identical(&key, &other))
     }
 
     /// Returns true if the values violate MATCH FULL, because only some of the referencing columns

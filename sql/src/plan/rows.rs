@@ -659,9 +659,9 @@ impl<'a> RowWriter<'a> {
     }
 
     fn is_unchanged(&self, before: &StoredRow, values: &[Value]) -> types::Result<bool> {
-        // Also compare the bytes, because NaN does not equal itself.
         let written_at = row::written_at(&before.row).unwrap_or_default();
-        Ok(before.values == values || before.row == self.encode(values, written_at)?)
+        Ok(Value::are_identical(&before.values, values)
+            || before.row == self.encode(values, written_at)?)
     }
 }
 

@@ -441,6 +441,8 @@ fn signed(operand: Expr, schema: &DFSchema) -> Result<Expr> {
     match of {
         _ if is_signed || of.is_null() || is_interval(&of) => Ok(Expr::Negative(Box::new(operand))),
         number if numerics::is_numeric(&number) => negative(operand),
+        // The results of functions such as `cardinality` become signed only later.
+        ArrowType::UInt64 => Ok(Expr::Negative(Box::new(to_type(operand, DataType::BigInt)))),
         other => plan_err!("operator does not exist: - {}", type_name(&other)),
     }
 }

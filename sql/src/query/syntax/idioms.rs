@@ -296,6 +296,18 @@ fn translated_call(function: &Function) -> Option<Expr> {
         .or_else(|| ordered_sets::translated(function))
         .or_else(|| other_names::translated(function))
         .or_else(|| named_arguments::complete(function))
+        .or_else(|| signed_rank(function))
+}
+
+/// Casts the result of `row_number` and similar functions, which is unsigned in DataFusion.
+fn signed_rank(function: &Function) -> Option<Expr> {
+    function.over.as_ref()?;
+    let to = match names::last_part(&function.name)?.as_str() {
+        "dense_rank" | "rank" | "row_number" => DataType::BigInt(None),
+        "ntile" => DataType::Int(None),
+        _ => return None,
+    };
+    Some(ordered_sets::cast(Expr::Function(function.clone()), to))
 }
 
 /// Translates an expression that compares text with a pattern.

@@ -36,6 +36,11 @@ fn element_of(expr: &Expr, schema: &DFSchema) -> Option<ElementType> {
     lists::element_of(&field)
 }
 
+/// Returns true if the values of an expression are arrays.
+pub fn is_array(expr: &Expr, schema: &DFSchema) -> bool {
+    element_of(expr, schema).is_some()
+}
+
 /// Gives numbers and parameters in an operand the types that they have in PostgreSQL.
 fn narrow(expr: &Expr, schema: &DFSchema) -> Result<Expr> {
     // Skip planned calls, whose operands already have these types. Otherwise each operator in a
@@ -296,7 +301,7 @@ pub fn updated(call: &ScalarFunction, schema: &DFSchema) -> Result<Option<Expr>>
     let has_changed = |(arg, of): (&Expr, &DataType)| {
         let now = arg.field(schema).map(|field| lists::data_type(&field));
         let (now, planned) = (now.map_or(*of, innermost), innermost(*of));
-        now != planned && now.is_whole() && planned.is_whole()
+        now != planned && now.is_numeric() && planned.is_numeric()
     };
     match call.args.iter().zip(&planned.args).any(has_changed) {
         true => plan_call(planned.name, &call.args, schema),

@@ -569,6 +569,11 @@ fn rewrite_between(mut between: Between, schema: &DFSchema) -> Result<Expr> {
         low,
         high,
     } = between;
+    if arrays::is_array(&expr, schema) {
+        let above = rewrite_comparison(Expr::clone(&expr), Operator::GtEq, *low, schema)?;
+        let within = above.and(rewrite_comparison(*expr, Operator::LtEq, *high, schema)?);
+        return Ok(if negated { !within } else { within });
+    }
     let has_key =
         |of: &Expr| interval_keys::is_interval(of, schema) || numerics::is_numeric(of, schema);
     let have_keys = has_key(&expr) || has_key(&low) || has_key(&high);

@@ -23,7 +23,7 @@ use types::{Error, ErrorCode};
 
 use crate::names;
 use crate::query::rewrite::kept_types::{as_field, with_name_of};
-use crate::query::values::wire_types;
+use crate::query::values::{convert, wire_types};
 use crate::visitors::{visit, visit_mut};
 
 /// Equals [`RECURSION_ROUNDS_MAX`]. Unit tests exceed the limit, so it is smaller there.
@@ -259,7 +259,9 @@ pub fn keep_types(plan: LogicalPlan) -> Result<LogicalPlan> {
             .map(|(table, field)| {
                 let column = Expr::Column(Column::from((table, field)));
                 let cast = Cast::new_from_field(Box::new(column.clone()), signed(field));
-                let kept = match (field.data_type(), wire_types::tagged(field)) {
+                let char =
+                    convert::char_length(field).map(|length| convert::char("", length, true));
+                let kept = match (field.data_type(), char.or(wire_types::tagged(field))) {
                     // Later steps can change the name of the type, such as `oid[]`.
                     (ArrowType::List(_), _) => with_name_of(Expr::Cast(cast), column),
                     (_, Some(tagged)) => as_field(Expr::Cast(cast), tagged),

@@ -137,6 +137,17 @@ struct ScopeColumn {
     is_merged: bool,
 }
 
+/// The part of a FROM that comes before a relation. A LATERAL subquery can use it.
+#[derive(Default)]
+struct Earlier {
+    /// The relations, without their joins.
+    relations: Vec<TableFactor>,
+    /// The number of their columns.
+    width: usize,
+    /// The columns after their joins have merged some of them.
+    columns: Vec<ScopeColumn>,
+}
+
 /// Rewrites queries from the inside out, because the columns of a relation depend on its query.
 struct Rewriter<'a> {
     /// Returns DataFusion's plan for a query.
@@ -188,19 +199,21 @@ impl Rewriter<'_> {
     }
 
     fn select(&mut self, select: &mut Select, order_by: Option<&mut OrderBy>) -> Result<()> {
-        for table in &mut select.from {
-            self.relations(table)?;
-        }
         let is_merging = select.from.iter().any(merges_columns);
         // If this query merges no columns, its own columns matter only because they can hide the
         // merged columns of an enclosing query.
         let matters = is_merging || self.scopes.iter().flatten().any(|c| c.is_merged);
-        let (mut scope, outer) = (Vec::new(), self.named.len());
+        for table in &mut select.from {
+            self.relations(table, !matters)?;
+        }
+        let (mut earlier, outer) = (Earlier::default(), self.named.len());
         if matters {
             for table in &mut select.from {
-                scope.extend(self.joined(table)?);
+                let columns = self.joined(table, &mut earlier)?;
+                earlier.columns.extend(columns);
             }
         }
+        let scope = earlier.columns;
         if is_merging {
             expand_wildcards(&mut select.projection, &scope, &self.named[outer..])?;
         }
@@ -211,16 +224,19 @@ impl Rewriter<'_> {
         written
     }
 
-    /// Rewrites the queries in FROM.
-    fn relations(&mut self, table: &mut TableWithJoins) -> Result<()> {
+    /// Rewrites the queries in FROM. If `with_laterals` is false, [`Rewriter::columns`] rewrites
+    /// the LATERAL ones later, when the columns that they can use are known.
+    fn relations(&mut self, table: &mut TableWithJoins, with_laterals: bool) -> Result<()> {
         let joined = table.joins.iter_mut().map(|join| &mut join.relation);
         for factor in std::iter::once(&mut table.relation).chain(joined) {
             aliased_as_subquery(factor)?;
             match factor {
-                TableFactor::Derived { subquery, .. } => self.query(subquery)?,
+                TableFactor::Derived {
+                    subquery, lateral, ..
+                } if with_laterals || !*lateral => self.query(subquery)?,
                 TableFactor::NestedJoin {
                     table_with_joins, ..
-                } => self.relations(table_with_joins)?,
+                } => self.relations(table_with_joins, with_laterals)?,
                 _ => {}
             }
         }
@@ -313,10 +329,18 @@ impl Rewriter<'_> {
     }
 
     /// Rewrites the joins of a FROM item and returns its columns.
-    fn joined(&mut self, table: &mut TableWithJoins) -> Result<Vec<ScopeColumn>> {
-        let mut columns = self.columns(&mut table.relation)?;
+    fn joined(
+        &mut self,
+        table: &mut TableWithJoins,
+        earlier: &mut Earlier,
+    ) -> Result<Vec<ScopeColumn>> {
+        let mut columns = self.columns(&mut table.relation, earlier)?;
         for join in &mut table.joins {
-            let right = self.columns(&mut join.relation)?;
+            // The right side of a join can also use the columns of its left side.
+            let count = earlier.columns.len();
+            earlier.columns.append(&mut columns);
+            let right = self.columns(&mut join.relation, earlier)?;
+            columns = earlier.columns.split_off(count);
             columns = self.join(columns, right, &mut join.join_operator)?;
         }
         Ok(columns)
@@ -389,26 +413,48 @@ impl Rewriter<'_> {
         Ok(columns)
     }
 
-    fn columns(&mut self, factor: &mut TableFactor) -> Result<Vec<ScopeColumn>> {
+    /// Returns the columns of a relation, and adds it to the earlier ones.
+    fn columns(
+        &mut self,
+        factor: &mut TableFactor,
+        earlier: &mut Earlier,
+    ) -> Result<Vec<ScopeColumn>> {
+        let (mut relations, mut skipped) = (Vec::new(), 0);
         match factor {
             TableFactor::NestedJoin {
                 table_with_joins,
                 alias: None,
-            } => self.joined(table_with_joins),
-            TableFactor::Derived { lateral: true, .. } => {
-                not_impl_err!("USING or NATURAL in the same FROM as LATERAL; use JOIN … ON")
+            } => return self.joined(table_with_joins, earlier),
+            TableFactor::Derived {
+                lateral: true,
+                subquery,
+                ..
+            } => {
+                self.scopes.push(earlier.columns.clone());
+                let written = self.query(subquery);
+                self.scopes.pop();
+                written?;
+                // It can only be planned together with the relations before it.
+                (relations, skipped) = (earlier.relations.clone(), earlier.width);
             }
-            factor => self.planned_columns(factor),
+            _ => {}
         }
+        relations.push(factor.clone());
+        let columns = self.planned_columns(relations)?.split_off(skipped);
+        earlier.relations.push(factor.clone());
+        earlier.width += columns.len();
+        Ok(columns)
     }
 
-    /// Returns the columns of a relation, as the planner finds them.
-    fn planned_columns(&self, factor: &TableFactor) -> Result<Vec<ScopeColumn>> {
+    /// Returns the columns of a list of relations, as the planner finds them.
+    fn planned_columns(&self, relations: Vec<TableFactor>) -> Result<Vec<ScopeColumn>> {
         let mut query = parser("SELECT * FROM relation")?.parse_query()?;
-        if let SetExpr::Select(select) = &mut *query.body
-            && let Some(table) = select.from.first_mut()
-        {
-            table.relation = factor.clone();
+        if let SetExpr::Select(select) = &mut *query.body {
+            let table = |relation| TableWithJoins {
+                relation,
+                joins: Vec::new(),
+            };
+            select.from = relations.into_iter().map(table).collect();
         }
         query.with = (!self.ctes.is_empty()).then(|| With {
             with_token: AttachedToken::empty(),

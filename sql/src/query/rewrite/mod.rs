@@ -36,6 +36,7 @@
 //!   [`grouping_id`] lets windows follow calls of `grouping`.
 //! - [`logical_rules`] lists the rules of the optimizer.
 //! - [`group_filters`] keeps conditions on groups from being applied to their rows.
+//! - [`projections`] keeps calculations from seeing rows that a filter removes.
 //! - [`null_safe_joins`] plans joins on `IS NOT DISTINCT FROM`.
 //! - [`dependencies`] keeps DataFusion from dropping columns of ORDER BY and GROUP BY.
 //! - [`inherited_order`] passes the order of a sorted subquery on to the enclosing query.
@@ -92,6 +93,7 @@ pub mod outer_aggregates;
 pub mod outer_rows;
 mod outer_types;
 pub mod parameters;
+mod projections;
 pub mod records;
 pub mod relative_times;
 mod result_types;

@@ -32,7 +32,8 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
 };
 
-use super::volatile::KeepColumns;
+use super::projections::{REPLACED_RULE, SelectColumnsEarly};
+use super::volatile::SequencesByRow;
 use crate::query::limits::recursion::BoundRecursion;
 
 /// DataFusion's rule that adds the required sorts and removes all others.
@@ -41,11 +42,14 @@ const SORTING_RULE: &str = "EnsureRequirements";
 /// Returns DataFusion's rules for physical plans, together with ours.
 pub fn rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let mut rules = PhysicalOptimizer::new().rules;
+    for rule in rules.iter_mut().filter(|rule| rule.name() == REPLACED_RULE) {
+        *rule = Arc::new(SelectColumnsEarly);
+    }
     let sorting = rules.iter().position(|rule| rule.name() == SORTING_RULE);
     rules.insert(sorting.unwrap_or(0), Arc::new(HideBuildOrder));
     rules.insert(sorting.unwrap_or(0), Arc::new(HideUniqueKeys));
     rules.insert(0, Arc::new(KeepSorts));
-    rules.insert(0, Arc::new(KeepColumns));
+    rules.insert(0, Arc::new(SequencesByRow));
     rules.insert(0, Arc::new(BoundRecursion));
     rules
 }
@@ -248,5 +252,19 @@ impl ExecutionPlan for HideProperty {
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
         self.input.execute(partition, context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// If an upgrade of DataFusion renamed a rule, ours would be missing or in the wrong place.
+    #[test]
+    fn the_rules_that_are_found_by_name_exist() {
+        let rules = PhysicalOptimizer::new().rules;
+        for name in [REPLACED_RULE, SORTING_RULE] {
+            assert!(rules.iter().any(|rule| rule.name() == name), "{name}");
+        }
     }
 }

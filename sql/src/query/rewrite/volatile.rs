@@ -2,9 +2,6 @@
 //!
 //! - PostgreSQL evaluates them after the ORDER BY. So `SELECT nextval('s'), x FROM t ORDER BY x
 //!   LIMIT 2` numbers the rows in their order, and uses two numbers.
-//! - DataFusion moves the calculation of columns before a filter or a sort if that leaves fewer
-//!   columns. The functions would then be called for rows that the filter removes, or before the
-//!   rows are sorted.
 //! - DataFusion calculates one column after the other. In `SELECT nextval('s'), currval('s')`, all
 //!   rows would then see the last number.
 
@@ -18,7 +15,6 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Sort};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -93,12 +89,11 @@ fn has_subquery(expr: &Expr) -> bool {
 
 // ---- Physical plans ---------------------------------------------------------------------------
 
-/// Calculates volatile columns at the same place as the logical plan, so that their functions are
-/// called for the same rows.
+/// Calculates columns for one row after the other if they call several functions on sequences.
 #[derive(Debug)]
-pub struct KeepColumns;
+pub struct SequencesByRow;
 
-impl PhysicalOptimizerRule for KeepColumns {
+impl PhysicalOptimizerRule for SequencesByRow {
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
@@ -108,22 +103,18 @@ impl PhysicalOptimizerRule for KeepColumns {
             let Some(columns) = plan.downcast_ref::<ProjectionExec>() else {
                 return Ok(Transformed::no(plan));
             };
-            let is_leaf = columns.input().children().is_empty();
-            let mut exprs = columns.expr().iter();
-            let has_volatile = exprs.any(|column| is_volatile(&column.expr));
-            let by_row = has_volatile && sequence_calls(columns)? > 1;
-            if !has_volatile || (is_leaf && !by_row) {
+            if sequence_calls(columns)? < 2 {
                 return Ok(Transformed::no(plan));
             }
             let input = Arc::clone(columns.input());
-            let input: Arc<dyn ExecutionPlan> = Arc::new(Boundary { input, by_row });
+            let input: Arc<dyn ExecutionPlan> = Arc::new(SingleRows { input });
             replace_children_if_necessary(plan, vec![input]).map(Transformed::yes)
         })
         .data()
     }
 
     fn name(&self) -> &str {
-        "KeepColumns"
+        "SequencesByRow"
     }
 
     fn schema_check(&self) -> bool {
@@ -145,23 +136,21 @@ fn sequence_calls(columns: &ProjectionExec) -> Result<usize> {
     Ok(count)
 }
 
-/// An operator that returns the rows of its input. DataFusion does not move columns past it.
+/// An operator that returns each row of its input in a batch of its own.
 #[derive(Debug)]
-struct Boundary {
+struct SingleRows {
     input: Arc<dyn ExecutionPlan>,
-    /// True if it returns each row in a batch of its own.
-    by_row: bool,
 }
 
-impl DisplayAs for Boundary {
+impl DisplayAs for SingleRows {
     fn fmt_as(&self, _format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-impl ExecutionPlan for Boundary {
+impl ExecutionPlan for SingleRows {
     fn name(&self) -> &str {
-        "Boundary"
+        "SingleRows"
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
@@ -187,8 +176,8 @@ impl ExecutionPlan for Boundary {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let (input, by_row) = (children.swap_remove(0), self.by_row);
-        Ok(Arc::new(Boundary { input, by_row }))
+        let input = children.swap_remove(0);
+        Ok(Arc::new(SingleRows { input }))
     }
 
     fn execute(
@@ -197,9 +186,6 @@ impl ExecutionPlan for Boundary {
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
         let batches = self.input.execute(partition, context)?;
-        if !self.by_row {
-            return Ok(batches);
-        }
         let rows = batches.map_ok(|batch| {
             stream::iter((0..batch.num_rows()).map(move |row| Ok(batch.slice(row, 1))))
         });

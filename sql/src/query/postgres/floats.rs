@@ -1,5 +1,6 @@
 //! `+`, `-`, `*` and `/` for FLOAT and DOUBLE, with PostgreSQL's errors. DataFusion returns
-//! infinity on overflow and for a division by zero.
+//! infinity on overflow and for a division by zero. It also sorts a NaN before all numbers if its
+//! sign bit is set, as it is for `Infinity - Infinity`, so these operators clear the bit.
 
 use std::sync::Arc;
 
@@ -46,6 +47,19 @@ fn wider(types: &[ArrowType]) -> ArrowType {
     }
 }
 
+/// Clears the sign bit of each NaN.
+fn with_plain_nan(numbers: ArrayRef) -> ArrayRef {
+    match numbers.as_primitive_opt::<Float32Type>() {
+        Some(reals) => {
+            Arc::new(reals.unary::<_, Float32Type>(|n| if n.is_nan() { n.abs() } else { n }))
+        }
+        None => {
+            let doubles = numbers.as_primitive::<Float64Type>();
+            Arc::new(doubles.unary::<_, Float64Type>(|n| if n.is_nan() { n.abs() } else { n }))
+        }
+    }
+}
+
 impl ScalarUDFImpl for CheckedFloat {
     fn name(&self) -> &str {
         &self.name
@@ -73,7 +87,9 @@ impl ScalarUDFImpl for CheckedFloat {
             Operator::Multiply => mul,
             _ => div,
         };
-        let result = apply(left, right, kernel)?;
+        let result = apply(left, right, |left, right| {
+            kernel(left, right).map(with_plain_nan)
+        })?;
         let rows = match &result {
             ColumnarValue::Array(array) => array.len(),
             ColumnarValue::Scalar(_) => 1,

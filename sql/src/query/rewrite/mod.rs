@@ -472,10 +472,15 @@ fn is_of_bits(op: Operator) -> bool {
     )
 }
 
-/// Rewrites `-x` as `0 - x`, which is an error for the smallest integer.
+/// Rewrites `-x` as `0 - x`, which is an error for the smallest integer. A floating-point number is
+/// multiplied by -1, which keeps NaN the largest value.
 fn rewrite_negative(inner: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let zero = match Operand::of(&inner, schema).arrow() {
         Some(of) if is_numeric(of) => return numerics::negative(inner).map(Transformed::yes),
+        Some(of) if of.is_floating() => {
+            let negative = postgres::checked_float(inner, Operator::Multiply, lit(-1_f32));
+            return Ok(Transformed::yes(negative));
+        }
         Some(ArrowType::Int16) => lit(0_i16),
         Some(ArrowType::Int32) => lit(0_i32),
         Some(ArrowType::Int64) => lit(0_i64),

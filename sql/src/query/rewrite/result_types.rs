@@ -8,10 +8,13 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result};
 use datafusion::logical_expr::expr::{AggregateFunction, Alias, Cast, WindowFunction};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, WindowFunctionDefinition};
+use datafusion::logical_expr::{
+    Expr, LogicalPlan, LogicalPlanBuilder, Operator, WindowFunctionDefinition, lit,
+};
 
 use super::joined_bytes;
 use crate::query::expr_types::ExprTypes;
+use crate::query::postgres::checked_float;
 
 /// Returns `node` with a projection that converts the results of its functions, if necessary.
 pub fn plan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
@@ -35,10 +38,17 @@ pub fn plan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
                 let bytes = joined_bytes::decoded(column)?;
                 return Ok(bytes.alias_qualified(qualifier.cloned(), field.name()));
             }
+            let is_total = field.data_type().is_floating() && function.is_some_and(is_total);
+            // The sum of both infinities is a NaN with a sign, which the multiplication removes.
+            let column = match is_total {
+                true => checked_float(column, Operator::Multiply, lit(1_f32)),
+                false => column,
+            };
             let wanted = match function {
                 Some(function) if is_sum_of_reals(function, input.schema()) => ArrowType::Float32,
                 Some(function) if is_ntile(function) => ArrowType::Int32,
                 Some(_) if field.data_type().is_unsigned_integer() => ArrowType::Int64,
+                _ if is_total => field.data_type().clone(),
                 _ => return Ok(column),
             };
             is_changed = true;
@@ -64,6 +74,17 @@ pub fn signed(call: Expr, schema: &DFSchema) -> Expr {
         _ => return call,
     };
     Expr::Cast(Cast::new(Box::new(call), wanted))
+}
+
+/// Returns true for a call of `sum` or `avg`.
+fn is_total(function: &Expr) -> bool {
+    let name = match function {
+        Expr::Alias(Alias { expr, .. }) => return is_total(expr),
+        Expr::AggregateFunction(call) => call.func.name(),
+        Expr::WindowFunction(window) => window.fun.name(),
+        _ => return false,
+    };
+    matches!(name, "sum" | "avg")
 }
 
 fn is_ntile(function: &Expr) -> bool {

@@ -251,6 +251,9 @@ pub fn check_filter(filter: Option<&Expr>, schema: &DFSchema) -> Result<()> {
 /// The errors of [`of_one_type`] and [`check`].
 pub fn check_arguments(mut call: ScalarFunction, schema: &DFSchema) -> Result<ScalarFunction> {
     let name = call.func.name();
+    if matches!(name, "nullif" | "greatest" | "least") {
+        check_rows(name, &call.args, schema)?;
+    }
     if let ("nullif", [first, second]) = (name, call.args.as_slice()) {
         check_operands(first, "=", second, schema)?;
         let (of_first, of_second) = (Operand::of(first, schema), Operand::of(second, schema));
@@ -272,6 +275,20 @@ pub fn check_arguments(mut call: ScalarFunction, schema: &DFSchema) -> Result<Sc
         call.args = of_one_type(&name, call.args, schema)?;
     }
     Ok(call)
+}
+
+/// Refuses rows as arguments of NULLIF, GREATEST and LEAST if Arrow would compare them wrongly. It
+/// sorts NULL fields first, and finds 1.5 different from 1.50.
+fn check_rows(function: &str, args: &[Expr], schema: &DFSchema) -> Result<()> {
+    let mut fields = args.iter().filter_map(|arg| arg.field(schema).ok());
+    let is_refused = |row: FieldRef| {
+        matches!(row.data_type(), ArrowType::Struct(_))
+            && (function != "nullif" || !has_plain_equality(&row))
+    };
+    match fields.any(is_refused) {
+        true => not_impl_err!("{function} of these rows; compare them in a CASE"),
+        false => Ok(()),
+    }
 }
 
 /// Converts the value and the default of LAG and LEAD to one type. DataFusion would convert the

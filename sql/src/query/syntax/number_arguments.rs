@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::ast::{
 use crate::names;
 
 const INT: DataType = DataType::Int(None);
+const NUMERIC: DataType = DataType::Numeric(ExactNumberInfo::None);
 const DOUBLE: DataType = DataType::DoublePrecision;
 
 /// Functions with one argument, for which PostgreSQL prefers DOUBLE PRECISION.
@@ -116,7 +117,12 @@ fn of_call<'a>(name: &ObjectName, args: &'a mut [FunctionArg]) -> Vec<(&'a mut E
         is_of_integers: function == "generate_series" && is_of_integers(args),
     };
     let typed = args.iter_mut().enumerate().map(|(at, arg)| match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some((value, call.type_at(at)?)),
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => {
+            match function == "mod" && has_point(value) {
+                true => Some((value, NUMERIC)),
+                false => Some((value, call.type_at(at)?)),
+            }
+        }
         FunctionArg::Named {
             name,
             arg: FunctionArgExpr::Expr(value),
@@ -144,7 +150,7 @@ impl Call<'_> {
     fn type_at(&self, position: usize) -> Option<DataType> {
         Some(match (self.function, position) {
             (function, 0) if self.count == 1 && OF_DOUBLE.contains(&function) => DOUBLE,
-            ("round" | "trunc", 0) => DataType::Numeric(ExactNumberInfo::None),
+            ("round" | "trunc", 0) => NUMERIC,
             ("setval", 1) => DataType::BigInt(None),
             ("make_time", 2)
             | ("make_timestamp" | "make_timestamptz", 5)
@@ -189,4 +195,10 @@ fn is_integer(expr: &Expr) -> bool {
         }
         _ => false,
     }
+}
+
+/// Returns true for a string literal with a decimal point.
+fn has_point(expr: &Expr) -> bool {
+    matches!(expr, Expr::Value(literal)
+        if matches!(&literal.value, Value::SingleQuotedString(text) if text.contains('.')))
 }

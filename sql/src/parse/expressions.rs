@@ -74,7 +74,12 @@ pub fn unqualified(text: &str) -> Result<String> {
 /// # Errors
 /// `INVALID_SQL` if the text is not an expression.
 pub fn columns_in(table: &Table, text: &str) -> Result<BTreeSet<ColumnId>> {
-    let mut columns = BTreeSet::new();
+    Ok(columns_in_order(table, text)?.into_iter().collect())
+}
+
+/// Same as [`columns_in`], but in the order in which the columns first appear.
+pub fn columns_in_order(table: &Table, text: &str) -> Result<Vec<ColumnId>> {
+    let mut columns = Vec::new();
     let _: ControlFlow<()> = visit_expressions(&expression(text)?, |expr| {
         let name = match expr {
             Expr::Identifier(name) => Some(name),
@@ -82,7 +87,8 @@ pub fn columns_in(table: &Table, text: &str) -> Result<BTreeSet<ColumnId>> {
             _ => None,
         };
         let column = name.and_then(|name| table.column_named(&fold(name)));
-        columns.extend(column.map(|column| column.id));
+        let id = column.map(|column| column.id);
+        columns.extend(id.filter(|id| !columns.contains(id)));
         ControlFlow::Continue(())
     });
     Ok(columns)

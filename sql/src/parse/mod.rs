@@ -76,7 +76,7 @@ use datafusion::sql::sqlparser::ast::Query;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 pub(crate) use default_sequences::{default_sequences, rename_sequences};
 use dialect::BoundedDialect;
-pub use expressions::{columns_in, expression, expression_text, unqualified};
+pub use expressions::{columns_in, columns_in_order, expression, expression_text, unqualified};
 pub use files::file_names;
 pub use prepare::{
     Arguments, ExecuteStatement, PrepareStatement, creates_by_execute, depends_on_time_zone,

@@ -85,8 +85,7 @@ impl Constraint<'_> {
         };
         // An older version may have accepted a condition that is invalid now. Writes report that,
         // and clients must still be able to read the catalog to find the constraint.
-        let columns = parse::columns_in(self.table, &check.condition);
-        columns.into_iter().flatten().collect()
+        parse::columns_in_order(self.table, &check.condition).unwrap_or_default()
     }
 
     /// If the constraint is DEFERRABLE, returns whether it is INITIALLY IMMEDIATE or INITIALLY

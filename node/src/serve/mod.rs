@@ -251,7 +251,10 @@ fn bind_pg(config: &Config, tls: Option<Acceptor>) -> Result<Option<PgListener>,
         return Ok(None);
     };
     match PgListener::bind(address, tls) {
-        Ok(listener) => Ok(Some(listener)),
+        Ok(listener) => {
+            tracing::info!(%address, "listening for PostgreSQL clients");
+            Ok(Some(listener))
+        }
         Err(error) if config.pg_requested => {
             Err(cannot_listen("PostgreSQL clients", address, &error))
         }

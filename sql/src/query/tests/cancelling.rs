@@ -127,6 +127,14 @@ fn one_search_for_a_regular_expression() {
 }
 
 #[test]
+fn subqueries_for_each_random_row() {
+    cancel(
+        "SELECT count(*) FROM (SELECT random() AS r FROM generate_series(1, 100000)) a, \
+         LATERAL (SELECT random() FROM generate_series(1, 100000) g(i) WHERE i > a.r LIMIT 1) b",
+    );
+}
+
+#[test]
 fn planning() {
     let chain = ["x"; 900].join("||");
     cancel(&format!("SELECT {chain} FROM (SELECT ARRAY[1] AS x)"));

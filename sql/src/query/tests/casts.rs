@@ -78,6 +78,16 @@ fn parameters_take_the_type_of_the_other_operand() {
 }
 
 #[test]
+fn a_parameter_with_several_uses_gets_no_guessed_type() {
+    let database = database();
+    let half = [text("2.5")];
+    assert_eq!(cells(&database, "SELECT round($1)", &half), "2");
+    // The second use makes it a NUMERIC, which PostgreSQL rounds to 3 and not to 2 like a DOUBLE.
+    let twice = database.select("SELECT round($1), $1::numeric", &half);
+    assert!(twice.is_err(), "{twice:?}");
+}
+
+#[test]
 fn parameters_in_compiled_conditions_take_the_same_types() {
     let database = database();
     let snapshot = database.snapshot();

@@ -112,8 +112,8 @@ pub fn plan(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(guarded.data)
 }
 
-/// Returns true if an expression of the operator contains AND, OR or an aggregate function. Other
-/// expressions have no operands to guard.
+/// Returns true if an expression of the operator contains AND, OR, an aggregate or a window
+/// function. Other expressions have no operands to guard.
 fn has_operands(node: &LogicalPlan) -> Result<bool> {
     let mut is_found = false;
     node.apply_expressions(|expr| {
@@ -122,7 +122,7 @@ fn has_operands(node: &LogicalPlan) -> Result<bool> {
                 Expr::BinaryExpr(BinaryExpr { op, .. }) => {
                     matches!(op, Operator::And | Operator::Or)
                 }
-                Expr::AggregateFunction(_) => true,
+                Expr::AggregateFunction(_) | Expr::WindowFunction(_) => true,
                 _ => false,
             })
         })?;
@@ -158,16 +158,10 @@ fn guard(expr: Expr, schema: &DFSchema, unknown: Unknown) -> Result<Transformed<
             op: op @ (Operator::And | Operator::Or),
             ..
         }) => guard_operands(expr, op, schema, unknown),
-        Expr::AggregateFunction(_) => {
-            let inner = expr.map_children(|child| guard(child, schema, Unknown::IsNull))?;
-            Ok(match inner.data {
-                Expr::AggregateFunction(function) => {
-                    let mut outer = guard_arguments(function, schema);
-                    outer.transformed |= inner.transformed;
-                    outer
-                }
-                other => Transformed::yes(other),
-            })
+        Expr::AggregateFunction(_) | Expr::WindowFunction(_) => {
+            let mut call = expr.map_children(|child| guard(child, schema, Unknown::IsNull))?;
+            call.transformed |= guard_arguments(&mut call.data, schema);
+            Ok(call)
         }
         expr => expr.map_children(|child| guard(child, schema, Unknown::IsNull)),
     }
@@ -265,27 +259,37 @@ fn case(when: Expr, then: Expr, otherwise: Expr) -> Expr {
 }
 
 /// Guards the arguments of `f(10 / y) FILTER (WHERE y <> 0)`, which DataFusion evaluates for all
-/// rows.
-fn guard_arguments(mut function: AggregateFunction, schema: &DFSchema) -> Transformed<Expr> {
-    let mut changed = false;
-    if let Some(filter) = function.params.filter.clone() {
-        for arg in &mut function.params.args {
-            if may_fail(arg, schema).unwrap_or(false) {
-                let all = std::mem::replace(arg, lit(ScalarValue::Null));
-                *arg = Expr::Case(Case::new(None, vec![(filter.clone(), Box::new(all))], None));
-                changed = true;
-            }
+/// rows. The same is true for the keys of its ORDER BY. Returns true if it changes the call.
+fn guard_arguments(call: &mut Expr, schema: &DFSchema) -> bool {
+    let (filter, args, keys) = match call {
+        Expr::AggregateFunction(AggregateFunction { params, .. }) => (
+            &params.filter,
+            &mut params.args,
+            params.order_by.as_mut_slice(),
+        ),
+        // The ORDER BY of a window also sorts the rows that the FILTER skips.
+        Expr::WindowFunction(call) => (&call.params.filter, &mut call.params.args, &mut [][..]),
+        _ => return false,
+    };
+    let Some(filter) = filter else {
+        return false;
+    };
+    let mut is_changed = false;
+    for value in args
+        .iter_mut()
+        .chain(keys.iter_mut().map(|key| &mut key.expr))
+    {
+        if may_fail(value, schema).unwrap_or(false) {
+            let all = Box::new(std::mem::take(value));
+            *value = Expr::Case(Case::new(None, vec![(filter.clone(), all)], None));
+            is_changed = true;
         }
     }
-    Transformed::new(
-        Expr::AggregateFunction(function),
-        changed,
-        TreeNodeRecursion::Continue,
-    )
+    is_changed
 }
 
 /// Returns true if the expression may fail for a row.
-fn may_fail(expr: &Expr, schema: &DFSchema) -> Result<bool> {
+pub(super) fn may_fail(expr: &Expr, schema: &DFSchema) -> Result<bool> {
     expr.exists(|expr| {
         Ok(match expr {
             Expr::BinaryExpr(BinaryExpr {

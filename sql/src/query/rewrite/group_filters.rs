@@ -15,12 +15,13 @@ use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
+use super::copied_conditions;
 use super::logical_rules::Rule;
 
 /// DataFusion's rule that moves filters towards the tables.
 pub(super) const FILTER_RULE: &str = "push_down_filter";
 
-/// Restricts DataFusion's rule for filters. Other rules stay unchanged.
+/// Restricts DataFusion's rule for filters, also as [`copied_conditions`] requires. Other rules stay unchanged.
 pub fn restrict(rule: Rule) -> Rule {
     match rule.name() {
         FILTER_RULE => Arc::new(KeepFilters(rule)),
@@ -46,7 +47,7 @@ impl OptimizerRule for KeepFilters {
         config: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
         let Some((conditions, groups)) = filtered_groups(&plan) else {
-            return self.0.rewrite(plan, config);
+            return copied_conditions::prevent(plan, |plan| self.0.rewrite(plan, config));
         };
         let must_stay = |of: &Expr| of.is_volatile() || !of.any_column_refs();
         let (kept, others): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(must_stay);

@@ -35,7 +35,8 @@
 //!   match. [`correlated_checks`] and [`subquery_columns`] prepare the joins of subqueries, and
 //!   [`grouping_id`] lets windows follow calls of `grouping`.
 //! - [`logical_rules`] lists the rules of the optimizer.
-//! - [`group_filters`] keeps conditions on groups from being applied to their rows.
+//! - [`group_filters`] keeps conditions on groups from being applied to their rows, and
+//!   [`copied_conditions`] keeps those that may fail from being applied to another table.
 //! - [`projections`] keeps calculations from seeing rows that a filter removes.
 //! - [`null_safe_joins`] plans joins on `IS NOT DISTINCT FROM`.
 //! - [`dependencies`] keeps DataFusion from dropping columns of ORDER BY and GROUP BY.
@@ -57,6 +58,7 @@ pub mod composite_syntax;
 mod composite_values;
 mod composites;
 pub mod conversion;
+mod copied_conditions;
 pub mod correlated;
 mod correlated_checks;
 mod correlated_rows;

@@ -218,52 +218,85 @@ impl BoundedDialect {
     /// Parses a subquery whose first operand is in parentheses, as in `((SELECT 1) UNION …)` or
     /// `((SELECT …) LIMIT 1)`, after the outer parenthesis. sqlparser would take the operand for the
     /// whole subquery.
-    fn set_operation(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        const AFTER_OPERAND: [Keyword; 7] = [
-            Keyword::UNION,
-            Keyword::INTERSECT,
-            Keyword::EXCEPT,
-            Keyword::ORDER,
-            Keyword::LIMIT,
-            Keyword::OFFSET,
-            Keyword::FETCH,
-        ];
-        let is_one_of = |token: &Token, words: &[Keyword]| match token {
-            Token::Word(word) => words.contains(&word.keyword),
-            _ => false,
-        };
-        let is_code = |token: &&Token| !matches!(token, Token::Whitespace(_));
-        let token = |at: usize| &parser.token_at(at).token;
-        let rest = (parser.index()..).map(token).filter(is_code);
-        let mut rest = rest.take_while(|token| **token != Token::EOF).peekable();
-        rest.next_if_eq(&&Token::LParen)?;
-        let mut before = (0..parser.index()).rev().map(token).filter(is_code);
-        if before.next() != Some(&Token::LParen) {
+    fn parenthesized_query(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        if parser.peek_token_ref().token != Token::LParen {
             return None;
         }
-        let (mut depth, mut skipped) = (1, 0);
-        while rest.next_if_eq(&&Token::LParen).is_some() {
-            depth += 1;
-        }
-        rest.next_if(|first| is_one_of(first, &[Keyword::SELECT, Keyword::VALUES, Keyword::WITH]))?;
-        while depth > 0 {
-            skipped += 1;
-            depth += match rest.next()? {
-                Token::LParen => 1,
-                Token::RParen => -1,
-                _ => 0,
-            };
-        }
-        self.charge(skipped / STEPS_PER_TOKEN);
-        let next = rest.next()?;
+        let before = (0..parser.index())
+            .rev()
+            .map(|at| &parser.token_at(at).token);
+        let mut before = before.filter(is_code);
+        before.next().filter(|token| **token == Token::LParen)?;
+        let next = self.after_subquery(parser, 0)?;
         // In `array_agg((SELECT …) ORDER BY a)`, the ORDER BY belongs to the call.
         let is_call = before.next().is_some_and(|name| match name {
+            word if is_one_of(
+                word,
+                &[Keyword::BETWEEN, Keyword::BY, Keyword::ILIKE, Keyword::LIKE],
+            ) =>
+            {
+                false
+            }
             Token::Word(word) => !RESERVED.contains(&word.value.to_ascii_lowercase().as_str()),
             _ => false,
         });
         let is_operand =
             is_one_of(next, &AFTER_OPERAND) && !(is_call && is_one_of(next, &[Keyword::ORDER]));
         is_operand.then(|| parser.parse_query().map(Expr::Subquery))
+    }
+
+    /// Parses IN with a list that begins with a subquery, as in `a IN ((SELECT 1), 2)`. sqlparser
+    /// would take the subquery for the whole list.
+    fn in_list(&self, parser: &mut Parser<'_>, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+        let negated = parser.peek_keyword(Keyword::NOT);
+        let at = usize::from(negated);
+        if !is_one_of(&parser.peek_nth_token_ref(at).token, &[Keyword::IN])
+            || parser.peek_nth_token_ref(at + 1).token != Token::LParen
+        {
+            return None;
+        }
+        let next = self.after_subquery(parser, at + 2)?;
+        if *next == Token::RParen || is_one_of(next, &AFTER_OPERAND) {
+            return None;
+        }
+        // Copying the expression takes as long as parsing it.
+        self.charge(size(expr));
+        (0..at + 2).for_each(|_| parser.advance_token());
+        let list = parser.parse_comma_separated(Parser::parse_expr);
+        Some(list.and_then(|list| {
+            parser.expect_token(&Token::RParen)?;
+            let expr = Box::new(expr.clone());
+            Ok(Expr::InList {
+                expr,
+                list,
+                negated,
+            })
+        }))
+    }
+
+    /// If a subquery in parentheses follows after `skipped` tokens, returns the token after it.
+    fn after_subquery<'p>(&self, parser: &'p Parser<'_>, skipped: usize) -> Option<&'p Token> {
+        let rest = (parser.index()..).map(|at| &parser.token_at(at).token);
+        let rest = rest
+            .filter(is_code)
+            .take_while(|token| **token != Token::EOF);
+        let mut rest = rest.skip(skipped).peekable();
+        rest.next_if_eq(&&Token::LParen)?;
+        let (mut depth, mut within) = (1, 0);
+        while rest.next_if_eq(&&Token::LParen).is_some() {
+            depth += 1;
+        }
+        rest.next_if(|first| is_one_of(first, &[Keyword::SELECT, Keyword::VALUES, Keyword::WITH]))?;
+        while depth > 0 {
+            within += 1;
+            depth += match rest.next()? {
+                Token::LParen => 1,
+                Token::RParen => -1,
+                _ => 0,
+            };
+        }
+        self.charge(within / STEPS_PER_TOKEN);
+        rest.next()
     }
 
     /// Parses VARIADIC, which stands before the last argument of a call.
@@ -325,6 +358,25 @@ impl BoundedDialect {
     }
 }
 
+/// The words that can continue a query after an operand in parentheses.
+const AFTER_OPERAND: [Keyword; 7] = [
+    Keyword::UNION,
+    Keyword::INTERSECT,
+    Keyword::EXCEPT,
+    Keyword::ORDER,
+    Keyword::LIMIT,
+    Keyword::OFFSET,
+    Keyword::FETCH,
+];
+
+fn is_one_of(token: &Token, words: &[Keyword]) -> bool {
+    matches!(token, Token::Word(word) if words.contains(&word.keyword))
+}
+
+fn is_code(token: &&Token) -> bool {
+    !matches!(token, Token::Whitespace(_))
+}
+
 /// Returns the number of expressions in a syntax tree.
 pub(super) fn size(tree: &impl Visit) -> usize {
     let mut size = 0;
@@ -352,7 +404,7 @@ impl Dialect for BoundedDialect {
                     .or_else(|| BoundedDialect::session_value(parser))
                     .or_else(|| BoundedDialect::variadic(parser))
                     .or_else(|| BoundedDialect::values(parser))
-                    .or_else(|| self.set_operation(parser))
+                    .or_else(|| self.parenthesized_query(parser))
             }
             _ => {
                 self.steps_left.set(0);
@@ -372,6 +424,7 @@ impl Dialect for BoundedDialect {
     ) -> Option<Result<Expr, ParserError>> {
         self.collated(parser, expr)
             .or_else(|| self.symmetric(parser, expr))
+            .or_else(|| self.in_list(parser, expr))
     }
 
     fn identifier_quote_style(&self, identifier: &str) -> Option<char> {

@@ -18,8 +18,8 @@ use datafusion::logical_expr::expr::{
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{grouping_set_to_exprlist, merge_schema};
 use datafusion::logical_expr::{
-    Aggregate, Distinct, DistinctOn, Expr, Join, LogicalPlan, LogicalPlanBuilder, Subquery,
-    WindowFunctionDefinition,
+    Aggregate, Distinct, DistinctOn, Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection,
+    Subquery, WindowFunctionDefinition,
 };
 use types::value::DataType;
 
@@ -233,8 +233,9 @@ fn aggregate(grouped: Aggregate) -> Result<Transformed<LogicalPlan>> {
     let mut calls: Vec<Expr> = calls.collect::<Result<_>>()?;
     calls.extend(values);
     let grouped = LogicalPlan::Aggregate(Aggregate::try_new(input, groups, calls)?);
-    let plan = LogicalPlanBuilder::from(grouped).project(columns)?;
-    Ok(Transformed::yes(plan.build()?))
+    // DataFusion's builder would refuse the columns `n` and `n::int`, whose names look the same.
+    let plan = Projection::try_new(columns, Arc::new(grouped))?;
+    Ok(Transformed::yes(LogicalPlan::Projection(plan)))
 }
 
 fn distinct_on(mut on: DistinctOn) -> Result<Transformed<LogicalPlan>> {

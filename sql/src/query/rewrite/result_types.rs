@@ -9,7 +9,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result};
 use datafusion::logical_expr::expr::{AggregateFunction, Alias, Cast, WindowFunction};
 use datafusion::logical_expr::{
-    Expr, LogicalPlan, LogicalPlanBuilder, Operator, WindowFunctionDefinition, lit,
+    Expr, LogicalPlan, Operator, Projection, WindowFunctionDefinition, lit,
 };
 
 use super::joined_bytes;
@@ -59,8 +59,8 @@ pub fn plan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if !is_changed {
         return Ok(Transformed::no(node));
     }
-    let plan = LogicalPlanBuilder::from(node).project(columns?)?.build()?;
-    Ok(Transformed::yes(plan))
+    let plan = Projection::try_new(columns?, Arc::new(node))?;
+    Ok(Transformed::yes(LogicalPlan::Projection(plan)))
 }
 
 /// Casts the result of a function to INT if it is unsigned, like the length of an array. Does the

@@ -19,8 +19,8 @@ use super::limits::{expansion, recursion, results, tables, windows};
 use super::rewrite::correlated::{self, Subqueries};
 use super::rewrite::{
     self, expanded_rows, grouping_id, guard, implicit_times, inherited_order, json_groups,
-    lateral_functions, multisets, null_safe_joins, records, row_counts, shared_rows,
-    subquery_columns, volatile,
+    lateral_filters, lateral_functions, multisets, null_safe_joins, records, row_counts,
+    shared_rows, subquery_columns, volatile,
 };
 use super::syntax::{ctid, params, refusals, result_names};
 use super::tables::index_order;
@@ -147,6 +147,7 @@ impl QueryEngine {
             Some(catalog) => pg_catalog::show_names(plan, catalog)?,
             None => plan,
         };
+        let plan = lateral_filters::plan(plan)?;
         let plan = expanded_rows::plan(lateral_functions::plan(multisets::plan(plan)?)?)?;
         let plan = subquery_columns::plan(grouping_id::hide(plan)?)?;
         let plan = inherited_order::plan(plan)?;

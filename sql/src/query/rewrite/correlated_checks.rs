@@ -6,10 +6,13 @@ use std::collections::BTreeSet;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result};
 use datafusion::logical_expr::expr::{InSubquery, SetComparison};
-use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, Join, LogicalPlan, MaterializedCtePlan};
+use datafusion::logical_expr::utils::{merge_schema, split_conjunction};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, Join, LogicalPlan, MaterializedCtePlan, Operator,
+};
 
 use super::rows;
+use crate::query::expr_types::ExprTypes;
 use crate::visitors::{any_operator, subquery_of};
 
 /// Returns true if DataFusion may return wrong results for a subquery that uses columns of `outer`.
@@ -19,6 +22,7 @@ use crate::visitors::{any_operator, subquery_of};
 /// - the conditions are below a join, which may have such conditions in both inputs;
 /// - the conditions are below an aggregate without GROUP BY, and an operator other than a
 ///   projection uses the row that the aggregate returns for an empty input;
+/// - it [`calculates_with_risk`], because DataFusion does that for all rows of its tables;
 /// - the subquery [`is_volatile`], because several outer rows would share its result.
 pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> {
     if is_volatile(subquery)? && is_correlated(subquery, outer)? {
@@ -30,6 +34,9 @@ pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> 
     let mut node = subquery;
     while is_correlated(node, outer)? {
         if matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_)) {
+            if calculates_with_risk(node)? {
+                return Ok(true);
+            }
             results.extend(node.schema().columns());
         }
         node = match node {
@@ -63,6 +70,31 @@ pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> 
     let names: BTreeSet<&str> = compared.iter().map(|column| column.name()).collect();
     let is_confused = |other: &Column| names.contains(other.name()) && !compared.contains(other);
     Ok(names.len() < compared.len() || results.iter().any(is_confused))
+}
+
+/// Returns true if an operator divides by a column or converts a text. Both often fail for rows
+/// that the conditions of a subquery exclude.
+fn calculates_with_risk(node: &LogicalPlan) -> Result<bool> {
+    let schema = merge_schema(&node.inputs());
+    let is_risky = |part: &Expr| {
+        Ok(match part {
+            Expr::BinaryExpr(BinaryExpr {
+                op: Operator::Divide | Operator::Modulo,
+                right,
+                ..
+            }) => right.any_column_refs(),
+            Expr::Cast(cast) => {
+                cast.expr.any_column_refs()
+                    && cast.expr.get_type(&schema).is_ok_and(|of| of.is_string())
+            }
+            _ => false,
+        })
+    };
+    let search = node.apply_expressions(|expr| match expr.exists(is_risky)? {
+        true => Ok(TreeNodeRecursion::Stop),
+        false => Ok(TreeNodeRecursion::Continue),
+    })?;
+    Ok(search == TreeNodeRecursion::Stop)
 }
 
 /// Returns true if the plan uses a column of `outer`.

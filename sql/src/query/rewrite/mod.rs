@@ -19,7 +19,8 @@
 //!   zones than UTC.
 //! - [`array_calls`] plans `array_fill` and MIN and MAX of arrays. [`array_parts`] fills arrays and
 //!   assigns to their slices.
-//! - [`lateral_functions`] plans joins with set-returning functions.
+//! - [`lateral_functions`] plans joins with set-returning functions, and [`lateral_filters`]
+//!   applies WHERE before them.
 //! - [`enum_arrays`] keeps the order of enum values in arrays, and [`distinct_lists`] implements
 //!   `array_agg(DISTINCT …)` for values that are compared by keys.
 //! - [`time_tz`] plans the operators of TIME WITH TIME ZONE.
@@ -80,6 +81,7 @@ mod joined_bytes;
 pub mod json_groups;
 pub mod json_syntax;
 pub mod kept_types;
+pub mod lateral_filters;
 pub mod lateral_functions;
 pub mod logical_rules;
 mod members;

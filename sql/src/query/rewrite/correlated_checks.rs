@@ -13,6 +13,7 @@ use datafusion::logical_expr::{
 
 use super::rows;
 use crate::query::expr_types::ExprTypes;
+use crate::query::values::composites::has_plain_equality;
 use crate::visitors::{any_operator, subquery_of};
 
 /// Returns true if DataFusion may return wrong results for a subquery that uses columns of `outer`.
@@ -22,6 +23,8 @@ use crate::visitors::{any_operator, subquery_of};
 /// - the conditions are below a join, which may have such conditions in both inputs;
 /// - the conditions are below an aggregate without GROUP BY, and an operator other than a
 ///   projection uses the row that the aggregate returns for an empty input;
+/// - the conditions are below a DISTINCT or GROUP BY, and one of them does not
+///   [select one value](selects_one_value), because DataFusion adds its columns to the groups;
 /// - it [`calculates_with_risk`], because DataFusion does that for all rows of its tables;
 /// - the subquery [`is_volatile`], because several outer rows would share its result.
 pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> {
@@ -31,6 +34,7 @@ pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> 
     let mut compared: BTreeSet<&Column> = BTreeSet::new();
     let mut results: BTreeSet<Column> = BTreeSet::new();
     let mut is_projected_only = true;
+    let mut is_grouped = false;
     let mut node = subquery;
     while is_correlated(node, outer)? {
         if matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_)) {
@@ -49,10 +53,15 @@ pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> 
                     return Ok(true);
                 }
                 is_projected_only = false;
+                is_grouped |= matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_));
                 if let LogicalPlan::Filter(filter) = node {
                     let conditions = split_conjunction(&filter.predicate).into_iter();
-                    let conditions = conditions.filter(|condition| condition.contains_outer());
-                    compared.extend(conditions.flat_map(Expr::column_refs));
+                    for condition in conditions.filter(|condition| condition.contains_outer()) {
+                        if is_grouped && !selects_one_value(condition, node.schema()) {
+                            return Ok(true);
+                        }
+                        compared.extend(condition.column_refs());
+                    }
                 }
                 match node.inputs().as_slice() {
                     [input] => input,
@@ -70,6 +79,32 @@ pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> 
     let names: BTreeSet<&str> = compared.iter().map(|column| column.name()).collect();
     let is_confused = |other: &Column| names.contains(other.name()) && !compared.contains(other);
     Ok(names.len() < compared.len() || results.iter().any(is_confused))
+}
+
+/// Returns true for a condition such as `column = outer.value`, if all rows that meet it have the
+/// same bytes in this column.
+fn selects_one_value(condition: &Expr, schema: &DFSchema) -> bool {
+    let Expr::BinaryExpr(BinaryExpr {
+        left,
+        op: Operator::Eq,
+        right,
+    }) = condition
+    else {
+        return false;
+    };
+    [(left, right), (right, left)]
+        .into_iter()
+        .any(|(column, value)| {
+            let (Ok(of), Ok(other)) = (column.field(schema), value.get_type(schema)) else {
+                return false;
+            };
+            let is_alike =
+                *of.data_type() == other || (of.data_type().is_integer() && other.is_integer());
+            column.try_as_col().is_some()
+                && !value.any_column_refs()
+                && is_alike
+                && has_plain_equality(&of)
+        })
 }
 
 /// Returns true if an operator divides by a column or converts a text. Both often fail for rows

@@ -108,8 +108,13 @@ pub fn cast(cast: &Expr, schema: &DFSchema) -> Result<Expr> {
         _ => return Ok(cast.clone()),
     };
     let named = lists::element_of(to).map(ElementType::dimensions);
+    let has_named_elements = |array: &Expr| {
+        let field = array.field(schema);
+        field.is_ok_and(|field| field.metadata().contains_key(lists::KEY))
+    };
     match count(operand, schema) {
-        given @ Some(_) if given != named => {
+        // DataFusion's cast would also keep the type of the elements of a JSON[].
+        given @ Some(_) if given != named || has_named_elements(operand) => {
             let operand = parameters::typed(Expr::clone(operand), schema)?;
             conversion::conversion(whole_literals::typed(operand)?, to, is_try, schema)
         }

@@ -249,6 +249,12 @@ fn modified(field: Field, modifier: &str) -> FieldRef {
     Arc::new(field.with_metadata(metadata))
 }
 
+/// Returns the type for a cast whose result has only the metadata of `to`. If a type has neither a
+/// name nor metadata, DataFusion keeps that of the operand, and `doc::text` would still be JSON.
+pub fn exact(to: Field) -> FieldRef {
+    Arc::new(to.with_name("exact"))
+}
+
 impl TypePlanner for TypeNames {
     fn plan_type_field(&self, sql_type: &Sql) -> Result<Option<FieldRef>> {
         let data_type = match sql_type {
@@ -305,7 +311,9 @@ impl TypePlanner for TypeNames {
             | Sql::Varchar(None)
             | Sql::String(_)
             | Sql::CharacterVarying(None)
-            | Sql::CharVarying(None) => DataType::Text,
+            | Sql::CharVarying(None) => {
+                return Ok(Some(exact(convert::field("", DataType::Text, true))));
+            }
             Sql::Custom(name, arguments) if arguments.is_empty() => {
                 match name.to_string().to_ascii_lowercase().as_str() {
                     // Types of PostgreSQL's catalog.

@@ -38,7 +38,10 @@ pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<
             let name = if args.len() == 2 { FILL } else { FILL_FROM };
             return arrays::plan_call(name, &typed, schema);
         }
-        ("array_position" | "array_positions", [array @ Expr::Literal(..), value]) => {
+        (
+            "array_append" | "array_position" | "array_positions",
+            [array @ Expr::Literal(..), value],
+        ) => {
             typed =
                 vec![as_array_of(array.clone(), value, schema)?.unwrap_or_else(|| array.clone())];
             typed.push(value.clone());

@@ -82,6 +82,16 @@ impl AggregateUDFImpl for DistinctList {
         self.inner.return_type(types)
     }
 
+    fn return_field(&self, args: &[FieldRef]) -> Result<FieldRef> {
+        let field = self.inner.return_field(args)?;
+        Ok(
+            match args.first().and_then(|value| lists::of_named(value)) {
+                Some(array) => Arc::new(array.with_name(field.name())),
+                None => field,
+            },
+        )
+    }
+
     fn state_fields(&self, args: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
         self.inner.state_fields(args)
     }

@@ -121,8 +121,8 @@ impl ExprPlanner for JsonSyntax {
                 | BinaryOperator::StringConcat
         );
         if is_of_arrays
-            && !is_json(&expr.left, schema)
-            && !is_json(&expr.right, schema)
+            && (expr.op == BinaryOperator::StringConcat
+                || !(is_json(&expr.left, schema) || is_json(&expr.right, schema)))
             && let Some(planned) = arrays::operator(&expr.left, &expr.op, &expr.right, schema)?
         {
             return Ok(PlannerResult::Planned(planned));
@@ -250,8 +250,8 @@ impl ExprPlanner for JsonSyntax {
         if let Some(planned) = arrays::plan_added(func.name(), &args, schema)? {
             return Ok(PlannerResult::Planned(planned));
         }
-        if let Some(name) = of_json_agg(func.name(), &args, schema) {
-            return call(name, args).map(PlannerResult::Planned);
+        if func.name() == "$json_of_list" && collects_rows(&args, schema) {
+            return call("$json_of_rows", args).map(PlannerResult::Planned);
         }
         if func.name() == MAKE_CELLS {
             let cells = kept_types::typed(make_array(elements(args, schema)?), schema);
@@ -327,25 +327,21 @@ fn json_checked(func: &ScalarUDF, mut args: Vec<Expr>, schema: &DFSchema) -> Res
     Ok(args)
 }
 
-/// Returns another function for a call that stands for `json_agg`, if the type of its values
-/// requires one. Returns `None` for other calls.
-fn of_json_agg(name: &str, args: &[Expr], schema: &DFSchema) -> Option<&'static str> {
-    let (is_distinct, value) = match args {
-        [Expr::AggregateFunction(list)] if list.func.name() == "array_agg" => {
-            (list.params.distinct, list.params.args.first()?)
-        }
-        [Expr::WindowFunction(list)] => (false, list.params.args.first()?),
-        _ => return None,
-    };
-    match (name, value) {
-        ("to_json", _) if is_distinct && is_json(value, schema) => Some("$json_of_list"),
-        ("$json_of_list", Expr::ScalarFunction(to_json)) => {
-            let value = to_json.args.first()?;
-            let is_row = matches!(value, Expr::ScalarFunction(row) if row.func.name() == "$row");
-            (is_row || value.get_type(schema).ok()?.is_nested()).then_some("$json_of_rows")
-        }
+/// Returns true for the argument `array_agg(to_json(x))`, which stands for `json_agg(x)`, if `x` is
+/// a row or an array.
+fn collects_rows(args: &[Expr], schema: &DFSchema) -> bool {
+    let collected = match args {
+        [Expr::AggregateFunction(list)] => list.params.args.first(),
+        [Expr::WindowFunction(list)] => list.params.args.first(),
         _ => None,
-    }
+    };
+    let Some(Expr::ScalarFunction(to_json)) = collected else {
+        return false;
+    };
+    to_json.args.iter().any(|value| {
+        matches!(value, Expr::ScalarFunction(row) if row.func.name() == "$row")
+            || value.get_type(schema).is_ok_and(|of| of.is_nested())
+    })
 }
 
 /// Gives a CASE the type JSON if its results have this type.

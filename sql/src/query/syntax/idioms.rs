@@ -291,6 +291,7 @@ fn translated_quantifier(expr: &mut Expr) -> Option<Expr> {
 fn translated_call(function: &Function) -> Option<Expr> {
     age(function)
         .or_else(|| list_aggregates::json_aggregate(function))
+        .or_else(|| list_aggregates::json_array(function))
         .or_else(|| array_bound(function))
         .or_else(|| variadic(function))
         .or_else(|| ordered_sets::translated(function))

@@ -1,5 +1,5 @@
-//! Rewrites aggregates that collect values: `jsonb_agg(x)` converts an array to JSON, and the
-//! values of `array_agg(DISTINCT x)` are sorted.
+//! Rewrites aggregates that collect values: `jsonb_agg(x)` and `array_to_json(array_agg(x))`
+//! convert each value to JSON, and the values of `array_agg(DISTINCT x)` are sorted.
 
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
@@ -37,7 +37,11 @@ pub fn json_aggregate(function: &Function) -> Option<Expr> {
     match (kind, of, args?.as_slice()) {
         ("json" | "jsonb", "agg", [value]) if is_distinct => {
             let values = array_agg(function, (*value).clone());
-            Some(call(to_json, vec![unnamed(values)]))
+            let values = call(to_json, vec![unnamed(values)]);
+            Some(match kind {
+                "json" => call("$json_with_blanks", vec![unnamed(values)]),
+                _ => values,
+            })
         }
         ("json" | "jsonb", "agg", [value]) => {
             let value = call(to_json, vec![unnamed((*value).clone())]);
@@ -54,6 +58,19 @@ pub fn json_aggregate(function: &Function) -> Option<Expr> {
         }
         _ => None,
     }
+}
+
+/// Translates `array_to_json(array_agg(x))`, which thus also works for types without arrays, such as CHAR(n).
+pub fn json_array(function: &Function) -> Option<Expr> {
+    let Expr::Function(aggregate) = argument(function, "array_to_json")? else {
+        return None;
+    };
+    let value = call(
+        "to_json",
+        vec![unnamed(argument(aggregate, "array_agg")?.clone())],
+    );
+    let values = array_agg(aggregate, value);
+    Some(call("$json_array", vec![unnamed(values)]))
 }
 
 /// Returns the only argument of a call, if it calls the function with this name.

@@ -4,7 +4,7 @@ use types::Result;
 use types::cell::push_json_string;
 use types::value::{DataType, Value};
 
-use super::tree::Json;
+use super::tree::{Json, written_parts};
 use super::written;
 use crate::query::postgres::any_types::{AnyFunction, Made, Texts};
 use crate::query::postgres::errors::failed;
@@ -133,6 +133,14 @@ pub const FUNCTIONS: &[AnyFunction] = &[
     strict(
         "$jsonb_of_list",
         Made::Value(DataType::Json, |args| normal(list(args, ", ")?)),
+    ),
+    strict(
+        "$json_array",
+        Made::Value(DataType::Json, |args| list(args, ",")),
+    ),
+    strict(
+        "$json_with_blanks",
+        Made::Value(DataType::Json, with_blanks),
     ),
     of_any("$json_of_lists", (2, 2), DataType::Json, |args| {
         members(args, " : ")
@@ -285,6 +293,18 @@ fn list(args: &[Value], comma: &str) -> Result<Value> {
         .map(|e| e.as_deref().unwrap_or("null"))
         .collect();
     Ok(Value::Json(format!("[{}]", elements.join(comma))))
+}
+
+/// Adds a blank after each comma between the elements of a JSON array, as `json_agg` does.
+fn with_blanks(args: &[Value]) -> Result<Value> {
+    let [Value::Json(array)] = args else {
+        return Ok(Value::Null);
+    };
+    let elements = written_parts(array)?.into_iter().map(|(_, value)| value);
+    Ok(Value::Json(format!(
+        "[{}]",
+        elements.collect::<Vec<_>>().join(", ")
+    )))
 }
 
 /// Same as [`list`], but begins a new line for each row or array, as PostgreSQL's `json_agg` does.

@@ -264,6 +264,14 @@ impl ExprPlanner for JsonSyntax {
             }
         }
         let call = ScalarFunction::new_udf(func, args);
+        // Enclosing expressions must already know that the result of NULLIF is JSON.
+        if OF_VALUES.iter().any(|(name, _)| *name == call.func.name())
+            && call.args.iter().any(|arg| is_json(arg, schema))
+            && call.args.iter().all(|arg| has_only_json(arg, schema))
+            && let Some(planned) = compared(&call, schema)?
+        {
+            return Ok(PlannerResult::Planned(planned));
+        }
         if let Some(array) = arrays::plan_variadic(&call, schema)? {
             return Ok(PlannerResult::Planned(array));
         }

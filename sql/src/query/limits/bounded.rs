@@ -106,6 +106,12 @@ pub fn bounded_list(function: &Arc<ScalarUDF>) -> Option<ScalarUDF> {
     })
 }
 
+/// Returns the function that [`bounded`] has limited, or else the function itself.
+pub fn inner(function: &ScalarUDF) -> &ScalarUDF {
+    let bounded = function.inner().downcast_ref::<Bounded>();
+    bounded.map_or(function, |bounded| &bounded.inner)
+}
+
 /// Checks the size of a result.
 ///
 /// # Errors

@@ -13,7 +13,8 @@ use types::value::DataType;
 use super::operands::Operand;
 use super::{conversion, whole_literals};
 use crate::query::expr_types::ExprTypes;
-use crate::query::postgres::{Arg, ByRow, finite, midnight, type_name};
+use crate::query::limits::bounded;
+use crate::query::postgres::{self, Arg, ByRow, finite, midnight, type_name};
 use crate::query::values::{convert, enums, numerics};
 use crate::time_zone;
 
@@ -57,6 +58,33 @@ pub fn for_bytes(function: Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> 
         ("character_length", [arg]) if Operand::of(arg, schema).is_bytes() => octet_length(),
         _ => function,
     }
+}
+
+/// Returns true for functions such as `format`, which write values as a cast to TEXT does. It is
+/// false for their form with VARIADIC, whose array stands for several values.
+pub fn shows_texts(function: &ScalarUDF) -> bool {
+    matches!(
+        function.name(),
+        "format" | "quote_literal" | "quote_nullable"
+    ) && postgres::function(function.name(), None)
+        .is_some_and(|plain| plain == *bounded::inner(function))
+}
+
+/// Converts the arrays and rows among the arguments to texts if the function [`shows_texts`]. It
+/// would otherwise receive them as JSON.
+///
+/// # Errors
+/// If a value cannot be cast to TEXT.
+pub fn as_shown(function: &ScalarUDF, args: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
+    if !shows_texts(function) {
+        return Ok(args);
+    }
+    let text = Arc::new(convert::field("", DataType::Text, true));
+    let shown = |arg: Expr| match arg.get_type(schema)?.is_nested() {
+        true => conversion::conversion(arg, &text, false, schema),
+        false => Ok(arg),
+    };
+    args.into_iter().map(shown).collect()
 }
 
 /// Converts the DECIMAL literals among the arguments of one of DataFusion's functions to DOUBLE if

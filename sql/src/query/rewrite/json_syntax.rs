@@ -22,8 +22,9 @@ use types::value::DataType;
 use super::comparable::{self, is_text_literal};
 use super::time_tz;
 use super::{
-    array_calls, arrays, assigned_elements, dimensions, enums, interval_keys, kept_types,
-    missing_functions, numerics, opaque, operands, parameters, rows, subscripts, table_rows,
+    arguments, array_calls, arrays, assigned_elements, dimensions, enums, interval_keys,
+    kept_types, missing_functions, numerics, opaque, operands, parameters, rows, subscripts,
+    table_rows,
 };
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{self, type_name};
@@ -316,7 +317,7 @@ impl ExprPlanner for JsonSyntax {
 
 /// Converts the rows among the arguments of a function, and checks those that must be JSON.
 fn json_checked(func: &ScalarUDF, mut args: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
-    if postgres::takes_any_types(func) {
+    if postgres::takes_any_types(func) && !arguments::shows_texts(func) {
         args = args
             .into_iter()
             .map(|arg| row(arg, schema))

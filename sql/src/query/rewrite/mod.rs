@@ -676,6 +676,7 @@ fn convert_arguments(function: ScalarFunction, schema: &DFSchema) -> Result<Scal
     let ScalarFunction { func, args } = function;
     let func = arguments::for_bytes(func, &args, schema);
     let args = chars::arguments(func.name(), args, schema)?;
+    let args = arguments::as_shown(&func, args, schema)?;
     // The type of a CASE or UNION may not have been known when the call was planned.
     let args = numerics::accepted(&func, args, schema)?;
     let func = bounded::bounded_list(&func).map_or(func, Arc::new);

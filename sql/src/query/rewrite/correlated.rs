@@ -7,7 +7,8 @@
 //! module works for all of them, but reads the outer rows twice:
 //!
 //! 1. The *keys* are the distinct values of the outer columns. If the subquery is volatile, each
-//!    outer row has its own key.
+//!    outer row has its own key. Otherwise rows are left out if a condition around the subquery,
+//!    called a *guard*, shows that they do not need it.
 //! 2. [`OuterKeys::rows`] plans the rows of the subquery for all keys at once, each with its key.
 //! 3. These rows are aggregated to one row per key. It holds the value of EXISTS, IN or the scalar
 //!    subquery, and is joined to the outer rows.
@@ -27,18 +28,19 @@ use datafusion::functions_aggregate::expr_fn::{bool_or, count, first_value};
 use datafusion::logical_expr::expr::{Case, Exists, InSubquery, SetComparison, SetQuantifier};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::logical_plan::Subquery;
-use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, Filter, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder,
-    Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
-    binary_expr, lit,
+    BinaryExpr, ColumnarValue, Expr, Filter, Join, JoinConstraint, JoinType, LogicalPlan,
+    LogicalPlanBuilder, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
+    Signature, Volatility, binary_expr, lit,
 };
 
 use types::{Error, ErrorCode};
 
 use super::correlated_checks::{
-    compared_values, has_grouping_sets, has_subquery, has_ungrouped_aggregate, is_constant,
-    is_miscomputed, is_volatile, needs_both_inputs, outer_columns,
+    can_guard, compared_values, contains_subquery, has_grouping_sets, has_subquery,
+    has_ungrouped_aggregate, is_constant, is_miscomputed, is_volatile, needs_both_inputs,
+    outer_columns, skips_operands,
 };
 use super::correlated_rows::OuterKeys;
 use super::shared_rows;
@@ -97,6 +99,9 @@ struct Outer {
     needs_columns: bool,
     /// The IN, EXISTS and ANY conditions that become columns, each with its column name as alias.
     conditions: Vec<Expr>,
+    /// Conditions that a row must meet to need the current subquery, such as the WHEN before it.
+    /// The outermost one is first.
+    guards: Vec<Expr>,
 }
 
 impl Outer {
@@ -106,6 +111,7 @@ impl Outer {
             joined: Arc::clone(input),
             needs_columns: false,
             conditions: Vec::new(),
+            guards: Vec::new(),
         }
     }
 
@@ -113,6 +119,22 @@ impl Outer {
         Outer {
             needs_columns: true,
             ..Outer::new(input)
+        }
+    }
+
+    /// Returns the rows that need the current subquery, and possibly others.
+    fn guarded_input(&self) -> Arc<LogicalPlan> {
+        // A condition that cannot be checked here may protect the later ones from errors.
+        let guards = self
+            .guards
+            .iter()
+            .take_while(|of| can_guard(of, self.input.schema()));
+        match conjunction(guards.cloned()) {
+            Some(guard) => Arc::new(LogicalPlan::Filter(Filter::new(
+                guard,
+                Arc::clone(&self.input),
+            ))),
+            None => Arc::clone(&self.input),
         }
     }
 
@@ -179,6 +201,10 @@ impl Joiner {
                 predicate, input, ..
             }) => {
                 let mut outer = Outer::new(&input);
+                // PostgreSQL checks the conditions without subqueries first.
+                let guards = split_conjunction(&predicate).into_iter();
+                let guards = guards.filter(|of| can_guard(of, input.schema()));
+                outer.guards.extend(guards.cloned());
                 let predicate = self.expr(predicate, &mut outer)?;
                 if !predicate.transformed {
                     let filter = Filter::new(predicate.data, input);
@@ -258,6 +284,29 @@ impl Joiner {
     /// Joins the subqueries in `expr` to `outer`, and replaces each with a column of the join.
     fn expr(&mut self, expr: Expr, outer: &mut Outer) -> Result<Transformed<Expr>> {
         expr.transform_down(|expr| {
+            let expr = match expr {
+                Expr::Case(_) if !contains_subquery(&expr) => {
+                    return Ok(Transformed::new(expr, false, TreeNodeRecursion::Jump));
+                }
+                Expr::Case(case) => return self.case(case, outer),
+                Expr::BinaryExpr(both)
+                    if both.op.is_logic_operator() && contains_subquery(&both.right) =>
+                {
+                    return self.connective(both, outer);
+                }
+                expr if skips_operands(&expr) => {
+                    // The condition is unknown, and a constant ends the list of usable guards.
+                    outer.guards.push(lit(true));
+                    let joined = expr.map_children(|operand| self.expr(operand, outer))?;
+                    outer.guards.pop();
+                    return Ok(Transformed::new(
+                        joined.data,
+                        joined.transformed,
+                        TreeNodeRecursion::Jump,
+                    ));
+                }
+                expr => expr,
+            };
             let (Expr::Exists(Exists { subquery, .. })
             | Expr::InSubquery(InSubquery { subquery, .. })
             | Expr::SetComparison(SetComparison { subquery, .. })
@@ -284,6 +333,61 @@ impl Joiner {
             let joined = self.join(expr, columns, outer)?;
             Ok(Transformed::new(joined, true, TreeNodeRecursion::Jump))
         })
+    }
+
+    /// Same as [`Joiner::expr`] for CASE. The WHENs guard the subqueries in their branches.
+    fn case(&mut self, mut case: Case, outer: &mut Outer) -> Result<Transformed<Expr>> {
+        let count = outer.guards.len();
+        let mut is_changed = false;
+        let operand = case.expr.as_deref().cloned();
+        if let Some(operand) = &mut case.expr {
+            is_changed |= self.replace(operand, outer)?;
+        }
+        for (when, then) in &mut case.when_then_expr {
+            let condition = match &operand {
+                Some(operand) => operand.clone().eq(Expr::clone(when)),
+                None => Expr::clone(when),
+            };
+            is_changed |= self.replace(when, outer)?;
+            outer.guards.push(condition);
+            is_changed |= self.replace(then, outer)?;
+            let not_taken = outer.guards.pop().map(Expr::is_not_true);
+            outer.guards.extend(not_taken);
+        }
+        if let Some(otherwise) = &mut case.else_expr {
+            is_changed |= self.replace(otherwise, outer)?;
+        }
+        outer.guards.truncate(count);
+        Ok(Transformed::new(
+            Expr::Case(case),
+            is_changed,
+            TreeNodeRecursion::Jump,
+        ))
+    }
+
+    /// Same as [`Joiner::expr`] for AND and OR. The left operand guards the subqueries in the right
+    /// one.
+    fn connective(&mut self, mut both: BinaryExpr, outer: &mut Outer) -> Result<Transformed<Expr>> {
+        let guard = match both.op {
+            Operator::And => Expr::clone(&both.left).is_not_false(),
+            _ => Expr::clone(&both.left).is_not_true(),
+        };
+        let mut is_changed = self.replace(&mut both.left, outer)?;
+        outer.guards.push(guard);
+        is_changed |= self.replace(&mut both.right, outer)?;
+        outer.guards.pop();
+        Ok(Transformed::new(
+            Expr::BinaryExpr(both),
+            is_changed,
+            TreeNodeRecursion::Jump,
+        ))
+    }
+
+    /// Calls [`Joiner::expr`] in place. Returns true if the expression has changed.
+    fn replace(&mut self, expr: &mut Expr, outer: &mut Outer) -> Result<bool> {
+        let joined = self.expr(std::mem::take(expr), outer)?;
+        *expr = joined.data;
+        Ok(joined.transformed)
     }
 
     /// Refuses to join a subquery before those within it. They may refer to a table of the subquery
@@ -317,8 +421,15 @@ impl Joiner {
         let mut sought = compared_values(&expr);
         let first_sought = keys.len();
         keys.extend(sought.iter().filter(|value| !is_constant(value)).cloned());
-        let mut outer_keys = OuterKeys::new(&outer.input, columns, &keys, id)?;
-        if subquery_of(&expr).map_or(Ok(false), is_volatile)? {
+        // A volatile subquery numbers the rows, so it needs all of them.
+        let is_volatile = subquery_of(&expr).map_or(Ok(false), is_volatile)?;
+        let input = if is_volatile {
+            Arc::clone(&outer.input)
+        } else {
+            outer.guarded_input()
+        };
+        let mut outer_keys = OuterKeys::new(&input, columns, &keys, id)?;
+        if is_volatile {
             outer.joined = outer_keys.for_each_row(&outer.input, &outer.joined, id)?;
         }
         let [first, second] = ["first", "second"].map(|n| format!("?{n} {id}"));

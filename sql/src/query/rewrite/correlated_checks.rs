@@ -171,9 +171,39 @@ pub fn compared_values(expr: &Expr) -> Vec<Expr> {
 
 /// Returns true if an expression has the same value for all rows, and needs no subquery.
 pub fn is_constant(expr: &Expr) -> bool {
-    let has_query = expr.exists(|part| Ok(subquery_of(part).is_some()));
     let varies = expr.any_column_refs() || expr.contains_outer() || expr.is_volatile();
-    !varies && matches!(has_query, Ok(false))
+    !varies && !contains_subquery(expr)
+}
+
+/// Returns true if a condition can be evaluated a second time for rows with these columns, to find
+/// those that need a subquery.
+pub fn can_guard(condition: &Expr, schema: &DFSchema) -> bool {
+    condition.any_column_refs()
+        && !condition.is_volatile()
+        && !condition.contains_outer()
+        && !contains_subquery(condition)
+        && condition
+            .column_refs()
+            .into_iter()
+            .all(|column| schema.has_column(column))
+}
+
+/// Returns true for COALESCE and for calls with FILTER, which do not evaluate all operands for all
+/// rows.
+pub fn skips_operands(expr: &Expr) -> bool {
+    match expr {
+        Expr::ScalarFunction(call) => call.func.name() == "coalesce",
+        Expr::AggregateFunction(call) => call.params.filter.is_some(),
+        Expr::WindowFunction(call) => call.params.filter.is_some(),
+        _ => false,
+    }
+}
+
+/// Returns true if the expression contains a subquery.
+pub fn contains_subquery(expr: &Expr) -> bool {
+    // The closure never fails.
+    expr.exists(|part| Ok(subquery_of(part).is_some()))
+        .unwrap_or(true)
 }
 
 /// Returns the columns of `schema` that the subquery refers to.

@@ -22,8 +22,9 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::{TryStreamExt, stream};
 
+use super::correlated_checks::contains_subquery;
 use crate::names::SEQUENCE_FUNCTIONS;
-use crate::visitors::{subquery_of, transform_plan};
+use crate::visitors::transform_plan;
 
 // ---- After ORDER BY ---------------------------------------------------------------------------
 
@@ -51,7 +52,7 @@ fn after_sort(sort: Sort) -> Result<Transformed<LogicalPlan>> {
     let mut is_moved = false;
     for (expr, field) in columns.expr.iter().zip(columns.schema.iter()) {
         let column = Column::from(field);
-        if !expr.is_volatile() || has_subquery(expr) || is_sorted_by(&column) {
+        if !expr.is_volatile() || contains_subquery(expr) || is_sorted_by(&column) {
             below.push(expr.clone());
             above.push(Expr::Column(column));
             continue;
@@ -79,12 +80,6 @@ fn after_sort(sort: Sort) -> Result<Transformed<LogicalPlan>> {
     });
     let above = Projection::try_new(above, Arc::new(sorted))?;
     Ok(Transformed::yes(LogicalPlan::Projection(above)))
-}
-
-fn has_subquery(expr: &Expr) -> bool {
-    // The closure never fails.
-    expr.exists(|part| Ok(subquery_of(part).is_some()))
-        .unwrap_or(true)
 }
 
 // ---- Physical plans ---------------------------------------------------------------------------

@@ -164,8 +164,10 @@ struct Running {
     /// The index of each sequence in `used`, by its name in the statement.
     names: BTreeMap<String, usize>,
     used: Vec<Used>,
-    /// True if `lastval` has returned its number for several rows at once.
-    is_latest_shared: bool,
+    /// True if `lastval` has been called.
+    is_latest_read: bool,
+    /// True if that was earlier than in PostgreSQL, for example for several rows at once.
+    is_latest_read_early: bool,
     spare: Spare,
 }
 
@@ -235,7 +237,8 @@ impl SequenceSession {
             temporary: temporary.map(str::to_owned),
             names: BTreeMap::new(),
             used: Vec::new(),
-            is_latest_shared: false,
+            is_latest_read: false,
+            is_latest_read_early: false,
             spare,
         });
     }
@@ -265,16 +268,14 @@ impl SequenceSession {
         .collect()
     }
 
-    /// Records that the calls of `currval` and `lastval` so far came before their turn. Taking a
-    /// number from their sequences is an error for the rest of the statement.
+    /// Records that the calls of `currval` and `lastval` so far ran earlier than they would in
+    /// PostgreSQL. Taking a number that would have changed their result is then an error.
     pub fn mark_reads_as_early(&self) {
-        let mut state = lock(&self.state);
-        for used in state
-            .running
-            .iter_mut()
-            .flat_map(|running| &mut running.used)
-        {
-            used.is_read_early |= used.is_read;
+        if let Some(running) = &mut lock(&self.state).running {
+            running.is_latest_read_early |= running.is_latest_read;
+            for used in &mut running.used {
+                used.is_read_early |= used.is_read;
+            }
         }
     }
 
@@ -293,7 +294,7 @@ impl SequenceSession {
         self.call(Some("nextval"), |running, known| {
             let at = running.find(name, path)?;
             let used = &mut running.used[at];
-            if used.is_read_early || running.is_latest_shared {
+            if used.is_read_early || running.is_latest_read_early {
                 return Err(out_of_order().into());
             }
             let number = used
@@ -333,7 +334,7 @@ impl SequenceSession {
     pub fn current(&self, name: &str, path: &[String], rows: usize) -> Result<i64> {
         self.call(None, |running, known| {
             let at = running.find(name, path)?;
-            running.used[at].share(rows)?;
+            running.used[at].record_read(rows)?;
             let found = &running.used[at].found;
             Ok(known.of(found).ok_or_else(|| {
                 let name = &found.record.name;
@@ -350,11 +351,12 @@ impl SequenceSession {
     /// `SQL_EXECUTION_ERROR` if the session has not taken a number, or if its sequence was dropped.
     pub fn latest(&self, rows: usize) -> Result<i64> {
         self.call(None, |running, known| {
-            running.is_latest_shared |= rows > 1;
+            running.is_latest_read = true;
+            running.is_latest_read_early |= rows > 1;
             let latest = known.numbers.iter().find(|known| known.is_latest);
             for used in &mut running.used {
                 if latest.is_some_and(|latest| is_of(latest, &used.found)) {
-                    used.share(rows)?;
+                    used.record_read(rows)?;
                 }
             }
             match latest {
@@ -480,7 +482,7 @@ impl Used {
     ///
     /// PostgreSQL evaluates one row after the other, and Duet one column after the other. The
     /// results differ if the statement takes numbers between the rows.
-    fn share(&mut self, rows: usize) -> Result<()> {
+    fn record_read(&mut self, rows: usize) -> Result<()> {
         if rows > 1 && self.taken.len() > 1 {
             return Err(out_of_order());
         }
@@ -527,8 +529,8 @@ impl Used {
 }
 
 fn out_of_order() -> Error {
-    let message = "not supported: currval or lastval for several rows or next to a subquery, while \
-                   the statement changes its result; call nextval in a subquery and use its column";
+    let message = "not supported: currval or lastval for several rows or in a subquery, if the \
+                   statement also takes numbers; call nextval in a subquery and use its column";
     Error::new(ErrorCode::InvalidSql, message)
 }
 

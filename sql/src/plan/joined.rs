@@ -86,6 +86,12 @@ pub(super) async fn update(
         returning: update.returning.as_deref(),
     };
     let AffectedRows { rows, returning } = target.find(context, &writer).await?;
+    // Defaults are evaluated after the query, even if their columns come first.
+    if let Some(sequences) = context.session.sequences
+        && sets.iter().any(|(_, value)| value.is_none())
+    {
+        sequences.mark_reads_as_early();
+    }
     let mut changes = Vec::with_capacity(rows.len());
     let mut shown = Vec::new();
     for (before, joined) in rows {

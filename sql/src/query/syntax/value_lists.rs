@@ -117,7 +117,7 @@ impl Typer<'_> {
                     if self.parts > SQL_SET_OPERATIONS_MAX {
                         let message = format!(
                             "more than {SQL_SET_OPERATIONS_MAX} rows of VALUES contain subqueries, \
-                             columns or currval"
+                             columns or calls on sequences; split the statement"
                         );
                         let error = Error::new(ErrorCode::InvalidSql, message);
                         return ControlFlow::Break(Box::new(error));

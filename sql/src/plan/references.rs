@@ -347,7 +347,7 @@ impl<'a> Enforcer<'a> {
             let values = values.pop().unwrap_or_default();
             // With SET DEFAULT, the new reference can be equal to the old one. The row then does
             // not change, so check here whether its parent exists.
-            if reference.is_same(&before.values, &values) {
+            if reference.has_same_key(&before.values, &values) {
                 let parent = reference.parent_key(owner.as_deref(), &key.old);
                 if self.state.get(&parent)?.is_none() {
                     let owner = owner.as_deref();
@@ -403,7 +403,7 @@ impl<'a> Enforcer<'a> {
                     key.checked_by.is_none() || !has_moved(&step.table, &before.values, values)
                 };
                 if matches!(change, RowChange::Update { before, .. }
-                    if reference.is_same(&before.values, values) && is_checked(before))
+                    if reference.has_same_key(&before.values, values) && is_checked(before))
                 {
                     continue;
                 }
@@ -458,7 +458,7 @@ impl<'a> Enforcer<'a> {
             return Ok(false);
         };
         let row = StoredRow::decode(&step.table, key, &stored)?;
-        Ok(reference.is_same(&row.values, values))
+        Ok(reference.has_same_key(&row.values, values))
     }
 }
 
@@ -625,7 +625,7 @@ impl<'a> Reference<'a> {
     }
 
     /// Returns true if both rows reference a key, and it is the same.
-    fn is_same(&self, row: &[Value], other: &[Value]) -> bool {
+    fn has_same_key(&self, row: &[Value], other: &[Value]) -> bool {
         let keys = self.referenced(row).zip(self.referenced(other));
         keys.is_some_and(|(key, other)| Value::are_identical(&key, &other))
     }

@@ -116,7 +116,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     value_lists::type_cells(&mut bound, &plan_of).map_err(refused)?;
     using::rewrite(&mut bound, &plan_of)?;
     repeated_columns::move_to_from(&mut bound);
-    cast_names::assign_to_lists(&mut bound);
+    cast_names::assign_in_unnest(&mut bound);
     let planned = match plan_of(bound.clone()) {
         Err(error) if grouped_keys::may_help(&error) => {
             grouped_keys::plan(bound.clone(), context, &plan_of)

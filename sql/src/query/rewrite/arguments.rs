@@ -34,7 +34,7 @@ const OF_BYTES: [&str; 9] = [
 
 /// Functions that DataFusion would calculate with the precision of a REAL. PostgreSQL has them only
 /// for DOUBLE PRECISION.
-const OF_DOUBLES: [&str; 25] = [
+const WITHOUT_REAL_FORM: [&str; 25] = [
     "acos", "acosh", "asin", "asinh", "atan", "atan2", "atanh", "cbrt", "ceil", "cos", "cosh",
     "cot", "degrees", "exp", "floor", "ln", "log10", "radians", "round", "signum", "sin", "sinh",
     "sqrt", "tan", "tanh",
@@ -62,7 +62,7 @@ pub fn for_bytes(function: Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> 
 
 /// Returns true for functions such as `format`, which write values as a cast to TEXT does. It is
 /// false for their form with VARIADIC, whose array stands for several values.
-pub fn shows_texts(function: &ScalarUDF) -> bool {
+pub fn formats_as_text(function: &ScalarUDF) -> bool {
     matches!(
         function.name(),
         "format" | "quote_literal" | "quote_nullable"
@@ -70,13 +70,13 @@ pub fn shows_texts(function: &ScalarUDF) -> bool {
         .is_some_and(|plain| plain == *bounded::inner(function))
 }
 
-/// Converts the arrays and rows among the arguments to texts if the function [`shows_texts`]. It
-/// would otherwise receive them as JSON.
+/// Converts the arrays and rows among the arguments to texts if the function [`formats_as_text`].
+/// It would otherwise receive them as JSON.
 ///
 /// # Errors
 /// If a value cannot be cast to TEXT.
 pub fn as_shown(function: &ScalarUDF, args: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
-    if !shows_texts(function) {
+    if !formats_as_text(function) {
         return Ok(args);
     }
     let text = Arc::new(convert::field("", DataType::Text, true));
@@ -89,7 +89,7 @@ pub fn as_shown(function: &ScalarUDF, args: Vec<Expr>, schema: &DFSchema) -> Res
 
 /// Converts the DECIMAL literals among the arguments of one of DataFusion's functions to DOUBLE if
 /// the function takes a DOUBLE. Arrow's cast could miss the nearest one. Also converts the REALs
-/// for the functions in [`OF_DOUBLES`].
+/// for the functions in [`WITHOUT_REAL_FORM`].
 ///
 /// # Errors
 /// If the function would convert a number, BOOLEAN, time or enum value to text, which PostgreSQL
@@ -107,7 +107,9 @@ pub fn as_taken(function: &ScalarUDF, args: Vec<Expr>, schema: &DFSchema) -> Res
     check_texts(function.name(), &types(&fields), &types(&taken))?;
     let args = args.into_iter().zip(&taken);
     let args = args.map(|(arg, taken)| match taken.data_type() {
-        ArrowType::Float32 if OF_DOUBLES.contains(&function.name()) => conversion::to_double(arg),
+        ArrowType::Float32 if WITHOUT_REAL_FORM.contains(&function.name()) => {
+            conversion::to_double(arg)
+        }
         ArrowType::Float32 | ArrowType::Float64 => conversion::as_double(arg),
         _ => arg,
     });

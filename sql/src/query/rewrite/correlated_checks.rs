@@ -25,7 +25,8 @@ use crate::visitors::{any_operator, subquery_of};
 ///   projection uses the row that the aggregate returns for an empty input;
 /// - the conditions are below a DISTINCT or GROUP BY, and one of them does not
 ///   [select one value](selects_one_value), because DataFusion adds its columns to the groups;
-/// - it [`calculates_with_risk`], because DataFusion does that for all rows of its tables;
+/// - it [`divides_or_casts_text`], because DataFusion would also do that for the rows that the
+///   conditions exclude;
 /// - the subquery [`is_volatile`], because several outer rows would share its result.
 pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> {
     if is_volatile(subquery)? && is_correlated(subquery, outer)? {
@@ -38,7 +39,7 @@ pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> 
     let mut node = subquery;
     while is_correlated(node, outer)? {
         if matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_)) {
-            if calculates_with_risk(node)? {
+            if divides_or_casts_text(node)? {
                 return Ok(true);
             }
             results.extend(node.schema().columns());
@@ -109,7 +110,7 @@ fn selects_one_value(condition: &Expr, schema: &DFSchema) -> bool {
 
 /// Returns true if an operator divides by a column or converts a text. Both often fail for rows
 /// that the conditions of a subquery exclude.
-fn calculates_with_risk(node: &LogicalPlan) -> Result<bool> {
+fn divides_or_casts_text(node: &LogicalPlan) -> Result<bool> {
     let schema = merge_schema(&node.inputs());
     let is_risky = |part: &Expr| {
         Ok(match part {

@@ -21,7 +21,8 @@ use super::logical_rules::Rule;
 /// DataFusion's rule that moves filters towards the tables.
 pub(super) const FILTER_RULE: &str = "push_down_filter";
 
-/// Restricts DataFusion's rule for filters, also as [`copied_conditions`] requires. Other rules stay unchanged.
+/// Wraps DataFusion's rule for filters, so that it keeps these conditions above their groups, and
+/// makes no [`copied_conditions`] that may fail. Other rules stay unchanged.
 pub fn restrict(rule: Rule) -> Rule {
     match rule.name() {
         FILTER_RULE => Arc::new(KeepFilters(rule)),

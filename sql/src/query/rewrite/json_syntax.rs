@@ -317,7 +317,7 @@ impl ExprPlanner for JsonSyntax {
 
 /// Converts the rows among the arguments of a function, and checks those that must be JSON.
 fn json_checked(func: &ScalarUDF, mut args: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
-    if postgres::takes_any_types(func) && !arguments::shows_texts(func) {
+    if postgres::takes_any_types(func) && !arguments::formats_as_text(func) {
         args = args
             .into_iter()
             .map(|arg| row(arg, schema))

@@ -272,7 +272,7 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
             composites::cast(*expr, &field, schema, compile).map(Transformed::yes)
         }
         Expr::Cast(Cast { expr, field }) => {
-            // Only the planner needs the name that `type_names::exact` gives to a type.
+            // `type_names` gives TEXT a name, which only the planner needs.
             let field = Arc::new(Arc::unwrap_or_clone(field).with_name(""));
             domains::cast(*expr, &field, schema, compile).map(Transformed::yes)
         }

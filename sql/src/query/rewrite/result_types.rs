@@ -38,9 +38,10 @@ pub fn plan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
                 let bytes = joined_bytes::decoded(column)?;
                 return Ok(bytes.alias_qualified(qualifier.cloned(), field.name()));
             }
-            let is_total = field.data_type().is_floating() && function.is_some_and(is_total);
+            let is_sum_or_avg =
+                field.data_type().is_floating() && function.is_some_and(is_sum_or_avg);
             // The sum of both infinities is a NaN with a sign, which the multiplication removes.
-            let column = match is_total {
+            let column = match is_sum_or_avg {
                 true => checked_float(column, Operator::Multiply, lit(1_f32)),
                 false => column,
             };
@@ -48,7 +49,7 @@ pub fn plan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
                 Some(function) if is_sum_of_reals(function, input.schema()) => ArrowType::Float32,
                 Some(function) if is_ntile(function) => ArrowType::Int32,
                 Some(_) if field.data_type().is_unsigned_integer() => ArrowType::Int64,
-                _ if is_total => field.data_type().clone(),
+                _ if is_sum_or_avg => field.data_type().clone(),
                 _ => return Ok(column),
             };
             is_changed = true;
@@ -77,9 +78,9 @@ pub fn signed(call: Expr, schema: &DFSchema) -> Expr {
 }
 
 /// Returns true for a call of `sum` or `avg`.
-fn is_total(function: &Expr) -> bool {
+fn is_sum_or_avg(function: &Expr) -> bool {
     let name = match function {
-        Expr::Alias(Alias { expr, .. }) => return is_total(expr),
+        Expr::Alias(Alias { expr, .. }) => return is_sum_or_avg(expr),
         Expr::AggregateFunction(call) => call.func.name(),
         Expr::WindowFunction(window) => window.fun.name(),
         _ => return false,

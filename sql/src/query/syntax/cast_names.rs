@@ -17,9 +17,9 @@ use super::set_functions::{call, unnamed};
 use crate::names;
 use crate::visitors::{has_subquery, visit_expressions, visit_expressions_mut, visit_mut};
 
-/// Name of a function that returns its first argument, usually a cast. The second argument is a text
-/// that makes the name of the call unique. [`crate::query::rewrite`] replaces the call with its first
-/// argument. [`super::arrays`] uses it for subscripts in parentheses too.
+/// Name of a function that returns its first argument, usually a cast. The second argument is a
+/// text that makes the name of the call unique. [`crate::query::rewrite`] replaces the call with
+/// its first argument. [`super::arrays`] uses it for subscripts in parentheses too.
 pub const NAMED_CAST: &str = "$cast";
 
 /// Wraps all casts in calls of [`NAMED_CAST`], and does the same with the ambiguous arguments of
@@ -49,18 +49,18 @@ pub fn assign(query: &mut Query, is_aggregate: &dyn Fn(&str) -> bool) -> bool {
 
 /// Wraps the ambiguous arguments of UNNEST in calls of [`NAMED_CAST`] if the query has several
 /// different ones. The planner would take those with the same name for one, without an error.
-pub fn assign_to_lists(query: &mut Query) {
+pub fn assign_in_unnest(query: &mut Query) {
     let mut lists = BTreeSet::new();
     let _: ControlFlow<()> = visit_mut(
         query,
-        &mut Lists(&mut |list| {
+        &mut UnnestArguments(&mut |list| {
             lists.insert(fingerprint(list));
         }),
     );
     if lists.len() > 1 {
         let _: ControlFlow<()> = visit_mut(
             query,
-            &mut Lists(&mut |list| {
+            &mut UnnestArguments(&mut |list| {
                 name_if_ambiguous(list);
             }),
         );
@@ -68,9 +68,9 @@ pub fn assign_to_lists(query: &mut Query) {
 }
 
 /// Calls a function for each argument of UNNEST.
-struct Lists<'a>(&'a mut dyn FnMut(&mut Expr));
+struct UnnestArguments<'a>(&'a mut dyn FnMut(&mut Expr));
 
-impl VisitorMut for Lists<'_> {
+impl VisitorMut for UnnestArguments<'_> {
     type Break = ();
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {

@@ -301,6 +301,7 @@ fn translated_call(function: &Function) -> Option<Expr> {
 }
 
 /// Casts the result of `row_number` and similar functions, which is unsigned in DataFusion.
+/// `rewrite::result_types` does so only after the planner has typed the enclosing expressions.
 fn signed_rank(function: &Function) -> Option<Expr> {
     function.over.as_ref()?;
     let to = match names::last_part(&function.name)?.as_str() {

@@ -60,7 +60,7 @@ pub fn json_aggregate(function: &Function) -> Option<Expr> {
     }
 }
 
-/// Translates `array_to_json(array_agg(x))`, which thus also works for types without arrays, such as CHAR(n).
+/// Translates `array_to_json(array_agg(x))` without an array of `x`, so it also works for CHAR(n).
 pub fn json_array(function: &Function) -> Option<Expr> {
     let Expr::Function(aggregate) = argument(function, "array_to_json")? else {
         return None;

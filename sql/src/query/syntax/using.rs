@@ -3,7 +3,7 @@
 //! These joins merge the columns with a common name. The merged column has the left value after an
 //! inner or left join, the right value after a right join, and the one that is not NULL after a
 //! full join. DataFusion always returns the left value, which is NULL for rows that only the right
-//! table has.
+//! table has. If the other side has a wider type, the value is converted to it.
 //!
 //! The rewrite runs before planning. It replaces `k` with `a.k`, `b.k` or `COALESCE(a.k, b.k)`, and
 //! `*` with a list of columns that starts with the merged ones. Qualified names such as `a.k` stay
@@ -143,7 +143,7 @@ struct Earlier {
     /// The relations, without their joins.
     relations: Vec<TableFactor>,
     /// The number of their columns.
-    width: usize,
+    column_count: usize,
     /// The columns after their joins have merged some of them.
     columns: Vec<ScopeColumn>,
 }
@@ -435,14 +435,14 @@ impl Rewriter<'_> {
                 self.scopes.pop();
                 written?;
                 // It can only be planned together with the relations before it.
-                (relations, skipped) = (earlier.relations.clone(), earlier.width);
+                (relations, skipped) = (earlier.relations.clone(), earlier.column_count);
             }
             _ => {}
         }
         relations.push(factor.clone());
         let columns = self.planned_columns(relations)?.split_off(skipped);
         earlier.relations.push(factor.clone());
-        earlier.width += columns.len();
+        earlier.column_count += columns.len();
         Ok(columns)
     }
 
@@ -519,9 +519,9 @@ impl MergedValue {
             MergedValue::Left | MergedValue::Either => (left, right),
             MergedValue::Right => (right, left),
         };
-        let is_widened = width(&kept.data_type) < width(&other.data_type);
-        // COALESCE also converts the value to the common type. It is avoided where possible, because
-        // conditions on it cannot use an index.
+        let is_widened = type_rank(&kept.data_type) < type_rank(&other.data_type);
+        // COALESCE also converts the value to the common type. But conditions on it cannot use an
+        // index, so it is avoided where possible.
         let value = match is_widened || matches!(self, MergedValue::Either) {
             true => either(&kept.value, &other.value)?,
             false => kept.value.clone(),
@@ -536,8 +536,8 @@ impl MergedValue {
 }
 
 /// Ranks numbers and times. A value behaves differently once it has a type with a higher rank, as
-/// an INT does in a division once it is a NUMERIC.
-fn width(of: &ArrowType) -> u8 {
+/// an INT does in a division once it is a NUMERIC. All integers have the same rank.
+fn type_rank(of: &ArrowType) -> u8 {
     match of {
         ArrowType::Float64 => 3,
         ArrowType::Float32 | ArrowType::Timestamp(_, Some(_)) => 2,

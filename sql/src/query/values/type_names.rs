@@ -251,8 +251,8 @@ fn modified(field: Field, modifier: &str) -> FieldRef {
 
 /// Returns the type for a cast whose result has only the metadata of `to`. If a type has neither a
 /// name nor metadata, DataFusion keeps that of the operand, and `doc::text` would still be JSON.
-pub fn exact(to: Field) -> FieldRef {
-    Arc::new(to.with_name("exact"))
+fn without_operand_metadata(to: Field) -> FieldRef {
+    Arc::new(to.with_name("cast"))
 }
 
 impl TypePlanner for TypeNames {
@@ -312,7 +312,11 @@ impl TypePlanner for TypeNames {
             | Sql::String(_)
             | Sql::CharacterVarying(None)
             | Sql::CharVarying(None) => {
-                return Ok(Some(exact(convert::field("", DataType::Text, true))));
+                return Ok(Some(without_operand_metadata(convert::field(
+                    "",
+                    DataType::Text,
+                    true,
+                ))));
             }
             Sql::Custom(name, arguments) if arguments.is_empty() => {
                 match name.to_string().to_ascii_lowercase().as_str() {

@@ -20,7 +20,7 @@ use datafusion::sql::sqlparser::keywords::{
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 
-use super::tokens::RESERVED;
+use super::reserved::RESERVED;
 use crate::visitors::{text_length, visit_expressions};
 
 /// Number of operands that may be parsed per token. Some operands are parsed more than once.
@@ -216,8 +216,8 @@ impl BoundedDialect {
     }
 
     /// Parses a subquery whose first operand is in parentheses, as in `((SELECT 1) UNION …)` or
-    /// `((SELECT …) LIMIT 1)`, after the outer parenthesis. sqlparser would take the operand for the
-    /// whole subquery.
+    /// `((SELECT …) LIMIT 1)`, after the outer parenthesis. sqlparser would take the operand for
+    /// the whole subquery.
     fn parenthesized_query(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         if parser.peek_token_ref().token != Token::LParen {
             return None;

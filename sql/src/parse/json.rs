@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, VisitMut};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace, Word};
 
-use super::tokens::RESERVED;
+use super::reserved::RESERVED;
 use crate::visitors::visit_expressions_mut;
 
 /// Replaces `?`, `?|` and `?&` between two operands with the operators of JSON. sqlparser would

@@ -46,6 +46,7 @@ mod no_effect;
 mod options;
 mod prepare;
 mod replace;
+mod reserved;
 mod row_fields;
 mod search_cycle;
 mod select_into;

@@ -3,7 +3,8 @@
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::tokens::{RESERVED, keyword};
+use super::reserved::RESERVED;
+use super::tokens::keyword;
 use crate::array_names;
 
 /// Words after which TABLE begins a query. It also does so at the start of a statement, and after a

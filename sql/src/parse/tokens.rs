@@ -12,6 +12,7 @@ use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES};
 use types::{Error, ErrorCode, Result};
 
 use super::dialect::BoundedDialect;
+use super::reserved::RESERVED;
 use super::row_fields::{enclosed_rows, plain_rows};
 use super::unicode;
 use super::{
@@ -24,86 +25,6 @@ use crate::statement::{Given, param_number};
 /// Number of sqlparser's recursion steps per level of nesting. A subquery takes three: a query, a
 /// table factor and an expression. [`depth::check`] applies our own, stricter limit first.
 const PARSER_STEPS_PER_LEVEL: usize = 3;
-
-/// Words that must be quoted when they are used as names, as in PostgreSQL. Without quotes, a query
-/// could not refer to a table or column with such a name.
-pub(super) const RESERVED: &[&str] = &[
-    "all",
-    "analyse",
-    "analyze",
-    "and",
-    "any",
-    "array",
-    "as",
-    "asc",
-    "asymmetric",
-    "both",
-    "case",
-    "cast",
-    "check",
-    "collate",
-    "column",
-    "constraint",
-    "create",
-    "current_date",
-    "current_time",
-    "current_timestamp",
-    "current_user",
-    "default",
-    "deferrable",
-    "desc",
-    "distinct",
-    "do",
-    "else",
-    "end",
-    "except",
-    "false",
-    "fetch",
-    "for",
-    "foreign",
-    "from",
-    "grant",
-    "group",
-    "having",
-    "in",
-    "initially",
-    "intersect",
-    "into",
-    "lateral",
-    "leading",
-    "limit",
-    "localtime",
-    "localtimestamp",
-    "not",
-    "null",
-    "offset",
-    "on",
-    "only",
-    "or",
-    "order",
-    "placing",
-    "primary",
-    "references",
-    "returning",
-    "select",
-    "session_user",
-    "some",
-    "symmetric",
-    "table",
-    "then",
-    "to",
-    "trailing",
-    "true",
-    "union",
-    "unique",
-    "user",
-    "using",
-    "variadic",
-    "when",
-    "where",
-    "window",
-    "with",
-];
 
 /// The tokens of a text and the current position in them.
 pub(super) struct Tokens<'a> {

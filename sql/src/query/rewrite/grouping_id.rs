@@ -64,10 +64,19 @@ pub fn match_arguments(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 /// Returns true for a call of `grouping`.
-pub fn is_grouping(expr: &Expr) -> bool {
+fn is_grouping(expr: &Expr) -> bool {
     match expr {
         Expr::Alias(alias) => is_grouping(&alias.expr),
         Expr::AggregateFunction(call) => call.func.name() == "grouping",
         _ => false,
+    }
+}
+
+/// Removes the internal column from the `columns` of an aggregate if one of its `calls` is
+/// `grouping`. DataFusion removes this column when it replaces such calls.
+pub fn remove_column(columns: &mut Vec<Expr>, calls: &[Expr]) {
+    if calls.iter().any(is_grouping) {
+        let id = Aggregate::INTERNAL_GROUPING_ID;
+        columns.retain(|column| !matches!(column, Expr::Column(column) if column.name == id));
     }
 }

@@ -23,10 +23,10 @@ use datafusion::logical_expr::{
 };
 use types::value::DataType;
 
-use super::grouping_id::is_grouping;
 use super::json_syntax::{self, is_json, json_key};
 use super::{
-    arrays, distinct_lists, interval_keys, kept_types, numerics, operands, row_keys, rows,
+    arrays, distinct_lists, grouping_id, interval_keys, kept_types, numerics, operands, row_keys,
+    rows,
 };
 use crate::query::expr_types::ExprTypes;
 use crate::query::functions::intervals;
@@ -202,11 +202,7 @@ fn aggregate(grouped: Aggregate) -> Result<Transformed<LogicalPlan>> {
     if keys.is_empty() {
         return Ok(Transformed::no(LogicalPlan::Aggregate(grouped)));
     }
-    if grouped.aggr_expr.iter().any(is_grouping) {
-        // DataFusion removes this column when it replaces the calls.
-        let id = Aggregate::INTERNAL_GROUPING_ID;
-        columns.retain(|column| !matches!(column, Expr::Column(column) if column.name == id));
-    }
+    grouping_id::remove_column(&mut columns, &grouped.aggr_expr);
     let by_key = |expr: Expr| match keys.iter().find(|(group, _)| *group == expr) {
         Some((_, key)) => Ok(Transformed::yes(key.clone())),
         None => Ok(Transformed::no(expr)),

@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
     Expr, LogicalPlan, Operator, Projection, WindowFunctionDefinition, lit,
 };
 
-use super::joined_bytes;
+use super::{grouping_id, joined_bytes};
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::checked_float;
 
@@ -60,7 +60,9 @@ pub fn plan(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if !is_changed {
         return Ok(Transformed::no(node));
     }
-    let plan = Projection::try_new(columns?, Arc::new(node))?;
+    let mut columns = columns?;
+    grouping_id::remove_column(&mut columns, functions);
+    let plan = Projection::try_new(columns, Arc::new(node))?;
     Ok(Transformed::yes(LogicalPlan::Projection(plan)))
 }
 

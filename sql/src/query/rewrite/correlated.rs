@@ -40,7 +40,7 @@ use types::{Error, ErrorCode};
 use super::correlated_checks::{
     can_guard, compared_values, contains_subquery, has_grouping_sets, has_subquery,
     has_ungrouped_aggregate, is_constant, is_miscomputed, is_volatile, needs_both_inputs,
-    outer_columns, skips_operands,
+    outer_columns,
 };
 use super::correlated_rows::OuterKeys;
 use super::shared_rows;
@@ -100,7 +100,6 @@ struct Outer {
     /// The IN, EXISTS and ANY conditions that become columns, each with its column name as alias.
     conditions: Vec<Expr>,
     /// Conditions that a row must meet to need the current subquery, such as the WHEN before it.
-    /// The outermost one is first.
     guards: Vec<Expr>,
 }
 
@@ -124,11 +123,10 @@ impl Outer {
 
     /// Returns the rows that need the current subquery, and possibly others.
     fn guarded_input(&self) -> Arc<LogicalPlan> {
-        // A condition that cannot be checked here may protect the later ones from errors.
         let guards = self
             .guards
             .iter()
-            .take_while(|of| can_guard(of, self.input.schema()));
+            .filter(|of| can_guard(of, self.input.schema()));
         match conjunction(guards.cloned()) {
             Some(guard) => Arc::new(LogicalPlan::Filter(Filter::new(
                 guard,
@@ -202,9 +200,9 @@ impl Joiner {
             }) => {
                 let mut outer = Outer::new(&input);
                 // PostgreSQL checks the conditions without subqueries first.
-                let guards = split_conjunction(&predicate).into_iter();
-                let guards = guards.filter(|of| can_guard(of, input.schema()));
-                outer.guards.extend(guards.cloned());
+                outer
+                    .guards
+                    .extend(split_conjunction(&predicate).into_iter().cloned());
                 let predicate = self.expr(predicate, &mut outer)?;
                 if !predicate.transformed {
                     let filter = Filter::new(predicate.data, input);
@@ -293,17 +291,6 @@ impl Joiner {
                     if both.op.is_logic_operator() && contains_subquery(&both.right) =>
                 {
                     return self.connective(both, outer);
-                }
-                expr if skips_operands(&expr) => {
-                    // The condition is unknown, and a constant ends the list of usable guards.
-                    outer.guards.push(lit(true));
-                    let joined = expr.map_children(|operand| self.expr(operand, outer))?;
-                    outer.guards.pop();
-                    return Ok(Transformed::new(
-                        joined.data,
-                        joined.transformed,
-                        TreeNodeRecursion::Jump,
-                    ));
                 }
                 expr => expr,
             };

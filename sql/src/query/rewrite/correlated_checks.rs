@@ -11,6 +11,7 @@ use datafusion::logical_expr::{
     BinaryExpr, Expr, Join, LogicalPlan, MaterializedCtePlan, Operator,
 };
 
+use super::guard::may_fail;
 use super::rows;
 use crate::query::expr_types::ExprTypes;
 use crate::query::values::composites::has_plain_equality;
@@ -177,27 +178,32 @@ pub fn is_constant(expr: &Expr) -> bool {
 }
 
 /// Returns true if a condition can be evaluated a second time for rows with these columns, to find
-/// those that need a subquery.
+/// those that need a subquery. It must never fail, because it then also sees rows that enclosing
+/// conditions and joins would have removed.
 pub fn can_guard(condition: &Expr, schema: &DFSchema) -> bool {
+    // `may_fail` does not know yet that a sum can overflow, or that a pattern can be invalid.
+    let is_risky = condition.exists(|part| {
+        Ok(match part {
+            Expr::BinaryExpr(BinaryExpr { op, right, .. }) => {
+                op.is_numerical_operators() || (is_search(*op) && right.any_column_refs())
+            }
+            Expr::Like(like) | Expr::SimilarTo(like) => like.pattern.any_column_refs(),
+            Expr::OuterReferenceColumn(..) => true,
+            Expr::Column(column) => !schema.has_column(column),
+            part => subquery_of(part).is_some(),
+        })
+    });
     condition.any_column_refs()
-        && !condition.is_volatile()
-        && !condition.contains_outer()
-        && !contains_subquery(condition)
-        && condition
-            .column_refs()
-            .into_iter()
-            .all(|column| schema.has_column(column))
+        && matches!(is_risky, Ok(false))
+        && matches!(may_fail(condition, schema), Ok(false))
 }
 
-/// Returns true for COALESCE and for calls with FILTER, which do not evaluate all operands for all
-/// rows.
-pub fn skips_operands(expr: &Expr) -> bool {
-    match expr {
-        Expr::ScalarFunction(call) => call.func.name() == "coalesce",
-        Expr::AggregateFunction(call) => call.params.filter.is_some(),
-        Expr::WindowFunction(call) => call.params.filter.is_some(),
-        _ => false,
-    }
+fn is_search(op: Operator) -> bool {
+    use Operator::{RegexIMatch, RegexMatch, RegexNotIMatch, RegexNotMatch};
+    matches!(
+        op,
+        RegexMatch | RegexIMatch | RegexNotMatch | RegexNotIMatch
+    )
 }
 
 /// Returns true if the expression contains a subquery.

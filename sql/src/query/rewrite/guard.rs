@@ -18,6 +18,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, 
 use crate::query::expr_types::ExprTypes;
 use crate::query::limits::expansion;
 use crate::query::postgres::{MIDNIGHT, NUMERIC_KEY};
+use crate::query::syntax::params::MARKER;
 use crate::visitors::transform_plan;
 
 /// Maximum number of operands of one AND or OR that may fail and guard each other. Each of them
@@ -26,7 +27,7 @@ use crate::visitors::transform_plan;
 const NESTED_MAX: usize = 16;
 
 /// Functions that do not fail for any arguments of their types.
-const SAFE_FUNCTIONS: [&str; 44] = [
+const SAFE_FUNCTIONS: [&str; 46] = [
     "abs",
     "ascii",
     "bit_length",
@@ -41,6 +42,7 @@ const SAFE_FUNCTIONS: [&str; 44] = [
     "extract",
     "greatest",
     "initcap",
+    "jsonb_typeof",
     "least",
     "left",
     "lower",
@@ -69,6 +71,7 @@ const SAFE_FUNCTIONS: [&str; 44] = [
     "$is_ilike",
     "$is_like",
     "$typed",
+    MARKER,
     MIDNIGHT,
     NUMERIC_KEY,
 ];

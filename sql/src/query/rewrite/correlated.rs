@@ -302,16 +302,16 @@ impl Joiner {
                 return Ok(Transformed::no(expr));
             };
             let columns = outer_columns(&subquery.subquery, outer.input.schema())?;
+            let is_scalar = matches!(expr, Expr::ScalarSubquery(_));
             let matters = self.subqueries == Subqueries::All
-                || (!matches!(expr, Expr::ScalarSubquery(_))
-                    && has_ungrouped_aggregate(&subquery.subquery)?)
-                || is_miscomputed(&subquery.subquery, outer.input.schema())?;
+                || (!is_scalar && has_ungrouped_aggregate(&subquery.subquery)?)
+                || is_miscomputed(&subquery.subquery, outer.input.schema(), is_scalar)?;
             if !columns.is_empty() && has_grouping_sets(&subquery.subquery)? {
                 // DataFusion adds the outer columns only to some of the grouping sets.
                 return not_impl_err!("GROUPING SETS, ROLLUP and CUBE in a correlated subquery");
             }
             if columns.is_empty() || !matters {
-                return match outer.needs_columns && !matches!(expr, Expr::ScalarSubquery(_)) {
+                return match outer.needs_columns && !is_scalar {
                     true => Ok(self.column(expr, outer)),
                     false => Ok(Transformed::no(expr)),
                 };
@@ -554,7 +554,9 @@ impl Joiner {
 
     /// Rewrites `FROM outer JOIN LATERAL (…)`.
     fn lateral(&mut self, join: Join) -> Result<Transformed<LogicalPlan>> {
-        if self.subqueries != Subqueries::All && !is_miscomputed(&join.right, join.left.schema())? {
+        if self.subqueries != Subqueries::All
+            && !is_miscomputed(&join.right, join.left.schema(), true)?
+        {
             return Ok(Transformed::no(LogicalPlan::Join(join)));
         }
         self.check_nested(&join.right)?;

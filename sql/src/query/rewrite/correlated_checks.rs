@@ -24,12 +24,13 @@ use crate::visitors::{any_operator, subquery_of};
 /// - the conditions are below a join, which may have such conditions in both inputs;
 /// - the conditions are below an aggregate without GROUP BY, and an operator other than a
 ///   projection uses the row that the aggregate returns for an empty input;
-/// - the conditions are below a DISTINCT or GROUP BY, and one of them does not
-///   [select one value](selects_one_value), because DataFusion adds its columns to the groups;
-/// - it [`divides_or_casts_text`], because DataFusion would also do that for the rows that the
-///   conditions exclude;
+/// - the number of its rows matters (`counts_rows`), the conditions are below a DISTINCT or GROUP
+///   BY, and one of them does not [select one value](selects_one_value), because DataFusion adds
+///   its columns to the groups;
+/// - an aggregate [`divides_or_casts_text`], because DataFusion would also do that for the rows
+///   that the conditions exclude;
 /// - the subquery [`is_volatile`], because several outer rows would share its result.
-pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> {
+pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema, counts_rows: bool) -> Result<bool> {
     if is_volatile(subquery)? && is_correlated(subquery, outer)? {
         return Ok(true);
     }
@@ -40,7 +41,7 @@ pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> 
     let mut node = subquery;
     while is_correlated(node, outer)? {
         if matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_)) {
-            if divides_or_casts_text(node)? {
+            if matches!(node, LogicalPlan::Aggregate(_)) && divides_or_casts_text(node)? {
                 return Ok(true);
             }
             results.extend(node.schema().columns());
@@ -59,7 +60,8 @@ pub fn is_miscomputed(subquery: &LogicalPlan, outer: &DFSchema) -> Result<bool> 
                 if let LogicalPlan::Filter(filter) = node {
                     let conditions = split_conjunction(&filter.predicate).into_iter();
                     for condition in conditions.filter(|condition| condition.contains_outer()) {
-                        if is_grouped && !selects_one_value(condition, node.schema()) {
+                        if counts_rows && is_grouped && !selects_one_value(condition, node.schema())
+                        {
                             return Ok(true);
                         }
                         compared.extend(condition.column_refs());
@@ -122,6 +124,7 @@ fn divides_or_casts_text(node: &LogicalPlan) -> Result<bool> {
             }) => right.any_column_refs(),
             Expr::Cast(cast) => {
                 cast.expr.any_column_refs()
+                    && !cast.field.data_type().is_string()
                     && cast.expr.get_type(&schema).is_ok_and(|of| of.is_string())
             }
             _ => false,

@@ -119,8 +119,21 @@ fn name_if_ambiguous(expr: &mut Expr) -> bool {
 
 /// Returns a hash of the syntax. The text itself would double in length with each nested call.
 fn fingerprint(expr: &Expr) -> u64 {
+    let mut plain = expr.clone();
+    // `a` and `t.a` can be the same column. The planner's name tells different tables apart, except
+    // in subqueries.
+    if !has_subquery(expr) {
+        let _: ControlFlow<()> = visit_expressions_mut(&mut plain, |part| {
+            if let Expr::CompoundIdentifier(names) = part
+                && let Some(column) = names.pop()
+            {
+                *part = Expr::Identifier(column);
+            }
+            ControlFlow::Continue(())
+        });
+    }
     let mut hasher = DefaultHasher::new();
-    expr.hash(&mut hasher);
+    plain.hash(&mut hasher);
     hasher.finish()
 }
 

@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::Expr;
 use types::limits::ROWS_PER_STATEMENT_MAX_BYTES;
-use types::schema::{Column, Table, TableKind};
+use types::schema::{Column, DefaultExpr, Table, TableKind};
 use types::value::Value;
 use types::{Error, ErrorCode};
 
@@ -51,21 +51,24 @@ impl Assignments {
         compile: impl Fn(&Expr) -> types::Result<CompiledExpr>,
     ) -> types::Result<Assignments> {
         let mut sets = Vec::with_capacity(assignments.len());
+        let mut sequence_calls = 0;
         for assignment in assignments {
             let at = column_position(table, &assignment.column)?;
             match &assignment.value {
                 // A generated column needs no assignment, because its value is always computed.
                 InsertValue::Default if table.columns[at].generated.is_some() => {}
-                InsertValue::Default => sets.push((at, None)),
-                InsertValue::Expr(expr) => sets.push((at, Some(compile(expr)?))),
+                InsertValue::Default => {
+                    sequence_calls += default_sequence_calls(&table.columns[at])?;
+                    sets.push((at, None));
+                }
+                InsertValue::Expr(expr) => {
+                    sequence_calls += parse::count_calls(expr, &SEQUENCE_FUNCTIONS);
+                    sets.push((at, Some(compile(expr)?)));
+                }
             }
         }
         sets.sort_by_key(|(at, _)| *at);
-        let sequence_calls = assignments.iter().map(|set| match &set.value {
-            InsertValue::Default => 1,
-            InsertValue::Expr(expr) => parse::count_calls(expr, &SEQUENCE_FUNCTIONS),
-        });
-        let by_row = sequence_calls.sum::<usize>() > 1;
+        let by_row = sequence_calls > 1;
         Ok(Assignments { sets, by_row })
     }
 
@@ -76,14 +79,7 @@ impl Assignments {
     pub fn check_size(&self, rows: usize) -> types::Result<()> {
         let expressions = self.sets.iter().filter_map(|(_, expr)| expr.as_ref());
         let row_bytes: usize = expressions.map(CompiledExpr::constant_bytes).sum();
-        if row_bytes.saturating_mul(rows) <= ROWS_PER_STATEMENT_MAX_BYTES {
-            return Ok(());
-        }
-        let message = format!(
-            "statement writes more than {ROWS_PER_STATEMENT_MAX_BYTES} bytes of rows; split it \
-             into smaller ones"
-        );
-        Err(Error::new(ErrorCode::ValueTooLarge, message))
+        check_written(row_bytes.saturating_mul(rows))
     }
 
     /// Returns the rows with their new values. All expressions use the old values.
@@ -93,9 +89,17 @@ impl Assignments {
         rows: &[Vec<Value>],
     ) -> types::Result<Vec<Vec<Value>>> {
         let mut updated = rows.to_vec();
-        let at_once = if self.by_row { 1 } else { rows.len().max(1) };
-        for (old, new) in rows.chunks(at_once).zip(updated.chunks_mut(at_once)) {
-            self.assign(writer, old, new)?;
+        if self.by_row {
+            // The limit for the results of functions only sees one row here, so add up the sizes.
+            let mut bytes = 0;
+            for (old, new) in rows.chunks(1).zip(updated.chunks_mut(1)) {
+                self.assign(writer, old, new)?;
+                let assigned = self.sets.iter().map(|(at, _)| new[0][*at].text_bytes());
+                bytes += assigned.sum::<usize>();
+                check_written(bytes)?;
+            }
+        } else if !rows.is_empty() {
+            self.assign(writer, rows, &mut updated)?;
         }
         writer.generate(&mut updated)?;
         Ok(updated)
@@ -122,6 +126,29 @@ impl Assignments {
         }
         Ok(())
     }
+}
+
+/// Returns the number of calls of functions such as `nextval` in the default of a column.
+fn default_sequence_calls(column: &Column) -> types::Result<usize> {
+    Ok(match column.effective_default() {
+        Some(DefaultExpr::NextVal(_) | DefaultExpr::Identity { .. }) => 1,
+        Some(DefaultExpr::Expression(text)) => {
+            parse::count_calls(&parse::expression(text)?, &SEQUENCE_FUNCTIONS)
+        }
+        _ => 0,
+    })
+}
+
+/// Returns `VALUE_TOO_LARGE` if `bytes` exceeds [`ROWS_PER_STATEMENT_MAX_BYTES`].
+fn check_written(bytes: usize) -> types::Result<()> {
+    if bytes <= ROWS_PER_STATEMENT_MAX_BYTES {
+        return Ok(());
+    }
+    let message = format!(
+        "statement writes more than {ROWS_PER_STATEMENT_MAX_BYTES} bytes of rows; split it into \
+         smaller ones"
+    );
+    Err(Error::new(ErrorCode::ValueTooLarge, message))
 }
 
 /// Returns `SQL_EXECUTION_ERROR` for a STREAM table, whose rows cannot be changed.

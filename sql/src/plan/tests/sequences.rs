@@ -547,3 +547,22 @@ fn each_role_sees_only_the_sequences_that_it_may_use() {
         ["numbers", "secret_id_seq", "t_id_seq"]
     );
 }
+
+#[test]
+fn an_update_with_several_defaults_stops_at_the_size_limit() {
+    let database = empty();
+    for statement in [
+        "CREATE TABLE t (id INT PRIMARY KEY, a SERIAL, b SERIAL, c INT, d INT, body TEXT)",
+        "INSERT INTO t (id) SELECT generate_series(1, 200)",
+    ] {
+        database.ok("root", statement);
+    }
+    for (defaults, expected) in [
+        ("a = DEFAULT, b = DEFAULT", "statement writes more than"),
+        ("c = DEFAULT, d = DEFAULT", "function result exceeds"),
+    ] {
+        let update = format!("UPDATE t SET {defaults}, body = repeat('x', 500000 + id)");
+        let message = database.refused("root", &update).message;
+        assert!(message.starts_with(expected), "{message}");
+    }
+}

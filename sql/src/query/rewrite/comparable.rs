@@ -334,6 +334,27 @@ pub fn keep_digits(exprs: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     values.collect()
 }
 
+/// Converts string literals next to a DECIMAL to numbers with the digits that they are written
+/// with. Nothing changes if there are also NUMERICs or floating-point numbers.
+fn with_decimal_literals(exprs: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
+    if !exprs.iter().any(is_text_literal) {
+        return Ok(exprs);
+    }
+    let typed = exprs.iter().filter(|expr| !is_text_literal(expr));
+    let typed: Vec<Operand> = typed.map(|expr| Operand::of(expr, schema)).collect();
+    let are_exact = typed.iter().all(|of| of.is_decimal() || of.is_whole());
+    match typed.iter().find(|of| are_exact && of.is_decimal()) {
+        Some(of) => exprs
+            .into_iter()
+            .map(|expr| match is_text_literal(&expr) {
+                true => operands::match_type(expr, of),
+                false => Ok(expr),
+            })
+            .collect(),
+        None => Ok(exprs),
+    }
+}
+
 /// Returns true if all types are DECIMALs and integers, and a value would have to change its scale
 /// to get the type of another one.
 pub fn have_different_scales<'a>(types: impl IntoIterator<Item = &'a ArrowType>) -> bool {
@@ -361,7 +382,7 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
         Ok(name.unwrap_or(expr))
     });
     let exprs = chars::of_one_type(what, shown.collect::<Result<_>>()?, schema)?;
-    let exprs = keep_digits(exprs, schema);
+    let exprs = keep_digits(with_decimal_literals(exprs, schema)?, schema);
     let field_of = |expr: &Expr| {
         let field = expr.field(schema).ok()?;
         (!field.data_type().is_null()).then_some(field)

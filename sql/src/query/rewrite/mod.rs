@@ -549,7 +549,11 @@ fn rewrite_list(mut list: InList, schema: &DFSchema) -> Result<Expr> {
         negated,
     } = list;
     let mut values = list.iter().map(|item| Operand::of(item, schema));
-    let (expr, of) = match values.find(Operand::has_bytes) {
+    let of_values = match comparable::is_text_literal(&expr) {
+        true => operands::only_type(&list, schema),
+        false => None,
+    };
+    let (expr, of) = match of_values.or_else(|| values.find(Operand::has_bytes)) {
         Some(of) => (operands::match_type(*expr, &of)?, of),
         None => {
             let of = Operand::of(&expr, schema);
@@ -582,7 +586,8 @@ fn rewrite_between(mut between: Between, schema: &DFSchema) -> Result<Expr> {
         low,
         high,
     } = between;
-    if arrays::is_array(&expr, schema) {
+    // PostgreSQL compares the value with each bound on its own, so a literal can get two types.
+    if arrays::is_array(&expr, schema) || comparable::is_text_literal(&expr) {
         let above = rewrite_comparison(Expr::clone(&expr), Operator::GtEq, *low, schema)?;
         let within = above.and(rewrite_comparison(*expr, Operator::LtEq, *high, schema)?);
         return Ok(if negated { !within } else { within });

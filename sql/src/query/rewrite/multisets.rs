@@ -11,7 +11,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{NullEquality, Result};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{
-    Distinct, Expr, ExprFunctionExt, Join, JoinType, LogicalPlan, LogicalPlanBuilder,
+    Distinct, Expr, ExprFunctionExt, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Projection,
 };
 
 use crate::visitors::transform_plan;
@@ -44,6 +44,13 @@ pub fn name(join: &Join) -> &'static str {
         JoinType::LeftAnti => "EXCEPT",
         _ => "INTERSECT",
     }
+}
+
+/// Returns true for the projection that converts the numbers of the copies to BIGINT, and passes on
+/// the other columns.
+pub fn is_numbered(projection: &Projection) -> bool {
+    let last = projection.schema.fields().last();
+    last.is_some_and(|field| COPY.contains(&field.name().as_str()))
 }
 
 fn number_copies(join: Join) -> Result<LogicalPlan> {

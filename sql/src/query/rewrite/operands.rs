@@ -133,6 +133,19 @@ impl Operand {
     }
 }
 
+/// Returns the type of the values in a list, apart from string literals and NULL. Returns `None` if
+/// there are no such values, or if they have different types.
+pub fn only_type(list: &[Expr], schema: &DFSchema) -> Option<Operand> {
+    let typed = list.iter().filter(|item| literal_text(item).is_none());
+    let mut typed = typed
+        .map(|item| Operand::of(item, schema))
+        .filter(|of| !of.is_null());
+    let first = typed.next()?;
+    let is_same =
+        |of: Operand| of.data_type() == first.data_type() && of.is_char() == first.is_char();
+    typed.all(is_same).then_some(first)
+}
+
 /// Converts a literal to the type of the operand that it is compared with. Other expressions stay
 /// unchanged.
 ///

@@ -200,6 +200,9 @@ fn type_literals(inputs: &mut [Arc<LogicalPlan>]) -> Result<()> {
 /// Returns true if a column of the query is a string literal.
 fn has_literal(plan: &LogicalPlan, at: usize) -> bool {
     match plan {
+        LogicalPlan::Projection(projection) if multisets::is_numbered(projection) => {
+            has_literal(&projection.input, at)
+        }
         LogicalPlan::Projection(projection) => projection.expr.get(at).is_some_and(|expr| {
             comparable::is_text_literal(match expr {
                 Expr::Alias(alias) => alias.expr.as_ref(),
@@ -218,6 +221,10 @@ fn has_literal(plan: &LogicalPlan, at: usize) -> bool {
 /// Converts the literal that [`has_literal`] has found.
 fn with_literal(plan: &LogicalPlan, at: usize, of: &Operand) -> Result<Arc<LogicalPlan>> {
     Ok(Arc::new(match plan {
+        LogicalPlan::Projection(projection) if multisets::is_numbered(projection) => {
+            let input = with_literal(&projection.input, at, of)?;
+            LogicalPlan::Projection(Projection::try_new(projection.expr.clone(), input)?)
+        }
         LogicalPlan::Projection(projection) => {
             let mut exprs = projection.expr.clone();
             let (relation, name) = exprs[at].qualified_name();

@@ -353,7 +353,7 @@ fn collects_rows(args: &[Expr], schema: &DFSchema) -> bool {
     })
 }
 
-/// Gives a CASE the type JSON if its results have this type.
+/// Gives a CASE the type JSON, or an array type that only metadata names, if its results have it.
 fn case_column(case: Expr, schema: &DFSchema) -> Expr {
     let json = convert::field("", DataType::Json, true);
     let is_typed = is_json(&case, schema)
@@ -363,6 +363,9 @@ fn case_column(case: Expr, schema: &DFSchema) -> Expr {
             .is_ok_and(|of| of == *json.data_type());
     match is_typed {
         true => kept_types::as_field(case, json),
+        false if matches!(case.get_type(schema), Ok(ArrowType::List(_))) => {
+            kept_types::typed(case, schema)
+        }
         false => case,
     }
 }

@@ -60,6 +60,15 @@ pub const FUNCTIONS: &[Function] = &[
         },
     },
     Function {
+        name: "int8larger",
+        args: &[Arg::Whole, Arg::Whole],
+        result: Returns::Always(DataType::BigInt),
+        call: |args| match args {
+            [Value::BigInt(first), Value::BigInt(second)] => Ok(Value::BigInt(*first.max(second))),
+            _ => Ok(Value::Null),
+        },
+    },
+    Function {
         name: "mod",
         args: &[Arg::Whole, Arg::Whole],
         result: Returns::Always(DataType::BigInt),

@@ -14,7 +14,7 @@ use types::value::{DataType, ElementType};
 
 use super::array_functions::{FILL, FILL_FROM};
 use super::conversion::conversion;
-use super::{arrays, comparable, parameters, whole_literals};
+use super::{arrays, chars, comparable, parameters, whole_literals};
 use crate::query::expr_types::ExprTypes;
 use crate::query::syntax::outer_names::MAKE_ARRAY;
 use crate::query::values::{array_text, lists};
@@ -25,6 +25,12 @@ use crate::query::values::{array_text, lists};
 /// # Errors
 /// As [`arrays::plan_call`].
 pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<Expr>> {
+    if let ("array_fill", [value, ..])
+    | ("array_append" | "array_remove", [Expr::Literal(..), value])
+    | ("array_prepend", [value, Expr::Literal(..)]) = (name, args)
+    {
+        chars::check_element(&*narrow(value, schema)?.field(schema)?)?;
+    }
     let mut typed;
     let args = match (name, args) {
         ("array_fill", [value, lengths] | [value, lengths, _]) => {
@@ -39,7 +45,7 @@ pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<
             return arrays::plan_call(name, &typed, schema);
         }
         (
-            "array_append" | "array_position" | "array_positions",
+            "array_append" | "array_position" | "array_positions" | "array_remove",
             [array @ Expr::Literal(..), value],
         ) => {
             typed =
@@ -47,7 +53,7 @@ pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<
             typed.push(value.clone());
             &typed
         }
-        ("width_bucket", [value, array @ Expr::Literal(..)]) => {
+        ("array_prepend" | "width_bucket", [value, array @ Expr::Literal(..)]) => {
             typed = vec![value.clone()];
             typed.push(as_array_of(array.clone(), value, schema)?.unwrap_or_else(|| array.clone()));
             &typed
@@ -71,7 +77,12 @@ fn narrow(value: &Expr, schema: &DFSchema) -> Result<Expr> {
 fn as_array_of(array: Expr, value: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     let field = narrow(value, schema)?.field(schema)?;
     let to = lists::of_named(&field).or_else(|| {
-        let element = ElementType::try_from(lists::data_type(&field)).ok()?;
+        let element = match lists::data_type(&field) {
+            // The other elements can have more digits than the value.
+            DataType::Decimal { .. } => DataType::Numeric(None),
+            other => other,
+        };
+        let element = ElementType::try_from(element).ok()?;
         Some(lists::field("", element, true))
     });
     let to = to.filter(|_| !field.data_type().is_nested());

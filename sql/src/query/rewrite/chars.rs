@@ -186,6 +186,14 @@ pub fn check_aggregate(name: &str, args: &[Expr], schema: &DFSchema) -> Result<(
     }
 }
 
+/// Checks the type of a value that gives an array its type.
+///
+/// # Errors
+/// For a CHAR(n).
+pub fn check_element(value: &Field) -> Result<()> {
+    convert::char_length(value).map_or(Ok(()), |_| unsupported_array())
+}
+
 /// Checks the type of a cast.
 ///
 /// # Errors

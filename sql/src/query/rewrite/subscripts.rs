@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{DFSchema, Result, plan_err};
-use datafusion::functions_nested::expr_fn::make_array;
+use datafusion::functions_nested::expr_fn::{array_element, array_slice, make_array};
 use datafusion::logical_expr::planner::RawFieldAccessExpr;
 use datafusion::logical_expr::{Expr, GetFieldAccess, lit};
 use types::limits::ARRAY_DIMENSIONS_MAX;
@@ -14,6 +15,8 @@ use types::value::DataType;
 use super::array_functions::{SLICE, SLICES, SUBSCRIPT, SUBSCRIPTS};
 use super::arrays;
 use super::conversion::conversion;
+use crate::query::expr_types::ExprTypes;
+use crate::query::postgres;
 use crate::query::values::convert;
 
 /// A pair of brackets after an array.
@@ -59,6 +62,7 @@ pub fn plan(access: &RawFieldAccessExpr, schema: &DFSchema) -> Result<Option<Exp
         );
     }
     match all.as_slice() {
+        [subscript] if is_of_rows(&array, schema) => of_rows(array, subscript, schema).map(Some),
         [At(at)] => arrays::plan_call(SUBSCRIPT, &[array, at.clone()], schema),
         [Between(first, last)] => {
             arrays::plan_call(SLICE, &[array, first.clone(), last.clone()], schema)
@@ -73,6 +77,29 @@ pub fn plan(access: &RawFieldAccessExpr, schema: &DFSchema) -> Result<Option<Exp
             arrays::plan_call(SLICES, &[array, first, last], schema)
         }
     }
+}
+
+/// Returns true for an array of rows that have no composite type.
+fn is_of_rows(array: &Expr, schema: &DFSchema) -> bool {
+    matches!(array.get_type(schema), Ok(ArrowType::List(item))
+        if matches!(item.data_type(), ArrowType::Struct(_)))
+}
+
+/// Returns an element or a slice of an array of rows. DataFusion's functions would count negative
+/// subscripts from the end.
+fn of_rows(array: Expr, subscript: &Subscript, schema: &DFSchema) -> Result<Expr> {
+    let bigint = Arc::new(convert::field("", DataType::BigInt, true));
+    let at_least = |at: &Expr, least: i64| {
+        let at = conversion(at.clone(), &bigint, false, schema)?;
+        match postgres::function("int8larger", None) {
+            Some(larger) => Ok(larger.call(vec![at, lit(least)])),
+            None => plan_err!("function int8larger does not exist"),
+        }
+    };
+    Ok(match subscript {
+        At(at) => array_element(array, at_least(at, 0)?),
+        Between(first, last) => array_slice(array, at_least(first, 1)?, at_least(last, 0)?, None),
+    })
 }
 
 /// Returns the array and the subscripts of an expression that this module has planned.

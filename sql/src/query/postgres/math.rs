@@ -21,6 +21,12 @@ pub const fn double_function(name: &'static str, call: fn(&[Value]) -> Result<Va
 
 pub const FUNCTIONS: &[Function] = &[
     double_function("sqrt", |args| sqrt(double(args, 0))),
+    double_function("sign", |args| {
+        let x = double(args, 0);
+        Ok(Value::Double(f64::from(
+            i8::from(x > 0.0) - i8::from(x < 0.0),
+        )))
+    }),
     double_function("ln", |args| ln(double(args, 0))),
     double_function("log", |args| logarithm(double(args, 0), f64::log10)),
     double_function("log10", |args| logarithm(double(args, 0), f64::log10)),

@@ -118,7 +118,7 @@ fn of_call<'a>(name: &ObjectName, args: &'a mut [FunctionArg]) -> Vec<(&'a mut E
     };
     let typed = args.iter_mut().enumerate().map(|(at, arg)| match arg {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => {
-            match function == "mod" && has_point(value) {
+            match function == "mod" && has_point_or_exponent(value) {
                 true => Some((value, NUMERIC)),
                 false => Some((value, call.type_at(at)?)),
             }
@@ -197,8 +197,10 @@ fn is_integer(expr: &Expr) -> bool {
     }
 }
 
-/// Returns true for a string literal with a decimal point.
-fn has_point(expr: &Expr) -> bool {
-    matches!(expr, Expr::Value(literal)
-        if matches!(&literal.value, Value::SingleQuotedString(text) if text.contains('.')))
+/// Returns true for a string literal with a decimal point or an exponent.
+fn has_point_or_exponent(expr: &Expr) -> bool {
+    let Expr::Value(literal) = expr else {
+        return false;
+    };
+    matches!(&literal.value, Value::SingleQuotedString(text) if text.contains(['.', 'e', 'E']))
 }

@@ -420,10 +420,13 @@ pub fn from_text(text: &str, to: DataType) -> Option<Value> {
         DataType::BigInt => trimmed.parse().ok().map(Value::BigInt),
         DataType::Float => {
             let value: f32 = trimmed.parse().ok()?;
+            let value = if value.is_nan() { f32::NAN } else { value };
             is_in_range(trimmed, f64::from(value)).then_some(Value::Float(value))
         }
         DataType::Double => {
             let value: f64 = trimmed.parse().ok()?;
+            // With its sign, `-NaN` would be sorted before all numbers.
+            let value = if value.is_nan() { f64::NAN } else { value };
             is_in_range(trimmed, value).then_some(Value::Double(value))
         }
         DataType::Decimal { precision, scale } => decimal_from_text(trimmed, precision, scale)

@@ -35,6 +35,7 @@ use super::rewrite::composite_syntax::CompositeSyntax;
 use super::rewrite::dependencies::IndependentColumns;
 use super::rewrite::interval_syntax::IntervalSyntax;
 use super::rewrite::json_syntax::JsonSyntax;
+use super::rewrite::lateral_subqueries::MarkLateral;
 use super::rewrite::numerics::NumericSyntax;
 use super::rewrite::{logical_rules, ordering};
 use super::syntax::repeated_columns::RepeatedColumns;
@@ -256,13 +257,17 @@ fn session_state(mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>) -
         // because they accept subscripts of any type.
         .with_expr_planners(vec![
             Arc::new(checkpoints::PlannerCheckpoint),
-Arc::new(CompositeSyntax),
+            Arc::new(CompositeSyntax),
             Arc::new(PathSyntax),
             Arc::new(NumericSyntax),
             Arc::new(JsonSyntax),
             Arc::new(IntervalSyntax),
         ])
-        .with_relation_planners(vec![Arc::new(IndependentColumns), Arc::new(RepeatedColumns)])
+        .with_relation_planners(vec![
+            Arc::new(MarkLateral),
+            Arc::new(IndependentColumns),
+            Arc::new(RepeatedColumns),
+        ])
         .with_default_features()
         .with_optimizer_rules(checkpoints::optimizer_rules(logical_rules::all()))
         .with_physical_optimizer_rules(rules)

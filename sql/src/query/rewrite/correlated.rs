@@ -43,7 +43,7 @@ use super::correlated_checks::{
     outer_columns,
 };
 use super::correlated_rows::OuterKeys;
-use super::shared_rows;
+use super::{lateral_subqueries, shared_rows};
 use crate::visitors::{is_lateral, subquery_of, transform_plan};
 
 /// The correlated subqueries to rewrite.
@@ -152,7 +152,10 @@ impl Joiner {
         if !has_subquery(&plan)? {
             return Ok(plan);
         }
-        let joined = transform_plan(plan, |node| self.node_with_shared_inputs(node))?;
+        let joined = transform_plan(plan, |node| {
+            lateral_subqueries::unmark(node)?
+                .transform_data(|node| self.node_with_shared_inputs(node))
+        })?;
         Ok(joined.data)
     }
 
@@ -556,6 +559,7 @@ impl Joiner {
     fn lateral(&mut self, join: Join) -> Result<Transformed<LogicalPlan>> {
         if self.subqueries != Subqueries::All
             && !is_miscomputed(&join.right, join.left.schema(), true)?
+            && !lateral_subqueries::has_nested_use(&join.right, join.left.schema())?
         {
             return Ok(Transformed::no(LogicalPlan::Join(join)));
         }

@@ -101,7 +101,7 @@ impl OptimizerRule for RemoveDependencies {
 }
 
 /// An extension of DataFusion's planner that calls [`remove`] for subqueries in FROM and for
-/// references to WITH queries. It must be the first extension.
+/// references to WITH queries. It must come before the extension that removes aliases.
 #[derive(Debug)]
 pub struct IndependentColumns;
 

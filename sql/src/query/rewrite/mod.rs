@@ -20,7 +20,7 @@
 //! - [`array_calls`] plans `array_fill` and MIN and MAX of arrays. [`array_parts`] fills arrays and
 //!   assigns to their slices.
 //! - [`lateral_functions`] plans joins with set-returning functions, and [`lateral_filters`]
-//!   applies WHERE before them.
+//!   applies WHERE before them. [`lateral_subqueries`] finds the LATERALs that DataFusion misses.
 //! - [`enum_arrays`] keeps the order of enum values in arrays, and [`distinct_lists`] implements
 //!   `array_agg(DISTINCT …)` for values that are compared by keys.
 //! - [`time_tz`] plans the operators of TIME WITH TIME ZONE.
@@ -83,6 +83,7 @@ pub mod json_syntax;
 pub mod kept_types;
 pub mod lateral_filters;
 pub mod lateral_functions;
+pub mod lateral_subqueries;
 pub mod logical_rules;
 mod members;
 pub mod missing_functions;

@@ -17,7 +17,7 @@ use super::context::Context;
 use super::draft::Plan;
 use super::{delete, insert, update};
 use crate::answer::Answer;
-use crate::failure::Result;
+use crate::failure::{Failure, Result};
 use crate::locks::RowLocks;
 use crate::query::{LockedTable, params};
 use crate::session::Param;
@@ -125,7 +125,7 @@ async fn plan_with_subqueries(
         let engine = &context.planner.engine;
         let (read, session) = (&context.read, &context.session);
         let locked = engine.select_locking(read, &query, session, context.params, locks);
-        let tables = locked.await?.tables;
+        let tables = locked.await.map_err(with_outer_column_hint)?.tables;
         replaced.push(restricted(query, &tables, &mut params)?);
     }
     let mut replace = Subqueries {
@@ -225,6 +225,19 @@ impl VisitorMut for Subqueries {
         self.depth = self.depth.saturating_sub(1);
         ControlFlow::Continue(())
     }
+}
+
+/// Extends the error about an unknown name, which may belong to an outer query.
+fn with_outer_column_hint(mut failure: Failure) -> Failure {
+    if let Failure::Refused(error) = &mut failure
+        && ["column ", "missing FROM-clause entry"]
+            .iter()
+            .any(|start| error.message.starts_with(start))
+    {
+        let hint = "; a subquery with FOR UPDATE cannot use the columns of an outer query";
+        error.message.push_str(hint);
+    }
+    failure
 }
 
 fn nested() -> Error {

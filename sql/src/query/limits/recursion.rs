@@ -24,7 +24,7 @@ use types::{Error, ErrorCode};
 use crate::names;
 use crate::query::rewrite::kept_types::{as_field, with_name_of};
 use crate::query::values::{convert, wire_types};
-use crate::visitors::{visit, visit_mut};
+use crate::visitors::{any_operator, visit, visit_mut};
 
 /// Equals [`RECURSION_ROUNDS_MAX`]. Unit tests exceed the limit, so it is smaller there.
 const ROUNDS_MAX: usize = match cfg!(test) {
@@ -252,6 +252,9 @@ pub fn keep_types(plan: LogicalPlan) -> Result<LogicalPlan> {
             return Ok(Transformed::no(node));
         };
         check_aggregates(&query)?;
+        // The logical plan marks `(SELECT count(*) …)` as NOT NULL, but the physical one does not.
+        let is_subquery = |node: &LogicalPlan| matches!(node, LogicalPlan::Subquery(_));
+        let has_subquery = any_operator(&query.recursive_term, &is_subquery)?;
         let columns: Vec<Expr> = query
             .static_term
             .schema()
@@ -265,6 +268,15 @@ pub fn keep_types(plan: LogicalPlan) -> Result<LogicalPlan> {
                     // Later steps can change the name of the type, such as `oid[]`.
                     (ArrowType::List(_), _) => with_name_of(Expr::Cast(cast), column),
                     (_, Some(tagged)) => as_field(Expr::Cast(cast), tagged),
+                    (_, None) if has_subquery && !field.is_nullable() => {
+                        let field = cast
+                            .field
+                            .as_ref()
+                            .clone()
+                            .with_name("")
+                            .with_nullable(true);
+                        as_field(Expr::Cast(cast), field)
+                    }
                     (_, None) => Expr::Cast(cast),
                 };
                 kept.alias_qualified(table.cloned(), field.name())

@@ -274,6 +274,46 @@ impl BoundedDialect {
         }))
     }
 
+    /// Parses ANY and ALL after the operators of JSON and arrays, as in `doc @> ANY (…)`. sqlparser
+    /// accepts them only after comparisons and patterns.
+    fn quantified(
+        &self,
+        parser: &mut Parser<'_>,
+        expr: &Expr,
+    ) -> Option<Result<Expr, ParserError>> {
+        let compare_op = match parser.peek_token_ref().token {
+            Token::AtArrow => BinaryOperator::AtArrow,
+            Token::ArrowAt => BinaryOperator::ArrowAt,
+            Token::Overlap => BinaryOperator::PGOverlap,
+            _ => return None,
+        };
+        let [_, word, open] = parser.peek_tokens_ref();
+        let is_all = is_one_of(&word.token, &[Keyword::ALL]);
+        let is_any = is_one_of(&word.token, &[Keyword::ANY, Keyword::SOME]);
+        if !(is_all || is_any) || open.token != Token::LParen {
+            return None;
+        }
+        // Copying the expression takes as long as parsing it.
+        self.charge(size(expr));
+        (0..2).for_each(|_| parser.advance_token());
+        Some(parser.parse_prefix().map(|right| {
+            let (left, right) = (Box::new(expr.clone()), Box::new(right));
+            match is_all {
+                true => Expr::AllOp {
+                    left,
+                    compare_op,
+                    right,
+                },
+                false => Expr::AnyOp {
+                    left,
+                    compare_op,
+                    right,
+                    is_some: false,
+                },
+            }
+        }))
+    }
+
     /// If a subquery in parentheses follows after `skipped` tokens, returns the token after it.
     fn after_subquery<'p>(&self, parser: &'p Parser<'_>, skipped: usize) -> Option<&'p Token> {
         let rest = (parser.index()..).map(|at| &parser.token_at(at).token);
@@ -425,6 +465,7 @@ impl Dialect for BoundedDialect {
         self.collated(parser, expr)
             .or_else(|| self.symmetric(parser, expr))
             .or_else(|| self.in_list(parser, expr))
+            .or_else(|| self.quantified(parser, expr))
     }
 
     fn identifier_quote_style(&self, identifier: &str) -> Option<char> {

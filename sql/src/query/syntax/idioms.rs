@@ -29,8 +29,8 @@ use super::row_fields::with_calls;
 use super::row_subqueries::row;
 use super::set_functions::{call, unnamed};
 use super::{
-    arrays, catalog_queries, named_arguments, ordered_sets, other_names, row_subqueries, times,
-    whole_rows,
+    arrays, catalog_queries, each_element, named_arguments, ordered_sets, other_names,
+    row_subqueries, times, whole_rows,
 };
 use crate::array_names;
 use crate::names;
@@ -97,7 +97,7 @@ fn repeated(expr: &Expr) -> usize {
     let of_elements = |left: &Expr, right: &Expr, is_list: bool| {
         let is_list = is_list && !elements(right).is_some_and(|all| has_fraction(&all));
         let copies = if is_list { 1 } else { count_copied(left) };
-        copies.saturating_mul(count_elements(right))
+        copies.saturating_mul(count_elements(right)) + copied_array(right, is_list)
     };
     match expr {
         Expr::AnyOp {
@@ -132,7 +132,10 @@ fn repeated(expr: &Expr) -> usize {
         | Expr::ILike {
             any, expr, pattern, ..
         } => match patterns(*any, pattern) {
-            Some((array, _)) => count_copied(expr).saturating_mul(count_elements(array)),
+            Some((array, _)) => {
+                count_copied(expr).saturating_mul(count_elements(array))
+                    + copied_array(array, false)
+            }
             None => 0,
         },
         Expr::Function(function) => {
@@ -144,6 +147,14 @@ fn repeated(expr: &Expr) -> usize {
             }
         }
         _ => 0,
+    }
+}
+
+/// Returns the size of the second copy of an array that [`each_element`] may make.
+fn copied_array(array: &Expr, is_list: bool) -> usize {
+    match is_list || elements(array).is_some() {
+        true => 0,
+        false => count_copied(array),
     }
 }
 
@@ -268,7 +279,7 @@ fn translated_quantifier(expr: &mut Expr) -> Option<Expr> {
         } => match elements(right) {
             Some(elements) => each(left, compare_op, &elements, &BinaryOperator::Or),
             None => row_subqueries::quantified(left, compare_op, right, false)
-                .or_else(|| quantified("$any", left, compare_op, right)),
+                .or_else(|| quantified(false, left, compare_op, right)),
         },
         Expr::AllOp {
             left,
@@ -277,7 +288,7 @@ fn translated_quantifier(expr: &mut Expr) -> Option<Expr> {
         } => match elements(right) {
             Some(elements) => each(left, compare_op, &elements, &BinaryOperator::And),
             None => row_subqueries::quantified(left, compare_op, right, true)
-                .or_else(|| quantified("$all", left, compare_op, right)),
+                .or_else(|| quantified(true, left, compare_op, right)),
         },
         Expr::InSubquery {
             expr,
@@ -381,7 +392,7 @@ fn like_each(like: &mut Expr) -> Option<Expr> {
         return None;
     };
     let (array, link) = patterns(*any, pattern)?;
-    let all = elements(array)?.into_owned();
+    let array = array.clone();
     (*any, **pattern) = (false, Expr::Value(Value::Null.into()));
     let with_pattern = |new: Expr| {
         let mut like = like.clone();
@@ -390,7 +401,12 @@ fn like_each(like: &mut Expr) -> Option<Expr> {
         }
         like
     };
-    combine(all.into_iter().map(with_pattern).collect(), &link)
+    let is_all = link == BinaryOperator::And;
+    match elements(&array).map(Cow::into_owned) {
+        Some(all) if all.is_empty() => Some(Expr::Value(Value::Boolean(is_all).into())),
+        Some(all) => combine(all.into_iter().map(with_pattern).collect(), &link),
+        None => each_element::quantified(&array, is_all, with_pattern),
+    }
 }
 
 /// Applies a condition to all values of a row.
@@ -481,14 +497,14 @@ fn each(left: &Expr, op: &BinaryOperator, list: &[Expr], link: &BinaryOperator) 
     })
 }
 
-/// Compares a value with the elements of an array that is not a literal. Subqueries stay unchanged.
-fn quantified(name: &str, left: &Expr, op: &BinaryOperator, right: &Expr) -> Option<Expr> {
+/// Applies an operator to a value and the elements of an array that is not a literal, or the rows
+/// of a subquery. Comparisons with a subquery stay unchanged.
+fn quantified(is_all: bool, left: &Expr, op: &BinaryOperator, right: &Expr) -> Option<Expr> {
     let mut array = right;
     while let Expr::Nested(inner) = array {
         array = inner;
     }
     match array {
-        Expr::Subquery(_) => return None,
         // The array can be a parameter that is NULL, for example because a filter is not used.
         Expr::Value(literal) if literal.value == Value::Null => {
             return Some(Expr::Cast {
@@ -507,8 +523,12 @@ fn quantified(name: &str, left: &Expr, op: &BinaryOperator, right: &Expr) -> Opt
         BinaryOperator::LtEq => "<=",
         BinaryOperator::Gt => ">",
         BinaryOperator::GtEq => ">=",
-        _ => return None,
+        op => return each_element::quantified(array, is_all, |of| binary(left.clone(), op, of)),
     };
+    if matches!(array, Expr::Subquery(_)) {
+        return None;
+    }
+    let name = if is_all { "$all" } else { "$any" };
     let op = Expr::Value(Value::SingleQuotedString(op.to_owned()).into());
     Some(call_of(name, [&op, left, right]))
 }

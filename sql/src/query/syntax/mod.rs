@@ -6,6 +6,7 @@
 //!   and [`cast_names`] names casts.
 //! - [`idioms`] rewrites expressions that DataFusion evaluates differently than PostgreSQL, and
 //!   [`times`] the literals of intervals. [`row_subqueries`] does so for `(a, b) IN (SELECT …)`.
+//! - [`each_element`] implements ANY and ALL for LIKE and for operators such as `@>`.
 //! - [`group_by`] simplifies grouping sets, [`ordered_sets`] implements `percentile_disc`, and
 //!   [`list_aggregates`] rewrites aggregates that collect values, such as `jsonb_agg`.
 //! - [`value_lists`] gives the cells of VALUES their types, and [`arrays`] marks arrays that can
@@ -48,6 +49,7 @@ pub mod copies;
 pub mod ctid;
 pub mod distinct_on;
 pub mod distinct_sets;
+mod each_element;
 pub mod empty_lists;
 pub mod empty_tables;
 pub mod filled_rows;

@@ -53,7 +53,7 @@ impl<'a> Tokens<'a> {
         let tokens = frames::plain_bounds(lexical::plain_sets(tokens));
         let tokens = lexical::join_names(short_forms::written_out(tokens));
         let tokens = enclosed_rows(plain_rows(tokens));
-        let tokens = group_by::without_quantifiers(search_cycle::moved(tokens));
+        let tokens = group_by::corrected(search_cycle::moved(tokens));
         depth::check(&tokens)?;
         dialect.allow(tokens.len());
         let end = tokens

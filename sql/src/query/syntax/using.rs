@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{Column, DataFusionError, Result, not_impl_err, plan_err};
+use datafusion::common::{Column, DataFusionError, Result, internal_err, not_impl_err, plan_err};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Cte, Distinct, Expr, FunctionArguments, Ident, JoinConstraint, JoinOperator,
@@ -440,7 +440,10 @@ impl Rewriter<'_> {
             _ => {}
         }
         relations.push(factor.clone());
-        let columns = self.planned_columns(relations)?.split_off(skipped);
+        let planned = self.planned_columns(relations)?;
+        let Some(columns) = planned.get(skipped..).map(<[_]>::to_vec) else {
+            return internal_err!("the relations before a LATERAL have lost columns");
+        };
         earlier.relations.push(factor.clone());
         earlier.column_count += columns.len();
         Ok(columns)

@@ -9,8 +9,8 @@
 //!   returns the first rows and `array_agg` collects the values in order.
 //!
 //! Groups that are sorted by their unique keys are also sorted by any further columns, so
-//! DataFusion omits that sort too. It later loses track of the uniqueness, and rejects its own
-//! plan. [`HideUniqueKeys`] keeps the sort.
+//! DataFusion omits that sort too. But after a projection it takes other columns for the unique
+//! ones, or loses track of them and rejects its own plan. [`HideUniqueKeys`] keeps the sort.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,7 +24,6 @@ use datafusion::physical_expr::{Distribution, EquivalenceProperties, PhysicalExp
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
-use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -106,7 +105,7 @@ impl PhysicalOptimizerRule for HideBuildOrder {
             }
             let is_kept = plan.maintains_input_order();
             let is_misleading = |(child, is_kept): (&Arc<dyn ExecutionPlan>, &bool)| {
-                !is_kept && child.output_ordering().is_some()
+                !is_kept && may_be_sorted(child)
             };
             if !plan.children().into_iter().zip(&is_kept).any(is_misleading) {
                 return Ok(Transformed::no(plan));
@@ -133,7 +132,18 @@ impl PhysicalOptimizerRule for HideBuildOrder {
     }
 }
 
-/// Hides that the keys of sorted groups are unique, so that DataFusion keeps a sort by the keys and
+/// Returns true if the rows are sorted, or may be so once DataFusion has added the sorts that
+/// operators such as windows need.
+fn may_be_sorted(rows: &Arc<dyn ExecutionPlan>) -> bool {
+    let needs_sort = |operator: &Arc<dyn ExecutionPlan>| {
+        let orders = operator.required_input_ordering();
+        Ok(orders.iter().any(Option::is_some))
+    };
+    // The closure never fails.
+    rows.output_ordering().is_some() || rows.exists(needs_sort).unwrap_or(true)
+}
+
+/// Hides that the keys of groups are unique, so that DataFusion keeps a sort by the keys and
 /// further columns.
 #[derive(Debug)]
 struct HideUniqueKeys;
@@ -145,9 +155,7 @@ impl PhysicalOptimizerRule for HideUniqueKeys {
         _config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         plan.transform_up(|plan| {
-            let groups = plan.downcast_ref::<AggregateExec>();
-            let is_final = groups.is_some_and(|groups| *groups.mode() != AggregateMode::Partial);
-            if !is_final || plan.output_ordering().is_none() {
+            if plan.equivalence_properties().constraints().is_empty() {
                 return Ok(Transformed::no(plan));
             }
             let hiding = HideProperty::new(plan, Property::UniqueKeys);

@@ -147,7 +147,7 @@ impl QueryEngine {
             Some(catalog) => pg_catalog::show_names(plan, catalog)?,
             None => plan,
         };
-        let plan = lateral_filters::plan(plan)?;
+        let plan = lateral_filters::plan(volatile::separate_subqueries(plan)?)?;
         let plan = expanded_rows::plan(lateral_functions::plan(multisets::plan(plan)?)?)?;
         let plan = subquery_columns::plan(grouping_id::hide(plan)?)?;
         let plan = inherited_order::plan(plan)?;

@@ -4,16 +4,18 @@
 //!   LIMIT 2` numbers the rows in their order, and uses two numbers.
 //! - DataFusion calculates one column after the other. In `SELECT nextval('s'), currval('s')`, all
 //!   rows would then see the last number.
+//! - DataFusion runs equal subqueries only once, even if they call such a function.
 
 use std::fmt;
 use std::sync::Arc;
 
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, Result};
+use datafusion::common::{Column, Result, TableReference};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::expr::Exists;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Sort};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Sort, SubqueryAlias};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
@@ -22,9 +24,41 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::{TryStreamExt, stream};
 
-use super::correlated_checks::contains_subquery;
+use super::correlated_checks::{contains_subquery, has_subquery, is_volatile};
 use crate::names::SEQUENCE_FUNCTIONS;
 use crate::visitors::transform_plan;
+
+// ---- Equal subqueries -------------------------------------------------------------------------
+
+/// Gives each volatile subquery without outer columns an alias of its own, so that no two are
+/// equal. This must happen before any step copies expressions, because the copies must stay equal.
+pub fn separate_subqueries(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if !has_subquery(&plan)? || !is_volatile(&plan)? {
+        return Ok(plan);
+    }
+    let mut count = 0;
+    let mut separate = |mut part: Expr| {
+        let (Expr::ScalarSubquery(query)
+        | Expr::Exists(Exists {
+            subquery: query, ..
+        })) = &mut part
+        else {
+            return Ok(Transformed::no(part));
+        };
+        if !query.outer_ref_columns.is_empty() || !is_volatile(&query.subquery)? {
+            return Ok(Transformed::no(part));
+        }
+        count += 1;
+        let alias = TableReference::bare(format!("?volatile {count}"));
+        let rows = SubqueryAlias::try_new(Arc::clone(&query.subquery), alias)?;
+        query.subquery = Arc::new(LogicalPlan::SubqueryAlias(rows));
+        Ok(Transformed::yes(part))
+    };
+    transform_plan(plan, |node| {
+        node.map_expressions(|expr| expr.transform_up(&mut separate))
+    })
+    .data()
+}
 
 // ---- After ORDER BY ---------------------------------------------------------------------------
 

@@ -118,6 +118,14 @@ fn check_table(context: &Context<'_>, name: &QualifiedName) -> Result<()> {
 
 /// Returns all tables that a statement mentions, also in subqueries.
 pub(super) fn tables_of(statement: &Statement) -> Vec<QualifiedName> {
+    let mut seen = BTreeSet::new();
+    let mut tables = mentions_of(statement);
+    tables.retain(|table| seen.insert((table.namespace.clone(), table.name.clone())));
+    tables
+}
+
+/// Same as [`tables_of`], but returns a table once for each mention.
+pub(super) fn mentions_of(statement: &Statement) -> Vec<QualifiedName> {
     let mut relations = Relations::default();
     match statement {
         Statement::Select(query) | Statement::LeaderSelect(query) => relations.of(&**query),
@@ -222,10 +230,7 @@ impl Visitor for Relations {
         if namespace.is_none() && self.with.contains(&name) {
             return ControlFlow::Continue(());
         }
-        let name = QualifiedName { namespace, name };
-        if !self.found.contains(&name) {
-            self.found.push(name);
-        }
+        self.found.push(QualifiedName { namespace, name });
         ControlFlow::Continue(())
     }
 }

@@ -16,14 +16,15 @@ use types::{Error, ErrorCode};
 
 use super::context::Context;
 use super::draft::Plan;
-use super::execute_as::{highest_param, tables_of};
+use super::execute_as::{highest_param, mentions_of, tables_of};
 use super::locking;
 use super::references::Enforcer;
 use crate::answer::Answer;
 use crate::failure::Result;
+use crate::names::CHANGING_FUNCTIONS;
 use crate::query::{WithTables, params};
 use crate::statement::{Statement, WithPart, WithStatement};
-use crate::{with_order, work};
+use crate::{parse, with_order, work};
 
 pub(super) async fn plan(context: &Context<'_>, with: &WithStatement) -> Result<Plan> {
     work::long()?;
@@ -122,6 +123,7 @@ pub(super) fn steps(with: &WithStatement) -> types::Result<Vec<(&WithPart, Step<
             uses[*part] += 1;
         }
     }
+    let repeated = repeated_if_volatile(with);
     let mut steps = Vec::with_capacity(with.parts.len());
     let names: Vec<String> = with.parts.iter().map(|part| part.name.clone()).collect();
     let order = match with.is_recursive {
@@ -143,9 +145,10 @@ pub(super) fn steps(with: &WithStatement) -> types::Result<Vec<(&WithPart, Step<
         let step = match &part.statement {
             Statement::LeaderSelect(query) => {
                 let query = reading(with, part, query)?;
-                let runs_first = part.is_materialized
+                let runs_first = (part.is_materialized && uses[at] > 0)
                     || part.statement.locks_rows()
                     || later.is_some()
+                    || repeated.contains(&part.name)
                     || uses[at] > 1;
                 match runs_first {
                     true => Step::RunQuery(query),
@@ -157,6 +160,24 @@ pub(super) fn steps(with: &WithStatement) -> types::Result<Vec<(&WithPart, Step<
         steps.push((part, step));
     }
     Ok(steps)
+}
+
+/// Returns the names that the statements mention more than once, if a query of the clause calls a
+/// function such as `random`. Clauses such as RETURNING run as queries of their own, so each of
+/// them would get other rows from an attached query.
+fn repeated_if_volatile(with: &WithStatement) -> BTreeSet<String> {
+    let is_volatile = |part: &WithPart| {
+        matches!(&part.statement, Statement::LeaderSelect(query)
+            if parse::calls(&**query, &CHANGING_FUNCTIONS))
+    };
+    if !with.parts.iter().any(is_volatile) {
+        return BTreeSet::new();
+    }
+    let mut seen = BTreeSet::new();
+    let tables = with.statements().flat_map(mentions_of);
+    let names = tables.filter(|table| table.namespace.is_none());
+    let names = names.map(|table| table.name);
+    names.filter(|name| !seen.insert(name.clone())).collect()
 }
 
 /// Checks that a part of WITH RECURSIVE uses itself only if it is a query.
@@ -180,7 +201,7 @@ fn reading(with: &WithStatement, part: &WithPart, query: &Query) -> types::Resul
     };
     let recursive = if with.is_recursive { "RECURSIVE" } else { "" };
     let text = format!("WITH {recursive} {name} {columns} AS (SELECT 1) SELECT * FROM {name}");
-    let mut reading = crate::parse::query(&text)?;
+    let mut reading = parse::query(&text)?;
     let clause = reading.with.iter_mut();
     for table in clause.flat_map(|clause| &mut clause.cte_tables) {
         *table.query = query.clone();

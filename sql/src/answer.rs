@@ -60,6 +60,8 @@ pub struct ResultColumn {
     /// The length of a CHAR(n). Clients see its values padded with spaces to this length, see
     /// [`types::cell::padded`].
     pub char_length: Option<u32>,
+    /// True if the values are the texts of rows, such as `(1,a)`, or of arrays of rows.
+    pub is_record: bool,
 }
 
 /// Object id of the type CHAR(n).
@@ -76,6 +78,7 @@ impl ResultColumn {
             pg_type: None,
             enum_type: None,
             char_length: None,
+            is_record: false,
         }
     }
 

@@ -198,6 +198,7 @@ mod tests {
                     pg_type: Some(25),
                     enum_type: None,
                     char_length: None,
+                    is_record: false,
                 },
                 ResultColumn::new(
                     "d",

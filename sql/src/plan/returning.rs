@@ -279,11 +279,10 @@ fn position(columns: &JoinedColumns, expr: &Expr) -> Option<usize> {
 }
 
 fn result_of(name: String, expr: &CompiledExpr) -> ResultColumn {
-    let result = ResultColumn {
-        pg_type: expr.pg_type(),
-        ..ResultColumn::new(name, expr.data_type())
-    };
-    result.with_char_length(expr.char_length())
+    ResultColumn {
+        name,
+        ..expr.column().clone()
+    }
 }
 
 /// Returns the columns of a table as a relation with this name.

@@ -285,19 +285,24 @@ impl std::fmt::Debug for QueryEngine {
 /// Returns the columns of a plan's result, with the planner's names.
 pub(super) fn plan_columns(plan: &LogicalPlan) -> Vec<ResultColumn> {
     let fields = plan.schema().fields().iter();
-    let column = |field: &FieldRef| {
-        let column = ResultColumn {
-            is_float: convert::is_float(field),
-            flags: convert::flags(field),
-            pg_type: wire_types::of(field),
-            enum_type: enums::of(field)
-                .or_else(|| lists::enum_of(field))
-                .map(Arc::new),
-            ..ResultColumn::new(field.name(), lists::data_type(field))
-        };
-        column.with_char_length(convert::char_length(field))
+    fields.map(column_of).collect()
+}
+
+/// Returns the column of a result that has the values of this field.
+pub(super) fn column_of(field: &FieldRef) -> ResultColumn {
+    let column = ResultColumn {
+        is_float: convert::is_float(field),
+        flags: convert::flags(field),
+        pg_type: wire_types::of(field),
+        enum_type: enums::of(field)
+            .or_else(|| lists::enum_of(field))
+            .map(Arc::new),
+        is_record: [convert::RECORD, convert::PASSED_RECORD]
+            .iter()
+            .any(|tag| convert::has_tag(field, tag)),
+        ..ResultColumn::new(field.name(), lists::data_type(field))
     };
-    fields.map(column).collect()
+    column.with_char_length(convert::char_length(field))
 }
 
 /// Returns the columns of a query's result. `plan` is its logical plan.

@@ -11,13 +11,13 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
-use types::schema::Table;
+use types::schema::{Column, Table};
 use types::user_type::Domain;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
 use super::conditions;
-use super::engine::QueryEngine;
+use super::engine::{QueryEngine, column_of};
 use super::expr_types::ExprTypes;
 use super::expressions::{ExprPlanner, Logical, Scope, physical, rename_excluded};
 use super::failure::{Phase, refusal};
@@ -27,6 +27,7 @@ use super::rewrite::whole_literals;
 use super::syntax::whole_rows::{self, EXCLUDED};
 use super::syntax::{literal, result_names};
 use super::values::{convert, domains, lists, wire_types};
+use crate::answer::ResultColumn;
 use crate::session::{Param, Session};
 use crate::time_zone::{self, TimeZone};
 use crate::{parse, work};
@@ -35,12 +36,10 @@ use crate::{parse, work};
 #[derive(Clone, Debug)]
 pub struct CompiledExpr {
     code: Code,
-    data_type: DataType,
-    pg_type: Option<u32>,
-    char_length: Option<u32>,
+    /// The type of the values, and the name of a result column with them.
+    column: ResultColumn,
     /// True if the type is BOOLEAN or the expression is NULL.
     is_condition: bool,
-    name: String,
     depends_on_session: bool,
     has_relative_time: bool,
     shows_instant: bool,
@@ -107,11 +106,8 @@ impl CompiledExpr {
     pub fn stored_at(at: usize) -> CompiledExpr {
         CompiledExpr {
             code: Code::Column(at),
-            data_type: DataType::Text,
-            pg_type: None,
-            char_length: None,
+            column: ResultColumn::new("", DataType::Text),
             is_condition: true,
-            name: String::new(),
             depends_on_session: false,
             has_relative_time: false,
             shows_instant: false,
@@ -121,17 +117,12 @@ impl CompiledExpr {
 
     /// Returns the type of the values.
     pub fn data_type(&self) -> DataType {
-        self.data_type
+        self.column.data_type
     }
 
-    /// Returns the object id of PostgreSQL's type. None if Duet's type determines it.
-    pub fn pg_type(&self) -> Option<u32> {
-        self.pg_type
-    }
-
-    /// Returns the length of a CHAR(n). The values have no blanks at their end.
-    pub fn char_length(&self) -> Option<u32> {
-        self.char_length
+    /// Returns the column of a result with this expression.
+    pub fn column(&self) -> &ResultColumn {
+        &self.column
     }
 
     /// Checks that the expression can be used as a condition.
@@ -147,7 +138,7 @@ impl CompiledExpr {
             ErrorCode::InvalidSql,
             format!(
                 "argument of {clause} must be type boolean, not type {}",
-                self.data_type.name().postgres
+                self.column.data_type.name().postgres
             ),
         ))
     }
@@ -163,13 +154,13 @@ impl CompiledExpr {
 
     /// Returns the name of a result column with this expression.
     pub fn name(&self) -> &str {
-        &self.name
+        &self.column.name
     }
 
     /// Names the result column after `written`, the expression before it was rewritten.
     #[must_use]
     pub(super) fn named_after(mut self, written: &ast::Expr) -> CompiledExpr {
-        self.name = result_names::of_expr(written);
+        self.column.name = result_names::of_expr(written);
         self
     }
 
@@ -209,13 +200,13 @@ impl CompiledExpr {
             Code::Calculation(calculation) => {
                 work::step(rows.len())?;
                 let rows = rows.iter();
-                rows.map(|row| calculation.eval(row, self.data_type))
+                rows.map(|row| calculation.eval(row, self.column.data_type))
                     .collect()
             }
             Code::Physical(physical) => {
                 work::step(rows.len())?;
                 physical
-                    .eval(rows, self.data_type)
+                    .eval(rows, self.column.data_type)
                     .map_err(|error| refusal(error, Phase::Running))
             }
         }
@@ -375,7 +366,7 @@ impl QueryEngine {
         let logical = self.logical(scope, expr, session, params)?;
         let compiled = self.physical(scope, &logical.expr);
         let mut compiled = compiled.map_err(|error| refusal(error, Phase::Planning))?;
-        compiled.name = result_names::of_expr(expr);
+        compiled.column.name = result_names::of_expr(expr);
         compiled.depends_on_session = logical.depends_on_session;
         compiled.has_relative_time = logical.has_relative_time;
         compiled.shows_instant = logical.shows_instant;
@@ -434,11 +425,11 @@ impl QueryEngine {
                 schema: Arc::new(nullable(schema.as_arrow())),
                 is_in_utc: time_zone::is_utc(),
             }),
-            data_type: lists::data_type(&field),
-            pg_type: wire_types::of(&field),
-            char_length: convert::char_length(&field),
+            column: ResultColumn {
+                flags: Vec::new(),
+                ..column_of(&field)
+            },
             is_condition: matches!(field.data_type(), ArrowType::Boolean | ArrowType::Null),
-            name: String::new(),
             depends_on_session: false,
             has_relative_time: false,
             shows_instant: false,
@@ -488,7 +479,7 @@ fn compile_simple(
     expr: &ast::Expr,
     params: &[Param],
 ) -> Result<Option<CompiledExpr>> {
-    let mut char_length = None;
+    let mut stored = None;
     let (code, data_type, pg_type, is_null) = if let Some(value) = literal::value(expr, params)? {
         let value = whole_literals::typed_value(value);
         let is_null = value.is_null();
@@ -498,7 +489,7 @@ fn compile_simple(
     } else if let Some(column) = conditions::column(table, slice::from_ref(&table.name), expr)
         && let Some(at) = table.columns.iter().position(|c| c.id == column.id)
     {
-        char_length = column.char_length();
+        stored = Some(column);
         let pg_type = wire_types::of_column(column);
         (Code::Column(at), column.data_type, pg_type, false)
     } else if let Some((calculation, data_type)) = compile_calculation(table, expr, params)? {
@@ -506,13 +497,16 @@ fn compile_simple(
     } else {
         return Ok(None);
     };
+    let column = ResultColumn {
+        is_float: stored.is_some_and(|column| column.is_float),
+        pg_type,
+        enum_type: stored.and_then(|column| column.enum_type.clone()),
+        ..ResultColumn::new(result_names::of_expr(expr), data_type)
+    };
     Ok(Some(CompiledExpr {
         code,
-        data_type,
-        pg_type,
-        char_length,
+        column: column.with_char_length(stored.and_then(Column::char_length)),
         is_condition: is_null || data_type == DataType::Boolean,
-        name: result_names::of_expr(expr),
         depends_on_session: false,
         has_relative_time: false,
         shows_instant: false,
@@ -555,7 +549,7 @@ fn compile_calculation(
     let Some(left) = compile_simple(table, left, params)? else {
         return Ok(None);
     };
-    let data_type = match left.data_type {
+    let data_type = match left.data_type() {
         DataType::SmallInt | DataType::Int => DataType::Int,
         DataType::BigInt => DataType::BigInt,
         _ => return Ok(None),

@@ -13,7 +13,7 @@ use types::value::DataType;
 use types::{Error, ErrorCode};
 
 use super::engine::{QueryEngine, result_columns};
-use super::postgres::RECORD;
+use super::values::convert::RECORD;
 use super::rewrite::conversion::{is_conversion, is_jsonb};
 use super::syntax::params;
 use super::tables::provider::StoredTable;

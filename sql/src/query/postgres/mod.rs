@@ -81,7 +81,7 @@ pub use json::{OUTER_ROW, SET_ELEMENT as JSON_SET_ELEMENT};
 pub use overlaps::OVERLAPS;
 pub use patterns::is_simple as is_simple_pattern;
 pub use quoting::identifier as quote_ident;
-pub use records::{RECORD, is_record, record_text};
+pub use records::{is_record, record_text};
 pub use series::{OR_EMPTY, POSITIONS, SERIES, SUBSCRIPTS};
 pub use shift::shifted;
 pub use shown_text::shown_text;

@@ -15,12 +15,9 @@ use types::value::Value;
 
 use super::errors::external;
 use crate::query::limits::bounded;
-use crate::query::values::convert::{self, TYPE_KEY};
+use crate::query::values::convert::{self, RECORD, TYPE_KEY};
 use crate::query::values::{array_text, lists};
 use crate::work;
-
-/// Type of a row as text, in the metadata of its field. Tables cannot have such columns.
-pub const RECORD: &str = "record";
 
 /// Returns true for the type of rows and of arrays of rows.
 pub fn is_record(of: &ArrowType) -> bool {

@@ -166,7 +166,10 @@ pub fn plan(plan: LogicalPlan, now: WallTimeUs, compile: Compile<'_>) -> Result<
                 let count = transform(expr, &schema, compile)?.data;
                 conversion::to_row_count(count, &schema).map(Transformed::yes)
             }
-            expr if is_sort => row_keys::sort_key(named(expr)?.data, &schema).map(Transformed::yes),
+            expr if is_sort => {
+                records::check_passed(&expr, &schema)?;
+                row_keys::sort_key(named(expr)?.data, &schema).map(Transformed::yes)
+            }
             // A grouping set has no name, but the columns in it have names.
             Expr::GroupingSet(_) => expr.map_children(named),
             expr => named(expr),
@@ -196,6 +199,7 @@ pub fn expr(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Expr>
 }
 
 fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Transformed<Expr>> {
+    records::check_passed(&expr, schema)?;
     whole_literals::typed(parameters::typed(expr, schema)?)?.transform_up(|expr| match expr {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
             rewrite_binary(*left, op, *right, schema)

@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
 };
 
 use super::json_syntax::columns_of;
+use super::kept_types::as_field;
 use super::rows;
 use crate::query::postgres::record_text;
 use crate::work;
@@ -178,7 +179,11 @@ pub fn lowered(expr: &Expr, is_filled: impl Fn(&[Expr]) -> bool) -> Option<Expr>
         Expr::Cast(Cast { expr, field }) if field.data_type().is_string() => {
             columns(expr)?;
             let row = row_or_null(expr).unwrap_or_else(|| Expr::clone(expr));
-            let text = Box::new(record_text(row));
+            // The result is a plain text, which later parts of the statement can use.
+            let text = Box::new(as_field(
+                record_text(row),
+                Field::new("", ArrowType::Utf8, true),
+            ));
             Some(Expr::Cast(Cast::new_from_field(text, Arc::clone(field))))
         }
         row => row_or_null(row),

@@ -40,6 +40,10 @@ use crate::answer::ResultColumn;
 
 /// Metadata key for the SQL type of a field, set if the Arrow type does not determine it.
 pub const TYPE_KEY: &str = "duet.type";
+/// Value of [`TYPE_KEY`] for a row that has become a text. Tables cannot have such columns.
+pub const RECORD: &str = "record";
+/// Value of [`TYPE_KEY`] for such a text that one part of a statement passes to another.
+pub const PASSED_RECORD: &str = "passed record";
 /// Value of [`TYPE_KEY`] for CHAR(n). The length follows in parentheses.
 const CHAR: &str = "Char";
 /// Metadata key for the flags of a table's column. Its value lists them as [`flags`] returns them,
@@ -198,8 +202,17 @@ pub fn result_field(column: &ResultColumn) -> Field {
         (Some(of), _) => enum_field(&column.name, of, column.data_type, true),
         (None, Some(length)) => char(&column.name, length, true),
         (None, None) if column.is_float => float(&column.name, true),
+        (None, None) if column.is_record => {
+            let tag = (TYPE_KEY.to_owned(), PASSED_RECORD.to_owned());
+            field(&column.name, column.data_type, true).with_metadata(HashMap::from([tag]))
+        }
         (None, None) => field(&column.name, column.data_type, true),
     }
+}
+
+/// Returns true if the metadata of a field has this value for [`TYPE_KEY`].
+pub fn has_tag(field: &Field, tag: &str) -> bool {
+    field.metadata().get(TYPE_KEY).is_some_and(|own| own == tag)
 }
 
 /// Returns the schema without the flags that [`flags`] reads.

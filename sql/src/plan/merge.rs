@@ -240,9 +240,12 @@ impl Clause {
             false => table.columns.len(),
         };
         let engine = &context.planner.engine;
-        let compile = |expr: &Expr| match has_subquery(expr) {
-            true => add_subquery(expr).map(|at| CompiledExpr::stored_at(at - hidden)),
-            false => engine.compile_joined(seen, expr, &context.session, context.params),
+        let compile = |expr: &Expr| {
+            seen.check_rows(expr)?;
+            match has_subquery(expr) {
+                true => add_subquery(expr).map(|at| CompiledExpr::stored_at(at - hidden)),
+                false => engine.compile_joined(seen, expr, &context.session, context.params),
+            }
         };
         let condition = clause.condition.as_ref().map(compile).transpose()?;
         if let Some(condition) = &condition {

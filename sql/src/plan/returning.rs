@@ -120,6 +120,7 @@ impl Returning {
                 SelectItem::ExprWithAlias { expr, alias } => (expr, Some(fold(alias))),
                 _ => return Err(unsupported().into()),
             };
+            columns.check_rows(expr)?;
             if has_subquery(expr) {
                 returning.add_subquery(|| columns.relations(), expr, alias)?;
                 continue;
@@ -244,6 +245,9 @@ fn whole(columns: &JoinedColumns, item: &SelectItem) -> types::Result<Option<Vec
         SelectItem::QualifiedWildcard(Kind::ObjectName(name), _) => relation(name),
         _ => return Ok(None),
     };
+    if let Some(name) = &name {
+        columns.check_columns(name)?;
+    }
     let places: Vec<usize> = columns.of(name.as_deref()).collect();
     match name {
         Some(name) if places.is_empty() => {

@@ -9,7 +9,7 @@ use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, Join, JoinConstraint, JoinOperator, Query, SelectItem, SetExpr, TableFactor,
-    TableWithJoins, Value as Literal, Visitor, WildcardAdditionalOptions,
+    TableWithJoins, Value as Literal, Visit, Visitor, WildcardAdditionalOptions,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -22,6 +22,7 @@ use super::engine::{QueryEngine, plan_columns};
 use super::eval::CompiledExpr;
 use super::expressions::Scope;
 use super::failure::{Phase, refusal};
+use super::incomplete_rows::Incomplete;
 use super::over_rows::Relation;
 use super::syntax::listed_rows::SingleValues;
 use super::syntax::{calls, result_names};
@@ -66,20 +67,31 @@ pub struct JoinedColumns {
     relations: Vec<Option<TableReference>>,
     columns: Vec<ResultColumn>,
     functions: SingleValues,
+    incomplete: Incomplete,
 }
 
 impl JoinedColumns {
+    /// Refuses `relation.*` if it would leave out a column; see [`Incomplete::check_columns`].
+    pub fn check_columns(&self, relation: &str) -> types::Result<()> {
+        self.incomplete.check_columns(relation)
+    }
+
+    /// Refuses whole rows that cannot be built from these columns; see [`Incomplete::check`].
+    pub fn check_rows(&self, part: &impl Visit) -> types::Result<()> {
+        self.incomplete.check(part, &self.scope.schema)
+    }
+
     /// Returns the columns from position `first` on.
     ///
     /// # Errors
     /// Returns an error if DataFusion refuses the columns. It accepts those of every valid query.
     pub fn behind(&self, first: usize) -> types::Result<JoinedColumns> {
         let first = first.min(self.columns.len());
-        let functions = self.functions.clone();
         columns_of(
             self.relations[first..].to_vec(),
             &self.columns[first..],
-            functions,
+            self.functions.clone(),
+            self.incomplete.clone(),
         )
     }
 
@@ -269,7 +281,8 @@ impl QueryEngine {
             qualified.remove(at);
             kept.remove(at);
         }
-        let scope = columns_of(qualified, &kept, SingleValues::of(query))?;
+        let (functions, incomplete) = (SingleValues::of(query), Incomplete::of(query));
+        let scope = columns_of(qualified, &kept, functions, incomplete)?;
         let rows = self
             .run(planned.logical, planned.physical, columns, session.user)
             .await?;
@@ -307,6 +320,7 @@ fn columns_of(
     relations: Vec<Option<TableReference>>,
     columns: &[ResultColumn],
     functions: SingleValues,
+    incomplete: Incomplete,
 ) -> types::Result<JoinedColumns> {
     let field = |column: &ResultColumn| -> FieldRef { Arc::new(convert::result_field(column)) };
     let fields = relations.iter().cloned().zip(columns.iter().map(field));
@@ -318,6 +332,7 @@ fn columns_of(
         relations,
         columns: columns.to_vec(),
         functions,
+        incomplete,
     })
 }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    Expr, GroupByExpr, Ident, JoinOperator, LockClause, LockType, NonBlock, ObjectNamePart, Query,
-    SetExpr, TableFactor, TableWithJoins, Visit, Visitor,
+    Expr, GroupByExpr, Ident, LockClause, LockType, NonBlock, ObjectNamePart, Query, SetExpr,
+    TableFactor, Visit, Visitor,
 };
 use storage::Snapshot;
 use types::schema::Table;
@@ -17,6 +17,7 @@ use types::{Error, ErrorCode};
 
 use super::engine::QueryEngine;
 use super::lookup;
+use super::syntax::from_relations::{Relation, add_relations};
 use super::tables::stored_rows::CTID;
 use crate::failure::Result;
 use crate::locks::IfLocked;
@@ -125,32 +126,7 @@ impl QueryEngine {
 
 // ---- Relations --------------------------------------------------------------------------------
 
-/// A relation in FROM.
-struct Relation<'a> {
-    factor: &'a TableFactor,
-    /// True if an outer join may return NULL instead of the relation's rows.
-    is_nullable: bool,
-}
-
 impl Relation<'_> {
-    /// Returns the name that qualifies the relation's columns.
-    fn name(&self) -> Option<String> {
-        self.qualifier().as_ref().map(fold)
-    }
-
-    fn qualifier(&self) -> Option<Ident> {
-        match self.factor {
-            TableFactor::Table {
-                alias: Some(alias), ..
-            }
-            | TableFactor::Derived {
-                alias: Some(alias), ..
-            } => Some(alias.name.clone()),
-            TableFactor::Table { name, .. } => name.0.last()?.as_ident().cloned(),
-            _ => None,
-        }
-    }
-
     fn locked(&self, table: Arc<Table>, clause: &LockClause) -> LockedTable {
         let unnamed = || Ident::with_quote('"', &table.name);
         LockedTable {
@@ -172,36 +148,6 @@ impl LockedTable {
     fn merge(&mut self, other: &LockedTable) {
         self.is_shared &= other.is_shared;
         self.if_locked = self.if_locked.max(other.if_locked);
-    }
-}
-
-fn add_relations<'a>(item: &'a TableWithJoins, is_nullable: bool, found: &mut Vec<Relation<'a>>) {
-    let first = found.len();
-    add_relation(&item.relation, is_nullable, found);
-    for join in &item.joins {
-        let (left, right) = match &join.join_operator {
-            JoinOperator::Left(_) | JoinOperator::LeftOuter(_) => (false, true),
-            JoinOperator::Right(_) | JoinOperator::RightOuter(_) => (true, false),
-            JoinOperator::FullOuter(_) => (true, true),
-            _ => (false, false),
-        };
-        for before in &mut found[first..] {
-            before.is_nullable |= left;
-        }
-        add_relation(&join.relation, is_nullable || right, found);
-    }
-}
-
-fn add_relation<'a>(factor: &'a TableFactor, is_nullable: bool, found: &mut Vec<Relation<'a>>) {
-    match factor {
-        TableFactor::NestedJoin {
-            table_with_joins,
-            alias: None,
-        } => add_relations(table_with_joins, is_nullable, found),
-        factor => found.push(Relation {
-            factor,
-            is_nullable,
-        }),
     }
 }
 

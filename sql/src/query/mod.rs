@@ -46,6 +46,7 @@ mod expressions;
 mod failure;
 mod functions;
 mod grouped_keys;
+mod incomplete_rows;
 mod join_lookups;
 mod joined;
 mod limits;

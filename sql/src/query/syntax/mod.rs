@@ -17,6 +17,7 @@
 //!   [`outer_names`] qualifies the columns of outer queries.
 //! - [`repeated_columns`] finds ambiguous columns of subqueries, and [`hidden_names`] renames WITH
 //!   queries that have the name of an outer one.
+//! - [`from_relations`] lists the relations in FROM.
 //! - [`ctid`] hides the system column that identifies rows from `*`.
 //! - [`recursive_queries`] checks WITH RECURSIVE, [`calls`] checks calls of functions, and
 //!   [`table_names`] checks that tables have different names.
@@ -54,6 +55,7 @@ pub mod empty_lists;
 pub mod empty_tables;
 pub mod filled_rows;
 pub mod frame_markers;
+pub mod from_relations;
 pub mod group_by;
 pub mod having;
 pub mod hidden_names;

@@ -69,7 +69,7 @@ impl Visitor for Search {
 }
 
 /// Returns true if FROM contains a USING or NATURAL join.
-fn merges_columns(table: &TableWithJoins) -> bool {
+pub fn merges_columns(table: &TableWithJoins) -> bool {
     let is_nested = |factor: &TableFactor| match factor {
         TableFactor::NestedJoin {
             table_with_joins, ..

@@ -1,12 +1,19 @@
-//! Implements ANY and ALL for conditions other than comparisons, as in `name ILIKE ANY (patterns)`
-//! and `doc @> ANY (SELECT …)`. A subquery evaluates the condition for each element.
+//! Finds the elements of the array after ANY or ALL. If the statement does not list them, as in
+//! `name ILIKE ANY (patterns)` and `doc @> ANY (SELECT …)`, a subquery evaluates the condition for
+//! each element. Comparisons such as `=` do not need this subquery.
 
-use datafusion::sql::sqlparser::ast::{
+use std::borrow::Cow;
+
+use datafusion::sql::sqlparser::ast::ArrayElemTypeDef::SquareBracket;
+use datafusion::sql::sqlparser::ast::{DataType, 
     CaseWhen, Expr, Ident, Query, SelectItem, SetExpr, TableFactor, Value,
     helpers::attached_token::AttachedToken,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
+
+use super::ordered_sets::cast;
+use crate::query::values::array_text;
 
 /// Name of the column with the elements.
 const ELEMENT: &str = "?element";
@@ -49,6 +56,71 @@ pub fn quantified(
         Expr::Subquery(_) => Expr::Nested(Box::new(holds)),
         array => unless_null(array, holds),
     })
+}
+
+/// Returns the values in `ARRAY[…]` or in a literal such as `'{a,b}'`. Returns None for an empty
+/// `ARRAY[]`, for an array of arrays, and for other expressions.
+pub fn elements(expr: &Expr) -> Option<Cow<'_, [Expr]>> {
+    match expr {
+        Expr::Nested(inner) => elements(inner),
+        Expr::Array(array) => {
+            let is_array = |element: &Expr| matches!(element, Expr::Array(_));
+            let is_flat = !array.elem.is_empty() && !array.elem.iter().any(is_array);
+            is_flat.then_some(Cow::Borrowed(&array.elem))
+        }
+        Expr::Cast {
+            expr,
+            data_type: DataType::Array(of),
+            ..
+        } => match (&**expr, of) {
+            (literal @ Expr::Value(_), SquareBracket(of, _)) if needs_element_cast(of) => {
+                let all = elements(literal)?.into_owned().into_iter();
+                Some(all.map(|value| cast(value, DataType::clone(of))).collect())
+            }
+            (literal @ Expr::Value(_), _) => elements(literal),
+            _ => None,
+        },
+        Expr::Value(literal) => {
+            let text = match &literal.value {
+                Value::SingleQuotedString(text) => text,
+                // While a client asks for the types of the parameters, they have no values yet.
+                // Treat this one as an array with one element, so that it gets the type of the
+                // elements.
+                Value::Placeholder(_) => return Some(Cow::Owned(vec![expr.clone()])),
+                _ => return None,
+            };
+            let texts = array_text::parse_values(text).ok()?;
+            let values = texts.into_iter().map(|text| {
+                let value = text.map_or(Value::Null, Value::SingleQuotedString);
+                Expr::Value(value.into())
+            });
+            Some(Cow::Owned(values.collect()))
+        }
+        _ => None,
+    }
+}
+
+/// Returns true for timestamps and REALs. Without a cast, an element takes the type of the left
+/// operand, which would cut off the time next to a date. Other types get no cast, because it can
+/// keep a query from using an index.
+fn needs_element_cast(of: &DataType) -> bool {
+    matches!(
+        of,
+        DataType::Timestamp(..) | DataType::Real | DataType::Float4
+    )
+}
+
+/// Returns an upper bound for the number of elements that [`elements`] would return for an array.
+pub fn count_elements(array: &Expr) -> usize {
+    match array {
+        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => count_elements(inner),
+        Expr::Array(array) => array.elem.len(),
+        Expr::Value(literal) => match &literal.value {
+            Value::SingleQuotedString(text) => 1 + text.matches(',').count(),
+            _ => 1,
+        },
+        _ => 0,
+    }
 }
 
 /// Returns `CASE WHEN array IS NOT NULL THEN result END`.

@@ -23,6 +23,7 @@ use datafusion::sql::sqlparser::ast::{
 use types::{Error, Result};
 
 use super::copies::{Copies, count_copied};
+use super::each_element::{count_elements, elements};
 use super::list_aggregates::{self, argument};
 use super::params::MARKER;
 use super::row_fields::with_calls;
@@ -35,7 +36,6 @@ use super::{
 use crate::array_names;
 use crate::names;
 use crate::query::postgres;
-use crate::query::values::array_text;
 use crate::visitors::visit_mut;
 
 /// Rewrites all expressions in `sql`.
@@ -155,19 +155,6 @@ fn copied_array(array: &Expr, is_list: bool) -> usize {
     match is_list || elements(array).is_some() {
         true => 0,
         false => count_copied(array),
-    }
-}
-
-/// Returns an upper bound for the number of elements that [`elements`] would return for an array.
-fn count_elements(array: &Expr) -> usize {
-    match array {
-        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => count_elements(inner),
-        Expr::Array(array) => array.elem.len(),
-        Expr::Value(literal) => match &literal.value {
-            Value::SingleQuotedString(text) => 1 + text.matches(',').count(),
-            _ => 1,
-        },
-        _ => 0,
     }
 }
 
@@ -423,44 +410,6 @@ fn is_text(expr: &Expr) -> bool {
     match expr {
         Expr::Value(literal) => matches!(literal.value, Value::SingleQuotedString(_)),
         _ => false,
-    }
-}
-
-/// Returns the values in `ARRAY[…]` or in a literal such as `'{a,b}'`. Returns None for an empty
-/// `ARRAY[]`, for an array of arrays, and for other expressions.
-fn elements(expr: &Expr) -> Option<Cow<'_, [Expr]>> {
-    match expr {
-        Expr::Nested(inner) => elements(inner),
-        Expr::Array(array) => {
-            let is_array = |element: &Expr| matches!(element, Expr::Array(_));
-            let is_flat = !array.elem.is_empty() && !array.elem.iter().any(is_array);
-            is_flat.then_some(Cow::Borrowed(&array.elem))
-        }
-        Expr::Cast {
-            expr,
-            data_type: DataType::Array(_),
-            ..
-        } => match &**expr {
-            literal @ Expr::Value(_) => elements(literal),
-            _ => None,
-        },
-        Expr::Value(literal) => {
-            let text = match &literal.value {
-                Value::SingleQuotedString(text) => text,
-                // While a client asks for the types of the parameters, they have no values yet.
-                // Treat this one as an array with one element, so that it gets the type of the
-                // elements.
-                Value::Placeholder(_) => return Some(Cow::Owned(vec![expr.clone()])),
-                _ => return None,
-            };
-            let texts = array_text::parse_values(text).ok()?;
-            let values = texts.into_iter().map(|text| {
-                let value = text.map_or(Value::Null, Value::SingleQuotedString);
-                Expr::Value(value.into())
-            });
-            Some(Cow::Owned(values.collect()))
-        }
-        _ => None,
     }
 }
 

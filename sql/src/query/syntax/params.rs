@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, FunctionArg,
+    ArrayElemTypeDef, BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, FunctionArg,
     FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, TableFactor,
     TimezoneInfo, UnaryOperator, Value as Literal, ValueWithSpan, Visit, VisitMut, Visitor,
     VisitorMut, WindowFrameBound, WindowType,
@@ -164,6 +164,9 @@ impl VisitorMut for Binder<'_> {
             return ControlFlow::Break(error);
         }
         self.type_texts(number_arguments::of_expr(expr));
+        if let Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } = expr {
+            self.type_timestamps(right);
+        }
         if let Expr::BinaryOp { left, op, .. } = expr {
             type_json_operand(left, op);
         }
@@ -234,6 +237,20 @@ impl Binder<'_> {
             if is_text {
                 *argument = cast(place.value.clone(), to);
             }
+        }
+    }
+
+    /// Casts a parameter that is an array of timestamps to its type. Next to a date, the elements
+    /// would otherwise lose their time.
+    fn type_timestamps(&self, array: &mut Expr) {
+        if let Expr::Value(place) = array
+            && let Literal::Placeholder(name) = &place.value
+            && let Ok(Value::Array(elements)) = value(name, self.params)
+            && let Some(first) = elements.iter().find(|element| !element.is_null())
+            && let Some(of @ SqlType::Timestamp(..)) = hidden_type(first)
+        {
+            let of = ArrayElemTypeDef::SquareBracket(Box::new(of), None);
+            *array = cast(place.value.clone(), SqlType::Array(of));
         }
     }
 

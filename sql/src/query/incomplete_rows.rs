@@ -36,7 +36,10 @@ impl Incomplete {
         // MERGE joins its source to the table, but only the joins within the source matter.
         let sources = select.from.iter().take(1).flat_map(|table| &table.joins);
         let sources = sources.filter_map(|join| match &join.relation {
-            TableFactor::NestedJoin { table_with_joins, alias: None } => Some(&**table_with_joins),
+            TableFactor::NestedJoin {
+                table_with_joins,
+                alias: None,
+            } => Some(&**table_with_joins),
             _ => None,
         });
         for item in sources.chain(select.from.iter().skip(1)) {
@@ -62,12 +65,16 @@ impl Incomplete {
     /// # Errors
     /// `INVALID_SQL` if it does.
     pub fn check(&self, part: &impl Visit, schema: &DFSchema) -> Result<()> {
-        let is_incomplete = |name: &String| self.nullable.contains(name) || self.merged.contains(name);
+        let is_incomplete =
+            |name: &String| self.nullable.contains(name) || self.merged.contains(name);
         let found = visit_expressions(part, |expr| {
             let mut rows = whole_rows(expr, schema).into_iter();
-            rows.find(is_incomplete).map_or(ControlFlow::Continue(()), ControlFlow::Break)
+            rows.find(is_incomplete)
+                .map_or(ControlFlow::Continue(()), ControlFlow::Break)
         });
-        found.break_value().map_or(Ok(()), |name| Err(refused(&name)))
+        found
+            .break_value()
+            .map_or(Ok(()), |name| Err(refused(&name)))
     }
 
     /// Checks that `relation.*` can list all columns.
@@ -96,7 +103,9 @@ fn whole_rows(expr: &Expr, schema: &DFSchema) -> Vec<String> {
                 return Vec::new();
             };
             let tables = list.args.iter().filter_map(|arg| match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => names::last_part(table),
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
+                    names::last_part(table)
+                }
                 _ => None,
             });
             tables.collect()

@@ -13,10 +13,10 @@ use types::value::DataType;
 use types::{Error, ErrorCode};
 
 use super::engine::{QueryEngine, result_columns};
-use super::values::convert::RECORD;
 use super::rewrite::conversion::{is_conversion, is_jsonb};
 use super::syntax::params;
 use super::tables::provider::StoredTable;
+use super::values::convert::RECORD;
 use super::values::convert::{self, TYPE_KEY};
 use super::values::lists;
 use crate::answer::{ResultColumn, Rows};

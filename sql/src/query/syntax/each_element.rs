@@ -5,8 +5,8 @@
 use std::borrow::Cow;
 
 use datafusion::sql::sqlparser::ast::ArrayElemTypeDef::SquareBracket;
-use datafusion::sql::sqlparser::ast::{DataType, 
-    CaseWhen, Expr, Ident, Query, SelectItem, SetExpr, TableFactor, Value,
+use datafusion::sql::sqlparser::ast::{
+    CaseWhen, DataType, Expr, Ident, Query, SelectItem, SetExpr, TableFactor, Value,
     helpers::attached_token::AttachedToken,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, TableFactor,
-    TimezoneInfo, UnaryOperator, Value as Literal, ValueWithSpan, Visit, VisitMut, Visitor,
-    VisitorMut, WindowFrameBound, WindowType,
+    ArrayElemTypeDef, BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr,
+    Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
+    ObjectName, TableFactor, TimezoneInfo, UnaryOperator, Value as Literal, ValueWithSpan, Visit,
+    VisitMut, Visitor, VisitorMut, WindowFrameBound, WindowType,
 };
 use types::cell::to_text;
 use types::limits::PARAM_USES_MAX_BYTES;

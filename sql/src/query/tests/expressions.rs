@@ -185,7 +185,8 @@ fn calculations_with_one_column_are_not_planned() {
             .engine
             .compile_in(&scope, &expr(sql), &alice(), &params)
             .expect(sql);
-        let described = |of: &CompiledExpr| (of.data_type(), of.column().pg_type, of.name().to_owned());
+        let described =
+            |of: &CompiledExpr| (of.data_type(), of.column().pg_type, of.name().to_owned());
         assert_eq!(described(&compiled), described(&planned), "{sql}");
         for row in &rows {
             assert_eq!(compiled.eval_row(row), planned.eval_row(row), "{sql}");

@@ -400,7 +400,7 @@ impl Edit<'_> {
             }
             return Ok(true);
         }
-        let is_unique = |index: &Index| index.unique && index.name == name;
+        let is_unique = |index: &Index| index.is_constraint() && index.name == name;
         if let Some(at) = table.indexes.iter().position(is_unique) {
             let index = table.indexes.remove(at);
             check_unused(self.context, table, &index)?;

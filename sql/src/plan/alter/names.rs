@@ -176,7 +176,7 @@ impl Edit<'_> {
             return Ok(true);
         }
         let mut indexes = self.table.indexes.iter();
-        let Some(at) = indexes.position(|index| index.unique && index.name == name) else {
+        let Some(at) = indexes.position(|index| index.is_constraint() && index.name == name) else {
             let table = &self.table.name;
             let message = format!("constraint \"{name}\" for table \"{table}\" does not exist");
             return Err(failed(message).into());
@@ -189,7 +189,7 @@ impl Edit<'_> {
     pub fn rename_index(&mut self, name: &str, to: &str) -> Result<bool> {
         check_new("index name", to)?;
         let mut indexes = self.table.indexes.iter();
-        match indexes.position(|index| !index.unique && index.name == name) {
+        match indexes.position(|index| !index.is_constraint() && index.name == name) {
             Some(at) => self.rename_index_at(at, to),
             None => self.rename_constraint(name, to),
         }

@@ -117,6 +117,11 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     using::rewrite(&mut bound, &plan_of)?;
     repeated_columns::move_to_from(&mut bound);
     cast_names::assign_in_unnest(&mut bound);
+    cast_names::assign_to_constant_keys(&mut bound);
+    let is_aggregate = |name: &str| context.get_aggregate_meta(name).is_some();
+    if cast_names::sorts_by_cast_operand(&bound, &is_aggregate) {
+        cast_names::assign(&mut bound, &is_aggregate);
+    }
     let planned = match plan_of(bound.clone()) {
         Err(error) if grouped_keys::may_help(&error) => {
             grouped_keys::plan(bound.clone(), context, &plan_of)
@@ -133,7 +138,6 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
         Err(error) if whole_rows::replace_names(&mut bound, &error) => plan_of(bound.clone()),
         planned => planned,
     };
-    let is_aggregate = |name: &str| context.get_aggregate_meta(name).is_some();
     let mut planned = match planned {
         Err(error)
             if result_names::is_duplicate_name(&error)

@@ -9,13 +9,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, TableFactor, Value,
-    VisitorMut,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, OrderByKind,
+    Query, Select, SelectItem, SetExpr, TableFactor, Value, Visitor, VisitorMut,
 };
 
 use super::set_functions::{call, unnamed};
 use crate::names;
-use crate::visitors::{has_subquery, visit_expressions, visit_expressions_mut, visit_mut};
+use crate::visitors::{has_subquery, visit, visit_expressions, visit_expressions_mut, visit_mut};
 
 /// Name of a function that returns its first argument, usually a cast. The second argument is a
 /// text that makes the name of the call unique. [`crate::query::rewrite`] replaces the call with
@@ -45,6 +45,104 @@ pub fn assign(query: &mut Query, is_aggregate: &dyn Fn(&str) -> bool) -> bool {
         ControlFlow::Continue(())
     });
     is_found
+}
+
+/// Returns true if an ORDER BY after GROUP BY contains the operand of a cast in the select list, as
+/// in `SELECT n::text … GROUP BY 1, n ORDER BY n`. Without [`assign`], the planner would sort by
+/// the result of the cast, and report no error.
+pub fn sorts_by_cast_operand(query: &Query, is_aggregate: &dyn Fn(&str) -> bool) -> bool {
+    visit(query, &mut CastOperands(is_aggregate)).is_break()
+}
+
+struct CastOperands<'a>(&'a dyn Fn(&str) -> bool);
+
+impl Visitor for CastOperands<'_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+        let order = query.order_by.as_ref().map(|order| &order.kind);
+        let (SetExpr::Select(select), Some(OrderByKind::Expressions(keys))) = (&*query.body, order)
+        else {
+            return ControlFlow::Continue(());
+        };
+        if group_keys(select).is_empty() {
+            return ControlFlow::Continue(());
+        }
+        let mut operands = BTreeSet::new();
+        for item in &select.projection {
+            if let SelectItem::ExprWithAlias { expr, alias } = item
+                && let Expr::Cast { expr: operand, .. } = expr
+            {
+                // A bare name in ORDER BY means the result column if there is one.
+                let is_own_name = |key: &Expr| match key {
+                    Expr::Identifier(name) => names::fold(name) == names::fold(alias),
+                    _ => false,
+                };
+                if !keys.iter().all(|key| is_own_name(&key.expr)) {
+                    operands.insert(fingerprint(operand));
+                }
+            }
+        }
+        let is_aggregate = |key: &Expr| {
+            matches!(key, Expr::Function(call)
+            if names::last_part(&call.name).is_some_and(|name| (self.0)(&name)))
+        };
+        let mut keys = keys
+            .iter()
+            .filter(|key| !operands.is_empty() && !is_aggregate(&key.expr));
+        keys.try_for_each(|key| {
+            visit_expressions(&key.expr, |part| {
+                match is_whole_key_or_column(part, &key.expr)
+                    && operands.contains(&fingerprint(part))
+                {
+                    true => ControlFlow::Break(()),
+                    false => ControlFlow::Continue(()),
+                }
+            })
+        })
+    }
+}
+
+/// Returns true for a whole key and for its columns. Hashing all parts would take quadratic time.
+fn is_whole_key_or_column(part: &Expr, key: &Expr) -> bool {
+    std::ptr::eq(part, key) || matches!(part, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+}
+
+fn group_keys(select: &Select) -> &[Expr] {
+    match &select.group_by {
+        GroupByExpr::Expressions(keys, _) => keys,
+        GroupByExpr::All(_) => &[],
+    }
+}
+
+/// Wraps the numbers in select lists whose aliases are in GROUP BY, as in `SELECT 2026 AS year …
+/// GROUP BY year`. The planner would take such a number for the position of a column.
+pub fn assign_to_constant_keys(query: &mut Query) {
+    let _: ControlFlow<()> = visit_mut(query, &mut ConstantKeys);
+}
+
+struct ConstantKeys;
+
+impl VisitorMut for ConstantKeys {
+    type Break = ();
+
+    fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        let keys = group_keys(select).iter().filter_map(|key| match key {
+            Expr::Identifier(name) => Some(names::fold(name)),
+            _ => None,
+        });
+        let keys: BTreeSet<String> = keys.collect();
+        for item in &mut select.projection {
+            if let SelectItem::ExprWithAlias { expr, alias } = item
+                && let Expr::Value(literal) = expr
+                && matches!(literal.value, Value::Number(..))
+                && keys.contains(&names::fold(alias))
+            {
+                *expr = with_name(expr.clone(), names::fold(alias));
+            }
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 /// Wraps the ambiguous arguments of UNNEST in calls of [`NAMED_CAST`] if the query has several

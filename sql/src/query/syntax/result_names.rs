@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 
 use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, ArrayElemTypeDef, BinaryOperator, DataType, Expr, Ident, OrderBy, OrderByKind,
-    Query, Select, SelectItem, SetExpr, TimezoneInfo, TrimWhereField, VisitorMut,
+    AccessExpr, ArrayElemTypeDef, BinaryOperator, DataType, Distinct, Expr, Ident, OrderBy,
+    OrderByKind, Query, Select, SelectItem, SetExpr, TimezoneInfo, TrimWhereField, VisitorMut,
 };
 use types::{Error, ErrorCode, Result};
 
@@ -119,6 +119,17 @@ impl VisitorMut for Namer {
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
         self.depth -= 1;
+        if let SetExpr::Select(select) = &mut *query.body
+            && let Some(Distinct::On(keys)) = &mut select.distinct
+        {
+            for key in keys {
+                if let Expr::Identifier(name) = key
+                    && let Some(alias) = numbered_alias(&select.projection, &names::fold(name))
+                {
+                    *name = alias;
+                }
+            }
+        }
         let (SetExpr::Select(select), Some(order_by)) = (&mut *query.body, &mut query.order_by)
         else {
             return ControlFlow::Continue(());

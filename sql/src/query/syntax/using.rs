@@ -142,8 +142,8 @@ struct ScopeColumn {
 struct Earlier {
     /// The relations, without their joins.
     relations: Vec<TableFactor>,
-    /// The number of their columns.
-    column_count: usize,
+    /// The columns of these relations.
+    unmerged: Vec<ScopeColumn>,
     /// The columns after their joins have merged some of them.
     columns: Vec<ScopeColumn>,
 }
@@ -198,7 +198,7 @@ impl Rewriter<'_> {
         }
     }
 
-    fn select(&mut self, select: &mut Select, order_by: Option<&mut OrderBy>) -> Result<()> {
+    fn select(&mut self, select: &mut Select, mut order_by: Option<&mut OrderBy>) -> Result<()> {
         let is_merging = select.from.iter().any(merges_columns);
         // If this query merges no columns, its own columns matter only because they can hide the
         // merged columns of an enclosing query.
@@ -216,6 +216,7 @@ impl Rewriter<'_> {
         let scope = earlier.columns;
         if is_merging {
             expand_wildcards(&mut select.projection, &scope, &self.named[outer..])?;
+            qualify_sort_keys(select, order_by.as_deref_mut(), &earlier.unmerged);
         }
         self.scopes.push(scope);
         let written = self.clauses(select, order_by);
@@ -435,7 +436,7 @@ impl Rewriter<'_> {
                 self.scopes.pop();
                 written?;
                 // It can only be planned together with the relations before it.
-                (relations, skipped) = (earlier.relations.clone(), earlier.column_count);
+                (relations, skipped) = (earlier.relations.clone(), earlier.unmerged.len());
             }
             _ => {}
         }
@@ -445,7 +446,7 @@ impl Rewriter<'_> {
             return internal_err!("the relations before a LATERAL have lost columns");
         };
         earlier.relations.push(factor.clone());
-        earlier.column_count += columns.len();
+        earlier.unmerged.extend_from_slice(&columns);
         Ok(columns)
     }
 
@@ -647,6 +648,38 @@ fn expand_wildcards(
     }
     *items = written;
     Ok(())
+}
+
+/// Replaces `k` in ORDER BY and DISTINCT ON with `t.k` if it is a result column through `t.*`. It
+/// would otherwise mean the merged column. `columns` are those of all relations.
+fn qualify_sort_keys(select: &mut Select, order_by: Option<&mut OrderBy>, columns: &[ScopeColumn]) {
+    let items = &select.projection;
+    let mut keys: Vec<&mut Expr> = Vec::new();
+    if let Some(Distinct::On(exprs)) = &mut select.distinct {
+        keys.extend(exprs);
+    }
+    if let Some(OrderByKind::Expressions(exprs)) = order_by.map(|order| &mut order.kind) {
+        keys.extend(exprs.iter_mut().map(|key| &mut key.expr));
+    }
+    for key in keys {
+        let Expr::Identifier(name) = key else {
+            continue;
+        };
+        let name = names::fold(name);
+        let mut shown = columns.iter().filter(|column| {
+            column.name == name
+                && table_of(&column.value)
+                    .is_some_and(|table| items.iter().any(|item| is_all_of(item, table)))
+        });
+        if let (Some(column), None) = (shown.next(), shown.next())
+            && !items
+                .iter()
+                .filter_map(output_name)
+                .any(|other| other == name)
+        {
+            *key = column.value.clone();
+        }
+    }
 }
 
 /// Returns true for `table.*`.

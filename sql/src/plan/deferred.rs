@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use types::ids::{ColumnId, TableId};
-use types::schema::CheckTime;
+use types::schema::{CheckTime, ForeignKey, Table};
 use types::value::Value;
 
 /// Identifies a foreign key: its table and its columns. Its name may change within the transaction.
@@ -23,6 +23,23 @@ pub struct DeferredReference {
     pub(super) values: Vec<Value>,
     /// True if the statement has removed the parent row, and false if it wrote the referencing row.
     pub(super) is_lost: bool,
+}
+
+/// Returns the foreign keys against which references from these columns are checked.
+///
+/// ALTER COLUMN … TYPE gives a column a new and higher id. So a column that no longer exists
+/// matches any later one. This can also check another foreign key, which only finds real
+/// violations.
+pub(super) fn foreign_keys<'a>(
+    table: &'a Table,
+    columns: &'a [ColumnId],
+) -> impl Iterator<Item = &'a ForeignKey> {
+    let is_same = |(before, now): (&ColumnId, &ColumnId)| {
+        before == now || (before < now && table.column(*before).is_none())
+    };
+    table.foreign_keys.iter().filter(move |key| {
+        key.columns.len() == columns.len() && columns.iter().zip(&key.columns).all(is_same)
+    })
 }
 
 /// The effect of SET CONSTRAINTS.

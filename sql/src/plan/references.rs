@@ -24,7 +24,7 @@ use types::{Error, ErrorCode};
 
 use super::changes::{ChangedRows, RowChange, key_detail, too_many_rows};
 use super::context::{Context, Planner};
-use super::deferred::DeferredReference;
+use super::deferred::{self, DeferredReference};
 use super::draft::{Plan, check_size};
 use super::foreign_keys::referencing;
 use super::hidden_rows::{may_read, without_values};
@@ -506,11 +506,7 @@ impl Enforcer<'_> {
                 continue;
             };
             let child = child.record;
-            for key in child
-                .foreign_keys
-                .iter()
-                .filter(|key| key.columns == *columns)
-            {
+            for key in deferred::foreign_keys(&child, columns) {
                 let parent = match key.parent == child.id {
                     true => Arc::clone(&child),
                     false => parent_table(context, &child, key)?.record,

@@ -33,12 +33,14 @@ pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Resul
     }
     let engine = &context.planner.engine;
     let (read, query) = (Arc::clone(&context.read), &create.query);
-    let rows = engine.rows_for_table(read, query, &context.session, context.params);
+    let rows = engine.rows_for_table(
+        read,
+        query,
+        &context.session,
+        context.params,
+        create.with_data,
+    );
     let (Rows { columns, rows }, declared) = rows.await?;
-    let rows = match create.with_data {
-        true => rows,
-        false => Vec::new(),
-    };
     if rows.len() > ROWS_PER_STATEMENT_MAX {
         return Err(Error::new(ErrorCode::ValueTooLarge, too_many_rows()).into());
     }

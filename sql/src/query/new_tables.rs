@@ -54,7 +54,7 @@ impl QueryEngine {
     }
 
     /// Returns the rows of a query for a new table, which gets the columns of the result. Runs the
-    /// query as [`QueryEngine::select`] does.
+    /// query as [`QueryEngine::select`] does, or only plans it if `with_data` is false.
     ///
     /// # Errors
     /// Those of [`QueryEngine::select`], and `INVALID_SQL` if a column has a type that exists only
@@ -65,6 +65,7 @@ impl QueryEngine {
         query: &ast::Query,
         session: &Session<'_>,
         params: &[Param],
+        with_data: bool,
     ) -> Result<(Rows, Vec<Declared>)> {
         work::long()?;
         params::check_count(params::highest(query)?, params)?;
@@ -86,8 +87,13 @@ impl QueryEngine {
         };
         let calculated: Vec<usize> = (0..columns.len()).filter(is_calculated).collect();
         let declared = all_declared(&planned.logical, &columns);
-        let running = self.run(planned.logical, planned.physical, columns, session.user);
-        let mut rows = running.await?;
+        let mut rows = if with_data {
+            let running = self.run(planned.logical, planned.physical, columns, session.user);
+            running.await?
+        } else {
+            let rows = Vec::new();
+            Rows { columns, rows }
+        };
         // Rows that are inserted later can have other digits, as in PostgreSQL.
         for at in calculated {
             rows.columns[at].data_type = DataType::Numeric(None);

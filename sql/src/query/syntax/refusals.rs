@@ -64,7 +64,7 @@ fn is_named(factor: &TableFactor, name: &str) -> bool {
 }
 
 /// Returns true if one of the tables, or one of the joins with USING, has this name.
-fn defines(from: &TableWithJoins, name: &str) -> bool {
+pub fn defines(from: &TableWithJoins, name: &str) -> bool {
     is_named(&from.relation, name)
         || from.joins.iter().any(|join| {
             let own = constraint(&join.join_operator).and_then(join_name);

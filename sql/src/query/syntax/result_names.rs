@@ -6,14 +6,15 @@ use std::ops::ControlFlow;
 use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, ArrayElemTypeDef, BinaryOperator, DataType, Distinct, Expr, Ident, OrderBy,
-    OrderByKind, Query, Select, SelectItem, SetExpr, TimezoneInfo, TrimWhereField, VisitorMut,
+    OrderByKind, Query, Select, SelectItem, SetExpr, TableWithJoins, TimezoneInfo, TrimWhereField,
+    VisitorMut,
 };
 use types::{Error, ErrorCode, Result};
 
 use super::numbered_names::REPEATED;
 pub use super::numbered_names::{numbered, shown, without_numbers};
 use super::row_fields::is_expansion;
-use super::{row_subqueries, set_functions};
+use super::{refusals, row_subqueries, set_functions};
 use crate::names;
 use crate::visitors::{visit_expressions, visit_mut};
 
@@ -135,7 +136,7 @@ impl VisitorMut for Namer {
             return ControlFlow::Continue(());
         };
         let is_subquery = self.depth > 0;
-        let renamed = resolve_order(&mut select.projection, order_by, is_subquery);
+        let renamed = resolve_order(select, order_by, is_subquery);
         let Some(first) = renamed.first().filter(|_| is_subquery) else {
             return ControlFlow::Continue(());
         };
@@ -240,16 +241,19 @@ fn repeated_names(items: &[SelectItem]) -> BTreeSet<String> {
 /// Resolves ORDER BY as PostgreSQL does. An expression that equals a result column refers to it.
 /// Names inside other expressions, and qualified names such as `t.a`, refer to the table's columns.
 /// The planner would prefer result columns, so these get new names. Returns their former names.
-fn resolve_order(
-    items: &mut [SelectItem],
-    order_by: &mut OrderBy,
-    is_subquery: bool,
-) -> Vec<String> {
+fn resolve_order(select: &mut Select, order_by: &mut OrderBy, is_subquery: bool) -> Vec<String> {
     let mut renamed = Vec::new();
     let OrderByKind::Expressions(keys) = &mut order_by.kind else {
         return renamed;
     };
+    let items = &mut select.projection;
     for at in 0..keys.len() {
+        // A name in parentheses also means a result column.
+        if let Expr::Nested(inner) = &keys[at].expr
+            && matches!(**inner, Expr::Identifier(_))
+        {
+            keys[at].expr = Expr::clone(inner);
+        }
         if let Expr::Identifier(name) = &keys[at].expr {
             if let Some(alias) = numbered_alias(items, &names::fold(name)) {
                 keys[at].expr = Expr::Identifier(alias);
@@ -268,11 +272,13 @@ fn resolve_order(
             continue;
         }
         for item in &mut *items {
+            let is_outer = is_subquery && alias_outer_column(item, &select.from, &keys[at].expr);
             let SelectItem::ExprWithAlias { expr, alias } = item else {
                 continue;
             };
             let name = names::fold(alias);
-            if column_name(expr).as_ref() == Some(&name) || !is_named(&keys[at].expr, &name) {
+            let is_same = !is_outer && column_name(expr).as_ref() == Some(&name);
+            if is_same || !is_named(&keys[at].expr, &name) {
                 continue;
             }
             let new = match is_subquery {
@@ -289,6 +295,38 @@ fn resolve_order(
         }
     }
     renamed
+}
+
+/// Returns true if `item` is a column of an outer query, such as `a.k`, and `key` contains its bare
+/// name, which may mean a column of `from`. The item then gets an alias if it has none.
+fn alias_outer_column(item: &mut SelectItem, from: &[TableWithJoins], key: &Expr) -> bool {
+    let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = &*item else {
+        return false;
+    };
+    let Expr::CompoundIdentifier(parts) = expr else {
+        return false;
+    };
+    let [.., table, column] = parts.as_slice() else {
+        return false;
+    };
+    let uses = visit_expressions(key, |part| match part {
+        Expr::Identifier(name) if names::fold(name) == names::fold(column) => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    if uses.is_continue()
+        || from
+            .iter()
+            .any(|own| refusals::defines(own, &names::fold(table)))
+    {
+        return false;
+    }
+    if matches!(item, SelectItem::UnnamedExpr(_)) {
+        let (expr, alias) = (expr.clone(), column.clone());
+        *item = SelectItem::ExprWithAlias { expr, alias };
+    }
+    true
 }
 
 /// Returns the alias of the only result column that is shown with this name, if the alias has a

@@ -30,7 +30,7 @@ mod sizes;
 mod tables;
 mod user_types;
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use datafusion::common::{DataFusionError, Result};
 use datafusion::datasource::TableProvider;
@@ -63,12 +63,23 @@ pub fn table(
     let Some(definition) = definitions::find(schema, name) else {
         return Ok(None);
     };
+    let filled = || {
+        catalog
+            .filled
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    };
+    if let Some(table) = filled().get(&definition.oid) {
+        return Ok(Some(Arc::clone(table)));
+    }
     let rows = match schema {
         PG_CATALOG => tables::rows(definition, catalog),
         _ => information_schema::rows(definition, catalog),
     };
     let rows = rows.map_err(|error| DataFusionError::External(Box::new(error)))?;
-    Ok(Some(Arc::new(rows.table()?)))
+    let table: Arc<dyn TableProvider> = Arc::new(rows.table()?);
+    filled().insert(definition.oid, Arc::clone(&table));
+    Ok(Some(table))
 }
 
 /// Returns true if a table of one of the schemas never has rows.

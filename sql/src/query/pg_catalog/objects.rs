@@ -1,8 +1,9 @@
 //! The objects that a session sees in the catalog, with their object ids.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
+use datafusion::datasource::TableProvider;
 use storage::Snapshot;
 use types::ids::{ColumnId, TableId, WallTimeUs};
 use types::schema::{Column, DefaultExpr, Index, Namespace, Role, Table, User, View};
@@ -39,6 +40,9 @@ pub struct PgCatalog {
     settings: Option<Arc<BTreeMap<String, String>>>,
     /// Read from the snapshot when a table or function needs them for the first time.
     objects: OnceLock<Objects>,
+    /// The tables that have been filled so far, by their object ids. A statement looks up a table
+    /// several times while it is planned.
+    pub(super) filled: Mutex<BTreeMap<u32, Arc<dyn TableProvider>>>,
 }
 
 /// The objects of the catalog.
@@ -111,6 +115,7 @@ impl PgCatalog {
             backend_pid: session.backend_pid,
             settings: session.settings.map(Arc::clone),
             objects: OnceLock::new(),
+            filled: Mutex::default(),
         }
     }
 

@@ -122,20 +122,20 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     if cast_names::sorts_by_cast_operand(&bound, &is_aggregate) {
         cast_names::assign(&mut bound, &is_aggregate);
     }
-    let planned = match plan_of(bound.clone()) {
+    let attempt = |query: &ast::Query| match plan_of(query.clone()) {
         Err(error) if grouped_keys::may_help(&error) => {
-            grouped_keys::plan(bound.clone(), context, &plan_of)
+            grouped_keys::plan(query.clone(), context, &plan_of)
         }
         planned => planned,
     };
-    let planned = match planned {
+    let planned = match attempt(&bound) {
         Err(error) if set_functions::name_columns(&mut bound, &plain_rows, &error) => {
-            plan_of(bound.clone())
+            attempt(&bound)
         }
         planned => planned,
     };
     let planned = match planned {
-        Err(error) if whole_rows::replace_names(&mut bound, &error) => plan_of(bound.clone()),
+        Err(error) if whole_rows::replace_names(&mut bound, &error) => attempt(&bound),
         planned => planned,
     };
     let mut planned = match planned {
@@ -143,7 +143,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
             if result_names::is_duplicate_name(&error)
                 && cast_names::assign(&mut bound, &is_aggregate) =>
         {
-            plan_of(bound.clone())
+            attempt(&bound)
         }
         planned => planned,
     };
@@ -152,7 +152,7 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
             Err(error) if is_recursive && recursion::widen(&mut bound, &error) => {
                 // Planning again takes time, so stop if the statement was cancelled.
                 work::step(1).map_err(refused)?;
-                plan_of(bound.clone())
+                attempt(&bound)
             }
             _ => break,
         };

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, LimitClause, Query, SelectItem, SetExpr, Value as Literal,
+    DataType as SqlType, Expr, Ident, LimitClause, Query, SelectItem, SetExpr, Value as Literal,
 };
 use storage::Snapshot;
 use types::ids::Version;
@@ -16,11 +16,13 @@ use types::value::Value;
 use super::engine::QueryEngine;
 use super::locked_tables::{self, LockedTable};
 use super::scan::found_key;
-use super::syntax::row_limit::RowLimit;
+use super::syntax::ordered_sets::cast;
+use super::syntax::row_limit::{RowLimit, limit_and_offset, row_count};
 use super::tables::stored_rows::{corrupt, owner};
 use crate::answer::Rows;
 use crate::failure::Result;
 use crate::locks::{IfLocked, RowLock, RowLocks};
+use crate::parse;
 use crate::session::{Param, Session};
 
 /// Number of rows that a query with SKIP LOCKED reads beyond its LIMIT, because some may be locked.
@@ -54,7 +56,7 @@ impl QueryEngine {
         let skips = |table: &LockedTable| table.if_locked == IfLocked::Skip;
         // LIMIT and OFFSET count only the rows that are not skipped.
         let window = match tables.iter().any(skips) {
-            true => Some(RowLimit::of(query, params)?),
+            true => Some(self.row_limit(read, query, session, params).await?),
             false => None,
         };
         let mut most = window.and_then(RowLimit::end);
@@ -95,6 +97,35 @@ impl QueryEngine {
             locks.add(wanted)?;
             return Ok(Locked { rows, tables });
         }
+    }
+
+    /// Returns the LIMIT and OFFSET of a query. If they are not plain numbers, runs a query that
+    /// calculates them.
+    async fn row_limit(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        query: &Query,
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> Result<RowLimit> {
+        if let Ok(plain) = RowLimit::of(query, params) {
+            return Ok(plain);
+        }
+        let mut numbers = parse::query("SELECT 1")?;
+        numbers.with.clone_from(&query.with);
+        if let SetExpr::Select(select) = &mut *numbers.body {
+            let (limit, offset) = limit_and_offset(query);
+            let both = [limit, offset.map(|offset| &offset.value)].map(|rows| {
+                let rows = rows.cloned().unwrap_or(Expr::Value(Literal::Null.into()));
+                SelectItem::UnnamedExpr(cast(rows, SqlType::BigInt(None)))
+            });
+            select.projection = both.into();
+        }
+        let found = self.query(Arc::clone(read), &numbers, session, params);
+        let mut values = found.await?.rows.into_iter().flatten();
+        let mut next = || row_count(values.next().unwrap_or(Value::Null));
+        let (limit, offset) = (next()?, next()?.unwrap_or(0));
+        Ok(RowLimit { offset, limit })
     }
 }
 

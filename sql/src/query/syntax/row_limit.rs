@@ -1,6 +1,6 @@
 //! The LIMIT and OFFSET of queries whose rows DataFusion does not count.
 
-use datafusion::sql::sqlparser::ast::{Expr, LimitClause, Query};
+use datafusion::sql::sqlparser::ast::{Expr, LimitClause, Offset, Query};
 use types::value::Value;
 use types::{Error, ErrorCode, Result};
 
@@ -22,13 +22,7 @@ impl RowLimit {
     /// # Errors
     /// `INVALID_SQL` if they are not non-negative integers.
     pub fn of(query: &Query, params: &[Param]) -> Result<RowLimit> {
-        let (limit, offset) = match &query.limit_clause {
-            Some(LimitClause::LimitOffset { limit, offset, .. }) => {
-                (limit.as_ref(), offset.as_ref())
-            }
-            // The parser refuses `LIMIT n, m`.
-            Some(LimitClause::OffsetCommaLimit { .. }) | None => (None, None),
-        };
+        let (limit, offset) = limit_and_offset(query);
         Ok(RowLimit {
             offset: rows_of(offset.map(|offset| &offset.value), params)?.unwrap_or(0),
             limit: rows_of(limit, params)?,
@@ -48,19 +42,38 @@ impl RowLimit {
     }
 }
 
+/// Returns the LIMIT and the OFFSET of a query as they are written.
+pub fn limit_and_offset(query: &Query) -> (Option<&Expr>, Option<&Offset>) {
+    match &query.limit_clause {
+        Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.as_ref(), offset.as_ref()),
+        // The parser refuses `LIMIT n, m`.
+        Some(LimitClause::OffsetCommaLimit { .. }) | None => (None, None),
+    }
+}
+
 /// Returns the number in LIMIT or OFFSET, or None if the clause is missing or NULL.
 fn rows_of(expr: Option<&Expr>, params: &[Param]) -> Result<Option<usize>> {
     let Some(expr) = expr else {
         return Ok(None);
     };
-    let rows = match literal::value(expr, params)? {
-        Some(Value::Null) => return Ok(None),
-        Some(Value::BigInt(rows)) => usize::try_from(rows).ok(),
-        Some(Value::Text(rows)) => rows.parse().ok(),
+    row_count(literal::value(expr, params)?.ok_or_else(no_count)?)
+}
+
+/// Converts the value of LIMIT or OFFSET. Returns None for NULL.
+///
+/// # Errors
+/// `INVALID_SQL` if it is not a non-negative integer.
+pub fn row_count(value: Value) -> Result<Option<usize>> {
+    let rows = match value {
+        Value::Null => return Ok(None),
+        Value::BigInt(rows) => usize::try_from(rows).ok(),
+        Value::Text(rows) => rows.parse().ok(),
         _ => None,
     };
-    rows.map(Some).ok_or_else(|| {
-        let message = "LIMIT and OFFSET must be non-negative integers in a query with SKIP LOCKED";
-        Error::new(ErrorCode::InvalidSql, message)
-    })
+    rows.map(Some).ok_or_else(no_count)
+}
+
+fn no_count() -> Error {
+    let message = "LIMIT and OFFSET must be non-negative integers in a query with SKIP LOCKED";
+    Error::new(ErrorCode::InvalidSql, message)
 }

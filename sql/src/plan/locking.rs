@@ -3,11 +3,14 @@
 //! Subqueries that lock rows run first. Each of them is then replaced with a query for exactly the
 //! rows that it has locked, so that the statement uses these rows.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, LimitClause, Query, SetExpr, Value as Literal, VisitMut, VisitorMut,
+    BinaryOperator, Expr, LimitClause, ObjectName, Query, SetExpr, Value as Literal, VisitMut,
+    Visitor, VisitorMut, With,
 };
 use types::limits::PARAMS_MAX;
 use types::value::Value;
@@ -19,10 +22,12 @@ use super::{delete, insert, update};
 use crate::answer::Answer;
 use crate::failure::{Failure, Result};
 use crate::locks::RowLocks;
+use crate::names::{CHANGING_FUNCTIONS, fold, last_part};
+use crate::parse;
 use crate::query::{LockedTable, params};
 use crate::session::Param;
 use crate::statement::{InsertSource, InsertValue, Statement};
-use crate::visitors::{has_locks, visit_mut};
+use crate::visitors::{has_locks, visit, visit_mut};
 
 impl Statement {
     /// Returns true for LOCK TABLE, and for statements that contain a query with FOR UPDATE or FOR
@@ -121,10 +126,11 @@ async fn plan_with_subqueries(
     let mut search = Subqueries::default();
     search.visit(&mut statement)?;
     let mut replaced = Vec::with_capacity(search.found.len());
-    for query in search.found {
+    for (query, outer) in search.found {
+        let alone = with_outer_queries(&query, &outer)?;
         let engine = &context.planner.engine;
         let (read, session) = (&context.read, &context.session);
-        let locked = engine.select_locking(read, &query, session, context.params, locks);
+        let locked = engine.select_locking(read, &alone, session, context.params, locks);
         let tables = locked.await.map_err(with_outer_column_hint)?.tables;
         replaced.push(restricted(query, &tables, &mut params)?);
     }
@@ -149,8 +155,19 @@ struct Subqueries {
     /// Number of nested queries around the current position, counted from the query that locks
     /// rows.
     depth: usize,
-    found: Vec<Query>,
+    /// The queries around the current position. The innermost one is last.
+    outer: Vec<Enclosing>,
+    /// The queries that lock rows, each with the queries around it.
+    found: Vec<(Query, Vec<Enclosing>)>,
     replaced: std::vec::IntoIter<Query>,
+}
+
+/// A query around the one that locks rows.
+#[derive(Clone)]
+struct Enclosing {
+    with: Option<Arc<With>>,
+    /// Number of its subqueries so far. Those of the WITH clause come first.
+    visited: usize,
 }
 
 impl Subqueries {
@@ -215,14 +232,94 @@ impl VisitorMut for Subqueries {
         if locks {
             match self.replaced.next() {
                 Some(replaced) => *query = replaced,
-                None => self.found.push(query.clone()),
+                None => self.found.push((query.clone(), self.outer.clone())),
             }
         }
+        let with = query.with.clone().map(Arc::new);
+        self.outer.push(Enclosing { with, visited: 0 });
         ControlFlow::Continue(())
     }
 
     fn post_visit_query(&mut self, _query: &mut Query) -> ControlFlow<()> {
         self.depth = self.depth.saturating_sub(1);
+        self.outer.pop();
+        if let Some(outer) = self.outer.last_mut() {
+            outer.visited += 1;
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Returns a subquery with the queries that it needs from a WITH clause around it, so that it can
+/// run on its own.
+///
+/// # Errors
+/// `INVALID_SQL` if it needs several clauses, or a query that must not run twice.
+fn with_outer_queries(query: &Query, outer: &[Enclosing]) -> types::Result<Query> {
+    let mut needed = table_names(query);
+    let mut alone = query.clone();
+    for Enclosing { with, visited } in outer.iter().rev() {
+        let Some(with) = with else { continue };
+        let visible = if with.recursive { usize::MAX } else { *visited };
+        let tables = with.cte_tables.iter().take(visible).enumerate();
+        let mut unused: BTreeMap<String, usize> =
+            tables.map(|(at, of)| (fold(&of.alias.name), at)).collect();
+        let (mut used, mut pending) = (BTreeSet::new(), needed.clone());
+        while let Some(name) = pending.pop() {
+            let Some(at) = unused.remove(&name) else {
+                continue;
+            };
+            let query = &*with.cte_tables[at].query;
+            check_copy(&name, query, alone.with.is_some())?;
+            let names = table_names(query);
+            pending.extend_from_slice(&names);
+            needed.extend(names);
+            used.insert(at);
+        }
+        if !used.is_empty() {
+            alone.with = Some(With {
+                with_token: with.with_token.clone(),
+                recursive: with.recursive,
+                cte_tables: used.iter().map(|at| with.cte_tables[*at].clone()).collect(),
+            });
+        }
+    }
+    Ok(alone)
+}
+
+/// Checks that the WITH query `name` can also run as a part of a subquery that locks rows.
+fn check_copy(name: &str, query: &Query, has_other_clause: bool) -> types::Result<()> {
+    let problem = if has_other_clause {
+        "together with another WITH clause; move it into this clause"
+    } else if has_locks(query) {
+        "which also locks rows; use a join in one of them"
+    } else if parse::calls(query, &CHANGING_FUNCTIONS) {
+        "which calls a function such as random(); call it in the subquery"
+    } else {
+        return Ok(());
+    };
+    let message = format!(
+        "not supported: a subquery with FOR UPDATE uses the WITH query \"{name}\", {problem}"
+    );
+    Err(Error::new(ErrorCode::InvalidSql, message))
+}
+
+/// Returns the names of the tables in a query that have no namespace.
+fn table_names(query: &Query) -> Vec<String> {
+    let mut names = TableNames::default();
+    let ControlFlow::Continue(()) = visit(query, &mut names);
+    names.0
+}
+
+#[derive(Default)]
+struct TableNames(Vec<String>);
+
+impl Visitor for TableNames {
+    type Break = Infallible;
+
+    fn pre_visit_relation(&mut self, table: &ObjectName) -> ControlFlow<Infallible> {
+        self.0
+            .extend(last_part(table).filter(|_| table.0.len() == 1));
         ControlFlow::Continue(())
     }
 }

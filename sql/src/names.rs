@@ -24,6 +24,10 @@ pub const SEQUENCE_FUNCTIONS: [&str; 4] = ["currval", "lastval", "nextval", "set
 /// contains a control character.
 pub const JOIN_NAME: char = '\u{1f}';
 
+/// Precedes the number of a parameter whose cast only gives it its declared type, as in
+/// `$01::BIGINT`. Unlike the casts of users, this one does not name a result column.
+pub const DECLARED_PARAM: &str = "$0";
+
 /// The name of the field that stands for all fields, as in `(value).*`.
 pub const ALL_FIELDS: &str = "*";
 

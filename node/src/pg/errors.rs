@@ -61,6 +61,13 @@ pub fn changed_result() -> PgWireError {
     with_state("ERROR", "0A000", "cached plan must not change result type")
 }
 
+/// Same as [`changed_result`], but for a write that is committed and must not be repeated.
+pub fn changed_after_commit() -> PgWireError {
+    let message = "the statement was committed, but its result has other columns than when it was \
+                   prepared; prepare it again";
+    with_state("ERROR", "40003", message)
+}
+
 /// Returns the error for a portal that has already been executed.
 pub fn executed(portal: &str) -> PgWireError {
     let message = format!("portal \"{portal}\" cannot be run");

@@ -1,6 +1,7 @@
 //! Prepared statements.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use pgwire::api::portal::{Format, Portal};
@@ -8,14 +9,19 @@ use pgwire::api::results::{FieldFormat, FieldInfo};
 use pgwire::api::stmt::QueryParser;
 use pgwire::api::{ClientInfo, Type};
 use pgwire::error::PgWireResult;
+use pgwire::messages::response::TransactionStatus;
 use service::sql::Described;
 use sql::TimeZone;
+use sql::parse::{DeclaredType, with_declared_types};
+use sql::query::normalized;
 use tokio::sync::OnceCell;
+use types::value::{DataType, ElementType};
 use types::{Error, ErrorCode, limits};
 
 use super::named::check_zone;
-use super::results::{Outcome, described_fields, format_of};
+use super::results::{Outcome, ResultRows, Shape, described_fields, format_of, shape};
 use super::session::{Session, session};
+use super::words::{is_about_cursors, is_query};
 use super::{arrays, errors, parameters, values};
 
 /// A prepared statement.
@@ -28,6 +34,10 @@ pub struct Prepared {
     /// The parameters and the result of the statement. They are determined when they are first
     /// needed.
     description: OnceCell<Described>,
+    /// Columns that differ from the described ones, although the tables have not changed.
+    accepted: OnceLock<Shape>,
+    /// True if the statement had other columns than described when this was last checked.
+    is_outdated: AtomicBool,
 }
 
 impl Prepared {
@@ -48,12 +58,57 @@ impl Prepared {
     }
 
     async fn description(&self, session: &Session) -> PgWireResult<&Described> {
-        let describe = || {
-            let chosen = self.chosen.iter();
-            let chosen = chosen.map(|of| values::data_type(of.as_ref()?)).collect();
-            session.describe(&self.text, chosen)
-        };
+        let describe = || self.describe_again(session);
         self.description.get_or_try_init(describe).await
+    }
+
+    async fn describe_again(&self, session: &Session) -> PgWireResult<Described> {
+        let chosen = self.chosen.iter();
+        let chosen = chosen.map(|of| values::data_type(of.as_ref()?)).collect();
+        session.describe(&self.text, chosen).await
+    }
+
+    /// Returns true if the statement now has other columns than the client was told.
+    async fn has_changed(&self, session: &Session) -> PgWireResult<bool> {
+        let Some(described) = self.description.get() else {
+            return Ok(false);
+        };
+        let has_changed = shape(&self.describe_again(session).await?) != shape(described);
+        self.is_outdated.store(has_changed, Ordering::Relaxed);
+        Ok(has_changed)
+    }
+
+    /// Checks that a result has the columns that the client was told.
+    ///
+    /// # Errors
+    /// [`errors::changed_result`] if it does not. Drivers then run the statement again, so a write
+    /// that is committed must not get this error. It returns its rows if it only has additional
+    /// columns, and gets another error otherwise.
+    async fn check_columns(&self, session: &Session, result: &mut ResultRows) -> PgWireResult<()> {
+        let Some(expected) = self.description.get().map(shape) else {
+            return Ok(());
+        };
+        let found = shape(&result.described());
+        // The types can also differ because they depend on the values of parameters.
+        if found == expected || self.accepted.get() == Some(&found) {
+            return Ok(());
+        }
+        let has_changed = self.has_changed(session).await;
+        if matches!(has_changed, Ok(false)) && found.len() == expected.len() {
+            self.accepted.get_or_init(|| found);
+            return Ok(());
+        }
+        let may_write = !is_query(&self.text) && !is_about_cursors(&self.text);
+        if !may_write || session.status().await != TransactionStatus::Idle {
+            return has_changed.and(Err(errors::changed_result()));
+        }
+        // Even if describing it has failed, the client must learn that the write is committed.
+        self.is_outdated.store(true, Ordering::Relaxed);
+        if !found.starts_with(&expected) {
+            return Err(errors::changed_after_commit());
+        }
+        result.keep_columns(expected.len());
+        Ok(())
     }
 
     /// Describes the statement. Returns the object ids of its parameters' types, and its columns if
@@ -107,6 +162,9 @@ impl Prepared {
         let time_zone = session.time_zone().await;
         let checked = check_zone(&self.time_zone, &time_zone, &self.text);
         checked.map_err(|error| errors::of(&error))?;
+        if self.is_outdated.load(Ordering::Relaxed) && self.has_changed(session).await? {
+            return Err(errors::changed_result());
+        }
         let format = |at: usize| format_of(&portal.parameter_format, at);
         let needs_type =
             |at: usize| format(at) == FieldFormat::Binary && self.chosen_type(at).is_none();
@@ -117,13 +175,37 @@ impl Prepared {
             let _zone = time_zone.enter();
             let given = portal.parameters.iter().enumerate();
             let params = given.map(|(at, bytes)| {
-                parameters::read(bytes.as_deref(), format(at), &self.param_type(at))
+                let value = parameters::read(bytes.as_deref(), format(at), &self.param_type(at))?;
+                // JSON is also described as `jsonb`, so only the client's choice tells them apart.
+                match self.chosen_type(at) {
+                    Some(&Type::JSONB) => normalized(value),
+                    _ => Ok(value),
+                }
             });
             params.collect::<Result<_, _>>()
         };
         let params = params.map_err(|error| errors::of(&error))?;
-        session.run(&self.text, params).await
+        let mut outcome = session.run(&self.text, params).await?;
+        if let Outcome::Rows(result, _) = &mut outcome {
+            self.check_columns(session, result).await?;
+        }
+        Ok(outcome)
     }
+}
+
+/// Returns the type that a parameter must keep if the client has chosen `of`.
+fn declared_type(of: &Type) -> Option<DeclaredType> {
+    let data_type = match arrays::element(of) {
+        Some(element) => DataType::Array(ElementType::try_from(values::data_type(&element)?).ok()?),
+        // An object id is a BIGINT for Duet, but functions of the catalog expect it without a cast.
+        None => values::data_type(of).filter(|_| *of != Type::OID)?,
+    };
+    // A single JSONB value needs no cast, because `Prepared::run` normalizes it.
+    let is_jsonb = *of == Type::JSONB_ARRAY;
+    Some(DeclaredType {
+        data_type,
+        is_jsonb,
+    })
 }
 
 /// Stores the text of a statement. The SQL service parses it when it is needed.
@@ -153,13 +235,17 @@ impl QueryParser for Preparer {
             )));
         }
         let statements = sql::split(text).map_err(|error| errors::of(&error))?;
+        let declared = chosen.iter().map(|of| declared_type(of.as_ref()?));
+        let declared: Vec<Option<DeclaredType>> = declared.collect();
         match statements.as_slice() {
             [] => Ok(None),
             [statement] => Ok(Some(Arc::new(Prepared {
-                text: (*statement).to_owned(),
+                text: with_declared_types(statement, &declared).into_owned(),
                 chosen: chosen.to_vec(),
                 time_zone: session(client)?.time_zone().await,
                 description: OnceCell::new(),
+                accepted: OnceLock::new(),
+                is_outdated: AtomicBool::new(false),
             }))),
             _ => {
                 let message = "cannot insert multiple commands into a prepared statement";

@@ -228,6 +228,11 @@ impl ResultRows {
         }
     }
 
+    /// Leaves out all columns except the first `count`.
+    pub fn keep_columns(&mut self, count: usize) {
+        self.schema.truncate(count);
+    }
+
     /// Returns the format of the rows for a client that cannot choose one.
     pub fn format(&self) -> Format {
         match self.is_binary {
@@ -317,6 +322,16 @@ pub fn described_fields(described: &Described, format: &Format) -> Option<Vec<Fi
     let names = described.columns.iter().flatten();
     let names = names.map(|(name, _)| name.clone());
     Some(fields(names.zip(&types), format))
+}
+
+/// The names of the columns of a result, with the object ids of their types.
+pub type Shape = Vec<(String, u32)>;
+
+/// Returns the shape of a result. It is empty if the statement returns no rows.
+pub fn shape(described: &Described) -> Shape {
+    let names = described.columns.iter().flatten().map(|(name, _)| name);
+    let types = column_types(described).into_iter().flatten();
+    names.cloned().zip(types.map(|of| of.pg.oid())).collect()
 }
 
 /// Returns the types of a described statement's columns, or None if it returns no rows.

@@ -7,6 +7,7 @@ use types::value::DataType;
 use types::{Error, ErrorCode, Result};
 
 use super::column_types::{ColumnType, column_type};
+use super::declared_types::{DeclaredType, with_declared_types};
 use super::dialect::BoundedDialect;
 use super::split::Offsets;
 use super::tokens::Tokens;
@@ -77,18 +78,22 @@ pub fn prepare(text: &str) -> Result<PrepareStatement> {
     tokens.expect_words(&["PREPARE"])?;
     let name = tokens.name("a name")?;
     let mut named_types = Vec::new();
-    let params = match tokens.at(&Token::LParen) {
+    let declared = match tokens.at(&Token::LParen) {
         true => tokens.parenthesized(|tokens| {
             let start = tokens.location();
             let ColumnType {
                 data_type,
                 type_name,
+                is_jsonb,
                 ..
             } = column_type(tokens)?;
             if type_name.is_some_and(|of| !PSEUDO_TYPES.contains(&of.name.as_str())) {
                 named_types.push((start, tokens.location()));
             }
-            Ok((data_type != DataType::Enum).then_some(data_type))
+            Ok((data_type != DataType::Enum).then_some(DeclaredType {
+                data_type,
+                is_jsonb,
+            }))
         })?,
         false => Vec::new(),
     };
@@ -117,12 +122,15 @@ pub fn prepare(text: &str) -> Result<PrepareStatement> {
         format!("NULL::{}\nIS NULL", &text[start..end])
     });
     let casts: Vec<String> = casts.collect();
-    let text = tokens.text_from(start).to_owned();
+    let text = with_declared_types(tokens.text_from(start), &declared).into_owned();
     end(&mut tokens)?;
     let types_query = (!casts.is_empty()).then(|| format!("VALUES ({})", casts.join("), (")));
     Ok(PrepareStatement {
         name,
-        params,
+        params: declared
+            .iter()
+            .map(|of| Some(of.as_ref()?.data_type))
+            .collect(),
         types_query,
         text,
     })

@@ -78,6 +78,22 @@ pub fn elements(expr: &Expr) -> Option<Cow<'_, [Expr]>> {
                 Some(all.map(|value| cast(value, DataType::clone(of))).collect())
             }
             (literal @ Expr::Value(_), _) => elements(literal),
+            // A parameter gets its declared type first; see `parse::declared_types`.
+            (
+                Expr::Cast {
+                    expr: literal,
+                    data_type: DataType::Array(SquareBracket(first, _)),
+                    ..
+                },
+                SquareBracket(second, _),
+            ) if matches!(**literal, Expr::Value(_)) => {
+                let all = elements(literal)?.into_owned().into_iter();
+                let all = all.map(|value| cast(value, DataType::clone(first)));
+                Some(
+                    all.map(|value| cast(value, DataType::clone(second)))
+                        .collect(),
+                )
+            }
             _ => None,
         },
         Expr::Value(literal) => {

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr,
-    Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
-    ObjectName, TableFactor, TimezoneInfo, UnaryOperator, Value as Literal, ValueWithSpan, Visit,
-    VisitMut, Visitor, VisitorMut, WindowFrameBound, WindowType,
+    BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, FunctionArg,
+    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, TableFactor,
+    TimezoneInfo, UnaryOperator, Value as Literal, ValueWithSpan, Visit, VisitMut, Visitor,
+    VisitorMut, WindowFrameBound, WindowType,
 };
 use types::cell::to_text;
 use types::limits::PARAM_USES_MAX_BYTES;
@@ -164,9 +164,6 @@ impl VisitorMut for Binder<'_> {
             return ControlFlow::Break(error);
         }
         self.type_texts(number_arguments::of_expr(expr));
-        if let Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } = expr {
-            self.type_timestamps(right);
-        }
         if let Expr::BinaryOp { left, op, .. } = expr {
             type_json_operand(left, op);
         }
@@ -237,20 +234,6 @@ impl Binder<'_> {
             if is_text {
                 *argument = cast(place.value.clone(), to);
             }
-        }
-    }
-
-    /// Casts a parameter that is an array of timestamps to its type. Next to a date, the elements
-    /// would otherwise lose their time.
-    fn type_timestamps(&self, array: &mut Expr) {
-        if let Expr::Value(place) = array
-            && let Literal::Placeholder(name) = &place.value
-            && let Ok(Value::Array(elements)) = value(name, self.params)
-            && let Some(first) = elements.iter().find(|element| !element.is_null())
-            && let Some(of @ SqlType::Timestamp(..)) = hidden_type(first)
-        {
-            let of = ArrayElemTypeDef::SquareBracket(Box::new(of), None);
-            *array = cast(place.value.clone(), SqlType::Array(of));
         }
     }
 

@@ -7,7 +7,7 @@ use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, ArrayElemTypeDef, BinaryOperator, DataType, Distinct, Expr, Ident, OrderBy,
     OrderByKind, Query, Select, SelectItem, SetExpr, TableWithJoins, TimezoneInfo, TrimWhereField,
-    VisitorMut,
+    Value, VisitorMut,
 };
 use types::{Error, ErrorCode, Result};
 
@@ -414,6 +414,13 @@ fn suggested(expr: &Expr) -> Option<Name> {
             fields
                 .next()
                 .map_or_else(|| suggested(root), |field| Some(Name::Own(field)))
+        }
+        Expr::Cast { expr, .. }
+            if let Expr::Value(param) = &**expr
+                && let Value::Placeholder(name) = &param.value
+                && name.starts_with(names::DECLARED_PARAM) =>
+        {
+            None
         }
         Expr::Cast {
             expr, data_type, ..

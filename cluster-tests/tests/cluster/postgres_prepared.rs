@@ -1,0 +1,92 @@
+//! Statements that a driver prepares once, with the types of their parameters, and runs later.
+
+use cluster_tests::Cluster;
+use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::types::Type;
+
+use crate::postgres_clients::root;
+
+/// Returns a client whose namespace has the table `t` with one row.
+async fn with_table(cluster: &Cluster, namespace: &str) -> Client {
+    let client = root(cluster, 1).await;
+    let create = format!(
+        "CREATE NAMESPACE {namespace}; SET search_path TO {namespace};
+         CREATE TABLE t (id INT PRIMARY KEY, a TEXT, b TEXT); INSERT INTO t VALUES (0, 'A', 'B')"
+    );
+    // One transaction could conflict with those of other tests, which also create tables.
+    for statement in create.split(';') {
+        client.batch_execute(statement).await.unwrap();
+    }
+    client
+}
+
+async fn ids(client: &Client) -> Vec<i32> {
+    let rows = client.query("SELECT id FROM t ORDER BY id", &[]).await;
+    rows.unwrap().iter().map(|row| row.get(0)).collect()
+}
+
+#[tokio::test]
+async fn parameters_keep_the_types_that_the_driver_declares() {
+    let cluster = Cluster::shared().await;
+    let client = root(&cluster, 2).await;
+    let query = "SELECT to_jsonb($1)::text, $1 || $1, $2 << 40";
+    let query = client.prepare_typed(query, &[Type::INT4_ARRAY, Type::INT8]);
+    let query = query.await.unwrap();
+    let row = client.query_one(&query, &[&vec![1, 2], &1_i64]).await;
+    let row = row.unwrap();
+    assert_eq!(row.get::<_, &str>(0), "[1, 2]");
+    assert_eq!(row.get::<_, Vec<i32>>(1), [1, 2, 1, 2]);
+    assert_eq!(row.get::<_, i64>(2), 1 << 40);
+}
+
+#[tokio::test]
+async fn parameters_next_to_a_numeric_are_described_as_numerics() {
+    let cluster = Cluster::shared().await;
+    let client = root(&cluster, 2).await;
+    let query = "SELECT to_number('1', '9') * $1 WHERE $2 < to_number('1', '9')";
+    let query = client.prepare(query).await.unwrap();
+    assert_eq!(query.params(), [Type::NUMERIC, Type::NUMERIC]);
+}
+
+#[tokio::test]
+async fn a_query_never_returns_other_columns_than_described() {
+    let cluster = Cluster::shared().await;
+    let client = with_table(&cluster, "pg_changed_query").await;
+    for change in [
+        "ALTER TABLE t DROP a, ADD a TEXT DEFAULT 'A'",
+        "ALTER TABLE t ALTER id TYPE BIGINT",
+    ] {
+        let query = client.prepare("SELECT * FROM t").await.unwrap();
+        client.query(&query, &[]).await.unwrap();
+        client.batch_execute(change).await.unwrap();
+        let error = client.query(&query, &[]).await.unwrap_err();
+        assert_eq!(error.code(), Some(&SqlState::FEATURE_NOT_SUPPORTED));
+    }
+}
+
+/// Drivers repeat a statement after FEATURE_NOT_SUPPORTED, so it must mean that nothing was stored.
+#[tokio::test]
+async fn a_committed_write_is_not_reported_as_outdated() {
+    let cluster = Cluster::shared().await;
+    let client = with_table(&cluster, "pg_changed_write").await;
+    let text = "INSERT INTO t (id, b) VALUES ($1, 'B') RETURNING *";
+
+    let insert = client.prepare(text).await.unwrap();
+    let added = client.batch_execute("ALTER TABLE t ADD c INT").await;
+    added.unwrap();
+    let row = client.query_one(&insert, &[&1]).await.unwrap();
+    assert_eq!((row.len(), row.get(2)), (3, "B"));
+    let error = client.query_one(&insert, &[&2]).await.unwrap_err();
+    assert_eq!(error.code(), Some(&SqlState::FEATURE_NOT_SUPPORTED));
+    assert_eq!(ids(&client).await, [0, 1]);
+
+    let insert = client.prepare(text).await.unwrap();
+    client.batch_execute("ALTER TABLE t DROP a").await.unwrap();
+    let error = client.query_one(&insert, &[&3]).await.unwrap_err();
+    assert_eq!(
+        error.code(),
+        Some(&SqlState::T_R_STATEMENT_COMPLETION_UNKNOWN)
+    );
+    assert_eq!(ids(&client).await, [0, 1, 3]);
+}

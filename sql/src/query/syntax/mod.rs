@@ -25,7 +25,8 @@
 //!   use.
 //! - [`row_limit`] evaluates LIMIT and OFFSET for queries whose rows DataFusion does not count, and
 //!   [`with_ties`] implements FETCH … WITH TIES.
-//! - [`distinct_on`] matches DISTINCT ON with ORDER BY.
+//! - [`distinct_on`] matches DISTINCT ON with ORDER BY, and [`parentheses`] moves an ORDER BY after
+//!   `(SELECT …)` into the query.
 //! - [`frame_markers`] marks window frames that DataFusion does not support.
 //! - [`search_cycle`] implements SEARCH and CYCLE in WITH RECURSIVE.
 //! - [`hypothetical`] implements `rank(…) WITHIN GROUP` and similar aggregates.
@@ -72,6 +73,7 @@ pub mod other_names;
 pub mod outer_names;
 pub mod param_uses;
 pub mod params;
+mod parentheses;
 pub mod recursive_queries;
 pub mod refusals;
 pub mod repeated_columns;

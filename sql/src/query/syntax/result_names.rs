@@ -14,7 +14,7 @@ use types::{Error, ErrorCode, Result};
 use super::numbered_names::REPEATED;
 pub use super::numbered_names::{numbered, shown, without_numbers};
 use super::row_fields::is_expansion;
-use super::{refusals, row_subqueries, set_functions};
+use super::{parentheses, refusals, row_subqueries, set_functions};
 use crate::names;
 use crate::visitors::{visit_expressions, visit_mut};
 
@@ -113,7 +113,8 @@ struct Namer {
 impl VisitorMut for Namer {
     type Break = Error;
 
-    fn pre_visit_query(&mut self, _query: &mut Query) -> ControlFlow<Error> {
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
+        parentheses::merge(query);
         self.depth += 1;
         ControlFlow::Continue(())
     }
@@ -209,7 +210,7 @@ impl VisitorMut for Namer {
 }
 
 /// Returns true if an item calls a set-returning function.
-fn returns_rows(item: &SelectItem) -> bool {
+pub fn returns_rows(item: &SelectItem) -> bool {
     let found = visit_expressions(item, |expr| match expr {
         Expr::Function(call) => {
             let name = call.name.0.last().and_then(|name| name.as_ident());
@@ -329,15 +330,19 @@ fn alias_outer_column(item: &mut SelectItem, from: &[TableWithJoins], key: &Expr
     true
 }
 
-/// Returns the alias of the only result column that is shown with this name, if the alias has a
-/// number.
+/// Returns the alias of the result column that is shown with this name, if the alias has a number.
+/// Other columns with the name must have the same expression.
 fn numbered_alias(items: &[SelectItem], name: &str) -> Option<Ident> {
     let mut aliases = items.iter().filter_map(|item| match item {
-        SelectItem::ExprWithAlias { alias, .. } if shown(&alias.value) == name => Some(alias),
+        SelectItem::ExprWithAlias { expr, alias } if shown(&alias.value) == name => {
+            Some((expr, alias))
+        }
         _ => None,
     });
-    let alias = aliases.next().filter(|alias| alias.value != name)?;
-    aliases.next().is_none().then(|| alias.clone())
+    let (expr, alias) = aliases.next().filter(|(_, alias)| alias.value != name)?;
+    aliases
+        .all(|(other, _)| other == expr)
+        .then(|| alias.clone())
 }
 
 /// Wraps a subquery in a query that restores the column names that [`resolve_order`] has changed.

@@ -11,6 +11,7 @@ use types::{Error, ErrorCode, Result};
 
 use super::copies::{Copies, count_copied};
 use super::ordered_sets::cast;
+use super::result_names::returns_rows;
 use super::set_functions::{call, unnamed};
 use crate::names::fold;
 use crate::visitors::visit_mut;
@@ -65,6 +66,11 @@ impl Translator {
                 return Err(invalid(message));
             }
         };
+        if select.projection.iter().any(returns_rows) {
+            let message = "not supported: WITH TIES and a set-returning function in the select \
+                           list; use a subquery";
+            return Err(invalid(message));
+        }
         let keys = keys.iter().map(|key| -> Result<OrderByExpr> {
             let expr = selected(&select.projection, &key.expr)?;
             Ok(OrderByExpr {

@@ -19,8 +19,6 @@ use datafusion::logical_expr::planner::{
 use datafusion::logical_expr::{
     AggregateUDF, Expr, HigherOrderUDF, ScalarUDF, TableSource, Volatility, WindowUDF,
 };
-use datafusion::sql::planner::object_name_to_table_reference;
-use datafusion::sql::sqlparser::ast::ObjectName;
 use storage::Snapshot;
 use types::grant::Privilege;
 use types::ids::TableId;
@@ -203,14 +201,6 @@ impl<'a> QueryContext<'a> {
             || self.get_window_meta(name).is_some()
             || self.get_higher_order_meta(name).is_some();
         (!exists).then(|| Arc::new(missing_functions::function(name)))
-    }
-
-    /// Returns the names of the columns of a table or view.
-    pub fn columns(&self, name: &ObjectName) -> Result<Vec<String>> {
-        let name = object_name_to_table_reference(name.clone(), true)?;
-        let schema = self.provider(&name)?.schema();
-        let fields = schema.fields().iter();
-        Ok(fields.map(|field| field.name().clone()).collect())
     }
 
     fn provider(&self, name: &TableReference) -> Result<Arc<dyn TableProvider>> {

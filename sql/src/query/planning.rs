@@ -63,10 +63,10 @@ impl QueryEngine {
         planned.map_err(|error| {
             let mut failure = failure(error, Phase::Planning);
             let is_aggregate = |name: &str| self.state.aggregate_functions().contains_key(name);
-            if let Failure::Refused(error) = &mut failure
-                && let Some(message) = refusals::explain(query, &error.message, &is_aggregate)
-            {
-                error.message = message;
+            if let Failure::Refused(error) = &mut failure {
+                let message = result_names::without_numbers(&error.message);
+                let explained = refusals::explain(query, &message, &is_aggregate);
+                error.message = explained.unwrap_or(message);
             }
             failure
         })
@@ -138,7 +138,7 @@ impl QueryEngine {
         if has_ctid {
             tables::check(&bound)?;
             let plain = context(false);
-            ctid::expand_wildcards(&mut bound, &|name| plain.columns(name))?;
+            ctid::expand_wildcards(&mut bound, &|name| relations::columns(name, &plain))?;
         }
         let context = context(has_ctid);
         let plan = relations::plan(bound, &context)?;

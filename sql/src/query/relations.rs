@@ -7,7 +7,7 @@ use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::context::SQLOptions;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::logical_expr::planner::ContextProvider;
-use datafusion::sql::planner::{ParserOptions, SqlToRel};
+use datafusion::sql::planner::{ParserOptions, SqlToRel, object_name_to_table_reference};
 use datafusion::sql::sqlparser::ast;
 
 use super::failure::ends_statement;
@@ -18,8 +18,8 @@ use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{
     calls, case_columns, cast_names, copies, distinct_on, empty_lists, filled_rows, frame_markers,
     group_by, having, hidden_names, hypothetical, idioms, listed_rows, outer_names,
-    recursive_queries, repeated_columns, result_names, search_cycle, set_functions, sorted_sets,
-    table_names, using, value_lists, whole_rows, with_ties,
+    recursive_queries, repeated_columns, result_names, scopes, search_cycle, set_functions,
+    sorted_sets, table_names, using, value_lists, whole_rows, with_ties,
 };
 use crate::work;
 
@@ -27,10 +27,15 @@ use crate::work;
 /// names. Its expressions do not behave as in PostgreSQL until the module `rewrite` has changed
 /// them.
 pub fn plan(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalPlan> {
+    tables::check(&bound)?;
+    scopes::resolve(&mut bound, &|name| match columns(name, context) {
+        Err(error) if ends_statement(&error) => Err(error),
+        // The planner looks for the table again, and reports the error.
+        found => Ok(found.ok()),
+    })?;
     if !row_fields::is_used(&bound) {
         return plan_expanded(bound, context);
     }
-    let refused = |error: types::Error| DataFusionError::External(Box::new(error));
     calls::check(&bound).map_err(refused)?;
     filled_rows::add_casts(&mut bound, &|query| match plan_listed(query, context) {
         Err(error) if ends_statement(&error) => Err(error),
@@ -50,6 +55,14 @@ pub fn plan(mut bound: ast::Query, context: &impl KeyContext) -> Result<LogicalP
             _ => return planned,
         }
     }
+}
+
+/// Returns the names of the columns of a table or view.
+pub fn columns(name: &ast::ObjectName, context: &impl ContextProvider) -> Result<Vec<String>> {
+    let name = object_name_to_table_reference(name.clone(), true)?;
+    let schema = context.get_table_source(name)?.schema();
+    let fields = schema.fields().iter();
+    Ok(fields.map(|field| field.name().clone()).collect())
 }
 
 /// Same as [`plan`], after [`row_fields::expand`].

@@ -13,8 +13,9 @@
 //!   have several dimensions.
 //! - [`named_arguments`] completes the arguments of calls, and [`other_names`] translates calls
 //!   that are casts or operators.
-//! - [`set_functions`] implements set-returning functions, [`using`] implements `JOIN … USING`, and
-//!   [`outer_names`] qualifies the columns of outer queries.
+//! - [`set_functions`] implements set-returning functions, and [`using`] implements `JOIN … USING`.
+//! - [`scopes`] decides which table a name in a subquery means, and [`outer_names`] then writes the
+//!   columns of outer queries in a form that DataFusion finds.
 //! - [`repeated_columns`] finds ambiguous columns of subqueries, and [`hidden_names`] renames WITH
 //!   queries that have the name of an outer one.
 //! - [`from_relations`] lists the relations in FROM.
@@ -81,6 +82,7 @@ pub mod result_names;
 pub mod row_fields;
 pub mod row_limit;
 pub mod row_subqueries;
+pub mod scopes;
 pub mod search_cycle;
 pub mod set_functions;
 pub mod sorted_sets;

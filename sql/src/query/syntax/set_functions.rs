@@ -183,47 +183,48 @@ pub fn returns_rows(name: &str) -> bool {
 /// Returns the name of the only column of a function in FROM that returns single values instead of
 /// rows. Returns `None` for other tables.
 pub fn only_column(factor: &TableFactor) -> Option<String> {
-    let (name, alias, count) = match factor {
+    let (_, columns) = name_and_columns(factor)?;
+    let [own] = <[String; 1]>::try_from(columns).ok()?;
+    let given = names::alias_of(factor).and_then(|alias| alias.columns.first());
+    Some(given.map_or(own, |column| names::fold(&column.name)))
+}
+
+/// Returns the name of a function in FROM, and its columns before a list after the alias renames
+/// them. Returns `None` if only the planner knows the columns.
+pub fn name_and_columns(factor: &TableFactor) -> Option<(String, Vec<String>)> {
+    let (name, count, is_numbered) = match factor {
         TableFactor::UNNEST {
-            alias,
             array_exprs,
-            with_ordinality: false,
+            with_ordinality,
             ..
-        } => ("unnest".to_owned(), alias, array_exprs.len()),
+        } => ("unnest".to_owned(), array_exprs.len(), *with_ordinality),
         TableFactor::Table {
             name,
-            alias,
             args: Some(TableFunctionArgs { args, .. }),
-            with_ordinality: false,
+            with_ordinality,
             ..
         }
         | TableFactor::Function {
             name,
-            alias,
             args,
-            with_ordinality: false,
+            with_ordinality,
             ..
-        } => (names::fold(name.0.last()?.as_ident()?), alias, args.len()),
+        } => (names::last_part(name)?, args.len(), *with_ordinality),
         _ => return None,
     };
-    let own = match named(&name).map(|function| function.columns) {
-        // The functions of the catalog have more columns than those that are implemented.
-        _ if name.contains("record")
-            || name.contains("pg_")
-            || (name == "unnest" && count != 1) =>
-        {
-            return None;
-        }
-        Some([column]) => column.name,
-        Some(_) => return None,
-        None => None,
+    // The functions of the catalog have more columns than those that are implemented.
+    if name.contains("record") || name.contains("pg_") {
+        return None;
+    }
+    let called = names::alias_of(factor).map_or(name.clone(), |alias| names::fold(&alias.name));
+    let name_of = |column: &SetColumn| column.name.unwrap_or(&called).to_owned();
+    let mut columns = match named(&name) {
+        Some(function) => function.columns.iter().map(name_of).collect(),
+        None if name == "unnest" && count != 1 => vec![name.clone(); count],
+        None => vec![called],
     };
-    let given = alias.as_ref().and_then(|alias| alias.columns.first());
-    let given = given.map(|column| names::fold(&column.name));
-    let called = alias
-        .as_ref()
-        .map_or(name, |alias| names::fold(&alias.name));
-    Some(given.or(own.map(str::to_owned)).unwrap_or(called))
+    columns.extend(is_numbered.then(|| ORDINALITY.to_owned()));
+    Some((name, columns))
 }
 
 /// A function in FROM whose alias also stands for its only column, such as `elements` in `SELECT

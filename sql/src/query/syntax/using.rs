@@ -10,7 +10,7 @@
 //! as they are, except those of a join with a name: after `USING (k) AS j`, `j.k` is the merged
 //! column.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
@@ -30,7 +30,7 @@ use super::outer_names;
 use super::set_functions::unnamed;
 use crate::names::{self, JOIN_NAME};
 use crate::query::values::numerics::is_numeric;
-use crate::visitors::{visit, visit_mut};
+use crate::visitors::{visit, visit_expressions, visit_mut};
 
 /// Rewrites all USING and NATURAL joins in the query. `plan` returns DataFusion's plan for a query.
 ///
@@ -108,6 +108,11 @@ pub fn constraint(operator: &JoinOperator) -> Option<&JoinConstraint> {
 fn listed(columns: &[ObjectName]) -> impl Iterator<Item = String> {
     let idents = columns.iter().filter_map(|name| name.0.last()?.as_ident());
     idents.map(names::fold)
+}
+
+/// Returns the columns in the list after USING.
+pub fn merged_names(columns: &[ObjectName]) -> impl Iterator<Item = String> {
+    listed(columns).filter(|name| !name.starts_with(JOIN_NAME))
 }
 
 /// Returns the name of a join, as in `USING (k) AS j`.
@@ -202,7 +207,7 @@ impl Rewriter<'_> {
         let is_merging = select.from.iter().any(merges_columns);
         // If this query merges no columns, its own columns matter only because they can hide the
         // merged columns of an enclosing query.
-        let matters = is_merging || self.scopes.iter().flatten().any(|c| c.is_merged);
+        let matters = is_merging || self.may_use_merged(select, order_by.as_deref());
         for table in &mut select.from {
             self.relations(table, !matters)?;
         }
@@ -223,6 +228,19 @@ impl Rewriter<'_> {
         self.scopes.pop();
         self.named.truncate(outer);
         written
+    }
+
+    /// Returns true if a name in a query may mean a merged column of an enclosing query.
+    fn may_use_merged(&self, select: &Select, order_by: Option<&OrderBy>) -> bool {
+        let merged = self.scopes.iter().flatten().filter(|of| of.is_merged);
+        let merged: BTreeSet<&String> = merged.map(|of| &of.name).collect();
+        let search = |expr: &Expr| match expr {
+            Expr::Identifier(name) if merged.contains(&names::fold(name)) => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        };
+        !self.named.is_empty()
+            || visit_expressions(select, search).is_break()
+            || order_by.is_some_and(|keys| visit_expressions(keys, search).is_break())
     }
 
     /// Rewrites the queries in FROM. If `with_laterals` is false, [`Rewriter::columns`] rewrites
@@ -374,9 +392,7 @@ impl Rewriter<'_> {
                 let both = self.scopes.pop().unwrap_or_default();
                 return written.map(|()| both);
             }
-            JoinConstraint::Using(columns) => listed(columns)
-                .filter(|name| !name.starts_with(JOIN_NAME))
-                .collect(),
+            JoinConstraint::Using(columns) => merged_names(columns).collect(),
             JoinConstraint::Natural => {
                 let is_right = |name: &String| right.iter().any(|column| column.name == *name);
                 let names = left.iter().map(|column| column.name.clone());

@@ -12,11 +12,12 @@ use super::constraints::{free_index_name, new_name};
 use super::context::{Context, failed, invalid};
 use super::draft::{Draft, Plan, json};
 use super::edits::Edits;
+use super::indexes::{self, IndexBuilder};
 use super::{jobs, rewrite};
 use crate::catalog::Found;
 use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::query::enums;
+use crate::names::{QualifiedName, full_name, quoted};
+use crate::query::{StoredRow, enums};
 use crate::session::Session;
 use crate::statement::ForeignKeyConstraint;
 use crate::temporary::search_path;
@@ -391,6 +392,59 @@ pub(super) fn follow_types(
         }
     }
     Ok(is_used)
+}
+
+/// Gives another index to the foreign keys that use `dropped` to find their rows. PostgreSQL's
+/// foreign keys need no index, so they must not keep a UNIQUE constraint from being dropped.
+/// Returns true if this adds an index, which the caller must pass to [`fill_index`].
+pub(super) fn replace_index(
+    context: &Context<'_>,
+    table: &mut Table,
+    dropped: &Index,
+) -> Result<bool> {
+    let uses = |key: &ForeignKey| key.index == Some(dropped.id);
+    let user = table.foreign_keys.iter().find(|key| uses(key));
+    let Some(name) = user.filter(|_| dropped.unique).map(|key| key.name.clone()) else {
+        return Ok(false);
+    };
+    let (mut id, is_new) = index_of(context, table, &name, (&dropped.columns, false))?;
+    if let Some(new) = table.indexes.last_mut().filter(|_| is_new) {
+        // Keys that reference the dropped index must not seem to reference the new one.
+        new.id = new.id.max(dropped.id + 1);
+        id = Some(new.id);
+    }
+    for key in table.foreign_keys.iter_mut().filter(|key| uses(key)) {
+        key.index = id;
+    }
+    Ok(is_new)
+}
+
+/// Writes the entries of the index that [`replace_index`] has added. `rows` is `None` if the table
+/// is too large to be read at once.
+///
+/// # Errors
+/// `SQL_EXECUTION_ERROR` if `rows` is `None`, because a foreign key cannot wait for its index.
+pub(super) fn fill_index(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &Table,
+    rows: Option<Vec<StoredRow>>,
+) -> Result<()> {
+    let number = table.indexes.len() - 1;
+    let index = &table.indexes[number];
+    let Some(rows) = rows else {
+        let columns = index.columns.iter().filter_map(|id| table.column(*id));
+        let columns: Vec<String> = columns.map(|column| quoted(&column.name)).collect();
+        let message = format!(
+            "foreign key {} uses the unique index to find rows; first run CREATE INDEX ON {} ({})",
+            index.name,
+            full_name(&table.namespace, &table.name),
+            columns.join(", ")
+        );
+        return Err(failed(message).into());
+    };
+    indexes::put_name(draft, table, index);
+    indexes::build(draft, &IndexBuilder::new(context, table, number)?, &rows)
 }
 
 /// Returns an error if a foreign key needs an index that is to be dropped.

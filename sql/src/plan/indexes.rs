@@ -480,6 +480,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
         return Ok(draft.into_plan(Answer::done(format!("Index {name} dropped")))?);
     }
     let index = table.indexes.remove(at);
+    let is_replaced = foreign_keys::replace_index(context, &mut table, &index)?;
     foreign_keys::check_unused(context, &table, &index)?;
     if index.is_constraint() {
         let message = format!(
@@ -492,6 +493,10 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     draft.expect_unchanged(&found);
     draft.put(found.key, json(&table));
     remove(&mut draft, &table, &index);
+    if is_replaced {
+        let rows = whole::all_rows(context, &mut draft, &table, Large::of(context))?;
+        foreign_keys::fill_index(context, &mut draft, &table, rows)?;
+    }
     audit(context, &mut draft, "DROP INDEX", (&table, name));
     Ok(draft.into_plan(Answer::done(format!("Index {name} dropped")))?)
 }

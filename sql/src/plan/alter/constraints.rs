@@ -15,7 +15,7 @@ use crate::plan::context::{Context, failed, invalid};
 use crate::plan::draft::Plan;
 use crate::plan::edits::Edits;
 use crate::plan::expressions::{compile_stored_check, uses_row};
-use crate::plan::foreign_keys::{add_foreign_key, check_unused};
+use crate::plan::foreign_keys::{add_foreign_key, check_unused, fill_index, replace_index};
 use crate::plan::indexes::IndexBuilder;
 use crate::plan::prepared::first_violation;
 use crate::plan::references::check_rows;
@@ -403,8 +403,13 @@ impl Edit<'_> {
         let is_unique = |index: &Index| index.is_constraint() && index.name == name;
         if let Some(at) = table.indexes.iter().position(is_unique) {
             let index = table.indexes.remove(at);
+            let is_replaced = replace_index(self.context, table, &index)?;
             check_unused(self.context, table, &index)?;
             indexes::remove(&mut self.draft, table, &index);
+            if is_replaced {
+                let rows = self.all_rows()?;
+                fill_index(self.context, &mut self.draft, &self.table, rows)?;
+            }
             return Ok(true);
         }
         if table.has_primary_key() && name == table.key_name() {

@@ -420,6 +420,31 @@ fn foreign_keys_are_added_to_existing_tables() {
 }
 
 #[test]
+fn a_large_table_needs_another_index_before_the_unique_one_of_its_key_is_dropped() {
+    let database = family("");
+    for statement in [
+        "INSERT INTO p (id) SELECT n FROM generate_series(100, 1199) n",
+        "CREATE TABLE one (id INT PRIMARY KEY, pid INT UNIQUE REFERENCES p ON DELETE CASCADE)",
+    ] {
+        database.ok("root", statement);
+    }
+    let fill = "INSERT INTO one SELECT n, n FROM generate_series(100, 1199) n";
+    database.ok("root", fill);
+    let drop = "ALTER TABLE one DROP CONSTRAINT one_pid_key";
+    let error = database.refused("root", drop);
+    assert!(
+        error
+            .message
+            .ends_with("first run CREATE INDEX ON demo.one (pid)")
+    );
+    database.ok("root", "CREATE INDEX ON one (pid)");
+    database.ok("root", drop);
+    database.ok("root", "INSERT INTO one VALUES (1, 100)");
+    database.ok("root", "DELETE FROM p WHERE id = 100");
+    database.ok("root", "INSERT INTO one VALUES (1, NULL), (100, NULL)");
+}
+
+#[test]
 fn a_job_checks_the_references_of_a_large_table() {
     let database = family("");
     database.ok("root", "ALTER TABLE c DROP CONSTRAINT c_pid_fkey");

@@ -10,7 +10,7 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, plan_err};
 use datafusion::functions_nested::expr_fn::array_to_string;
-use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::expr::{Cast, ScalarFunction, TryCast};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility, lit,
@@ -40,6 +40,7 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
     if domains::is_used(to) {
         return plan_err!("not supported: arrays of domains, and TRY_CAST to a domain");
     }
+    let expr = as_plain_text(expr, schema);
     let Ok(from) = expr.field(schema) else {
         return Ok(arrow_cast(expr, to, is_try));
     };
@@ -141,6 +142,17 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
         _ => expr,
     };
     Ok(converted(expr, Arc::clone(to), modifier, is_try))
+}
+
+/// Gives a text the layout of TEXT. Some of DataFusion's functions, such as `md5` and `string_agg`,
+/// return other layouts, which a conversion would take for unknown types.
+fn as_plain_text(expr: Expr, schema: &DFSchema) -> Expr {
+    match expr.get_type(schema) {
+        Ok(ArrowType::LargeUtf8 | ArrowType::Utf8View) => {
+            Expr::Cast(Cast::new(Box::new(expr), ArrowType::Utf8))
+        }
+        _ => expr,
+    }
 }
 
 /// Returns the text of a row, or of a vector such as `pg_index.indkey`, which has no braces and
@@ -382,7 +394,6 @@ pub fn shows_instant(expr: &Expr, schema: &DFSchema) -> Result<bool> {
 }
 
 fn arrow_cast(expr: Expr, to: &FieldRef, is_try: bool) -> Expr {
-    use datafusion::logical_expr::expr::{Cast, TryCast};
     let (expr, to) = (Box::new(expr), without_modifier(to));
     match is_try {
         true => Expr::TryCast(TryCast::new_from_field(expr, to)),

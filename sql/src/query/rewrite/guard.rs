@@ -15,6 +15,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{merge_schema, split_binary_owned};
 use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, lit};
 
+use super::kept_types;
 use crate::query::expr_types::ExprTypes;
 use crate::query::limits::expansion;
 use crate::query::postgres::{MIDNIGHT, NUMERIC_KEY};
@@ -284,7 +285,8 @@ fn guard_arguments(call: &mut Expr, schema: &DFSchema) -> bool {
     {
         if may_fail(value, schema).unwrap_or(false) {
             let all = Box::new(std::mem::take(value));
-            *value = Expr::Case(Case::new(None, vec![(filter.clone(), all)], None));
+            let some = Expr::Case(Case::new(None, vec![(filter.clone(), all)], None));
+            *value = kept_types::typed(some, schema);
             is_changed = true;
         }
     }

@@ -116,7 +116,7 @@ fn push_text(out: &mut String, list: &str, element: &Type, dimension: usize) -> 
 
 /// Appends an element, in quotes if it needs them.
 fn push_quoted(out: &mut String, text: &str) {
-    let is_special = |c: char| matches!(c, '{' | '}' | ',' | '"' | '\\') || c.is_whitespace();
+    let is_special = |c: char| matches!(c, '{' | '}' | ',' | '"' | '\\' | ' ' | '\t'..='\r');
     if !text.is_empty() && !text.contains(is_special) && !text.eq_ignore_ascii_case("null") {
         out.push_str(text);
         return;

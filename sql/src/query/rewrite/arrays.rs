@@ -265,8 +265,10 @@ pub fn plan_added(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option
 /// list, so a type such as JSON moves there.
 pub fn for_unnest(array: Expr, schema: &DFSchema) -> Expr {
     let field = array.field(schema).ok();
-    let field = field.filter(|field| field.metadata().contains_key(lists::KEY));
-    match field.and_then(|field| lists::element_of(&field)) {
+    let element = field.and_then(|field| lists::element_of(&field));
+    // A cast has the type of the elements in its Arrow type, but loses it when it is rewritten.
+    let is_named = |of: &ElementType| !lists::field("", *of, true).metadata().is_empty();
+    match element.filter(is_named) {
         Some(of) => {
             let item = convert::field(Field::LIST_FIELD_DEFAULT_NAME, of.into(), true);
             kept_types::as_field(array, Field::new("", ArrowType::List(Arc::new(item)), true))

@@ -193,7 +193,7 @@ pub fn literal<'a>(elements: impl IntoIterator<Item = Option<&'a str>>) -> Strin
 
 /// Appends an element, in quotes if it needs them.
 fn push_quoted(out: &mut String, text: &str) {
-    let is_special = |c: char| matches!(c, '{' | '}' | ',' | '"' | '\\') || c.is_whitespace();
+    let is_special = |c: char| matches!(c, '{' | '}' | ',' | '"' | '\\' | ' ' | '\t'..='\r');
     if !text.is_empty() && !text.contains(is_special) && !text.eq_ignore_ascii_case("null") {
         out.push_str(text);
         return;

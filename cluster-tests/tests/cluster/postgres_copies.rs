@@ -131,6 +131,30 @@ async fn copy_reads_large_rows_after_many_small_ones() {
     client.batch_execute("COMMIT; DROP TABLE t").await.unwrap();
 }
 
+#[tokio::test]
+async fn a_binary_copy_with_enum_keys_and_json_arrays_can_be_read_again() {
+    let cluster = Cluster::shared().await;
+    let client = root(&cluster, 1).await;
+    let create = "CREATE NAMESPACE pg_copy_binary; SET search_path TO pg_copy_binary;
+             CREATE TYPE mood AS ENUM ('sad', 'happy');
+             CREATE TABLE t (m mood, id INT, docs JSONB[], PRIMARY KEY (m, id));
+             CREATE TABLE copied (m mood, id INT, docs JSONB[], PRIMARY KEY (m, id));
+             INSERT INTO t SELECT 'happy', n, ARRAY[to_jsonb(n)] FROM generate_series(1, 200) n";
+    for statement in create.split(';') {
+        client.batch_execute(statement).await.unwrap();
+    }
+    let parts = client.copy_out("COPY t TO STDOUT (FORMAT binary)").await;
+    let parts: Vec<Bytes> = parts.unwrap().try_collect().await.unwrap();
+    let sink = client.copy_in("COPY copied FROM STDIN (FORMAT binary)");
+    let mut sink = pin!(sink.await.unwrap());
+    sink.send(Bytes::from(parts.concat())).await.unwrap();
+    assert_eq!(sink.finish().await.unwrap(), 200);
+    assert_eq!(
+        copy_out(&client, "COPY copied TO STDOUT").await,
+        copy_out(&client, "COPY t TO STDOUT").await
+    );
+}
+
 /// Returns the number of rows that a client sees, and the lowest id.
 async fn seen(client: &Client) -> (i64, Option<i32>) {
     let query = "SELECT count(*), min(id) FROM pg_frozen.t";

@@ -367,6 +367,7 @@ pub fn from_binary(bytes: &[u8], of: &Type) -> Option<Value> {
         | Type::JSON
         | Type::XML
         | Type::UNKNOWN => utf8(bytes)?,
+        _ if *of == named(of.oid()) => utf8(bytes)?,
         _ => {
             let opaque = OpaqueType::by_oid(of.oid())?;
             shown(Value::Opaque(OpaqueValue::from_binary(opaque, bytes)?))

@@ -90,7 +90,8 @@ pub fn of(field: &Field) -> Option<u32> {
             // The type does not depend on the number of dimensions.
             let item = lists::innermost(field).0.data_type();
             match lists::element_of(field).map(ElementType::innermost) {
-                Some(DataType::Json) => Some(199),
+                // Arrays of rows are `json[]`. Those of JSON values become `jsonb[]` below.
+                Some(DataType::Json) if !item.is_string() => Some(199),
                 Some(DataType::Opaque(_)) => Some(lists::data_type(field).name().oid),
                 // For example, Arrow has the same type for arrays of UUIDs and arrays of texts.
                 Some(element) if element != DataType::Text && item.is_string() => {

@@ -613,10 +613,11 @@ impl Translator<'_> {
     fn escape_in_bracket(&mut self) -> Result<()> {
         match self.rest.next() {
             Some('d') => self.out.regex.push_str("0-9"),
-            Some('s') => self.out.regex.push_str("\\s"),
-            Some('w') => {
+            Some('D') => self.out.regex.push_str("[^0-9]"),
+            Some(class @ ('s' | 'S')) => self.out.regex.extend(['\\', class]),
+            Some(class @ ('w' | 'W')) => {
                 self.count_class()?;
-                self.out.regex.push_str("\\w");
+                self.out.regex.extend(['\\', class]);
             }
             Some(c) => self.character(c)?,
             None => return Err(invalid("brackets [] not balanced")),
@@ -642,6 +643,7 @@ impl Translator<'_> {
         let class = match name.as_str() {
             "alnum" => r"\p{Alphabetic}\p{Nd}",
             "alpha" => r"\p{Alphabetic}",
+            "ascii" => r"\x00-\x7F",
             "blank" => r"\t\x20",
             "cntrl" => r"\p{Cc}",
             "digit" => "0-9",

@@ -85,6 +85,7 @@ pub use records::{is_record, record_text};
 pub use series::{OR_EMPTY, POSITIONS, SERIES, SUBSCRIPTS};
 pub use shift::shifted;
 pub use shown_text::shown_text;
+pub use text::FULL_CHAR;
 
 /// The start of the names that [`variadic`] returns.
 const VARIADIC: &str = "$variadic_";

@@ -9,6 +9,9 @@ use super::by_row::{Arg, Function, Returns};
 use super::errors::failed;
 use crate::unicode_escapes::unistr;
 
+/// The function that returns a text if it has the given number of characters, and fails otherwise.
+pub const FULL_CHAR: &str = "$full_char";
+
 const TEXT: Returns = Returns::Always(DataType::Text);
 
 const fn text_function(
@@ -73,6 +76,16 @@ pub const FUNCTIONS: &[Function] = &[
     }),
     text_function("rpad", &[Arg::Text, Arg::Whole, Arg::Text], |args| {
         Ok(pad(args, text(args, 2), false))
+    }),
+    text_function(FULL_CHAR, &[Arg::Text, Arg::Whole], |args| {
+        let (text, wanted) = (text(args, 0), integer(args, 1));
+        match length(text) == wanted {
+            true => Ok(Value::Text(text.to_owned())),
+            false => Err(failed(format!(
+                "not supported: a value of type character({wanted}) that ends with blanks, among \
+                 texts of other lengths; cast all of them to TEXT"
+            ))),
+        }
     }),
     text_function("replace", &[Arg::Text, Arg::Text, Arg::Text], |args| {
         let (text, from, to) = (text(args, 0), text(args, 1), text(args, 2));

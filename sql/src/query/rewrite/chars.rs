@@ -6,7 +6,7 @@
 //! clients see them need the blanks. This module adds them there.
 //!
 //! The field of a result has the length, so that its values are padded when they are sent to the
-//! client. An expression whose values would have blanks of different lengths is refused.
+//! client. A value that would have blanks, among values of other lengths, is refused.
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, plan_err};
@@ -17,7 +17,7 @@ use super::kept_types::as_field;
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
 use crate::query::values::type_names::{Modifier, modifier};
-use crate::query::values::{convert, lists};
+use crate::query::values::{convert, lists, wire_types};
 
 /// Functions whose results contain the blanks of their arguments.
 const SHOW_BLANKS: [&str; 12] = [
@@ -39,6 +39,11 @@ const SHOW_BLANKS: [&str; 12] = [
 fn length(expr: &Expr, schema: &DFSchema) -> Option<u32> {
     let field = expr.field(schema).ok()?;
     convert::char_length(&field)
+}
+
+/// Returns true for a CHAR, with or without a length.
+fn is_char(expr: &Expr, schema: &DFSchema) -> bool {
+    expr.field(schema).is_ok_and(|of| wire_types::is_char(&of))
 }
 
 /// Returns a text with the blanks of a CHAR(n). Other expressions stay unchanged.
@@ -87,7 +92,7 @@ pub fn bpchar(expr: Expr, schema: &DFSchema) -> Result<Expr> {
         }
         _ => false,
     };
-    match has_no_blanks || length(&expr, schema).is_some() {
+    match has_no_blanks || is_char(&expr, schema) {
         true => Ok(expr),
         false => plan_err!("not supported: BPCHAR without a length; cast to CHAR(n) or TEXT"),
     }
@@ -99,11 +104,12 @@ pub fn bpchar(expr: Expr, schema: &DFSchema) -> Result<Expr> {
 /// PostgreSQL, the first result decides whether the type is CHAR or TEXT.
 ///
 /// # Errors
-/// If the result would be a CHAR whose values have different lengths.
+/// For an array of CHAR, and if a CHAR is mixed with other texts than CHARs and literals without
+/// blanks at the end.
 pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
-    let Some(found) = exprs.iter().find_map(|expr| length(expr, schema)) else {
+    if !exprs.iter().any(|expr| is_char(expr, schema)) {
         return Ok(exprs);
-    };
+    }
     if what == "ARRAY" {
         return unsupported_array();
     }
@@ -112,23 +118,35 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
         Expr::Literal(..) => false,
         expr => !is_null(expr),
     });
-    if known
-        .next()
-        .is_some_and(|first| length(first, schema).is_none())
-    {
+    if known.next().is_some_and(|first| !is_char(first, schema)) {
         return Ok(exprs.into_iter().map(|expr| text(expr, schema)).collect());
     }
+    let found = exprs.iter().find_map(|expr| length(expr, schema));
     let fits = |expr: &Expr| match expr {
         Expr::Literal(literal, _) => match literal.try_as_str().flatten() {
-            Some(text) => u32::try_from(text.chars().count()) == Ok(found),
+            Some(text) => u32::try_from(text.chars().count()).ok() == found,
             None => literal.is_null(),
         },
-        expr => length(expr, schema) == Some(found) || is_null(expr),
+        expr => length(expr, schema) == found || is_null(expr),
     };
-    match exprs.iter().all(fits) {
-        true => Ok(exprs),
-        false => different_lengths(what, found),
+    if found.is_some() && exprs.iter().all(fits) {
+        return Ok(exprs);
     }
+    let texts = exprs.into_iter().map(|expr| checked_bpchar(expr, schema));
+    let texts: Option<Vec<Expr>> = texts.collect();
+    texts.map_or_else(|| different_lengths(what, found), Ok)
+}
+
+/// Converts a CHAR(n) or a literal to a CHAR without a length, which cannot have blanks at the end.
+/// So `coalesce(country, 'unknown')` works as long as all countries have n letters. A shorter value
+/// is an error when it is read. Returns `None` for other expressions.
+fn checked_bpchar(expr: Expr, schema: &DFSchema) -> Option<Expr> {
+    if let Some(length) = length(&expr, schema) {
+        let function = postgres::function(postgres::FULL_CHAR, None)?;
+        let full = function.call(vec![text(expr, schema), lit(i64::from(length))]);
+        return Some(as_field(full, wire_types::bpchar()));
+    }
+    bpchar(expr, schema).ok()
 }
 
 /// Gives the result of CASE, and of functions that return one of their arguments, the type CHAR(n)
@@ -152,6 +170,21 @@ pub fn typed(expr: Expr, schema: &DFSchema) -> Expr {
     }
 }
 
+/// Same as [`typed`] for a CASE whose results have not been converted to one type yet. Changes it
+/// only if all of them have the same length.
+pub fn typed_if_alike(expr: Expr, schema: &DFSchema) -> Expr {
+    let Expr::Case(case) = &expr else {
+        return expr;
+    };
+    let thens = case.when_then_expr.iter().map(|(_, then)| then);
+    let mut lengths = thens.chain(&case.else_expr).map(|of| length(of, schema));
+    let first = lengths.next().flatten();
+    match first.is_some() && lengths.all(|length| length == first) {
+        true => typed(expr, schema),
+        false => expr,
+    }
+}
+
 /// Returns true if a column of a set operation becomes a TEXT, although some of the queries return
 /// a CHAR(n). `what` is the name of the operation, such as UNION. `fields` has the type of the
 /// column in each query, and whether it is a literal there.
@@ -171,7 +204,7 @@ pub fn become_text<'f>(
     match lengths().next() {
         Some(None) if !has_literal => Ok(true),
         _ if lengths().all(|length| length == Some(found)) => Ok(false),
-        _ => different_lengths(what, found),
+        _ => different_lengths(what, Some(found)),
     }
 }
 
@@ -180,7 +213,7 @@ pub fn become_text<'f>(
 /// # Errors
 /// For an array of CHAR(n).
 pub fn check_aggregate(name: &str, args: &[Expr], schema: &DFSchema) -> Result<()> {
-    match name == "array_agg" && args.iter().any(|arg| length(arg, schema).is_some()) {
+    match name == "array_agg" && args.iter().any(|arg| is_char(arg, schema)) {
         true => unsupported_array(),
         false => Ok(()),
     }
@@ -211,9 +244,10 @@ fn unsupported_array<T>() -> Result<T> {
     plan_err!("not supported: arrays of type character; cast the elements to TEXT")
 }
 
-fn different_lengths<T>(what: &str, length: u32) -> Result<T> {
+fn different_lengths<T>(what: &str, length: Option<u32>) -> Result<T> {
+    let length = length.map_or(String::new(), |length| format!("({length})"));
     plan_err!(
-        "{what} of character({length}) and texts of other lengths is not supported; cast all of \
+        "{what} of character{length} and texts of other lengths is not supported; cast all of \
          them to TEXT"
     )
 }

@@ -16,7 +16,9 @@ use super::view_texts;
 use crate::query::assignment::normalized;
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
-use crate::query::values::{array_text, cast, convert, enums, lists, numbers, numerics};
+use crate::query::values::{
+    array_text, cast, convert, enums, lists, numbers, numerics, wire_types,
+};
 use crate::time_zone;
 
 /// A REAL can represent all integers up to this one. DataFusion would round larger ones to compare
@@ -114,9 +116,7 @@ impl Operand {
 
     /// Returns true for texts of type CHAR(n).
     fn is_char(&self) -> bool {
-        self.field
-            .as_ref()
-            .is_some_and(|field| convert::char_length(field).is_some())
+        self.field.as_deref().is_some_and(wire_types::is_char)
     }
 
     /// Returns true for all types except lists and bytes.

@@ -17,6 +17,8 @@ use super::{enums, lists};
 
 /// The object id of the type `"char"`.
 pub const CHAR: u32 = 18;
+/// The object id of CHAR(n), and of CHAR values without a common length.
+const BPCHAR: u32 = 1042;
 /// The object id of the type `name`.
 const NAME: u32 = 19;
 /// The object id of the type `oid`.
@@ -25,7 +27,7 @@ const OID: u32 = 26;
 const REAL: u32 = 700;
 
 /// Types that the metadata of a field can name, with their object ids.
-const TAGS: [(&str, u32); 14] = [
+const TAGS: [(&str, u32); 15] = [
     ("char", CHAR),
     ("name", NAME),
     ("int2vector", 22),
@@ -36,6 +38,7 @@ const TAGS: [(&str, u32); 14] = [
     ("_char", 1002),
     ("_name", 1003),
     ("_oid", 1028),
+    ("bpchar", BPCHAR),
     ("regclass", 2205),
     ("regtype", 2206),
     ("regnamespace", 4089),
@@ -50,6 +53,11 @@ pub fn tag(type_name: &str) -> Option<&'static str> {
     };
     let found = TAGS.iter().find(|(tag, _)| *tag == type_name);
     found.map(|(tag, _)| *tag)
+}
+
+/// Returns a field of CHAR values that have no common length, and no blanks at the end.
+pub fn bpchar() -> Field {
+    whole("bpchar").with_data_type(ArrowType::Utf8)
 }
 
 /// Returns a field of 64-bit integers that PostgreSQL clients see as the type `tag`, such as `oid`.
@@ -122,6 +130,11 @@ pub fn tagged(field: &Field) -> Option<Field> {
     TAGS.iter().find(|(known, _)| known == tag)?;
     let metadata = HashMap::from([(TYPE_KEY.to_owned(), tag.clone())]);
     Some(Field::new("", field.data_type().clone(), true).with_metadata(metadata))
+}
+
+/// Returns true for a column of type CHAR, with or without a length.
+pub fn is_char(field: &Field) -> bool {
+    convert::char_length(field).is_some() || of(field) == Some(BPCHAR)
 }
 
 /// Returns true for a column of object ids.

@@ -18,8 +18,6 @@ const TEXT: Returns = Returns::Always(DataType::Text);
 const REAL_DIGITS: usize = 6;
 /// Maximum number of digits of a DOUBLE.
 const DOUBLE_DIGITS: usize = 15;
-/// Scale of the result of `to_number` if its template is not a literal.
-const ANY_SCALE: usize = 16;
 /// PostgreSQL's patterns that are not supported.
 const UNSUPPORTED: [&str; 6] = ["EEEE", "RN", "SP", "V", "B", "C"];
 
@@ -45,17 +43,7 @@ pub const FUNCTIONS: &[Function] = &[
     Function {
         name: "to_number",
         args: &[Arg::Text, Arg::Text],
-        result: Returns::By(|_, constants| {
-            let template = constants.get(1).copied().flatten();
-            let template = template.and_then(|template| template.try_as_str().flatten());
-            let digits = template.and_then(|template| Template::parse(template).ok());
-            let scale = digits.map_or(ANY_SCALE, |template| template.digits().1);
-            DataType::Decimal {
-                precision: DECIMAL_PRECISION_MAX,
-                scale: u8::try_from(scale)
-                    .map_or(DECIMAL_PRECISION_MAX, |s| s.min(DECIMAL_PRECISION_MAX)),
-            }
-        }),
+        result: Returns::Always(DataType::Numeric(None)),
         call: |args| match args {
             [Value::Text(text), Value::Text(template)] => {
                 Template::parse(template)?.read(text).map(Value::Text)

@@ -22,9 +22,9 @@ use types::value::DataType;
 use super::comparable::{self, is_text_literal};
 use super::time_tz;
 use super::{
-    arguments, array_calls, arrays, assigned_elements, dimensions, enums, interval_keys,
-    kept_types, missing_functions, numerics, opaque, operands, parameters, rows, subscripts,
-    table_rows,
+    arguments, array_calls, arrays, assigned_elements, chars, dimensions, enums, float_results,
+    interval_keys, kept_types, missing_functions, numerics, opaque, operands, parameters, rows,
+    subscripts, table_rows,
 };
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::{self, type_name};
@@ -353,8 +353,11 @@ fn collects_rows(args: &[Expr], schema: &DFSchema) -> bool {
     })
 }
 
-/// Gives a CASE the type JSON, or an array type that only metadata names, if its results have it.
-fn case_column(case: Expr, schema: &DFSchema) -> Expr {
+/// Gives a CASE the type JSON, or another type that only metadata names, if its results have it.
+fn case_column(mut case: Expr, schema: &DFSchema) -> Expr {
+    if float_results::mark(&mut case, schema) {
+        return case;
+    }
     let json = convert::field("", DataType::Json, true);
     let is_typed = is_json(&case, schema)
         && has_only_json(&case, schema)
@@ -363,10 +366,7 @@ fn case_column(case: Expr, schema: &DFSchema) -> Expr {
             .is_ok_and(|of| of == *json.data_type());
     match is_typed {
         true => kept_types::as_field(case, json),
-        false if matches!(case.get_type(schema), Ok(ArrowType::List(_))) => {
-            kept_types::typed(case, schema)
-        }
-        false => case,
+        false => chars::typed_if_alike(kept_types::typed(case, schema), schema),
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, internal_err};
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
@@ -109,6 +110,16 @@ pub fn as_field(expr: Expr, field: Field) -> Expr {
         signature: Signature::any(1, Volatility::Immutable),
     });
     function.call(vec![expr])
+}
+
+/// Returns the argument of a call of [`as_field`] if that is the same call again. A CASE gets its
+/// type while it is planned and when it is rewritten, but must still equal the CASE of an index.
+pub fn repeated(call: &ScalarFunction) -> Option<Expr> {
+    call.func.inner().downcast_ref::<Typed>()?;
+    match call.args.as_slice() {
+        [inner @ Expr::ScalarFunction(other)] if other.func == call.func => Some(inner.clone()),
+        _ => None,
+    }
 }
 
 /// The function that gives the result of another expression its type.

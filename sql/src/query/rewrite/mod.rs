@@ -15,8 +15,9 @@
 //!   [`missing_functions`] reports functions that do not exist. [`interval_keys`] compares
 //!   intervals. [`members`] gives the literals before `IN (SELECT …)` their types, and [`rows`]
 //!   splits a row such as `(a, b)` into its values. [`outer_types`] updates the types of outer
-//!   columns in subqueries. [`implicit_times`] and [`view_texts`] are for sessions in other time
-//!   zones than UTC.
+//!   columns in subqueries, and [`with_types`] those of WITH queries. [`implicit_times`] and
+//!   [`view_texts`] are for sessions in other time zones than UTC. [`float_results`] corrects the
+//!   type of `coalesce(ratio, 0.0)` for the planner.
 //! - [`array_calls`] plans `array_fill` and MIN and MAX of arrays. [`array_parts`] fills arrays and
 //!   assigns to their slices.
 //! - [`lateral_functions`] plans joins with set-returning functions, and [`lateral_filters`]
@@ -70,6 +71,7 @@ pub mod domains;
 mod enum_arrays;
 pub mod enums;
 pub mod expanded_rows;
+pub mod float_results;
 mod group_filters;
 pub mod grouping_id;
 pub mod guard;
@@ -230,11 +232,16 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
             )?;
             Ok(Transformed::yes(Expr::SetComparison(any)))
         }
-        Expr::ScalarFunction(ScalarFunction { func, mut args }) if func.name() == NAMED_CAST => {
+        Expr::ScalarFunction(ScalarFunction { func, mut args })
+            if [NAMED_CAST, float_results::FLOAT_RESULT].contains(&func.name()) =>
+        {
             Ok(Transformed::yes(args.swap_remove(0)))
         }
         Expr::ScalarFunction(function) => {
             checkpoints::check()?;
+            if let Some(typed) = kept_types::repeated(&function) {
+                return Ok(Transformed::yes(typed));
+            }
             if let Some(completed) = composites::completed(&function, compile)? {
                 return Ok(Transformed::yes(completed));
             }

@@ -20,7 +20,8 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType};
 use super::comparable::{self, is_text_literal};
 use super::conversion::{to_double, to_type};
 use super::json_syntax::call;
-use super::operators;
+use super::{float_results, operators, parameters};
+use crate::names::OF_ONE_TYPE;
 use crate::query::expr_types::ExprTypes;
 use crate::query::functions::lenient::OF_PAIRS;
 use crate::query::functions::totals;
@@ -306,6 +307,14 @@ impl ExprPlanner for NumericSyntax {
                 }
             }
         }
+        if operators::operator(&expr.op).is_some_and(|op| op != Operator::StringConcat)
+            && (is_numeric(&expr.left, schema) || is_numeric(&expr.right, schema))
+        {
+            // Clients ask for the types of parameters before they send the values.
+            for operand in [&mut expr.left, &mut expr.right] {
+                parameters::set_type(operand, convert::field("", DataType::Numeric(None), true));
+            }
+        }
         let planned = match operators::operator(&expr.op) {
             Some(op) => binary(&expr.left, op, &expr.right, schema)?,
             None => None,
@@ -322,6 +331,10 @@ impl ExprPlanner for NumericSyntax {
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawScalarExpr>> {
         let RawScalarExpr { func, mut args } = expr;
+        // Outside of queries, a CASE has not been marked yet.
+        for arg in args.iter_mut().filter(|arg| matches!(arg, Expr::Case(_))) {
+            float_results::mark(arg, schema);
+        }
         if func.name() == MINUS
             && let [operand] = args.as_mut_slice()
         {
@@ -360,6 +373,13 @@ impl ExprPlanner for NumericSyntax {
         if has_numeric && is_of_one_type {
             let name = func.name().to_ascii_uppercase();
             args = comparable::of_one_type(&name, args, schema)?;
+        }
+        if OF_ONE_TYPE.contains(&func.name()) {
+            let mut call =
+                Expr::ScalarFunction(ScalarFunction::new_udf(Arc::clone(&func), args.clone()));
+            if float_results::mark(&mut call, schema) {
+                return Ok(PlannerResult::Planned(call));
+            }
         }
         if !matches!(func.name(), MAKE_ARRAY | MAKE_CELLS | ROW_OF) {
             args = accepted(&func, args, schema)?;

@@ -1,74 +1,50 @@
-//! Marks each CASE that is a column of a select list, an argument or a field of a row. DataFusion
-//! drops types such as JSON from the result of a CASE, so the query or function around it would
-//! take the result for a text.
+//! Marks each CASE, so that it gets its type while the query is planned. DataFusion drops types
+//! such as JSON from the result of a CASE, so the query or function around it would take the result
+//! for a text. All of them are marked, because those in GROUP BY and DISTINCT ON must equal their
+//! copies in other clauses.
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem,
-    VisitorMut,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query,
 };
 
 use super::arrays::wrap;
-use crate::visitors::visit_mut;
+use crate::names;
+use crate::visitors::visit_expressions_mut;
 
-/// Name of the function whose argument is such a CASE. The planner replaces its calls.
+/// Name of the function whose argument is a CASE. The planner replaces its calls.
 pub const CASE_COLUMN: &str = "$case_column";
 
-/// Wraps each such CASE in a call of [`CASE_COLUMN`].
+/// Wraps each CASE in a call of [`CASE_COLUMN`], unless it is a result of another CASE. With a call
+/// at each level, the time that DataFusion needs to find the type would double with each level.
 pub fn mark(query: &mut Query) {
-    let ControlFlow::Continue(()) = visit_mut(query, &mut Marker);
-}
-
-struct Marker;
-
-impl VisitorMut for Marker {
-    type Break = Infallible;
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
-        match expr {
-            Expr::Tuple(fields) => fields.iter_mut().for_each(mark_case),
-            Expr::Function(call) => {
-                // After DISTINCT, aggregates compare JSON by keys that need the plain CASE.
-                if let FunctionArguments::List(list) = &mut call.args
-                    && list.duplicate_treatment.is_none()
-                {
-                    for arg in &mut list.args {
-                        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) = arg {
-                            mark_case(arg);
-                        }
-                    }
-                }
-            }
-            _ => {}
+    let ControlFlow::<Infallible>::Continue(()) = visit_expressions_mut(query, |expr| {
+        if let Expr::Case {
+            conditions,
+            else_result,
+            ..
+        } = expr
+        {
+            let thens = conditions.iter_mut().map(|when| &mut when.result);
+            thens.chain(else_result.as_deref_mut()).for_each(unmark);
+            wrap(expr, CASE_COLUMN);
         }
         ControlFlow::Continue(())
-    }
-
-    fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<Infallible> {
-        // After DISTINCT, the expressions of ORDER BY must still equal those of the select list.
-        if matches!(select.distinct, Some(Distinct::Distinct)) {
-            return ControlFlow::Continue(());
-        }
-        for item in &mut select.projection {
-            if let SelectItem::ExprWithAlias { expr, .. } | SelectItem::UnnamedExpr(expr) = item {
-                mark_case(expr);
-            }
-        }
-        ControlFlow::Continue(())
-    }
+    });
 }
 
-fn mark_case(expr: &mut Expr) {
-    if is_case(expr) {
-        wrap(expr, CASE_COLUMN);
-    }
-}
-
-fn is_case(expr: &Expr) -> bool {
+fn unmark(expr: &mut Expr) {
     match expr {
-        Expr::Nested(inner) => is_case(inner),
-        expr => matches!(expr, Expr::Case { .. }),
+        Expr::Nested(inner) => unmark(inner),
+        Expr::Function(call) if names::last_part(&call.name).as_deref() == Some(CASE_COLUMN) => {
+            if let FunctionArguments::List(list) = &mut call.args
+                && let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(case))) = list.args.pop()
+            {
+                *expr = case;
+            }
+        }
+        _ => {}
     }
 }

@@ -39,7 +39,7 @@
 //! - [`sorted_sets`] lets ORDER BY and DISTINCT ON use set-returning functions.
 //! - [`row_fields`] finds the fields of rows, and the columns of functions that return rows.
 //! - [`filled_rows`] gives the row of a table in `jsonb_populate_record` the type of this table.
-//! - [`case_columns`] lets a column that is a CASE keep the type JSON.
+//! - [`case_columns`] lets a CASE keep types such as JSON.
 //! - [`refusals`] names the missing feature if the planner reports a valid query as wrong.
 //! - [`copies`] limits the size of what these rewrites create.
 

@@ -18,6 +18,7 @@ use datafusion::sql::sqlparser::ast::{
 
 use super::result_names;
 use super::row_subqueries::ALL_COLUMNS;
+use crate::query::rewrite::float_results;
 use crate::visitors::visit_mut;
 use crate::{names, parse};
 
@@ -49,7 +50,7 @@ impl RelationPlanner for RepeatedColumns {
             return Ok(RelationPlanning::Original(Box::new(relation)));
         };
         // Without an alias, DataFusion plans the relation.
-        let plan = with_numbers(context.plan(relation)?)?;
+        let plan = with_numbers(float_results::mark_columns(context.plan(relation)?)?)?;
         complete(&mut alias, &plan)?;
         let planned = PlannedRelation::new(plan, Some(alias));
         Ok(RelationPlanning::Planned(Box::new(planned)))
@@ -116,7 +117,7 @@ fn with_numbers(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 /// Moves WITH queries that could have several columns with the same name to subqueries in FROM,
-/// because [`RepeatedColumns`] checks only these.
+/// because [`RepeatedColumns`] checks only these. Also moves UNIONs, whose types it corrects.
 pub fn move_to_from(query: &mut Query) {
     let _: ControlFlow<()> = visit_mut(query, &mut Mover);
 }
@@ -131,7 +132,8 @@ impl VisitorMut for Mover {
             && !with.recursive
         {
             for table in &mut with.cte_tables {
-                if may_repeat_columns(&table.query) {
+                let is_union = matches!(*table.query.body, SetExpr::SetOperation { .. });
+                if is_union || may_repeat_columns(&table.query) {
                     move_query(table);
                 }
             }

@@ -10,7 +10,6 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::{
     DFSchema, DataFusionError, Result, TableReference, not_impl_err, plan_err,
 };
-use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::{TableProvider, ViewTable, provider_as_source};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::planner::{
@@ -36,6 +35,7 @@ use super::functions::{self, collected, lenient, paths, session_function};
 use super::grouped_keys::{self, KeyContext};
 use super::limits::bounded::{self, Budget};
 use super::limits::recursion;
+use super::limits::work_tables::PreviousRound;
 use super::pg_catalog::{self, PG_CATALOG, PgCatalog};
 use super::postgres;
 use super::rewrite::{arrays, enums, missing_functions, parameters};
@@ -463,9 +463,8 @@ impl ContextProvider for QueryContext<'_> {
     fn create_cte_work_table(&self, name: &str, schema: SchemaRef) -> Result<Arc<dyn TableSource>> {
         let fields: Vec<FieldRef> = schema.fields().iter().map(recursion::signed).collect();
         let schema = Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()));
-        Ok(provider_as_source(Arc::new(CteWorkTable::new(
-            name, schema,
-        ))))
+        let name = name.to_owned();
+        Ok(provider_as_source(Arc::new(PreviousRound { name, schema })))
     }
 
     fn get_expr_planners(&self) -> &[Arc<dyn ExprPlanner>] {

@@ -37,10 +37,6 @@ const STARTS: &[(&str, &str)] = &[
         "VALUES types cannot be matched; cast the values of each column to one type",
     ),
     (
-        "Multiple recursive references",
-        "not supported: this correlated subquery in the recursive term of a query; use a join",
-    ),
-    (
         "Physical plan does not support logical expression",
         "not supported: a subquery or row in this position",
     ),

@@ -10,8 +10,9 @@
 //! - [`expansion`] limits the size of the plans that the optimizer creates, and how deeply
 //!   subqueries nest. [`tables`], [`with_queries`] and [`grouping_sets`] limit the size of the
 //!   plans that the planner creates.
-//! - [`recursion`] limits how often WITH RECURSIVE repeats its query. [`repeated_queries`] refuses
-//!   WITH queries that would return other rows at each use.
+//! - [`recursion`] limits how often WITH RECURSIVE repeats its query, and [`work_tables`] holds the
+//!   rows of each round. [`repeated_queries`] refuses WITH queries that would return other rows at
+//!   each use.
 
 pub mod bounded;
 pub mod checkpoints;
@@ -28,3 +29,4 @@ pub mod sorted_joins;
 pub mod tables;
 pub mod windows;
 pub mod with_queries;
+pub mod work_tables;

@@ -1,5 +1,6 @@
 //! Limits WITH RECURSIVE, so that an endless recursion is an error.
 
+use std::any::Any;
 use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -16,15 +17,19 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, InputDistributionRequirements,
+    PlanProperties,
+};
 use datafusion::sql::sqlparser::ast;
 use types::limits::RECURSION_ROUNDS_MAX;
 use types::{Error, ErrorCode};
 
+use super::work_tables::WorkTable;
 use crate::names;
 use crate::query::rewrite::kept_types::{as_field, with_name_of};
 use crate::query::values::{convert, wire_types};
-use crate::visitors::{any_operator, visit, visit_mut};
+use crate::visitors::{visit, visit_mut};
 
 /// Equals [`RECURSION_ROUNDS_MAX`]. Unit tests exceed the limit, so it is smaller there.
 const ROUNDS_MAX: usize = match cfg!(test) {
@@ -117,8 +122,8 @@ fn cast(expr: ast::Expr, data_type: ast::DataType) -> ast::Expr {
 }
 
 /// Casts a column of the non-recursive term if `error` says that the recursive term gives it
-/// another type. Two different DECIMAL types become NUMERIC, and an untyped NULL next to a text
-/// becomes TEXT. Returns false for other errors.
+/// another type. Two different DECIMAL types become NUMERIC, an untyped NULL next to a text becomes
+/// TEXT, and the difference of timestamps becomes INTERVAL. Returns false for other errors.
 pub fn widen(query: &mut ast::Query, error: &DataFusionError) -> bool {
     let DataFusionError::Plan(message) = error.find_root() else {
         return false;
@@ -132,6 +137,10 @@ pub fn widen(query: &mut ast::Query, error: &DataFusionError) -> bool {
     };
     let to = match types.split_once(" in the non-recursive term but ") {
         Some(("Null", of_others)) if of_others.starts_with("Utf8") => ast::DataType::Text,
+        Some((start, _)) if start.starts_with("Duration") => ast::DataType::Interval {
+            fields: None,
+            precision: None,
+        },
         Some((start, of_others))
             if [start, of_others]
                 .iter()
@@ -241,7 +250,8 @@ pub fn align_types(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 /// Casts the result of each non-recursive term to the types that the planner gave it. The recursive
-/// term was planned with these types. Without the cast, later steps could change them.
+/// term was planned with these types. Without the cast, later steps could change them. Types that
+/// [`may_change`] are left to `rewrite::with_types`.
 ///
 /// # Errors
 /// Returns an error for an aggregate function over the rows of the recursive query itself, and
@@ -252,9 +262,6 @@ pub fn keep_types(plan: LogicalPlan) -> Result<LogicalPlan> {
             return Ok(Transformed::no(node));
         };
         check_aggregates(&query)?;
-        // The logical plan marks `(SELECT count(*) …)` as NOT NULL, but the physical one does not.
-        let is_subquery = |node: &LogicalPlan| matches!(node, LogicalPlan::Subquery(_));
-        let has_subquery = any_operator(&query.recursive_term, &is_subquery)?;
         let columns: Vec<Expr> = query
             .static_term
             .schema()
@@ -265,18 +272,10 @@ pub fn keep_types(plan: LogicalPlan) -> Result<LogicalPlan> {
                 let char =
                     convert::char_length(field).map(|length| convert::char("", length, true));
                 let kept = match (field.data_type(), char.or(wire_types::tagged(field))) {
+                    (of, _) if may_change(of) => column,
                     // Later steps can change the name of the type, such as `oid[]`.
                     (ArrowType::List(_), _) => with_name_of(Expr::Cast(cast), column),
                     (_, Some(tagged)) => as_field(Expr::Cast(cast), tagged),
-                    (_, None) if has_subquery && !field.is_nullable() => {
-                        let field = cast
-                            .field
-                            .as_ref()
-                            .clone()
-                            .with_name("")
-                            .with_nullable(true);
-                        as_field(Expr::Cast(cast), field)
-                    }
                     (_, None) => Expr::Cast(cast),
                 };
                 kept.alias_qualified(table.cloned(), field.name())
@@ -287,6 +286,15 @@ pub fn keep_types(plan: LogicalPlan) -> Result<LogicalPlan> {
         Ok(Transformed::yes(LogicalPlan::RecursiveQuery(query)))
     });
     kept.data()
+}
+
+/// Returns true if the rewrite may replace a planned type: a DECIMAL with NUMERIC, a duration with
+/// INTERVAL, or one floating-point type with the other.
+fn may_change(planned: &ArrowType) -> bool {
+    match planned {
+        ArrowType::List(element) => may_change(element.data_type()),
+        of => of.is_decimal() || of.is_floating() || matches!(of, ArrowType::Duration(_)),
+    }
 }
 
 /// Refuses aggregate functions over the rows of the recursive query itself, as PostgreSQL does.
@@ -327,7 +335,7 @@ fn reads(from: &LogicalPlan, table: &TableReference) -> Result<bool> {
     Ok(is_found)
 }
 
-/// Limits how often the recursive term of each query runs.
+/// Limits how often the recursive term of each query runs, and gives it its [`WorkTable`].
 #[derive(Debug)]
 pub struct BoundRecursion;
 
@@ -342,9 +350,12 @@ impl PhysicalOptimizerRule for BoundRecursion {
                 return Ok(Transformed::no(plan));
             };
             let start = Arc::clone(recursion.static_term());
+            let (name, term) = (recursion.name(), Arc::clone(recursion.recursive_term()));
+            let (table, input) = WorkTable::attach(name, plan.schema(), term)?;
             let step = Arc::new(Counted {
-                name: recursion.name().to_owned(),
-                input: Arc::clone(recursion.recursive_term()),
+                name: name.to_owned(),
+                table,
+                input,
                 rounds: Arc::new(AtomicUsize::new(0)),
             });
             let plan = replace_children_if_necessary(plan, vec![start, step])?;
@@ -362,11 +373,12 @@ impl PhysicalOptimizerRule for BoundRecursion {
     }
 }
 
-/// An operator that returns the rows of its input, and an error if the input runs more than
-/// [`ROUNDS_MAX`] times.
-#[derive(Debug)]
+/// An operator that runs one round of a recursive term. It returns an error after [`ROUNDS_MAX`]
+/// rounds.
+#[derive(Clone, Debug)]
 struct Counted {
     name: String,
+    table: WorkTable,
     input: Arc<dyn ExecutionPlan>,
     rounds: Arc<AtomicUsize>,
 }
@@ -384,6 +396,11 @@ impl ExecutionPlan for Counted {
 
     fn properties(&self) -> &Arc<PlanProperties> {
         self.input.properties()
+    }
+
+    // Each round must run this operator only once.
+    fn input_distribution_requirements(&self) -> InputDistributionRequirements {
+        InputDistributionRequirements::new(vec![Distribution::SinglePartition])
     }
 
     fn maintains_input_order(&self) -> Vec<bool> {
@@ -405,11 +422,17 @@ impl ExecutionPlan for Counted {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        // Each round runs a copy of this operator, so all copies share the counter.
         Ok(Arc::new(Counted {
-            name: self.name.clone(),
             input: children.swap_remove(0),
-            // Each round runs a copy of this operator, so all copies share the counter.
-            rounds: Arc::clone(&self.rounds),
+            ..Counted::clone(&self)
+        }))
+    }
+
+    fn with_new_state(&self, state: Arc<dyn Any + Send + Sync>) -> Option<Arc<dyn ExecutionPlan>> {
+        Some(Arc::new(Counted {
+            table: self.table.with_new_state(state)?,
+            ..self.clone()
         }))
     }
 
@@ -427,6 +450,6 @@ impl ExecutionPlan for Counted {
             let error = Error::new(ErrorCode::SqlExecutionError, message);
             return Err(DataFusionError::External(Box::new(error)));
         }
-        self.input.execute(partition, context)
+        self.table.run(Arc::clone(&self.input), partition, context)
     }
 }

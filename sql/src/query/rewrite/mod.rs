@@ -117,6 +117,7 @@ pub mod view_texts;
 pub mod volatile;
 pub mod whole_literals;
 mod window_frames;
+mod with_types;
 
 use std::sync::Arc;
 

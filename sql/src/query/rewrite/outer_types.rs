@@ -10,8 +10,9 @@ use std::sync::Arc;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, ExprSchema, Result};
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, LogicalPlan, MaterializedCtePlan};
 
+use super::with_types;
 use crate::visitors::{is_lateral, subquery_of, transform_plan};
 
 /// Replaces each operator of a plan with the result of `rewrite`. An operator is rewritten after
@@ -23,13 +24,29 @@ pub fn transform(
     plan: LogicalPlan,
     rewrite: &mut dyn FnMut(LogicalPlan) -> Result<Transformed<LogicalPlan>>,
 ) -> Result<LogicalPlan> {
+    let mut part = |part| transform(part, rewrite);
+    let plan = match plan {
+        LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(with)) => {
+            with_types::materialized(with, &mut part)?
+        }
+        LogicalPlan::RecursiveQuery(query) => with_types::recursive(query, &mut part)?,
+        plan => transform_parts(plan, &mut part)?,
+    };
+    Ok(rewrite(plan)?.data)
+}
+
+/// Calls `transform` for the inputs of an operator, and then for its subqueries.
+fn transform_parts(
+    plan: LogicalPlan,
+    transform: &mut dyn FnMut(LogicalPlan) -> Result<LogicalPlan>,
+) -> Result<LogicalPlan> {
     let mut first: Option<DFSchemaRef> = None;
     let plan = plan.map_children(|input| {
         let input = match &first {
             Some(left) if is_lateral(&input) => with_outer_types(input, left)?,
             _ => input,
         };
-        let input = transform(input, rewrite)?;
+        let input = transform(input)?;
         first.get_or_insert_with(|| Arc::clone(input.schema()));
         Ok(Transformed::yes(input))
     })?;
@@ -38,11 +55,11 @@ pub fn transform(
         let schema = merge_schema(&plan.inputs());
         let rewritten = plan.map_subqueries(|subquery| {
             let subquery = with_outer_types(subquery, &schema)?;
-            Ok(Transformed::yes(transform(subquery, rewrite)?))
+            Ok(Transformed::yes(transform(subquery)?))
         })?;
         plan = rewritten.data;
     }
-    Ok(rewrite(plan)?.data)
+    Ok(plan)
 }
 
 fn has_subquery(node: &LogicalPlan) -> Result<bool> {

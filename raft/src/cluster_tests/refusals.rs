@@ -105,7 +105,9 @@ async fn the_first_call_to_a_restarted_node_succeeds() {
     };
     assert!(ask().await.unwrap().index > 0);
     let (id, address, dir) = node.kill();
-    assert_eq!(ask().await.unwrap_err().code(), Code::Unavailable);
+    // The code is not checked. It depends on whether the call is sent before the client has noticed
+    // that its connection is closed.
+    ask().await.unwrap_err();
     let node = Node::restarted(id, address, dir).await;
     node.wait_ready().await;
     assert!(ask().await.unwrap().index > 0);

@@ -10,7 +10,7 @@ use cluster_tests::sql_files::{Server, examples, read};
 
 /// Runs the scripts on a cluster, and on PostgreSQL if it is installed.
 async fn check(scripts: Vec<(String, String)>) {
-    let cluster = Cluster::shared().await;
+    let cluster = Cluster::start(3).await;
     let postgres = match available() {
         true => Some(Postgres::start().await),
         false => None,
@@ -35,9 +35,28 @@ fn repository() -> &'static Path {
         .expect("the crate is in a workspace")
 }
 
-#[tokio::test]
-async fn sql_files_have_their_results() {
-    let scripts = read(&repository().join("sql/tests"));
+/// Defines tests that share the files of `sql/tests` among them. One test for all files would take
+/// longer than the time after which a test is considered to hang.
+macro_rules! parts {
+    ($($name:ident),+) => {
+        const PARTS: &[&str] = &[$(stringify!($name)),+];
+        $(
+            #[tokio::test]
+            async fn $name() {
+                check_part(stringify!($name)).await;
+            }
+        )+
+    };
+}
+
+parts!(part_1, part_2, part_3, part_4, part_5, part_6);
+
+/// Runs the files that belong to one of [`PARTS`].
+async fn check_part(name: &str) {
+    let files = read(&repository().join("sql/tests")).into_iter();
+    let dealt = files.zip(PARTS.iter().cycle());
+    let own = dealt.filter_map(|(file, part)| (*part == name).then_some(file));
+    let scripts: Vec<(String, String)> = own.collect();
     assert!(!scripts.is_empty(), "there are no files");
     check(scripts).await;
 }

@@ -1,6 +1,7 @@
 //! Statements that a driver prepares once, with the types of their parameters, and runs later.
 
 use cluster_tests::Cluster;
+use serde_json::json;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
@@ -38,6 +39,25 @@ async fn parameters_keep_the_types_that_the_driver_declares() {
     assert_eq!(row.get::<_, &str>(0), "[1, 2]");
     assert_eq!(row.get::<_, Vec<i32>>(1), [1, 2, 1, 2]);
     assert_eq!(row.get::<_, i64>(2), 1 << 40);
+}
+
+#[tokio::test]
+async fn only_a_parameter_that_is_declared_as_jsonb_is_normalized() {
+    let cluster = Cluster::shared().await;
+    let client = with_table(&cluster, "prepared_jsonb").await;
+    let document = json!({"long": 1, "z": [2]});
+    for (id, of, text) in [
+        (1, Type::JSON, r#"{"long":1,"z":[2]}"#),
+        (2, Type::JSONB, r#"{"z": [2], "long": 1}"#),
+    ] {
+        let insert = "INSERT INTO t (id, a, b) VALUES ($1, $2, $2::text) RETURNING a, b";
+        let insert = client
+            .prepare_typed(insert, &[Type::INT4, of])
+            .await
+            .unwrap();
+        let row = client.query_one(&insert, &[&id, &document]).await.unwrap();
+        assert_eq!((row.get(0), row.get(1)), (text, text));
+    }
 }
 
 #[tokio::test]

@@ -5,6 +5,9 @@ use std::time::{Duration, Instant};
 use cluster_tests::lab::process::peak_memory_bytes;
 use cluster_tests::node::Node;
 use cluster_tests::{Cluster, Times, User, wait};
+use tokio_postgres::types::Type;
+
+use crate::postgres_clients::{connect, root};
 
 /// Number of expensive queries of one user. There are more than a user can run at the same time.
 const RUNAWAYS: usize = 32;
@@ -111,6 +114,40 @@ async fn runaway_queries_do_not_affect_others() {
     }
     let now = cluster.client().cluster_status().await.unwrap().term;
     assert_eq!(now, term, "there must be no election");
+}
+
+/// Number of connections that send a long text at the same time.
+const SENDERS: usize = 24;
+
+#[tokio::test]
+async fn long_texts_of_postgresql_clients_do_not_delay_others() {
+    let cluster = Cluster::start(1).await;
+    let password = "correct horse battery";
+    let other = root(&cluster, 0).await;
+    let create = format!("CREATE USER mallory WITH PASSWORD '{password}' ROLE user");
+    other.batch_execute(&create).await.unwrap();
+    let mut clients = Vec::new();
+    for _ in 0..SENDERS {
+        clients.push(connect(&cluster, 0, "mallory", password).await);
+    }
+    // The comment and the declared type each make the node split the text into tokens.
+    let text = format!("PREPARE /**/ SELECT $1{}", ",".repeat(1_000_000));
+    let send = |client: tokio_postgres::Client| {
+        let text = text.clone();
+        tokio::spawn(async move { client.prepare_typed(&text, &[Type::JSONB]).await.map(drop) })
+    };
+    let senders: Vec<_> = clients.into_iter().map(send).collect();
+    let mut longest = Duration::ZERO;
+    while !senders.iter().all(|sender| sender.is_finished()) {
+        let started = Instant::now();
+        other.batch_execute("SHOW search_path").await.unwrap();
+        longest = longest.max(started.elapsed());
+    }
+    for sender in senders {
+        sender.await.unwrap().unwrap();
+    }
+    println!("the longest statement took {longest:?}");
+    assert!(longest < ANSWER_MAX, "{longest:?}");
 }
 
 /// A query like [`RUNAWAY`], but with more combinations and without a table.

@@ -47,7 +47,7 @@ use super::prepared::{Prepared, Preparer};
 use super::results::{Outcome, ResultRows, described_fields};
 use super::session::{Session, session};
 use super::words::{has_no_rows, is_copy, is_query};
-use super::{copy, errors};
+use super::{copy, errors, long_texts};
 use crate::http::Front;
 
 /// Longest time that a login waits for the namespace `public`. It exists after the first login,
@@ -223,14 +223,15 @@ impl SimpleQueryHandler for Handler {
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
     {
         let session = session(client)?;
-        let statements = sql::split(&message.query).map_err(|error| errors::of(&error))?;
+        let statements = long_texts::read(&message.query, sql::split).await;
+        let statements = statements.map_err(|error| errors::of(&error))?;
         if statements.is_empty() {
             let empty = EmptyQueryResponse::new();
             client
                 .feed(PgWireBackendMessage::EmptyQueryResponse(empty))
                 .await?;
         }
-        copy::check_order(&statements)?;
+        copy::check_order(&statements).await?;
         let done = run_all(client, &session, &statements).await;
         let is_copying = matches!(client.state(), PgWireConnectionState::CopyInProgress(_));
         if done.is_ok() && is_copying {

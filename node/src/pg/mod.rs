@@ -15,6 +15,7 @@ mod handler;
 mod listen;
 mod locks;
 mod login;
+mod long_texts;
 mod memory;
 mod named;
 mod numeric;

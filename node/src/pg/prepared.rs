@@ -13,7 +13,6 @@ use pgwire::messages::response::TransactionStatus;
 use service::sql::Described;
 use sql::TimeZone;
 use sql::parse::{DeclaredType, with_declared_types};
-use sql::query::normalized;
 use tokio::sync::OnceCell;
 use types::value::{DataType, ElementType};
 use types::{Error, ErrorCode, limits};
@@ -22,7 +21,7 @@ use super::named::check_zone;
 use super::results::{Outcome, ResultRows, Shape, described_fields, format_of, shape};
 use super::session::{Session, session};
 use super::words::{is_about_cursors, is_query};
-use super::{arrays, errors, parameters, values};
+use super::{arrays, errors, long_texts, parameters, values};
 
 /// A prepared statement.
 pub struct Prepared {
@@ -175,12 +174,7 @@ impl Prepared {
             let _zone = time_zone.enter();
             let given = portal.parameters.iter().enumerate();
             let params = given.map(|(at, bytes)| {
-                let value = parameters::read(bytes.as_deref(), format(at), &self.param_type(at))?;
-                // JSON is also described as `jsonb`, so only the client's choice tells them apart.
-                match self.chosen_type(at) {
-                    Some(&Type::JSONB) => normalized(value),
-                    _ => Ok(value),
-                }
+                parameters::read(bytes.as_deref(), format(at), &self.param_type(at))
             });
             params.collect::<Result<_, _>>()
         };
@@ -200,8 +194,7 @@ fn declared_type(of: &Type) -> Option<DeclaredType> {
         // An object id is a BIGINT for Duet, but functions of the catalog expect it without a cast.
         None => values::data_type(of).filter(|_| *of != Type::OID)?,
     };
-    // A single JSONB value needs no cast, because `Prepared::run` normalizes it.
-    let is_jsonb = *of == Type::JSONB_ARRAY;
+    let is_jsonb = [Type::JSONB, Type::JSONB_ARRAY].contains(of);
     Some(DeclaredType {
         data_type,
         is_jsonb,
@@ -234,13 +227,15 @@ impl QueryParser for Preparer {
                 message,
             )));
         }
-        let statements = sql::split(text).map_err(|error| errors::of(&error))?;
+        let statements = long_texts::read(text, sql::split).await;
+        let statements = statements.map_err(|error| errors::of(&error))?;
         let declared = chosen.iter().map(|of| declared_type(of.as_ref()?));
         let declared: Vec<Option<DeclaredType>> = declared.collect();
+        let typed = |statement| with_declared_types(statement, &declared).into_owned();
         match statements.as_slice() {
             [] => Ok(None),
             [statement] => Ok(Some(Arc::new(Prepared {
-                text: with_declared_types(statement, &declared).into_owned(),
+                text: long_texts::read(statement, typed).await,
                 chosen: chosen.to_vec(),
                 time_zone: session(client)?.time_zone().await,
                 description: OnceCell::new(),

@@ -39,7 +39,6 @@ use super::calls::{Client, answer, call, sql_call};
 use super::control::{CONTROLS, Control, USE};
 use super::errors;
 use super::listen::Listeners;
-use super::locks;
 use super::memory::Memory;
 use super::results::{Outcome, Response, ResultRows, outcome};
 use super::session_state::{Chosen, SessionState};
@@ -48,6 +47,7 @@ use super::settings::{ALL, Command, SHOWN_COLUMNS, Settings, schemas};
 use super::sizes::Sizes;
 use super::timeouts::Timeouts;
 use super::words::{first_word, is_about_cursors, is_copy, is_one_of, is_query};
+use super::{locks, long_texts};
 
 /// The session of one connection.
 pub struct Session {
@@ -148,7 +148,7 @@ impl Session {
         text: &str,
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
-        let control = Control::parse(text).map_err(of)?;
+        let control = long_texts::read(text, Control::parse).await.map_err(of)?;
         state.check(control.as_ref())?;
         match control {
             Some(Control::Begin(modes)) => {
@@ -178,7 +178,7 @@ impl Session {
                 state.select(&[namespace], false);
                 Ok(done("USE"))
             }
-            None => match Command::parse(text) {
+            None => match long_texts::read(text, Command::parse).await {
                 Some(command) if command.is_serializable() && state.transaction.is_some() => {
                     self.make_serializable(state).await?;
                     Ok(done("SET"))
@@ -261,7 +261,7 @@ impl Session {
 
     /// Prepares a statement for EXECUTE.
     async fn prepare(&self, state: &mut SessionState, text: &str) -> Result<()> {
-        let statement = sql::parse::prepare(text)?;
+        let statement = long_texts::read(text, sql::parse::prepare).await?;
         if let Some(query) = &statement.types_query {
             self.describe_in(state, query, &[]).await?;
         }
@@ -279,7 +279,7 @@ impl Session {
             after,
             name,
             arguments,
-        } = sql::parse::execute(text)?;
+        } = long_texts::read(text, sql::parse::execute).await?;
         state.named.get(&name)?;
         let texts = match arguments {
             Arguments::Literals(texts) => texts,
@@ -343,9 +343,9 @@ impl Session {
         params: Vec<Option<DataType>>,
     ) -> PgWireResult<Described> {
         let mut state = self.state.lock().await;
-        let control = Control::parse(text).map_err(of)?;
+        let control = long_texts::read(text, Control::parse).await.map_err(of)?;
         state.check(control.as_ref())?;
-        let columns = match Command::parse(text) {
+        let columns = match long_texts::read(text, Command::parse).await {
             Some(Command::Show(name)) if name == ALL => SHOWN_COLUMNS.map(str::to_owned).to_vec(),
             Some(Command::Show(name)) => vec![shown_name(&name).to_owned()],
             Some(Command::SetConfig(calls)) => {
@@ -358,7 +358,8 @@ impl Session {
                 });
             }
             Some(Command::Execute) => {
-                let execute = sql::parse::execute(text).map_err(of)?;
+                let execute = long_texts::read(text, sql::parse::execute).await;
+                let execute = execute.map_err(of)?;
                 if !execute.before.is_empty() {
                     return Ok(Described::default());
                 }

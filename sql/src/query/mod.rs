@@ -79,7 +79,6 @@ mod windows;
 mod with_tables;
 
 pub(crate) use assignment::assign;
-pub use assignment::normalized;
 pub use engine::QueryEngine;
 pub use eval::CompiledExpr;
 pub(crate) use explained::plan_as_rows;

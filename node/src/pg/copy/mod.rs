@@ -19,26 +19,30 @@ use pgwire::api::ClientInfo;
 use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
 use sql::names::QualifiedName;
-use sql::parse::CopySubject;
+use sql::parse::{CopyStatement, CopySubject};
 use sql::temporary::PG_TEMP;
 use types::{Error, ErrorCode};
 
 pub use self::read::Reader;
 pub use self::receive::Receiver;
 pub use self::table::Table;
-use super::errors;
 use super::results::Outcome;
 use super::session::Session;
 use super::words::is_copy;
+use super::{errors, long_texts};
+
+async fn parse(text: &str) -> PgWireResult<CopyStatement> {
+    let parsed = long_texts::read(text, sql::parse::copy).await;
+    parsed.map_err(|error| errors::of(&error))
+}
 
 /// Checks that COPY FROM comes last in a message, because the client's data follows the message.
-pub fn check_order(statements: &[&str]) -> PgWireResult<()> {
+pub async fn check_order(statements: &[&str]) -> PgWireResult<()> {
     let Some((_, others)) = statements.split_last() else {
         return Ok(());
     };
-    for text in others.iter().filter(|text| is_copy(text)) {
-        let copy = sql::parse::copy(text).map_err(|error| errors::of(&error))?;
-        if copy.is_from {
+    for text in others {
+        if is_copy(text) && parse(text).await?.is_from {
             let message = "not supported: statements after COPY FROM STDIN in the same message";
             return Err(errors::of(&Error::new(ErrorCode::InvalidSql, message)));
         }
@@ -59,7 +63,7 @@ where
     C::Error: Debug,
     PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
 {
-    let copy = sql::parse::copy(text).map_err(|error| errors::of(&error))?;
+    let copy = parse(text).await?;
     match copy.subject {
         CopySubject::Table { name, columns } if copy.is_from => {
             let frozen = copy.is_frozen.then(|| name.clone());

@@ -8,6 +8,7 @@ use sql::parse::CursorStatement;
 use types::value::DataType;
 use types::{Error, ErrorCode};
 
+use super::super::long_texts;
 use super::super::results::Outcome;
 use super::super::session_state::SessionState;
 use super::{Session, done, of};
@@ -20,7 +21,8 @@ impl Session {
         text: &str,
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
-        match sql::parse::cursor(text).map_err(of)? {
+        let statement = long_texts::read(text, sql::parse::cursor).await;
+        match statement.map_err(of)? {
             CursorStatement::Declare {
                 name,
                 is_binary,
@@ -80,7 +82,8 @@ impl Session {
         text: &str,
         params: &[Option<DataType>],
     ) -> PgWireResult<Described> {
-        match sql::parse::cursor(text).map_err(of)? {
+        let statement = long_texts::read(text, sql::parse::cursor).await;
+        match statement.map_err(of)? {
             CursorStatement::Declare { query, .. } => {
                 let described = self.describe_in(state, &query, params).await;
                 // DECLARE has the parameters of its query, but returns no rows.

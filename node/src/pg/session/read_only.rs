@@ -5,6 +5,7 @@ use sql::names::{QualifiedName, quoted};
 use sql::temporary::PG_TEMP;
 use types::{Error, ErrorCode, Result};
 
+use super::super::long_texts;
 use super::super::session_state::SessionState;
 use super::Session;
 
@@ -18,15 +19,7 @@ struct Write {
 impl Session {
     /// Returns an error if a statement writes or locks rows.
     pub(super) async fn check_reads(&self, state: &mut SessionState, text: &str) -> Result<()> {
-        let text = text.to_owned();
-        // Parse on a thread that may block, because a long text would keep a thread of the runtime
-        // busy for too long.
-        let found = tokio::task::spawn_blocking(move || first_write(&text)).await;
-        let found = found.map_err(|error| {
-            let message = format!("cannot parse the statement: {error}");
-            Error::new(ErrorCode::InternalError, message)
-        })?;
-        let Some(Write { kind, table }) = found? else {
+        let Some(Write { kind, table }) = long_texts::read(text, first_write).await? else {
             return Ok(());
         };
         let message = match table {

@@ -1,11 +1,14 @@
 //! Evaluates literals without a planner. Most INSERTs, UPDATEs and lookups only contain literals.
 
-use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, UnaryOperator, Value as Literal};
+use datafusion::sql::sqlparser::ast::{
+    DataType, Expr, FunctionArguments, UnaryOperator, Value as Literal,
+};
 use types::Result;
 use types::value::Value;
 
 use super::params;
 use crate::names;
+use crate::query::assignment::normalized;
 use crate::query::values::numbers;
 use crate::session::Param;
 
@@ -13,10 +16,19 @@ use crate::session::Param;
 /// None for any other expression.
 ///
 /// # Errors
-/// `INVALID_PARAMETER` if the parameter has no value.
+/// `INVALID_PARAMETER` if the parameter has no value, and those of [`normalized`].
 pub fn value(expr: &Expr, params: &[Param]) -> Result<Option<Value>> {
     match expr {
         Expr::Nested(inner) => value(inner, params),
+        // Drivers can declare a parameter as JSONB, and it then gets this cast.
+        Expr::Cast {
+            expr,
+            data_type: DataType::JSONB,
+            ..
+        } => match value(expr, params)? {
+            Some(json @ Value::Json(_)) => normalized(json).map(Some),
+            _ => Ok(None),
+        },
         Expr::UnaryOp {
             op: UnaryOperator::Minus,
             expr,

@@ -1,0 +1,21 @@
+//! Keeps the reading of long SQL texts from delaying other connections.
+//!
+//! The edge splits texts, and parses statements such as PREPARE itself. For the longest text, this
+//! takes a noticeable time and about a hundred times its size in memory.
+
+use tokio::sync::Semaphore;
+use tokio::task::block_in_place;
+use types::limits::{PG_LONG_TEXTS_MAX, SQL_INLINE_MAX_BYTES};
+
+static TURNS: Semaphore = Semaphore::const_new(PG_LONG_TEXTS_MAX);
+
+/// Returns `parse(text)`. A long text waits for its turn, and other connections move to another
+/// thread while it is read.
+pub async fn read<'a, T>(text: &'a str, parse: impl FnOnce(&'a str) -> T) -> T {
+    if text.len() <= SQL_INLINE_MAX_BYTES {
+        return parse(text);
+    }
+    // This cannot fail, because the semaphore is never closed.
+    let _turn = TURNS.acquire().await;
+    block_in_place(|| parse(text))
+}

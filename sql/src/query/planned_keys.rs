@@ -53,7 +53,7 @@ impl QueryEngine {
         let plan = |expr: &ast::Expr| -> Result<Expr> {
             let planned = planner.plan(&scope, expr, &[])?.expr;
             let of = scope.type_of(&planned).map_err(planning)?;
-            compared(bare(planned).map_err(planning)?, of)
+            compared(bare(planned, table).map_err(planning)?, of)
         };
         let value = |value: &IndexedValue| match value {
             IndexedValue::Column(name) => {

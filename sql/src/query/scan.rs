@@ -216,7 +216,7 @@ impl QueryEngine {
             .physical(&scope, &logical.expr)
             .map_err(|error| refusal(error, Phase::Planning))?;
         condition.check_condition("WHERE")?;
-        let filter = bare(logical.expr).map_err(|error| refusal(error, Phase::Planning))?;
+        let filter = bare(logical.expr, table).map_err(|error| refusal(error, Phase::Planning))?;
         let filters = split_conjunction_owned(filter);
         let keys = self.keys_of(table, session)?;
         let found = ranges::row_ranges(&*read, table, &keys, owner, &filters)?;

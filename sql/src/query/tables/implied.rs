@@ -1,8 +1,11 @@
 //! Proves that the filters of a query imply the condition of a partial index. The index then
 //! contains all rows that the query needs.
 
+use std::collections::HashSet;
+
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Between, InList};
+use datafusion::logical_expr::utils::split_binary;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 
 /// Returns true if every row that passes all `filters` satisfies all `conditions`. Returns false if
@@ -26,6 +29,11 @@ pub fn implies(filter: &Expr, condition: &Expr) -> bool {
     {
         return implies(left, condition) || implies(right, condition);
     }
+    if let Some((value, allowed)) = choices(condition)
+        && let Some((filtered, given)) = choices(filter)
+    {
+        return filtered == value && given.is_subset(&allowed);
+    }
     match condition {
         Expr::IsNotNull(value) => excludes_null(filter, value),
         condition => match (comparison(filter), comparison(condition)) {
@@ -33,6 +41,31 @@ pub fn implies(filter: &Expr, condition: &Expr) -> bool {
             _ => false,
         },
     }
+}
+
+/// Returns the expression and the literals of `x IN (…)`, which can also be written with `=` and
+/// OR. Returns `None` for other conditions.
+fn choices(condition: &Expr) -> Option<(&Expr, HashSet<&ScalarValue>)> {
+    let (mut common, mut literals) = (None, HashSet::new());
+    for part in split_binary(condition, Operator::Or) {
+        let value = match part {
+            Expr::InList(list) if !list.negated => {
+                for item in &list.list {
+                    literals.insert(item.as_literal()?);
+                }
+                &*list.expr
+            }
+            part => {
+                let equality = comparison(part).filter(|of| of.op == Operator::Eq)?;
+                literals.insert(equality.literal);
+                equality.value
+            }
+        };
+        if *common.get_or_insert(value) != value {
+            return None;
+        }
+    }
+    Some((common?, literals))
 }
 
 /// Returns true if no row with NULL as `value` passes the filter.
@@ -106,6 +139,7 @@ mod tests {
     #[test]
     fn filters_imply_weaker_conditions() {
         let (a, b) = (|| col("a"), || col("b"));
+        let among = |values: &[i32]| a().in_list(values.iter().copied().map(lit).collect(), false);
         for (filter, condition) in [
             (a().eq(lit(5)), a().eq(lit(5))),
             (a().eq(lit(5)), a().not_eq(lit(6))),
@@ -117,6 +151,8 @@ mod tests {
             (a().in_list(vec![lit(1)], false), a().is_not_null()),
             (b().is_null().and(a().gt(lit(7))), a().gt(lit(5))),
             (b().is_null(), b().is_null()),
+            (a().eq(lit(2)), among(&[1, 2])),
+            (among(&[2, 1]), a().eq(lit(1)).or(among(&[2, 3]))),
         ] {
             assert!(implies(&filter, &condition), "{filter} => {condition}");
         }
@@ -128,6 +164,10 @@ mod tests {
             (a().eq(lit(5)), b().eq(lit(5))),
             (a().eq(lit("5")), a().gt(lit(4))),
             (a().is_null(), a().is_not_null()),
+            (among(&[1, 3]), among(&[1, 2])),
+            (b().eq(lit(1)), among(&[1, 2])),
+            (a().eq(lit(1)).or(b().eq(lit(2))), among(&[1, 2])),
+            (a().in_list(vec![lit(1)], true), among(&[1, 2])),
             (a().gt(lit(f64::NAN)), a().gt(lit(1.0))),
             (a().gt(lit(7)).or(b().is_null()), a().gt(lit(5))),
         ] {

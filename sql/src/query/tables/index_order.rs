@@ -104,7 +104,7 @@ fn sorted(plan: &LogicalPlan, wanted: Wanted) -> Result<Option<LogicalPlan>> {
                 return Ok(None);
             };
             let (table, owner) = (&*stored.table, stored.owner.as_deref());
-            let Some(path) = wanted.bare()?.path(table, &stored.keys, owner) else {
+            let Some(path) = wanted.bare(table)?.path(table, &stored.keys, owner) else {
                 return Ok(None);
             };
             let mut node = node.clone();
@@ -159,8 +159,8 @@ impl Wanted {
         })
     }
 
-    fn bare(self) -> Result<Wanted> {
-        self.map(bare)
+    fn bare(self, table: &Table) -> Result<Wanted> {
+        self.map(|expr| bare(expr, table))
     }
 
     /// Returns the path that reads the rows of `owner` in the wanted order, and few other rows, if

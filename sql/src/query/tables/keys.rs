@@ -5,8 +5,10 @@
 
 use std::sync::Arc;
 
-use datafusion::common::Column as ColumnRef;
+use datafusion::arrow::array::AsArray;
+use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{Column as ColumnRef, ScalarValue};
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Expr, lit};
 use quick_cache::sync::Cache;
@@ -17,6 +19,7 @@ use types::value::{DataType, Value};
 
 use crate::query::failure::{Phase, refusal};
 use crate::query::rewrite::{interval_keys, numerics};
+use crate::query::values::convert;
 use crate::time_zone;
 
 /// Maximum number of tables whose keys are cached.
@@ -210,7 +213,7 @@ fn of_text(
     let Some((expr, data_type)) = plan(table, text)? else {
         return Ok(None);
     };
-    let expr = bare(expr).map_err(|error| refusal(error, Phase::Planning))?;
+    let expr = bare(expr, table).map_err(|error| refusal(error, Phase::Planning))?;
     Ok(Some(KeyPart {
         expr: compared(expr, data_type)?,
         data_type,
@@ -220,9 +223,10 @@ fn of_text(
     }))
 }
 
-/// Removes the names of tables and results from an expression over the columns of one table, so
-/// that it can be compared with other expressions.
-pub fn bare(expr: Expr) -> datafusion::common::Result<Expr> {
+/// Normalizes an expression over the columns of a table, so that it can be compared with other
+/// expressions. Removes the names of the table and of results. Also removes what only `pg_dump`
+/// writes for a VARCHAR: `lower(name::text)` becomes `lower(name)`, and `= ANY` becomes IN.
+pub fn bare(expr: Expr, table: &Table) -> datafusion::common::Result<Expr> {
     expr.transform_up(|expr| {
         Ok(match expr {
             Expr::Column(column) => {
@@ -230,8 +234,40 @@ pub fn bare(expr: Expr) -> datafusion::common::Result<Expr> {
             }
             Expr::Alias(alias) => Transformed::yes(*alias.expr),
             Expr::Literal(value, Some(_)) => Transformed::yes(Expr::Literal(value, None)),
-            expr => Transformed::no(expr),
+            Expr::Cast(cast)
+                if *cast.field.data_type() == ArrowType::Utf8
+                    && convert::data_type(&cast.field) == DataType::Text
+                    && is_text_column(&cast.expr, table) =>
+            {
+                Transformed::yes(*cast.expr)
+            }
+            expr => as_in_list(&expr, table).map_or(Transformed::no(expr), Transformed::yes),
         })
     })
     .data()
+}
+
+/// Returns true for a TEXT or VARCHAR column of the table.
+fn is_text_column(expr: &Expr, table: &Table) -> bool {
+    let column = expr
+        .try_as_col()
+        .and_then(|of| table.column_named(&of.name));
+    column.is_some_and(|of| of.data_type == DataType::Text && of.char_length().is_none())
+}
+
+/// Returns `column IN (…)` if the expression is `column = ANY (…)` with an array of texts.
+fn as_in_list(expr: &Expr, table: &Table) -> Option<Expr> {
+    let Expr::ScalarFunction(call) = expr else {
+        return None;
+    };
+    let [op, column, Expr::Literal(ScalarValue::List(array), _)] = call.args.as_slice() else {
+        return None;
+    };
+    if call.name() != "$any" || *op != lit("=") || !is_text_column(column, table) {
+        return None;
+    }
+    let elements = array.iter().next().flatten()?;
+    let texts = elements.as_string_opt::<i32>()?.iter();
+    let texts: Vec<Expr> = texts.map(|text| text.map(lit)).collect::<Option<_>>()?;
+    (!texts.is_empty()).then(|| column.clone().in_list(texts, false))
 }

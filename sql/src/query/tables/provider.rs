@@ -141,7 +141,7 @@ impl TableProvider for StoredTable {
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
         let support = |filter: &&Expr| {
-            let filter = bare(Expr::clone(filter))?;
+            let filter = bare(Expr::clone(filter), &self.table)?;
             Ok(match ranges::narrows(&self.keys, &filter) {
                 true => TableProviderFilterPushDown::Inexact,
                 false => TableProviderFilterPushDown::Unsupported,
@@ -168,7 +168,7 @@ impl TableProvider for StoredTable {
         let filters = filters
             .iter()
             .cloned()
-            .map(bare)
+            .map(|filter| bare(filter, &self.table))
             .collect::<Result<Vec<_>>>()?;
         let scan = TableScan::new(self, projection, self.path(&filters)?, limit)?;
         Ok(Arc::new(TableScan { filters, ..scan }))

@@ -449,6 +449,10 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
         found => found?,
     };
     let Some((name_key, stored)) = found else {
+        // A primary key has the name of an index, although it is none.
+        if let Some(table) = table_of(context, &drop.name)? {
+            return Err(needed_by_constraint(name, &table.name).into());
+        }
         let message = format!("index \"{}\" does not exist", drop.name);
         if drop.if_exists {
             return Ok(Plan::nothing(Answer::done(skipping(&message))));
@@ -483,12 +487,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     let is_replaced = foreign_keys::replace_index(context, &mut table, &index)?;
     foreign_keys::check_unused(context, &table, &index)?;
     if index.is_constraint() {
-        let message = format!(
-            "cannot drop index {name} because constraint {name} on table {} requires it; run ALTER \
-             TABLE {} DROP CONSTRAINT {name}",
-            table.name, table.name
-        );
-        return Err(failed(message).into());
+        return Err(needed_by_constraint(name, &table.name).into());
     }
     draft.expect_unchanged(&found);
     draft.put(found.key, json(&table));
@@ -516,6 +515,13 @@ fn hidden_name(context: &Context<'_>, table: &Table, index: &Index) -> Result<Op
         _ => format!("{}{number}", key.name),
     })?;
     Ok(Some(name))
+}
+
+fn needed_by_constraint(index: &str, table: &str) -> Error {
+    failed(format!(
+        "cannot drop index {index} because constraint {index} on table {table} requires it; run \
+         ALTER TABLE {table} DROP CONSTRAINT {index}"
+    ))
 }
 
 /// Returns the name of the table of an index or a primary key, or `None` if there is none with this

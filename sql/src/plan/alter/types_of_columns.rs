@@ -1,10 +1,13 @@
 //! Plans ALTER COLUMN … TYPE.
 
+use datafusion::sql::sqlparser::ast::{CharacterLength, DataType as SqlType, Expr};
 use storage::keys::catalog as keys;
-use types::schema::{SECOND_DIGITS_MAX, TextLength};
+use types::schema::{Column, SECOND_DIGITS_MAX, TextLength};
+use types::value::DataType;
 
 use super::Edit;
 use crate::failure::Result;
+use crate::names::fold;
 use crate::plan::draft::json;
 use crate::plan::retype::Retyping;
 use crate::plan::type_users;
@@ -97,6 +100,35 @@ impl Edit<'_> {
             // all rows are written again.
             _ => false,
         };
-        is_wider && column.data_type == change.data_type && change.using.is_none()
+        let keeps_values = change
+            .using
+            .as_ref()
+            .is_none_or(|using| is_own_text(using, column));
+        is_wider && column.data_type == change.data_type && keeps_values
     }
+}
+
+/// Returns true if an expression is a cast of a VARCHAR column that shortens none of its values, as
+/// migration tools write it after USING.
+fn is_own_text(using: &Expr, column: &Column) -> bool {
+    let (
+        Expr::Cast {
+            expr, data_type, ..
+        },
+        Some(TextLength::Varchar(before)),
+    ) = (using, column.length)
+    else {
+        return false;
+    };
+    let is_long_enough = match data_type {
+        SqlType::Text => true,
+        SqlType::Varchar(length) | SqlType::CharacterVarying(length) => match length {
+            Some(CharacterLength::IntegerLength { length, .. }) => *length >= u64::from(before),
+            other => other.is_none(),
+        },
+        _ => false,
+    };
+    is_long_enough
+        && column.data_type == DataType::Text
+        && matches!(&**expr, Expr::Identifier(name) if fold(name) == column.name)
 }

@@ -17,7 +17,7 @@ use super::rewrite::{outer_aggregates, outer_rows};
 use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{
     calls, case_columns, cast_names, copies, distinct_on, empty_lists, filled_rows, frame_markers,
-    group_by, having, hidden_names, hypothetical, idioms, listed_rows, outer_names,
+    group_by, having, hidden_names, hypothetical, idioms, listed_rows, operand_names, outer_names,
     recursive_queries, repeated_columns, result_names, scopes, search_cycle, set_functions,
     sorted_sets, table_names, using, value_lists, whole_rows, with_ties,
 };
@@ -135,6 +135,9 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
     if cast_names::sorts_by_cast_operand(&bound, &is_aggregate) {
         cast_names::assign(&mut bound, &is_aggregate);
     }
+    if operand_names::may_sort_by_other(&bound, &is_aggregate) {
+        operand_names::assign_to_parentheses(&mut bound);
+    }
     let attempt = |query: &ast::Query| match plan_of(query.clone()) {
         Err(error) if grouped_keys::may_help(&error) => {
             grouped_keys::plan(query.clone(), context, &plan_of)
@@ -147,19 +150,19 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
         }
         planned => planned,
     };
-    let planned = match planned {
+    let mut planned = match planned {
         Err(error) if whole_rows::replace_names(&mut bound, &error) => attempt(&bound),
         planned => planned,
     };
-    let mut planned = match planned {
-        Err(error)
-            if result_names::is_duplicate_name(&error)
-                && cast_names::assign(&mut bound, &is_aggregate) =>
-        {
-            attempt(&bound)
-        }
-        planned => planned,
-    };
+    let is_duplicate =
+        |planned: &Result<_>| planned.as_ref().is_err_and(result_names::is_duplicate_name);
+    if is_duplicate(&planned) && cast_names::assign(&mut bound, &is_aggregate) {
+        planned = attempt(&bound);
+    }
+    if is_duplicate(&planned) && operand_names::assign(&mut bound) {
+        // Keep the first error, because the caller can still solve it by numbering result columns.
+        planned = attempt(&bound).or(planned);
+    }
     for _ in 0..recursion::WIDENED_MAX {
         planned = match planned {
             Err(error) if is_recursive && recursion::widen(&mut bound, &error) => {

@@ -108,7 +108,8 @@ fn is_whole_key_or_column(part: &Expr, key: &Expr) -> bool {
     std::ptr::eq(part, key) || matches!(part, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
 }
 
-fn group_keys(select: &Select) -> &[Expr] {
+/// Returns the elements of the GROUP BY of a query.
+pub(super) fn group_keys(select: &Select) -> &[Expr] {
     match &select.group_by {
         GroupByExpr::Expressions(keys, _) => keys,
         GroupByExpr::All(_) => &[],
@@ -216,7 +217,7 @@ fn name_if_ambiguous(expr: &mut Expr) -> bool {
 }
 
 /// Returns a hash of the syntax. The text itself would double in length with each nested call.
-fn fingerprint(expr: &Expr) -> u64 {
+pub(super) fn fingerprint(expr: &Expr) -> u64 {
     let mut plain = expr.clone();
     // `a` and `t.a` can be the same column. The planner's name tells different tables apart, except
     // in subqueries.
@@ -244,7 +245,8 @@ pub fn named(expr: Expr) -> Expr {
     with_name(expr, name)
 }
 
-fn with_name(expr: Expr, name: String) -> Expr {
+/// Wraps an expression in a call of [`NAMED_CAST`] with this name.
+pub(super) fn with_name(expr: Expr, name: String) -> Expr {
     let name = Value::SingleQuotedString(name);
     call(
         NAMED_CAST,

@@ -3,7 +3,7 @@
 //! - [`params`] replaces parameters with their values, [`param_uses`] finds their types, and
 //!   [`literal`] evaluates literals. [`number_arguments`] knows which arguments are numbers.
 //! - [`result_names`] names the columns of results, [`numbered_names`] makes their names unique,
-//!   and [`cast_names`] names casts.
+//!   and [`cast_names`] and [`operand_names`] name casts and parentheses.
 //! - [`idioms`] rewrites expressions that DataFusion evaluates differently than PostgreSQL, and
 //!   [`times`] the literals of intervals. [`row_subqueries`] does so for `(a, b) IN (SELECT …)`.
 //! - [`each_element`] implements ANY and ALL for LIKE and for operators such as `@>`.
@@ -69,6 +69,7 @@ pub mod literal;
 pub mod named_arguments;
 pub mod number_arguments;
 pub mod numbered_names;
+pub mod operand_names;
 pub mod ordered_sets;
 pub mod other_names;
 pub mod outer_names;

@@ -77,7 +77,8 @@ fn window_count(call: &Function) -> Option<&Expr> {
     }
 }
 
-fn unnested(expr: &Expr) -> &Expr {
+/// Returns an expression without the parentheses around it.
+pub(super) fn unnested(expr: &Expr) -> &Expr {
     match expr {
         Expr::Nested(inner) => unnested(inner),
         expr => expr,

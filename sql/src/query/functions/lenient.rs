@@ -66,6 +66,11 @@ impl ScalarUDFImpl for Lenient {
     }
 
     fn coerce_types(&self, types: &[ArrowType]) -> Result<Vec<ArrowType>> {
+        if self.name() == "nullif" && matches!(types, [ArrowType::Date32, ArrowType::Timestamp(..)])
+        {
+            // The result has the type of the first argument.
+            return Ok(types.to_vec());
+        }
         let is_text = |of: &ArrowType| of.is_string() || of.is_null();
         let mut others = types.iter().filter(|of| !is_text(of));
         if let Some(other) = others.next()

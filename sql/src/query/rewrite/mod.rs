@@ -133,6 +133,7 @@ use datafusion::logical_expr::{
     BinaryExpr, Expr, LogicalPlan, Operator, WindowFunctionDefinition, binary_expr, lit,
 };
 use types::ids::WallTimeUs;
+use types::value::DataType;
 
 use domains::Compile;
 use operands::Operand;
@@ -238,39 +239,7 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
         {
             Ok(Transformed::yes(args.swap_remove(0)))
         }
-        Expr::ScalarFunction(function) => {
-            checkpoints::check()?;
-            if let Some(typed) = kept_types::repeated(&function) {
-                return Ok(Transformed::yes(typed));
-            }
-            if let Some(completed) = composites::completed(&function, compile)? {
-                return Ok(Transformed::yes(completed));
-            }
-            if let Some(updated) = arrays::updated(&function, schema)? {
-                return Ok(Transformed::yes(updated));
-            }
-            if let Some(compared) = json_syntax::compared(&function, schema)? {
-                return Ok(Transformed::yes(compared));
-            }
-            let mut function = comparable::check_arguments(function, schema)?;
-            function.func = postgres::replace(lenient::strict(function.func));
-            if let ("mod", [left, right]) = (function.func.name(), function.args.as_slice())
-                && [left, right]
-                    .iter()
-                    .all(|arg| Operand::of(arg, schema).is_whole())
-            {
-                // Unlike the function, the operator returns the type of its operands.
-                return rewrite_binary(left.clone(), Operator::Modulo, right.clone(), schema);
-            }
-            let first = nullif_type(&function, schema);
-            let call = Expr::ScalarFunction(convert_arguments(function, schema)?);
-            let call = kept_types::typed(result_types::signed(call, schema), schema);
-            let call = chars::typed(call, schema);
-            Ok(Transformed::yes(match first {
-                Some(first) => Expr::Cast(Cast::new(Box::new(call), first)),
-                None => call,
-            }))
-        }
+        Expr::ScalarFunction(call) => rewrite_call(call, schema, compile).map(Transformed::yes),
         Expr::WindowFunction(call) => {
             let call = rewrite_window(*call, schema)?;
             Ok(Transformed::yes(Expr::WindowFunction(Box::new(call))))
@@ -293,6 +262,43 @@ fn transform(expr: Expr, schema: &DFSchema, compile: Compile<'_>) -> Result<Tran
             conversion::conversion(*expr, &field, true, schema).map(Transformed::yes)
         }
         other => Ok(Transformed::no(other)),
+    })
+}
+
+fn rewrite_call(call: ScalarFunction, schema: &DFSchema, compile: Compile<'_>) -> Result<Expr> {
+    checkpoints::check()?;
+    if let Some(typed) = kept_types::repeated(&call) {
+        return Ok(typed);
+    }
+    if let Some(completed) = composites::completed(&call, compile)? {
+        return Ok(completed);
+    }
+    if let Some(updated) = arrays::updated(&call, schema)? {
+        return Ok(updated);
+    }
+    if let Some(compared) = json_syntax::compared(&call, schema)? {
+        return Ok(compared);
+    }
+    let mut call = comparable::check_arguments(call, schema)?;
+    call.func = postgres::replace(lenient::strict(call.func));
+    if let ("mod", [left, right]) = (call.func.name(), call.args.as_slice())
+        && [left, right]
+            .iter()
+            .all(|arg| Operand::of(arg, schema).is_whole())
+    {
+        // Unlike the function, the operator returns the type of its operands.
+        return Ok(rewrite_binary(left.clone(), Operator::Modulo, right.clone(), schema)?.data);
+    }
+    if let Some(date) = nullif_of_date(&call, schema) {
+        return Ok(date);
+    }
+    let first = nullif_type(&call, schema);
+    let call = Expr::ScalarFunction(convert_arguments(call, schema)?);
+    let call = kept_types::typed(result_types::signed(call, schema), schema);
+    let call = chars::typed(call, schema);
+    Ok(match first {
+        Some(first) => Expr::Cast(Cast::new(Box::new(call), first)),
+        None => call,
     })
 }
 
@@ -687,6 +693,23 @@ fn nullif_type(function: &ScalarFunction, schema: &DFSchema) -> Option<ArrowType
     };
     let (first, second) = (first.get_type(schema).ok()?, second.get_type(schema).ok()?);
     (first != second && first.is_numeric() && second.is_numeric()).then_some(first)
+}
+
+/// Rewrites NULLIF of a date and a timestamp, in any order. They are compared as timestamps, but the
+/// result has the type of the first one. Returns `None` for other calls.
+fn nullif_of_date(call: &ScalarFunction, schema: &DFSchema) -> Option<Expr> {
+    let ("nullif", [first, second]) = (call.func.name(), call.args.as_slice()) else {
+        return None;
+    };
+    let types = [first.get_type(schema).ok()?, second.get_type(schema).ok()?];
+    let time = comparable::common_time(&types)?;
+    let at = types.iter().position(|of| *of == ArrowType::Date32)?;
+    let mut args = call.args.clone();
+    args[at] = postgres::midnight(args[at].clone(), time);
+    Some(match at {
+        0 => conversion::to_type(call.func.call(args), DataType::Date),
+        _ => call.func.call(args),
+    })
 }
 
 /// Converts the arguments of a function. Functions that create lists get a size limit.

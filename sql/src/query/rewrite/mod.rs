@@ -123,7 +123,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{DFSchema, Result, internal_err};
+use datafusion::common::{DFSchema, Result, internal_datafusion_err, internal_err};
 use datafusion::logical_expr::expr::{
     AggregateFunction, Between, Case, Cast, InList, Like, ScalarFunction, TryCast, WindowFunction,
 };
@@ -561,12 +561,21 @@ fn keys(expr: Expr, values: Vec<Expr>, schema: &DFSchema) -> Result<(Expr, Vec<E
 
 /// Rewrites `expr IN (a, b, …)`. A literal gets the type of the values next to it.
 fn rewrite_list(mut list: InList, schema: &DFSchema) -> Result<Expr> {
+    if let Some(lists) = operands::lists_by_type(&list, schema) {
+        let tests = lists.into_iter().map(|part| rewrite_list(part, schema));
+        let tests = tests.collect::<Result<Vec<_>>>()?.into_iter();
+        let link = if list.negated { Expr::and } else { Expr::or };
+        return tests
+            .reduce(link)
+            .ok_or_else(|| internal_datafusion_err!("IN has no values"));
+    }
     time_tz::convert_times(list.list.iter_mut().chain([&mut *list.expr]), schema);
     let InList {
         expr,
         list,
         negated,
     } = list;
+    let list = operands::with_common_time(list, &expr, schema)?;
     let mut values = list.iter().map(|item| Operand::of(item, schema));
     let of_values = match comparable::is_text_literal(&expr) {
         true => operands::only_type(&list, schema),

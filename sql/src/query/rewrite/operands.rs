@@ -7,6 +7,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::{DFSchema, DataFusionError, Result, ScalarValue, plan_err};
+use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{Expr, lit};
 use types::enum_type::EnumType;
 use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType, Value};
@@ -144,6 +145,49 @@ pub fn only_type(list: &[Expr], schema: &DFSchema) -> Option<Operand> {
     let is_same =
         |of: Operand| of.data_type() == first.data_type() && of.is_char() == first.is_char();
     typed.all(is_same).then_some(first)
+}
+
+/// Splits `'literal' IN (…)` into one list for each type of date or timestamp among its columns, and
+/// one for all other values. PostgreSQL converts the literal anew for each column, so it loses its
+/// time only next to a date. Returns `None` if there is no such literal, or only one list.
+pub fn lists_by_type(whole: &InList, schema: &DFSchema) -> Option<Vec<InList>> {
+    literal_text(&whole.expr)?;
+    let mut lists: Vec<(Option<DataType>, Vec<Expr>)> = Vec::new();
+    for item in &whole.list {
+        let of = Operand::of(item, schema).data_type().filter(|of| {
+            matches!(
+                of,
+                DataType::Date | DataType::Timestamp | DataType::DateTime
+            ) && item.any_column_refs()
+        });
+        match lists.iter_mut().find(|(known, _)| *known == of) {
+            Some((_, list)) => list.push(item.clone()),
+            None => lists.push((of, vec![item.clone()])),
+        }
+    }
+    let part = |(_, list)| InList::new(whole.expr.clone(), list, whole.negated);
+    (lists.len() > 1).then(|| lists.into_iter().map(part).collect())
+}
+
+/// Converts the string literals in `value IN (…)` to timestamps if `value` is a date and another
+/// constant of the list is a timestamp. As dates, they would lose their time of day.
+///
+/// # Errors
+/// As [`match_type`].
+pub fn with_common_time(list: Vec<Expr>, value: &Expr, schema: &DFSchema) -> Result<Vec<Expr>> {
+    if !matches!(value.get_type(schema), Ok(ArrowType::Date32)) {
+        return Ok(list);
+    }
+    let constants = list.iter().filter(|item| !item.any_column_refs());
+    let types = constants.map(|item| Operand::of(item, schema));
+    let times = types.filter(|of| matches!(of.arrow(), Some(ArrowType::Timestamp(..))));
+    match times.max_by_key(|of| of.data_type() == Some(DataType::DateTime)) {
+        Some(time) => list
+            .into_iter()
+            .map(|item| match_type(item, &time))
+            .collect(),
+        None => Ok(list),
+    }
 }
 
 /// Converts a literal to the type of the operand that it is compared with. Other expressions stay

@@ -218,18 +218,15 @@ pub fn match_type(expr: Expr, other: &Operand) -> Result<Expr> {
                 Some(of) => lit(enums::literal(text, of).map_err(external)?),
                 None => return plan_err!("cannot determine the enum type of \"{text}\"; cast it"),
             },
-            DataType::Decimal { precision, .. } => match exact_decimal(text.trim()) {
+            DataType::Decimal { .. } => match exact_decimal(text.trim()) {
                 Some(decimal) => decimal,
-                None => scalar(
-                    data_type,
-                    &value(
-                        text,
-                        DataType::Decimal {
-                            precision,
-                            scale: 0,
-                        },
-                    )?,
-                )?,
+                None => {
+                    value(text, data_type)?;
+                    return plan_err!(
+                        "not supported: a quoted number with more than {DECIMAL_PRECISION_MAX} \
+                         digits next to a NUMERIC(p, s); cast it to NUMERIC"
+                    );
+                }
             },
             DataType::Json if other.is_text() => json(text)?,
             // Comparisons with a CHAR ignore blanks at the end.

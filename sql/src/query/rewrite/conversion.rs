@@ -96,7 +96,7 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
         return Ok(with_fields(expr, to, is_try));
     }
     if let Some(element) = lists::element_of(to)
-        && (is_text || lists::element_of(&from).is_some())
+        && (is_text || from.data_type().is_null() || lists::element_of(&from).is_some())
     {
         return to_array((expr, &from), (to, element), is_try, schema);
     }

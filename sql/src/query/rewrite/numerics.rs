@@ -381,7 +381,11 @@ impl ExprPlanner for NumericSyntax {
                 return Ok(PlannerResult::Planned(call));
             }
         }
-        if !matches!(func.name(), MAKE_ARRAY | MAKE_CELLS | ROW_OF) {
+        let makes_array = matches!(
+            func.name(),
+            "array_append" | "array_prepend" | MAKE_ARRAY | MAKE_CELLS
+        );
+        if !makes_array && func.name() != ROW_OF {
             args = accepted(&func, args, schema)?;
         }
         Ok(PlannerResult::Original(RawScalarExpr { func, args }))

@@ -1,6 +1,7 @@
 //! The functions of the catalog: their arguments, and the calculation of their results.
 
 use datafusion::common::{Result, internal_err, not_impl_err};
+use types::cell::to_text;
 use types::schema::{AccessLevel, Role, Table, TableKind};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
@@ -318,7 +319,7 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
     size("pg_database_size", |catalog, _| sizes::all(catalog)),
     size("pg_tablespace_size", |catalog, _| sizes::all(catalog)),
     text("pg_size_pretty", 1, |_, args| {
-        Ok(number(&args[0]).map_or(Value::Null, |bytes| Value::Text(shown_size(bytes))))
+        Ok(pretty_size(&args[0]).map_or(Value::Null, Value::Text))
     }),
 ];
 
@@ -617,6 +618,19 @@ fn create_privilege(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
     Ok(Value::Boolean(
         !creates || catalog.session().role >= Role::Dba,
     ))
+}
+
+/// Same as [`shown_size`], for any number. Its fraction is shown only if the unit is bytes.
+fn pretty_size(bytes: &Value) -> Option<String> {
+    let text = matches!(bytes, Value::Decimal { .. } | Value::Numeric(_)).then(|| to_text(bytes));
+    let Some((whole, fraction)) = text.as_ref().and_then(|text| text.split_once('.')) else {
+        return number(bytes).map(shown_size);
+    };
+    let shown = shown_size(whole.parse().ok()?);
+    Some(match shown.ends_with("bytes") {
+        true => format!("{whole}.{fraction} bytes"),
+        false => shown,
+    })
 }
 
 /// Formats a number of bytes with a unit, rounded as in PostgreSQL.

@@ -560,7 +560,9 @@ fn split_digits(number: &Value, before: usize, after: usize) -> Result<(bool, St
     };
     let digits = text.trim_start_matches('-');
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let is_negative = text.starts_with('-') && digits.contains(|c| matches!(c, '1'..='9'));
+    // Only a floating-point number keeps its sign if it is rounded to zero.
+    let has_sign = float.is_some() || digits.contains(|c| matches!(c, '1'..='9'));
+    let is_negative = has_sign && text.starts_with('-');
     if whole.len() > before {
         return Ok((is_negative, "#".repeat(before), "#".repeat(after)));
     }

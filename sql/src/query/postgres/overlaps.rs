@@ -2,15 +2,20 @@
 
 use std::cmp::Ordering;
 
-use types::Result;
+use types::interval::Interval;
 use types::value::{DataType, Value};
+use types::{Result, infinity};
 
 use super::any_types::{AnyFunction, Made};
+use super::dates;
 use super::errors::failed;
+use super::interval_math::MICROS_PER_DAY;
 use crate::query::values::cast;
+use crate::query::values::datetime::zones::UTC;
+use crate::time_zone;
 
 /// The function that implements the operator. Its arguments are the start and the end of the first
-/// period, and those of the second.
+/// period, and those of the second. An end can also be the length of its period.
 pub const OVERLAPS: &str = "$overlaps";
 
 pub const FUNCTIONS: &[AnyFunction] = &[AnyFunction {
@@ -31,11 +36,16 @@ fn overlap(args: &[Value]) -> Result<Value> {
     } else {
         DataType::DateTime
     };
-    let ends: Vec<Option<i64>> = args
-        .iter()
-        .map(|arg| micros(arg, to))
-        .collect::<Result<_>>()?;
-    let [first, second] = [0, 2].map(|at| period(ends[at], ends[at + 1]));
+    let read = |at: usize| -> Result<_> {
+        let start = micros(&args[at], to)?;
+        let end = match (&args[at + 1], start) {
+            (Value::Interval(length), Some(start)) => Some(after(start, *length, to)?),
+            (Value::Interval(_), None) => None,
+            (end, _) => micros(end, to)?,
+        };
+        Ok(period(start, end))
+    };
+    let (first, second) = (read(0)?, read(2)?);
     let (Some((first, first_end)), Some((second, second_end))) = (first, second) else {
         return Ok(Value::Null);
     };
@@ -45,6 +55,18 @@ fn overlap(args: &[Value]) -> Result<Value> {
         Ordering::Equal => first_end.and(second_end).map(|_| true),
     };
     Ok(overlap.map_or(Value::Null, Value::Boolean))
+}
+
+/// Returns the end of a period that has a length. Both ends are in microseconds, and have the type
+/// `of`.
+fn after(start: i64, length: Interval, of: DataType) -> Result<i64> {
+    let end = match of {
+        DataType::Time => Some((start + length.micros % MICROS_PER_DAY).rem_euclid(MICROS_PER_DAY)),
+        _ if infinity::of_time(start).is_some() => Some(start),
+        DataType::Timestamp => UTC.after(start, length),
+        _ => time_zone::current().after(start, length),
+    };
+    end.ok_or_else(dates::out_of_range)
 }
 
 /// Returns an end of a period in microseconds, or `None` for NULL.
@@ -58,7 +80,7 @@ fn micros(end: &Value, to: DataType) -> Result<Option<i64>> {
     };
     if !fits {
         return Err(failed(
-            "OVERLAPS compares two periods of the same type: (start, end), or (start, INTERVAL '…')",
+            "OVERLAPS compares two periods of the same type: (start, end), or (start, interval)",
         ));
     }
     match cast::cast(end.clone(), to)? {

@@ -524,22 +524,10 @@ fn overlaps(left: &[Expr], right: &[Expr]) -> Option<Expr> {
     let ([from, to], [other_from, other_to]) = (left, right) else {
         return None;
     };
-    let end = |from: &Expr, to: &Expr| match is_interval(to) {
-        true => binary(from.clone(), &BinaryOperator::Plus, to.clone()),
-        false => to.clone(),
-    };
-    let (to, other_to) = (end(from, to), end(other_from, other_to));
-    let ends = [from, &to, other_from, &other_to];
-    Some(call_of(postgres::OVERLAPS, ends))
-}
-
-fn is_interval(expr: &Expr) -> bool {
-    match expr {
-        Expr::Nested(inner) => is_interval(inner),
-        Expr::Interval(_) => true,
-        Expr::Cast { data_type, .. } => matches!(data_type, DataType::Interval { .. }),
-        _ => false,
-    }
+    Some(call_of(
+        postgres::OVERLAPS,
+        [from, to, other_from, other_to],
+    ))
 }
 
 fn binary(left: Expr, op: &BinaryOperator, right: Expr) -> Expr {

@@ -17,7 +17,7 @@ use super::by_row::{Growth, type_name};
 use super::errors::{external, failed};
 use super::json_text;
 use crate::query::values::composites::field_names;
-use crate::query::values::{convert, dimensions, lists};
+use crate::query::values::{cast, convert, dimensions, lists};
 
 /// A function that accepts arguments of any type.
 pub struct AnyFunction {
@@ -71,6 +71,13 @@ pub const FUNCTIONS: &[AnyFunction] = &[
         }),
     },
     AnyFunction {
+        name: "$percentile_position",
+        args: 2..=2,
+        is_strict: true,
+        is_of_texts: false,
+        result: Made::Value(DataType::Int, percentile_position),
+    },
+    AnyFunction {
         name: "to_hex",
         args: 1..=1,
         is_strict: true,
@@ -83,6 +90,21 @@ pub const FUNCTIONS: &[AnyFunction] = &[
         }),
     },
 ];
+
+/// Returns the position of the result of `percentile_disc` among the sorted values. The arguments
+/// are the fraction and the number of values.
+fn percentile_position(args: &[Value]) -> types::Result<Value> {
+    let [Value::Double(fraction), Value::BigInt(count)] = args else {
+        return Err(failed("percentile_disc takes a fraction"));
+    };
+    if !(0.0..=1.0).contains(fraction) {
+        return Err(failed(format!(
+            "percentile value {fraction} is not between 0 and 1"
+        )));
+    }
+    let position = (fraction * *count as f64).ceil().max(1.0);
+    cast::cast(Value::Double(position), DataType::Int)
+}
 
 fn count<'a>(args: impl Iterator<Item = &'a Value>) -> Value {
     Value::Int(i32::try_from(args.count()).unwrap_or(i32::MAX))

@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use types::{Error, ErrorCode, Result};
 
-use super::{empty_lists, ordered_sets, row_subqueries, set_functions};
+use super::{empty_lists, row_subqueries, set_functions};
 use crate::names;
 use crate::visitors::visit;
 
@@ -17,8 +17,6 @@ const IN_CASE: &str = "set-returning functions are not allowed in CASE";
 const IN_COALESCE: &str = "set-returning functions are not allowed in COALESCE";
 const IN_FROM: &str = "set-returning functions must appear at top level of FROM";
 const IN_VALUE: &str = "set-returning functions are not allowed in this clause";
-const UNSUPPORTED_FRACTION: &str =
-    "not supported: NULL or an expression as the fraction of percentile_disc; use a number";
 
 /// Checks the calls in a query and its subqueries.
 ///
@@ -174,14 +172,6 @@ impl Checker {
                 Some(format!(
                     "WITHIN GROUP is required for ordered-set aggregate {name}"
                 ))
-            }
-            ("percentile_disc", [FunctionArg::Unnamed(FunctionArgExpr::Expr(fraction))])
-                if !ordered_sets::is_fraction(fraction) =>
-            {
-                Some(match ordered_sets::is_constant(fraction) {
-                    true => format!("percentile value {fraction} is not between 0 and 1"),
-                    false => UNSUPPORTED_FRACTION.to_owned(),
-                })
             }
             ("row", args @ [_, _, ..]) if args.iter().any(is_wildcard) => {
                 Some("not supported: table.* in ROW for this table; list the columns".to_owned())

@@ -9,7 +9,6 @@ use datafusion::sql::sqlparser::ast::{
     Value,
 };
 
-use super::params::MARKER;
 use super::set_functions::{call, unnamed};
 use crate::names::fold;
 
@@ -28,15 +27,11 @@ pub fn translated(function: &Function) -> Option<Expr> {
         ("mode", []) => Some(call("$mode", vec![unnamed(sorted(function, order))])),
         ("percentile_disc", [FunctionArg::Unnamed(FunctionArgExpr::Expr(fraction))]) => {
             let count = aggregate(function, "count", order.expr.clone(), None);
-            let position = Expr::BinaryOp {
-                left: Box::new(cast(fraction.clone(), DataType::DoublePrecision)),
-                op: BinaryOperator::Multiply,
-                right: Box::new(count),
-            };
-            let position = call("ceil", vec![unnamed(position)]);
-            let first = Expr::Value(Value::Number("1".to_owned(), false).into());
-            let position = call("greatest", vec![unnamed(first), unnamed(position)]);
-            let position = cast(position, DataType::Int(None));
+            let fraction = cast(fraction.clone(), DataType::DoublePrecision);
+            let position = call(
+                "$percentile_position",
+                vec![unnamed(fraction), unnamed(count)],
+            );
             let array = sorted(function, order);
             Some(call("$element", vec![unnamed(array), unnamed(position)]))
         }
@@ -101,52 +96,6 @@ fn percentiles(function: &Function, order: &OrderByExpr, fractions: &[Expr]) -> 
             result: array,
         }],
         else_result: None,
-    }
-}
-
-/// Returns true for constants from 0 to 1, which `percentile_disc` takes.
-pub fn is_fraction(expr: &Expr) -> bool {
-    all_constants(expr, |text| {
-        text.parse::<f64>()
-            .is_ok_and(|number| (0.0..=1.0).contains(&number))
-    })
-}
-
-/// Returns true for constants other than NULL, also if they are negative, and for arrays of them.
-pub fn is_constant(expr: &Expr) -> bool {
-    match expr {
-        Expr::UnaryOp { expr, .. } => is_constant(expr),
-        expr => all_constants(expr, |_| true),
-    }
-}
-
-/// Returns true for a constant whose text `fits` accepts, and for an array of such constants.
-fn all_constants(expr: &Expr, fits: fn(&str) -> bool) -> bool {
-    match expr {
-        Expr::Array(array) => array
-            .elem
-            .iter()
-            .all(|element| all_constants(element, fits)),
-        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => all_constants(inner, fits),
-        Expr::Value(literal) => match &literal.value {
-            Value::Number(text, _) | Value::SingleQuotedString(text) => fits(text),
-            _ => false,
-        },
-        // A parameter.
-        Expr::Function(Function {
-            name,
-            args: FunctionArguments::List(list),
-            ..
-        }) => {
-            let name = name.0.last().and_then(|name| name.as_ident());
-            match list.args.as_slice() {
-                [FunctionArg::Unnamed(FunctionArgExpr::Expr(value))] => {
-                    name.is_some_and(|name| name.value == MARKER) && all_constants(value, fits)
-                }
-                _ => false,
-            }
-        }
-        _ => false,
     }
 }
 

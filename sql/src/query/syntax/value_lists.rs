@@ -34,13 +34,14 @@ use super::arrays::{self, ARRAY_CAST};
 use super::params::MARKER;
 use crate::names::SEQUENCE_FUNCTIONS;
 use crate::parse;
-use crate::query::values::{enums, lists};
+use crate::query::values::{convert, enums, lists};
 use crate::visitors::{visit, visit_expressions, visit_mut};
 
 static BOOLEAN: DataType = DataType::Boolean;
 static INTEGER: DataType = DataType::Int(None);
 static BIGINT: DataType = DataType::BigInt(None);
 static NUMERIC: DataType = DataType::Numeric(ExactNumberInfo::None);
+static FLOAT: DataType = DataType::Float(ExactNumberInfo::None);
 static INTERVAL: DataType = DataType::Interval {
     fields: None,
     precision: None,
@@ -210,8 +211,9 @@ impl Typer<'_> {
             let found = self.types_of(&others)?;
             let types = found.iter();
             let widest = types.fold(widest, |widest, found| Some(wider(widest, found)))?;
-            // DataFusion converts other numbers to one type, but not a NUMERIC.
-            return (needs_type || found.contains(&NUMERIC)).then(|| plain(widest));
+            // DataFusion converts other numbers to one type, but not a NUMERIC or a FLOAT.
+            let is_special = found.contains(&NUMERIC) || found.contains(&FLOAT);
+            return (needs_type || is_special).then(|| plain(widest));
         }
         // Next to integers, DataFusion gives a NULL the type BIGINT, so that the whole column would
         // become a BIGINT.
@@ -483,6 +485,7 @@ fn sql_type(field: &Field) -> Option<DataType> {
         SqlType::Int => INTEGER.clone(),
         SqlType::BigInt => BIGINT.clone(),
         SqlType::Float => DataType::Real,
+        SqlType::Double if convert::is_float(field) => FLOAT.clone(),
         SqlType::Double => DataType::DoublePrecision,
         SqlType::Decimal { .. } | SqlType::Numeric(_) => NUMERIC.clone(),
         SqlType::Text => DataType::Text,

@@ -74,7 +74,8 @@ impl ScalarUDFImpl for Lenient {
         let is_text = |of: &ArrowType| of.is_string() || of.is_null();
         let mut others = types.iter().filter(|of| !is_text(of));
         if let Some(other) = others.next()
-            && types.iter().any(ArrowType::is_string)
+            // DataFusion also finds no common type for NULL and a BYTEA.
+            && (types.iter().any(ArrowType::is_string) || *other == ArrowType::Binary)
             && others.all(|of| of == other)
         {
             return Ok(vec![other.clone(); types.len()]);

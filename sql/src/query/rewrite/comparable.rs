@@ -434,9 +434,9 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
             },
             // DataFusion finds no common type for an untyped NULL and a NUMERIC.
             (_, None) if has_numeric && is_null(&expr) => Ok(lit(ScalarValue::BinaryView(None))),
-            // The same is true for values of an enum type.
-            (Some(wanted), None) if enums::is_enum(wanted.data_type()) && is_null(&expr) => {
-                Ok(lit(ScalarValue::LargeBinary(None)))
+            // The same is true for a BYTEA and for values of an enum type.
+            (Some(wanted), None) if wanted.data_type().is_binary() && is_null(&expr) => {
+                ScalarValue::try_from(wanted.data_type()).map(lit)
             }
             _ => Ok(expr),
         }

@@ -153,11 +153,12 @@ impl Call<'_> {
             ("round" | "trunc", 0) => NUMERIC,
             ("setval", 1) => DataType::BigInt(None),
             ("make_time", 2)
+            | ("percentile_cont", 0)
             | ("make_timestamp" | "make_timestamptz", 5)
             | ("make_interval", 6) => DOUBLE,
             (function, 1) if SECOND_IS_INT.contains(&function) => INT,
             _ if self.is_of_integers => INT,
-            ("chr" | "make_date" | "make_time" | "make_interval", _)
+            ("chr" | "make_date" | "make_time" | "make_interval" | "ntile", _)
             | ("make_timestamp" | "make_timestamptz", 0..5)
             | ("substr" | "set_bit" | "set_byte", 1 | 2)
             | ("split_part", 2)

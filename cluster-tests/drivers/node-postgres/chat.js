@@ -90,6 +90,14 @@ const since = 'SELECT id FROM posts WHERE body = ANY($1) AND at >= $2';
 const found = await query(since, [[post.body], at]);
 assert.equal(found.rowCount, 2);
 
+// The driver sends no types. A parameter must still have one type in all its places.
+const optional = `SELECT count(*)::int AS n, to_jsonb($2::int + 0) = to_jsonb($2) AS same FROM posts
+  WHERE ($1::timestamptz IS NULL OR at < $1 + interval '1 day') AND $3 AND body ILIKE ANY ($4)`;
+for (const until of [at, null]) {
+  const { rows } = await query(optional, [until, 5, true, ['IT%']]);
+  assert.deepEqual(rows, [{ n: 2, same: true }]);
+}
+
 // Returns a function that writes a post. `meanwhile` runs between its read and its writes.
 const write = (body, meanwhile = async () => {}) => async (client) => {
   const { rows } = await client.query('SELECT posts FROM rooms WHERE id = $1', [room.id]);

@@ -61,6 +61,19 @@ async fn only_a_parameter_that_is_declared_as_jsonb_is_normalized() {
 }
 
 #[tokio::test]
+async fn a_parameter_that_is_null_keeps_its_type() {
+    let cluster = Cluster::shared().await;
+    let client = root(&cluster, 0).await;
+    let query = "SELECT (coalesce($1, 7) / 2)::float8, $2::int IS NULL OR now() > now() - $2 * interval '1 day'";
+    let query = client.prepare_typed(query, &[Type::FLOAT8]).await.unwrap();
+    let row = client
+        .query_one(&query, &[&None::<f64>, &None::<i32>])
+        .await
+        .unwrap();
+    assert_eq!((row.get(0), row.get(1)), (3.5, true));
+}
+
+#[tokio::test]
 async fn parameters_next_to_a_numeric_are_described_as_numerics() {
     let cluster = Cluster::shared().await;
     let client = root(&cluster, 2).await;

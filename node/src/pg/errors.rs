@@ -95,6 +95,17 @@ pub fn is_too_large(error: &PgWireError) -> bool {
     }
 }
 
+/// Returns true if an error is about the text of a statement or its values, and not about the
+/// cluster, the connection or a limit.
+pub fn is_invalid_statement(error: &PgWireError) -> bool {
+    let is_invalid = |code: &str| {
+        ["0A", "22", "42"]
+            .iter()
+            .any(|class| code.starts_with(class))
+    };
+    matches!(error, PgWireError::UserError(info) if is_invalid(&info.code))
+}
+
 /// Adds a context to an error, such as the line of the data at which it occurred.
 pub fn within(error: PgWireError, context: String) -> PgWireError {
     match error {

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use pgwire::api::Type;
 use pgwire::api::results::FieldFormat;
 use service::sql::Described;
-use sql::parse::{PrepareStatement, depends_on_time_zone};
+use sql::parse::{PrepareStatement, depends_on_time_zone, with_typed_nulls};
 use sql::{Param, TimeZone};
 use types::limits::PG_PREPARED_MAX;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
 use super::memory::{Held, Memory};
-use super::{parameters, values};
+use super::{long_texts, parameters, values};
 
 /// The statements of one connection, by name.
 #[derive(Default)]
@@ -96,6 +96,17 @@ impl Named {
     /// INVALID_SQL if it cannot.
     pub fn check_zone(&self, now: &TimeZone) -> Result<()> {
         check_zone(&self.time_zone, now, &self.text)
+    }
+
+    /// Returns the text of the statement, in which the parameters that are NULL keep their types.
+    pub async fn text_for(&self, values: &[Param]) -> String {
+        let nulls = values
+            .iter()
+            .zip(&self.params)
+            .map(|(value, of)| parameters::declared_type(of.as_ref().filter(|_| value.is_null())?));
+        let nulls: Vec<_> = nulls.collect();
+        let typed = long_texts::read(&self.text, |text| with_typed_nulls(text, &nulls));
+        typed.await.into_owned()
     }
 
     /// Converts the values of the statement's parameters from texts.

@@ -3,11 +3,12 @@
 use pgwire::api::Type;
 use pgwire::api::results::FieldFormat;
 use sql::Param;
+use sql::parse::DeclaredType;
 use sql::query::{cast, is_relative_time};
 use types::Result;
-use types::value::{DataType, Value};
+use types::value::{DataType, ElementType, Value};
 
-use super::values;
+use super::{arrays, values};
 
 /// Reads a parameter of type `of`.
 ///
@@ -22,6 +23,26 @@ pub fn read(bytes: Option<&[u8]>, format: FieldFormat, of: &Type) -> Result<Para
         Some(data_type) if !is_relative && has_own_values(data_type) => cast(value, data_type),
         _ => Ok(value),
     }
+}
+
+/// Returns the type that a parameter must keep if the client has chosen `of`.
+pub fn declared_type(of: &Type) -> Option<DeclaredType> {
+    let data_type = match arrays::element(of) {
+        Some(element) => DataType::Array(ElementType::try_from(values::data_type(&element)?).ok()?),
+        // An object id is a BIGINT for Duet, but functions of the catalog expect it without a cast.
+        None => values::data_type(of).filter(|_| *of != Type::OID)?,
+    };
+    let is_jsonb = [Type::JSONB, Type::JSONB_ARRAY].contains(of);
+    Some(DeclaredType {
+        data_type,
+        is_jsonb,
+    })
+}
+
+/// Returns true for the texts with which drivers send a boolean.
+pub fn looks_boolean(text: &[u8]) -> bool {
+    let words: [&[u8]; 4] = [b"true", b"false", b"t", b"f"];
+    words.iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
 /// Returns true if a parameter must keep this type. Other parameters, such as integers and texts,

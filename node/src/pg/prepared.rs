@@ -1,9 +1,12 @@
 //! Prepared statements.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use pgwire::api::portal::{Format, Portal};
 use pgwire::api::results::{FieldFormat, FieldInfo};
 use pgwire::api::stmt::QueryParser;
@@ -12,9 +15,8 @@ use pgwire::error::PgWireResult;
 use pgwire::messages::response::TransactionStatus;
 use service::sql::Described;
 use sql::TimeZone;
-use sql::parse::{DeclaredType, with_declared_types};
+use sql::parse::{DeclaredType, ParamUse, param_uses, with_declared_types, with_typed_nulls};
 use tokio::sync::OnceCell;
-use types::value::{DataType, ElementType};
 use types::{Error, ErrorCode, limits};
 
 use super::named::check_zone;
@@ -33,6 +35,10 @@ pub struct Prepared {
     /// The parameters and the result of the statement. They are determined when they are first
     /// needed.
     description: OnceCell<Described>,
+    /// The same for a client that has not asked for it. Only the types of some parameters are used.
+    inferred: OnceCell<Described>,
+    /// How the statement uses its parameters. This is determined when it is first needed.
+    uses: OnceCell<BTreeMap<usize, ParamUse>>,
     /// Columns that differ from the described ones, although the tables have not changed.
     accepted: OnceLock<Shape>,
     /// True if the statement had other columns than described when this was last checked.
@@ -137,19 +143,77 @@ impl Prepared {
 
     /// Returns the type of a parameter: the client's choice, or else the described type.
     fn param_type(&self, at: usize) -> Type {
-        let described = || {
-            let described = self.description.get()?;
-            let of = match described.oid_params.contains(&at) {
-                true => Type::OID,
-                false => values::pg_type(*described.params.get(at)?),
-            };
-            match described.array_params.contains(&at) {
-                true => arrays::array_of(&of),
-                false => Some(of),
-            }
-        };
+        let described = || type_in(self.description.get()?, at);
         let chosen = self.chosen_type(at).cloned();
         chosen.or_else(described).unwrap_or(Type::UNKNOWN)
+    }
+
+    /// Returns how the statement uses the parameter at a position.
+    async fn use_of(&self, at: usize) -> ParamUse {
+        let find = || long_texts::read(&self.text, param_uses);
+        let uses = self.uses.get_or_init(find).await;
+        uses.get(&(at + 1)).copied().unwrap_or_default()
+    }
+
+    /// Returns the types with which the values of a portal are read.
+    ///
+    /// A client may neither choose types nor ask for them. Most of its parameters then stay texts,
+    /// which get the type of their place as a literal does. The statement is described only for the
+    /// others, because that takes time.
+    async fn types_for(
+        &self,
+        session: &Session,
+        given: &[Option<Bytes>],
+    ) -> PgWireResult<Vec<Type>> {
+        let mut types: Vec<Type> = (0..given.len()).map(|at| self.param_type(at)).collect();
+        if !types.contains(&Type::UNKNOWN) {
+            return Ok(types);
+        }
+        let may_repeat = self.text.matches('$').count() > given.len();
+        for (at, value) in given.iter().map(Option::as_deref).enumerate() {
+            let is_boolean = value.is_some_and(parameters::looks_boolean);
+            if types[at] != Type::UNKNOWN || !(may_repeat || is_boolean || value.is_none()) {
+                continue;
+            }
+            let used = self.use_of(at).await;
+            let needs_type = used.shares_type || (value.is_none() && used.is_calculated);
+            if needs_type || (is_boolean && used.may_be_condition) {
+                let fits = |of: &Type| {
+                    (needs_type || *of == Type::BOOL)
+                        && parameters::read(value, FieldFormat::Text, of).is_ok()
+                };
+                let inferred = self.inferred_type(session, at).await?;
+                types[at] = inferred.filter(fits).unwrap_or(Type::UNKNOWN);
+            }
+        }
+        Ok(types)
+    }
+
+    /// Returns the type that describing the statement finds for a parameter.
+    async fn inferred_type(&self, session: &Session, at: usize) -> PgWireResult<Option<Type>> {
+        let infer = || async {
+            match self.describe_again(session).await {
+                // The statement may still be valid with its values. If not, running it reports that.
+                Err(error) if errors::is_invalid_statement(&error) => Ok(Described::default()),
+                described => described,
+            }
+        };
+        Ok(type_in(self.inferred.get_or_try_init(infer).await?, at))
+    }
+
+    /// Returns the text of the statement, in which the parameters that are NULL keep their types.
+    async fn text_for(&self, given: &[Option<Bytes>], types: &[Type]) -> Cow<'_, str> {
+        let mut nulls = Vec::new();
+        for (at, value) in given.iter().enumerate() {
+            if value.is_none() && self.use_of(at).await.is_calculated {
+                nulls.resize(at, None);
+                nulls.push(parameters::declared_type(&types[at]));
+            }
+        }
+        match nulls.is_empty() {
+            true => Cow::Borrowed(&self.text),
+            false => long_texts::read(&self.text, |text| with_typed_nulls(text, &nulls)).await,
+        }
     }
 
     /// Runs the statement with the parameters of a portal.
@@ -170,16 +234,17 @@ impl Prepared {
         if (0..portal.parameters.len()).any(needs_type) {
             self.description(session).await?;
         }
+        let types = self.types_for(session, &portal.parameters).await?;
         let params = {
             let _zone = time_zone.enter();
             let given = portal.parameters.iter().enumerate();
-            let params = given.map(|(at, bytes)| {
-                parameters::read(bytes.as_deref(), format(at), &self.param_type(at))
-            });
+            let params =
+                given.map(|(at, bytes)| parameters::read(bytes.as_deref(), format(at), &types[at]));
             params.collect::<Result<_, _>>()
         };
         let params = params.map_err(|error| errors::of(&error))?;
-        let mut outcome = session.run(&self.text, params).await?;
+        let text = self.text_for(&portal.parameters, &types).await;
+        let mut outcome = session.run(&text, params).await?;
         if let Outcome::Rows(result, _) = &mut outcome {
             self.check_columns(session, result).await?;
         }
@@ -187,18 +252,16 @@ impl Prepared {
     }
 }
 
-/// Returns the type that a parameter must keep if the client has chosen `of`.
-fn declared_type(of: &Type) -> Option<DeclaredType> {
-    let data_type = match arrays::element(of) {
-        Some(element) => DataType::Array(ElementType::try_from(values::data_type(&element)?).ok()?),
-        // An object id is a BIGINT for Duet, but functions of the catalog expect it without a cast.
-        None => values::data_type(of).filter(|_| *of != Type::OID)?,
+/// Returns the type of a parameter in a description.
+fn type_in(described: &Described, at: usize) -> Option<Type> {
+    let of = match described.oid_params.contains(&at) {
+        true => Type::OID,
+        false => values::pg_type(*described.params.get(at)?),
     };
-    let is_jsonb = [Type::JSONB, Type::JSONB_ARRAY].contains(of);
-    Some(DeclaredType {
-        data_type,
-        is_jsonb,
-    })
+    match described.array_params.contains(&at) {
+        true => arrays::array_of(&of),
+        false => Some(of),
+    }
 }
 
 /// Stores the text of a statement. The SQL service parses it when it is needed.
@@ -229,7 +292,9 @@ impl QueryParser for Preparer {
         }
         let statements = long_texts::read(text, sql::split).await;
         let statements = statements.map_err(|error| errors::of(&error))?;
-        let declared = chosen.iter().map(|of| declared_type(of.as_ref()?));
+        let declared = chosen
+            .iter()
+            .map(|of| parameters::declared_type(of.as_ref()?));
         let declared: Vec<Option<DeclaredType>> = declared.collect();
         let typed = |statement| with_declared_types(statement, &declared).into_owned();
         match statements.as_slice() {
@@ -239,6 +304,8 @@ impl QueryParser for Preparer {
                 chosen: chosen.to_vec(),
                 time_zone: session(client)?.time_zone().await,
                 description: OnceCell::new(),
+                inferred: OnceCell::new(),
+                uses: OnceCell::new(),
                 accepted: OnceLock::new(),
                 is_outdated: AtomicBool::new(false),
             }))),

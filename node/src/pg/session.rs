@@ -290,13 +290,16 @@ impl Session {
         };
         let named = state.named.get(&name)?;
         named.check_zone(&state.chosen.time_zone)?;
-        let _zone = state.chosen.time_zone.enter();
-        let text = match before.is_empty() {
-            true => named.text.clone(),
-            // The prepared statement can end with a comment.
-            false => format!("{before} {}\n{after}", named.text),
+        let values = {
+            let _zone = state.chosen.time_zone.enter();
+            named.values(texts)?
         };
-        Ok((text, named.values(texts)?))
+        let text = named.text_for(&values).await;
+        match before.is_empty() {
+            true => Ok((text, values)),
+            // The prepared statement can end with a comment.
+            false => Ok((format!("{before} {text}\n{after}"), values)),
+        }
     }
 
     /// Starts or stops listening to topics, if the command asks for it.

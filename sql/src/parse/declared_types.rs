@@ -1,29 +1,15 @@
 //! Keeps the types that a PostgreSQL client has declared for parameters, where their values do not
 //! show them. An array is passed as a text such as `{1,2}`, and a small BIGINT looks like an INT.
-//! So `to_jsonb($1)` would return a string, and `$1 << 40` would lose its bits. Such parameters get
-//! a cast in the text of the statement.
+//! So `to_jsonb($1)` would return a string, and `$1 << 40` would lose its bits. NULL has no type at
+//! all. Such parameters get a cast in the text of the statement.
 
 use std::borrow::Cow;
 use std::fmt;
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use types::value::DataType;
 
-use super::dialect::BoundedDialect;
-use super::split::Offsets;
+use super::param_places::places;
 use crate::names::DECLARED_PARAM;
-use crate::statement::param_number;
-
-/// Every statement whose parameters can be in expressions contains one of these words.
-const WITH_EXPRESSIONS: [Keyword; 6] = [
-    Keyword::DELETE,
-    Keyword::INSERT,
-    Keyword::MERGE,
-    Keyword::SELECT,
-    Keyword::UPDATE,
-    Keyword::VALUES,
-];
 
 /// The type that a client has declared for a parameter.
 #[derive(Clone, Copy, Debug)]
@@ -37,57 +23,43 @@ pub struct DeclaredType {
 /// Returns a statement with casts for the parameters that need one. `declared` contains the types
 /// of `$1`, `$2` and so on. An invalid statement stays as it is, because parsing reports its error.
 pub fn with_declared_types<'a>(text: &'a str, declared: &[Option<DeclaredType>]) -> Cow<'a, str> {
-    if !declared.iter().flatten().any(|of| Need::of(*of).is_some()) {
+    with_casts(text, declared, Need::of)
+}
+
+/// Returns a statement with casts for parameters that are NULL, so that `coalesce($1, n) / 2` has
+/// the same type as with any other value. `nulls` contains the types of these parameters, and `None`
+/// for the others.
+pub fn with_typed_nulls<'a>(text: &'a str, nulls: &[Option<DeclaredType>]) -> Cow<'a, str> {
+    with_casts(text, nulls, Need::of_null)
+}
+
+fn with_casts<'a>(
+    text: &'a str,
+    declared: &[Option<DeclaredType>],
+    need: fn(DeclaredType) -> Option<Need>,
+) -> Cow<'a, str> {
+    if !declared.iter().flatten().any(|of| need(*of).is_some()) {
         return text.into();
     }
-    let dialect = BoundedDialect::new();
-    let tokens = Tokenizer::new(&dialect, text).tokenize_with_location();
-    let mut tokens: Vec<TokenWithSpan> = tokens.unwrap_or_default();
-    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    // Statements such as CONSUME and ACK take only plain parameters.
-    if !tokens
-        .iter()
-        .any(|of| is_word(&of.token, &WITH_EXPRESSIONS))
-    {
-        return text.into();
-    }
-    let token = |at: usize| tokens.get(at).map_or(&Token::EOF, |token| &token.token);
     let (mut typed, mut copied) = (String::new(), 0);
-    let mut offsets = Offsets::new(text);
-    // For each open parenthesis or bracket, the token before it.
-    let mut open = Vec::new();
-    for (at, current) in tokens.iter().enumerate() {
-        let (before, after) = (token(at.wrapping_sub(1)), token(at + 1));
-        let number = match &current.token {
-            Token::Placeholder(name) => param_number(name).ok(),
-            Token::LParen | Token::LBracket => {
-                open.push(before);
-                None
-            }
-            Token::RParen | Token::RBracket => open.pop().and(None),
-            _ => None,
-        };
-        let Some((number, of)) = number.and_then(|n| Some((n, (*declared.get(n - 1)?)?))) else {
+    for place in places(text) {
+        let number = place.number;
+        let Some(Some(of)) = declared.get(number - 1) else {
             continue;
         };
-        let is_in_cast = open.last().is_some_and(|of| is_word(of, &[Keyword::CAST]));
-        let is_cast = *after == Token::DoubleColon
-            || (is_in_cast && *before == Token::LParen && is_word(after, &[Keyword::AS]));
-        let is_needed = match Need::of(of) {
+        let is_needed = match need(*of) {
             Some(Need::Always) => true,
-            Some(Need::UnlessCast) => !is_cast,
-            Some(Need::UnlessCastOrCompared) => {
-                !is_cast && !is_compared(before, after, open.last())
-            }
+            Some(Need::UnlessCast) => !place.is_cast,
+            Some(Need::UnlessCastOrCompared) => !place.is_cast && !place.is_compared,
             None => false,
         };
         if is_needed {
-            typed.push_str(&text[copied..offsets.of(current.span.start)]);
-            typed.push_str(&match after {
-                Token::LBracket => format!("({DECLARED_PARAM}{number}::{of})"),
-                _ => format!("{DECLARED_PARAM}{number}::{of} "),
+            typed.push_str(&text[copied..place.bytes.start]);
+            typed.push_str(&match place.has_subscript {
+                true => format!("({DECLARED_PARAM}{number}::{of})"),
+                false => format!("{DECLARED_PARAM}{number}::{of} "),
             });
-            copied = offsets.of(current.span.end);
+            copied = place.bytes.end;
         }
     }
     (typed + &text[copied..]).into()
@@ -133,39 +105,21 @@ impl Need {
             _ => Some(Need::Always),
         }
     }
-}
 
-fn is_word(token: &Token, words: &[Keyword]) -> bool {
-    matches!(token, Token::Word(word) if words.contains(&word.keyword))
-}
-
-/// Returns true if the tokens around a parameter show that it is only compared or stored. `opener`
-/// is the token before the innermost parenthesis or bracket around it, if there is one.
-fn is_compared(before: &Token, after: &Token, opener: Option<&&Token>) -> bool {
-    use Keyword::{ALL, AND, ANY, BETWEEN, FIRST, IN, LIMIT, NEXT, NOT, OFFSET, OR, SOME};
-    use Keyword::{ON, VALUES, WHERE};
-    let words = [
-        ALL, AND, ANY, BETWEEN, FIRST, IN, LIMIT, NEXT, NOT, OFFSET, ON, OR, SOME, VALUES, WHERE,
-    ];
-    if calculates(before) || calculates(after) || *after == Token::LBracket {
-        return false;
+    /// Same as [`Need::of`], for a parameter that is NULL.
+    fn of_null(declared: DeclaredType) -> Option<Need> {
+        let innermost = match declared.data_type {
+            DataType::Array(element) => element.innermost(),
+            other => other,
+        };
+        match innermost {
+            // TEXT also stands for enum types, and for a type that is not known.
+            DataType::Text | DataType::Enum | DataType::File => None,
+            // A cast would round the values next to it.
+            DataType::Decimal { .. } | DataType::Numeric(Some(_)) => None,
+            _ => Some(Need::UnlessCastOrCompared),
+        }
     }
-    let is_alone = (before, after) == (&Token::LParen, &Token::RParen);
-    match (before, opener) {
-        (Token::LParen | Token::Comma, Some(word @ Token::Word(_))) => is_word(word, &words),
-        // A further row of VALUES, or a row that is compared.
-        (Token::LParen | Token::Comma, Some(opener)) => **opener == Token::Comma || !is_alone,
-        (Token::Comma | Token::LBracket, _) => false,
-        (Token::Word(_), _) => is_word(before, &words),
-        _ => true,
-    }
-}
-
-/// Returns true for an operator whose result has the type of an operand.
-fn calculates(token: &Token) -> bool {
-    use Token::{Ampersand, Div, Minus, Mod, Mul, Pipe, Plus, Sharp, ShiftLeft, ShiftRight};
-    matches!(token, Plus | Minus | Mul | Div | Mod | Token::StringConcat)
-        || matches!(token, Ampersand | Pipe | Sharp | ShiftLeft | ShiftRight)
 }
 
 #[cfg(test)]

@@ -45,6 +45,7 @@ mod merge;
 mod namespaces;
 mod no_effect;
 mod options;
+mod param_places;
 mod prepare;
 mod replace;
 mod reserved;
@@ -76,11 +77,12 @@ pub use copy::{CopyFormat, CopyOptions, CopyStatement, CopySubject, copy};
 pub use cursors::{CursorStatement, Movement, cursor};
 use datafusion::sql::sqlparser::ast::Query;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token};
-pub use declared_types::{DeclaredType, with_declared_types};
+pub use declared_types::{DeclaredType, with_declared_types, with_typed_nulls};
 pub(crate) use default_sequences::{default_sequences, rename_sequences};
 use dialect::BoundedDialect;
 pub use expressions::{columns_in, columns_in_order, expression, expression_text, unqualified};
 pub use files::file_names;
+pub use param_places::{ParamUse, param_uses};
 pub use prepare::{
     Arguments, ExecuteStatement, PrepareStatement, creates_by_execute, depends_on_time_zone,
     execute, prepare,

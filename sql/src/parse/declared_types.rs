@@ -4,11 +4,13 @@
 //! all. Such parameters get a cast in the text of the statement.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 
+use types::limits::NAME_MAX_BYTES;
 use types::value::DataType;
 
-use super::param_places::places;
+use super::param_places::{Place, places};
 use crate::names::DECLARED_PARAM;
 
 /// The type that a client has declared for a parameter.
@@ -23,7 +25,12 @@ pub struct DeclaredType {
 /// Returns a statement with casts for the parameters that need one. `declared` contains the types
 /// of `$1`, `$2` and so on. An invalid statement stays as it is, because parsing reports its error.
 pub fn with_declared_types<'a>(text: &'a str, declared: &[Option<DeclaredType>]) -> Cow<'a, str> {
-    with_casts(text, declared, Need::of)
+    let typed = with_casts(text, declared, Need::of);
+    // Use the declared types first, because they take precedence.
+    match typed.contains("[]") {
+        true => with_repeated_array_casts(&typed).into_owned().into(),
+        false => typed,
+    }
 }
 
 /// Returns a statement with casts for parameters that are NULL, so that `coalesce($1, n) / 2` has
@@ -31,6 +38,21 @@ pub fn with_declared_types<'a>(text: &'a str, declared: &[Option<DeclaredType>])
 /// for the others.
 pub fn with_typed_nulls<'a>(text: &'a str, nulls: &[Option<DeclaredType>]) -> Cow<'a, str> {
     with_casts(text, nulls, Need::of_null)
+}
+
+/// Repeats the cast of a parameter to an array in its later places. In PostgreSQL, the first place
+/// determines the type, as in `$1::int[] IS NULL OR cardinality($1) = 0`. An array is passed as a
+/// text, so it needs the cast in each place.
+fn with_repeated_array_casts(text: &str) -> Cow<'_, str> {
+    let mut first = BTreeMap::new();
+    with_cast_at(text, |place| {
+        let cast = first
+            .entry(place.number)
+            .or_insert_with(|| place.array_cast.clone());
+        // Skip a long cast, such as one with a comment, because it could be copied very often.
+        let cast = cast.clone().filter(|cast| cast.len() <= NAME_MAX_BYTES)?;
+        (!place.is_cast && !place.is_compared).then(|| text[cast].to_owned())
+    })
 }
 
 fn with_casts<'a>(
@@ -41,26 +63,31 @@ fn with_casts<'a>(
     if !declared.iter().flatten().any(|of| need(*of).is_some()) {
         return text.into();
     }
+    with_cast_at(text, |place| {
+        let of = (*declared.get(place.number - 1)?)?;
+        let is_needed = match need(of)? {
+            Need::Always => true,
+            Need::UnlessCast => !place.is_cast,
+            Need::UnlessCastOrCompared => !place.is_cast && !place.is_compared,
+        };
+        is_needed.then(|| format!("::{of}"))
+    })
+}
+
+/// Adds a cast, such as `::DATE`, in each place for which `cast` returns one.
+fn with_cast_at(text: &str, mut cast: impl FnMut(&Place) -> Option<String>) -> Cow<'_, str> {
     let (mut typed, mut copied) = (String::new(), 0);
     for place in places(text) {
-        let number = place.number;
-        let Some(Some(of)) = declared.get(number - 1) else {
+        let Some(cast) = cast(&place) else {
             continue;
         };
-        let is_needed = match need(*of) {
-            Some(Need::Always) => true,
-            Some(Need::UnlessCast) => !place.is_cast,
-            Some(Need::UnlessCastOrCompared) => !place.is_cast && !place.is_compared,
-            None => false,
-        };
-        if is_needed {
-            typed.push_str(&text[copied..place.bytes.start]);
-            typed.push_str(&match place.has_subscript {
-                true => format!("({DECLARED_PARAM}{number}::{of})"),
-                false => format!("{DECLARED_PARAM}{number}::{of} "),
-            });
-            copied = place.bytes.end;
-        }
+        let number = place.number;
+        typed.push_str(&text[copied..place.bytes.start]);
+        typed.push_str(&match place.has_subscript {
+            true => format!("({DECLARED_PARAM}{number}{cast})"),
+            false => format!("{DECLARED_PARAM}{number}{cast} "),
+        });
+        copied = place.bytes.end;
     }
     (typed + &text[copied..]).into()
 }

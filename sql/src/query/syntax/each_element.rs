@@ -28,6 +28,10 @@ pub fn quantified(
     let from = match elements {
         Expr::Nested(inner) => return quantified(inner, is_all, condition),
         Expr::Subquery(_) => "(SELECT 1)",
+        // The array can be a parameter that is NULL, for example because a filter is not used.
+        Expr::Value(literal) if literal.value == Value::Null => {
+            return Some(cast(elements.clone(), DataType::Boolean));
+        }
         _ => "unnest(NULL)",
     };
     let mut query = parse(&format!(

@@ -74,6 +74,29 @@ async fn a_parameter_that_is_null_keeps_its_type() {
 }
 
 #[tokio::test]
+async fn parameters_are_described_with_the_types_of_postgresql() {
+    let cluster = Cluster::shared().await;
+    let client = root(&cluster, 0).await;
+    for (expr, expected) in [
+        ("now() + $1", &[Type::INTERVAL][..]),
+        ("$1 || gen_random_uuid()", &[Type::TEXT]),
+        ("$1 = ANY (ids), ids[$2]", &[Type::INT4, Type::INT4]),
+        ("array_append(ids, $1)", &[Type::INT4]),
+        ("greatest($1, 0, price)", &[Type::NUMERIC]),
+        ("coalesce($1, current_date, now())", &[Type::TIMESTAMPTZ]),
+        ("'a' ILIKE ANY ($1)", &[Type::TEXT_ARRAY]),
+        (
+            "generate_series($1, now(), $2)",
+            &[Type::TIMESTAMPTZ, Type::INTERVAL],
+        ),
+    ] {
+        let query = format!("SELECT {expr} FROM (SELECT '{{1}}'::int[] AS ids, 1.5 AS price) t");
+        let prepared = client.prepare(&query).await.expect(expr);
+        assert_eq!(prepared.params(), expected, "{expr}");
+    }
+}
+
+#[tokio::test]
 async fn parameters_next_to_a_numeric_are_described_as_numerics() {
     let cluster = Cluster::shared().await;
     let client = root(&cluster, 2).await;

@@ -33,6 +33,7 @@ use super::limits::sorted_joins::SortJoins;
 use super::limits::{bounded, checkpoints};
 use super::rewrite::composite_syntax::CompositeSyntax;
 use super::rewrite::dependencies::IndependentColumns;
+use super::rewrite::inferred_params::InferredParams;
 use super::rewrite::interval_syntax::IntervalSyntax;
 use super::rewrite::json_syntax::JsonSyntax;
 use super::rewrite::lateral_subqueries::MarkLateral;
@@ -257,6 +258,7 @@ fn session_state(mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>) -
         // because they accept subscripts of any type.
         .with_expr_planners(vec![
             Arc::new(checkpoints::PlannerCheckpoint),
+            Arc::new(InferredParams),
             Arc::new(CompositeSyntax),
             Arc::new(PathSyntax),
             Arc::new(NumericSyntax),

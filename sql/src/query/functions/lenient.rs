@@ -71,6 +71,15 @@ impl ScalarUDFImpl for Lenient {
             // The result has the type of the first argument.
             return Ok(types.to_vec());
         }
+        let is_time = |of: &ArrowType| matches!(of, ArrowType::Date32 | ArrowType::Timestamp(..));
+        let has_zone = |of: &&ArrowType| matches!(of, ArrowType::Timestamp(_, Some(_)));
+        if self.name() == "coalesce"
+            && let Some(instant) = types.iter().find(has_zone)
+            && types.iter().all(is_time)
+        {
+            // DataFusion would drop the time zone next to a date.
+            return Ok(vec![instant.clone(); types.len()]);
+        }
         let is_text = |of: &ArrowType| of.is_string() || of.is_null();
         let mut others = types.iter().filter(|of| !is_text(of));
         if let Some(other) = others.next()

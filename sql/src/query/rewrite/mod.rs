@@ -45,6 +45,7 @@
 //! - [`inherited_order`] passes the order of a sorted subquery on to the enclosing query.
 //! - [`shared_rows`] computes the outer rows of a correlated subquery once if they are volatile.
 //! - [`row_keys`] sorts and compares rows as values.
+//! - [`inferred_params`] finds the types of parameters while a statement is described.
 //! - [`joined_bytes`] implements `string_agg` of BYTEAs.
 //! - [`row_counts`] implements LIMIT and OFFSET that are not constants.
 
@@ -76,6 +77,7 @@ mod group_filters;
 pub mod grouping_id;
 pub mod guard;
 pub mod implicit_times;
+pub mod inferred_params;
 pub mod inherited_order;
 pub mod interval_keys;
 pub mod interval_syntax;

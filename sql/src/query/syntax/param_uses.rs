@@ -15,6 +15,7 @@ use types::{Error, Result};
 
 use super::copies::{Copies, count_copied};
 use super::params::number;
+use super::set_functions::{call, unnamed};
 use super::{number_arguments, ordered_sets};
 use crate::names;
 use crate::query::limits::recursion;
@@ -22,6 +23,8 @@ use crate::visitors::{visit, visit_mut};
 
 /// Largest size of a value that [`compare`] copies, as counted by [`count_copied`].
 const COPIED_MAX: usize = 20;
+/// Largest number of values from which [`compare`] determines the type of a parameter next to them.
+const COMBINED_MAX: usize = 4;
 
 /// Returns the positions of the parameters whose first use is a cast, such as `$1::INT`, and the
 /// types to which they are cast. These are then the types of the parameters. The numbers of rows in
@@ -257,8 +260,8 @@ fn compare_with_true(expr: &mut Expr) {
 }
 
 impl Comparer {
-    /// Replaces each parameter `$1` with `CASE WHEN $1 = x THEN x END`, where `x` is one of the
-    /// other values. Replaces only the first use of a parameter, which is enough to find its type.
+    /// Replaces each parameter `$1` with `CASE WHEN $1 = x THEN x END`, where `x` has the type of
+    /// the other values. Replaces only the first use of a parameter, which is enough to find its type.
     fn compare_with_typed<'a>(
         &mut self,
         values: impl Iterator<Item = &'a mut Expr>,
@@ -268,10 +271,14 @@ impl Comparer {
             let is_null = matches!(value, Expr::Value(value) if value.value == Value::Null);
             !is_null && position(value).is_none() && count_copied(value) <= COPIED_MAX
         };
-        let typed = values.iter().find(|value| is_typed(value));
-        let Some(typed) = typed.map(|typed| Expr::clone(typed)) else {
+        let typed = values
+            .iter()
+            .map(|value| &**value)
+            .filter(|value| is_typed(value));
+        let Some(mut typed) = of_common_type(&typed.take(COMBINED_MAX).collect::<Vec<_>>()) else {
             return ControlFlow::Continue(());
         };
+        recursion::type_literal(&mut typed);
         let copied = 2 * count_copied(&typed);
         for value in values {
             if position(value).is_some_and(|at| self.replaced.insert(at)) {
@@ -291,6 +298,27 @@ impl Comparer {
             }
         }
         ControlFlow::Continue(())
+    }
+}
+
+/// Returns an expression with the type that the values have in common, or `None` without values.
+fn of_common_type(values: &[&Expr]) -> Option<Expr> {
+    let is_text = |value: &Expr| matches!(value, Expr::Value(of) if matches!(of.value, Value::SingleQuotedString(_)));
+    // A string literal takes the type of the other values.
+    let typed: Vec<&Expr> = values
+        .iter()
+        .copied()
+        .filter(|value| !is_text(value))
+        .collect();
+    match typed.as_slice() {
+        [] => values.first().copied().cloned(),
+        [only] => Some(Expr::clone(only)),
+        all => Some(call(
+            "coalesce",
+            all.iter()
+                .map(|value| unnamed(Expr::clone(value)))
+                .collect(),
+        )),
     }
 }
 

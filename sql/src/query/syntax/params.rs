@@ -63,7 +63,19 @@ pub fn highest<T: Visit>(statement: &T) -> Result<usize> {
 pub fn arrays<T: Visit>(statement: &T) -> Vec<usize> {
     let mut positions = Vec::new();
     let _: ControlFlow<()> = visit_expressions(statement, |expr| {
-        if let Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } = expr {
+        if let Expr::AnyOp { right, .. }
+        | Expr::AllOp { right, .. }
+        | Expr::Like {
+            any: true,
+            pattern: right,
+            ..
+        }
+        | Expr::ILike {
+            any: true,
+            pattern: right,
+            ..
+        } = expr
+        {
             let mut array = &**right;
             while let Expr::Nested(inner)
             | Expr::Cast {

@@ -138,7 +138,7 @@ async fn long_texts_of_postgresql_clients_do_not_delay_others() {
     };
     let senders: Vec<_> = clients.into_iter().map(send).collect();
     let mut longest = Duration::ZERO;
-    while !senders.iter().all(|sender| sender.is_finished()) {
+    while !senders.iter().all(tokio::task::JoinHandle::is_finished) {
         let started = Instant::now();
         other.batch_execute("SHOW search_path").await.unwrap();
         longest = longest.max(started.elapsed());

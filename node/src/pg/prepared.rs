@@ -193,7 +193,8 @@ impl Prepared {
     async fn inferred_type(&self, session: &Session, at: usize) -> PgWireResult<Option<Type>> {
         let infer = || async {
             match self.describe_again(session).await {
-                // The statement may still be valid with its values. If not, running it reports that.
+                // The statement may still be valid with its values. If not, running it reports
+                // that.
                 Err(error) if errors::is_invalid_statement(&error) => Ok(Described::default()),
                 described => described,
             }

@@ -34,8 +34,8 @@ pub fn with_declared_types<'a>(text: &'a str, declared: &[Option<DeclaredType>])
 }
 
 /// Returns a statement with casts for parameters that are NULL, so that `coalesce($1, n) / 2` has
-/// the same type as with any other value. `nulls` contains the types of these parameters, and `None`
-/// for the others.
+/// the same type as with any other value. `nulls` contains the types of these parameters, and
+/// `None` for the others.
 pub fn with_typed_nulls<'a>(text: &'a str, nulls: &[Option<DeclaredType>]) -> Cow<'a, str> {
     with_casts(text, nulls, Need::of_null)
 }

@@ -706,8 +706,8 @@ fn nullif_type(function: &ScalarFunction, schema: &DFSchema) -> Option<ArrowType
     (first != second && first.is_numeric() && second.is_numeric()).then_some(first)
 }
 
-/// Rewrites NULLIF of a date and a timestamp, in any order. They are compared as timestamps, but the
-/// result has the type of the first one. Returns `None` for other calls.
+/// Rewrites NULLIF of a date and a timestamp, in any order. They are compared as timestamps, but
+/// the result has the type of the first one. Returns `None` for other calls.
 fn nullif_of_date(call: &ScalarFunction, schema: &DFSchema) -> Option<Expr> {
     let ("nullif", [first, second]) = (call.func.name(), call.args.as_slice()) else {
         return None;

@@ -147,9 +147,9 @@ pub fn only_type(list: &[Expr], schema: &DFSchema) -> Option<Operand> {
     typed.all(is_same).then_some(first)
 }
 
-/// Splits `'literal' IN (…)` into one list for each type of date or timestamp among its columns, and
-/// one for all other values. PostgreSQL converts the literal anew for each column, so it loses its
-/// time only next to a date. Returns `None` if there is no such literal, or only one list.
+/// Splits `'literal' IN (…)` into one list for each type of date or timestamp among its columns,
+/// and one for all other values. PostgreSQL converts the literal anew for each column, so it loses
+/// its time only next to a date. Returns `None` if there is no such literal, or only one list.
 pub fn lists_by_type(whole: &InList, schema: &DFSchema) -> Option<Vec<InList>> {
     literal_text(&whole.expr)?;
     let mut lists: Vec<(Option<DataType>, Vec<Expr>)> = Vec::new();

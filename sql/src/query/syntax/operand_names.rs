@@ -28,7 +28,8 @@ pub fn assign(query: &mut Query) -> bool {
 
 /// Names all operands that need their parentheses. Returns false if there are none.
 ///
-/// This depends only on the operators and not on the parentheses that were written, so `(a * b) + c` still matches `a * b + c`.
+/// This depends only on the operators and not on the parentheses that were written, so `(a * b) +
+/// c` still matches `a * b + c`.
 pub fn assign_to_parentheses(query: &mut Query) -> bool {
     let mut is_found = false;
     let _: ControlFlow<()> = visit_expressions_mut(query, |expr| {
@@ -51,8 +52,8 @@ pub fn assign_to_parentheses(query: &mut Query) -> bool {
     is_found
 }
 
-/// Returns true if an ORDER BY after GROUP BY has an operator, and the planner could confuse its key
-/// with a result column. It would report no error.
+/// Returns true if an ORDER BY after GROUP BY has an operator, and the planner could confuse its
+/// key with a result column. It would report no error.
 pub fn may_sort_by_other(query: &Query, is_aggregate: &dyn Fn(&str) -> bool) -> bool {
     visit(query, &mut SortedGroups(is_aggregate)).is_break()
 }
@@ -77,7 +78,10 @@ impl Visitor for SortedGroups<'_> {
         };
         // An aggregate has a column of its own, so a conflict of its name is an error.
         let is_row_value = |expr: &Expr| has_operator(expr) && !self.has_aggregate(expr);
-        let is_shown = |item: &SelectItem| matches!(item, SelectItem::ExprWithAlias { expr, .. } if is_row_value(expr));
+        let is_shown = |item: &SelectItem| match item {
+            SelectItem::ExprWithAlias { expr, .. } => is_row_value(expr),
+            _ => false,
+        };
         match !group_keys(select).is_empty()
             && keys.iter().any(|key| has_operator(&key.expr))
             && select.projection.iter().any(is_shown)

@@ -261,7 +261,8 @@ fn compare_with_true(expr: &mut Expr) {
 
 impl Comparer {
     /// Replaces each parameter `$1` with `CASE WHEN $1 = x THEN x END`, where `x` has the type of
-    /// the other values. Replaces only the first use of a parameter, which is enough to find its type.
+    /// the other values. Replaces only the first use of a parameter, which is enough to find its
+    /// type.
     fn compare_with_typed<'a>(
         &mut self,
         values: impl Iterator<Item = &'a mut Expr>,
@@ -303,7 +304,10 @@ impl Comparer {
 
 /// Returns an expression with the type that the values have in common, or `None` without values.
 fn of_common_type(values: &[&Expr]) -> Option<Expr> {
-    let is_text = |value: &Expr| matches!(value, Expr::Value(of) if matches!(of.value, Value::SingleQuotedString(_)));
+    let is_text = |value: &Expr| match value {
+        Expr::Value(literal) => matches!(literal.value, Value::SingleQuotedString(_)),
+        _ => false,
+    };
     // A string literal takes the type of the other values.
     let typed: Vec<&Expr> = values
         .iter()

@@ -35,7 +35,8 @@ pub struct Prepared {
     /// The parameters and the result of the statement. They are determined when they are first
     /// needed.
     description: OnceCell<Described>,
-    /// The same for a client that has not asked for it. Only the types of some parameters are used.
+    /// The description that the node determines for itself if the client has not asked for one.
+    /// Only the types of its parameters are used.
     inferred: OnceCell<Described>,
     /// How the statement uses its parameters. This is determined when it is first needed.
     uses: OnceCell<BTreeMap<usize, ParamUse>>,
@@ -157,9 +158,9 @@ impl Prepared {
 
     /// Returns the types with which the values of a portal are read.
     ///
-    /// A client may neither choose types nor ask for them. Most of its parameters then stay texts,
-    /// which get the type of their place as a literal does. The statement is described only for the
-    /// others, because that takes time.
+    /// Some clients neither declare types nor ask for them. Their parameters stay texts, which get
+    /// a type from their place, as literals do. Describing takes time, so it is done only for a
+    /// NULL in a calculation, a boolean that may be a condition, or a parameter in several places.
     async fn types_for(
         &self,
         session: &Session,
@@ -191,15 +192,13 @@ impl Prepared {
 
     /// Returns the type that describing the statement finds for a parameter.
     async fn inferred_type(&self, session: &Session, at: usize) -> PgWireResult<Option<Type>> {
-        let infer = || async {
-            match self.describe_again(session).await {
-                // The statement may still be valid with its values. If not, running it reports
-                // that.
-                Err(error) if errors::is_invalid_statement(&error) => Ok(Described::default()),
-                described => described,
-            }
-        };
-        Ok(type_in(self.inferred.get_or_try_init(infer).await?, at))
+        let infer = || self.describe_again(session);
+        match self.inferred.get_or_try_init(infer).await {
+            Ok(inferred) => Ok(type_in(inferred, at)),
+            // The statement may be valid with its values. If not, running it reports the error.
+            Err(error) if errors::is_invalid_statement(&error) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the text of the statement, in which the parameters that are NULL keep their types.

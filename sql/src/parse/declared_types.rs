@@ -26,9 +26,10 @@ pub struct DeclaredType {
 /// of `$1`, `$2` and so on. An invalid statement stays as it is, because parsing reports its error.
 pub fn with_declared_types<'a>(text: &'a str, declared: &[Option<DeclaredType>]) -> Cow<'a, str> {
     let typed = with_casts(text, declared, Need::of);
-    // Use the declared types first, because they take precedence.
     match typed.contains("[]") {
-        true => with_repeated_array_casts(&typed).into_owned().into(),
+        true => with_repeated_array_casts(&typed, declared)
+            .into_owned()
+            .into(),
         false => typed,
     }
 }
@@ -42,10 +43,13 @@ pub fn with_typed_nulls<'a>(text: &'a str, nulls: &[Option<DeclaredType>]) -> Co
 
 /// Repeats the cast of a parameter to an array in its later places. In PostgreSQL, the first place
 /// determines the type, as in `$1::int[] IS NULL OR cardinality($1) = 0`. An array is passed as a
-/// text, so it needs the cast in each place.
-fn with_repeated_array_casts(text: &str) -> Cow<'_, str> {
+/// text, so it needs the cast in each place. Parameters with a declared type keep that type.
+fn with_repeated_array_casts<'a>(text: &'a str, declared: &[Option<DeclaredType>]) -> Cow<'a, str> {
     let mut first = BTreeMap::new();
     with_cast_at(text, |place| {
+        if matches!(declared.get(place.number - 1), Some(Some(_))) {
+            return None;
+        }
         let cast = first
             .entry(place.number)
             .or_insert_with(|| place.array_cast.clone());
@@ -180,6 +184,10 @@ mod tests {
                 "SELECT f(($1)), ARRAY[1, $1]",
                 "SELECT f(($01::BIGINT )), ARRAY[1, $01::BIGINT ]",
             ),
+            (
+                "SELECT $4::int[], f($4)",
+                "SELECT $4::int[], f($04::int[] )",
+            ),
             ("SELECT $2[1], $2", "SELECT ($02::DATE[])[1], $02::DATE[] "),
         ] {
             assert_eq!(with_declared_types(text, &declared), typed);
@@ -190,6 +198,7 @@ mod tests {
             "UPDATE t SET a = $1, b = CAST($1 AS INT) WHERE b BETWEEN $1 AND $1",
             "ACK t GROUP 'g' PARTITION $1 UPTO OFFSET $1",
             "SELECT $1, 'open",
+            "SELECT $3::text[], f($3)",
         ] {
             assert_eq!(with_declared_types(text, &declared), text);
         }

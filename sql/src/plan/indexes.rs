@@ -449,7 +449,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
         found => found?,
     };
     let Some((name_key, stored)) = found else {
-        // A primary key has the name of an index, although it is none.
+        // A primary key is not stored as an index, but DROP INDEX can name it, as in PostgreSQL.
         if let Some(table) = table_of(context, &drop.name)? {
             return Err(needed_by_constraint(name, &table.name).into());
         }

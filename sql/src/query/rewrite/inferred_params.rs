@@ -75,7 +75,7 @@ impl ExprPlanner for InferredParams {
     }
 }
 
-/// Returns the type of a parameter next to `other`, unless it is the type of `other`.
+/// Returns the type of a parameter next to `other`, or `None` to leave the choice to DataFusion.
 fn of_operand(op: &BinaryOperator, other: &Expr, schema: &DFSchema) -> Option<DataType> {
     use DataType::{DateTime, Double, Float, Interval, Text, Time, Timestamp, Uuid};
     match (op, type_of(other, schema)?) {

@@ -52,8 +52,8 @@ pub fn assign_to_parentheses(query: &mut Query) -> bool {
     is_found
 }
 
-/// Returns true if an ORDER BY after GROUP BY has an operator, and the planner could confuse its
-/// key with a result column. It would report no error.
+/// Returns true if the planner could mistake a key of ORDER BY after GROUP BY for a result column.
+/// It would then sort wrongly without an error, so the names must be assigned before planning.
 pub fn may_sort_by_other(query: &Query, is_aggregate: &dyn Fn(&str) -> bool) -> bool {
     visit(query, &mut SortedGroups(is_aggregate)).is_break()
 }
@@ -76,7 +76,7 @@ impl Visitor for SortedGroups<'_> {
             });
             found.is_break()
         };
-        // An aggregate has a column of its own, so a conflict of its name is an error.
+        // Skip aggregates. If their names conflict, planning fails and is repeated with names.
         let is_row_value = |expr: &Expr| has_operator(expr) && !self.has_aggregate(expr);
         let is_shown = |item: &SelectItem| match item {
             SelectItem::ExprWithAlias { expr, .. } => is_row_value(expr),

@@ -224,8 +224,8 @@ fn of_text(
 }
 
 /// Normalizes an expression over the columns of a table, so that it can be compared with other
-/// expressions. Removes the names of the table and of results. Also removes what only `pg_dump`
-/// writes for a VARCHAR: `lower(name::text)` becomes `lower(name)`, and `= ANY` becomes IN.
+/// expressions. Removes the names of the table and of results. Also simplifies two forms that
+/// `pg_dump` writes for texts: `lower(name::text)` becomes `lower(name)`, and `= ANY` becomes IN.
 pub fn bare(expr: Expr, table: &Table) -> datafusion::common::Result<Expr> {
     expr.transform_up(|expr| {
         Ok(match expr {

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use types::limits::NAME_MAX_BYTES;
+use types::limits::REPEATED_CASTS_MAX_BYTES;
 use types::value::DataType;
 
 use super::param_places::{Place, places};
@@ -46,6 +46,9 @@ pub fn with_typed_nulls<'a>(text: &'a str, nulls: &[Option<DeclaredType>]) -> Co
 /// text, so it needs the cast in each place. Parameters with a declared type keep that type.
 fn with_repeated_array_casts<'a>(text: &'a str, declared: &[Option<DeclaredType>]) -> Cow<'a, str> {
     let mut first = BTreeMap::new();
+    // Limit the added bytes, because a long cast could be copied to many places. Without its cast,
+    // a place may fail with a type error.
+    let mut free_bytes = text.len().max(REPEATED_CASTS_MAX_BYTES);
     with_cast_at(text, |place| {
         if matches!(declared.get(place.number - 1), Some(Some(_))) {
             return None;
@@ -53,9 +56,11 @@ fn with_repeated_array_casts<'a>(text: &'a str, declared: &[Option<DeclaredType>
         let cast = first
             .entry(place.number)
             .or_insert_with(|| place.array_cast.clone());
-        // Skip a long cast, such as one with a comment, because it could be copied very often.
-        let cast = cast.clone().filter(|cast| cast.len() <= NAME_MAX_BYTES)?;
-        (!place.is_cast && !place.is_compared).then(|| text[cast].to_owned())
+        let cast = cast
+            .clone()
+            .filter(|_| !place.is_cast && !place.is_compared)?;
+        free_bytes = free_bytes.checked_sub(cast.len())?;
+        Some(text[cast].to_owned())
     })
 }
 
@@ -202,5 +207,11 @@ mod tests {
         ] {
             assert_eq!(with_declared_types(text, &declared), text);
         }
+    }
+
+    #[test]
+    fn repeated_casts_do_not_make_a_text_much_longer() {
+        let text = format!("SELECT $1::{}[]{}", "a".repeat(245), "+$1".repeat(21_000));
+        assert!(with_declared_types(&text, &[]).len() < 3 * text.len());
     }
 }

@@ -160,8 +160,11 @@ fn plan_listed(mut bound: ast::Query, context: &impl KeyContext) -> Result<Logic
         planned = attempt(&bound);
     }
     if is_duplicate(&planned) && operand_names::assign(&mut bound) {
-        // Keep the first error, because the caller can still solve it by numbering result columns.
-        planned = attempt(&bound).or(planned);
+        planned = match attempt(&bound) {
+            // Keep the first error, which the caller can still solve by numbering result columns.
+            Err(error) if !ends_statement(&error) => planned,
+            second => second,
+        };
     }
     for _ in 0..recursion::WIDENED_MAX {
         planned = match planned {

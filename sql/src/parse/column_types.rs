@@ -155,6 +155,10 @@ fn dimension(tokens: &mut Tokens<'_>) -> Result<bool> {
 }
 
 fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
+    // Built-in types can be qualified, as in `pg_catalog.int4`.
+    if tokens.take_words(&["PG_CATALOG"]) && !tokens.take(&Token::Period) {
+        tokens.step_back();
+    }
     let word = tokens.name_or_string_any("a type")?.to_ascii_uppercase();
     let data_type = match word.as_str() {
         "FLOAT" => return float(tokens),

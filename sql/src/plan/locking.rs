@@ -125,6 +125,11 @@ async fn plan_with_subqueries(
     let mut statement = statement.clone();
     let mut search = Subqueries::default();
     search.visit(&mut statement)?;
+    if search.is_sorted_later {
+        let message = "not supported: ORDER BY after parentheses with LIMIT and FOR UPDATE; move \
+                       it into the parentheses";
+        return Err(Error::new(ErrorCode::InvalidSql, message).into());
+    }
     let mut replaced = Vec::with_capacity(search.found.len());
     for (query, outer) in search.found {
         let alone = with_outer_queries(&query, &outer)?;
@@ -160,6 +165,8 @@ struct Subqueries {
     /// The queries that lock rows, each with the queries around it.
     found: Vec<(Query, Vec<Enclosing>)>,
     replaced: std::vec::IntoIter<Query>,
+    /// True after `(… LIMIT 1 FOR UPDATE) ORDER BY …`, which PostgreSQL sorts before the LIMIT.
+    is_sorted_later: bool,
 }
 
 /// A query around the one that locks rows.
@@ -222,6 +229,10 @@ impl VisitorMut for Subqueries {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        if let SetExpr::Query(inner) = &*query.body {
+            let has_limit = inner.limit_clause.is_some() || inner.fetch.is_some();
+            self.is_sorted_later |= query.order_by.is_some() && has_limit && has_locks(inner);
+        }
         let locks = !query.locks.is_empty();
         if self.depth > 0 && locks {
             return ControlFlow::Break(());

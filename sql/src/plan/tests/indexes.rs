@@ -42,6 +42,13 @@ fn queries_use_indexes_and_return_the_same_rows() {
     for (index, query, is_used) in [
         ("(b)", "WHERE b = 3 ORDER BY id", true),
         ("(b)", "WHERE b > 7 ORDER BY id", true),
+        ("(b)", "WHERE b = ANY ('{3,-1}'::int[]) ORDER BY id", true),
+        // `pg_dump` spells indexes in this way.
+        (
+            "(lower((a)::text))",
+            "WHERE lower(a) = 'v1' ORDER BY id",
+            true,
+        ),
         ("(b)", "ORDER BY b, id LIMIT 57", true),
         ("(b)", "ORDER BY b NULLS FIRST, id LIMIT 9", true),
         ("(b)", "ORDER BY b DESC, id DESC LIMIT 57", true),

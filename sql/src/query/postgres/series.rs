@@ -183,7 +183,9 @@ impl ScalarUDFImpl for Lists {
         let mut valid = Vec::with_capacity(rows);
         for row in 0..rows {
             let before = values.len();
-            let is_null = arrays.iter().any(|array| array.is_null(row));
+            // Arrow does not mark the values of an untyped NULL as missing.
+            let is_null = |array: &ArrayRef| array.data_type().is_null() || array.is_null(row);
+            let is_null = arrays.iter().any(is_null);
             if !is_null {
                 self.add(&arrays, row, first, &mut values)?;
             }

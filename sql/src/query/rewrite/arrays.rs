@@ -20,6 +20,7 @@ use types::value::{DataType, ElementType, Value};
 use types::{Error, ErrorCode};
 
 use super::array_functions::{FUNCTIONS, OF_ONE_DIMENSION, Of, SLICE, SLICES, elements, key};
+use super::comparable::is_text_literal;
 use super::conversion::{conversion, normalized};
 use super::enum_arrays::{self, Labels};
 use super::{dimensions, kept_types, parameters, whole_literals};
@@ -57,6 +58,11 @@ fn common(args: &[Expr], schema: &DFSchema) -> Option<ElementType> {
     let mut arrays = args.iter().filter_map(|arg| element_of(arg, schema));
     let first = arrays.next()?.innermost();
     let others = arrays.map(ElementType::innermost);
+    // The digits of an array of DECIMAL do not limit those of a string literal.
+    let first = match first {
+        DataType::Decimal { .. } if args.iter().any(is_text_literal) => DataType::Numeric(None),
+        other => other,
+    };
     let flat = args.iter().filter_map(|arg| match arg {
         arg if element_of(arg, schema).is_some() => None,
         // A string literal takes the type of the array, and so does a number next to REALs.
@@ -95,11 +101,12 @@ fn wider(a: DataType, b: DataType) -> DataType {
     }
 }
 
-/// Converts the rows of `ARRAY[[1, 2], [1.50, 2.5]]` to arrays of NUMERIC if their elements are
-/// different exact numbers. DataFusion finds no common type for NUMERIC and other numbers.
+/// Converts arrays that need one type, such as the rows of `ARRAY[[1, 2], [1.50, 2.5]]`, to arrays
+/// of NUMERIC if their elements are different exact numbers. DataFusion finds no common type for
+/// NUMERIC and other numbers, and would change the digits of DECIMALs.
 ///
 /// # Errors
-/// If a row cannot be converted.
+/// If an array cannot be converted.
 pub fn with_numerics(rows: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
     let element = common(&rows, schema);
     let Some(element) = element.filter(|of| DataType::from(*of) == DataType::Numeric(None)) else {

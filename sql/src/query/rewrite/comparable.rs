@@ -14,7 +14,7 @@ use types::opaque::OpaqueType;
 use types::value::DataType;
 
 use super::operands::{self, Operand};
-use super::{chars, conversion, rows};
+use super::{arrays, chars, conversion, rows};
 use crate::names::OF_ONE_TYPE;
 use crate::query::expr_types::ExprTypes;
 use crate::query::pg_catalog;
@@ -383,6 +383,7 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
     });
     let exprs = chars::of_one_type(what, shown.collect::<Result<_>>()?, schema)?;
     let exprs = keep_digits(with_decimal_literals(exprs, schema)?, schema);
+    let exprs = arrays::with_numerics(exprs, schema)?;
     let field_of = |expr: &Expr| {
         let field = expr.field(schema).ok()?;
         (!field.data_type().is_null()).then_some(field)
@@ -390,14 +391,17 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
     let is_numeric =
         |expr: &Expr| field_of(expr).is_some_and(|of| numerics::is_numeric(of.data_type()));
     let is_known = |expr: &&Expr| !is_text_literal(expr) && field_of(expr).is_some();
-    // Prefer a NUMERIC to integers, so that a string literal next to them can have a fraction.
     let known = exprs.iter().find(|expr| is_numeric(expr));
     let known = known.or_else(|| exprs.iter().find(is_known));
     let Some(known) = known.cloned() else {
         return Ok(exprs);
     };
     let has_numeric = is_numeric(&known);
-    let (of, wanted) = (Operand::of(&known, schema), field_of(&known));
+    let typed = exprs.iter().filter(is_known);
+    let widest = typed.filter(|expr| width(expr, schema) > width(&known, schema));
+    let widest = widest.max_by_key(|expr| width(expr, schema));
+    let of = Operand::of(widest.unwrap_or(&known), schema);
+    let wanted = field_of(&known);
     let fields: Vec<FieldRef> = exprs.iter().filter_map(field_of).collect();
     let is_row = |field: &FieldRef| lists::innermost(field).0.data_type().is_nested();
     let exprs = match fields.iter().any(is_row) {
@@ -442,6 +446,52 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
         }
     });
     typed.collect()
+}
+
+/// Converts the string literals among the results of a CASE to numbers if another result is one.
+/// The planner would take the CASE for a text, and find no function such as `sum` for it.
+pub fn type_numbers(expr: &mut Expr, schema: &DFSchema) {
+    let Expr::Case(case) = expr else {
+        return;
+    };
+    let thens = case.when_then_expr.iter_mut().map(|(_, then)| &mut **then);
+    let mut results: Vec<&mut Expr> = thens.chain(case.else_expr.as_deref_mut()).collect();
+    for result in &mut results {
+        type_numbers(result, schema);
+    }
+    let (literals, others): (Vec<_>, Vec<_>) =
+        results.into_iter().partition(|of| is_text_literal(of));
+    if literals.is_empty() {
+        return;
+    }
+    let is_number = |of: ArrowType| of.is_numeric() || numerics::is_numeric(&of);
+    let numbers = others
+        .iter()
+        .filter(|of| of.get_type(schema).is_ok_and(is_number));
+    let Some(widest) = numbers.max_by_key(|of| width(of, schema)) else {
+        return;
+    };
+    let of = Operand::of(widest, schema);
+    for literal in literals {
+        // The other results may still change their types, so [`of_one_type`] reports the errors.
+        if let Ok(number) = operands::match_type(literal.clone(), &of) {
+            *literal = number;
+        }
+    }
+}
+
+/// Orders the types of numbers, and those of dates and timestamps. PostgreSQL converts values of
+/// several types, and the string literals next to them, to the type with the highest result.
+fn width(expr: &Expr, schema: &DFSchema) -> u8 {
+    match expr.get_type(schema).unwrap_or(ArrowType::Null) {
+        ArrowType::Float64 => 6,
+        ArrowType::Float32 => 5,
+        of if numerics::is_numeric(&of) => 4,
+        of if of.is_decimal() => 3,
+        of if of == ArrowType::Int64 || convert::is_instant(&of) => 2,
+        ArrowType::Int32 | ArrowType::Timestamp(..) => 1,
+        _ => 0,
+    }
 }
 
 fn is_null(expr: &Expr) -> bool {

@@ -53,7 +53,12 @@ impl ExprPlanner for IntervalSyntax {
                 return Ok(PlannerResult::Planned(compared));
             }
             Some(op @ (Operator::Multiply | Operator::Divide)) if of_interval => op,
-            Some(Operator::Minus) if of_literal && is_temporal(&expr.left, schema) => {
+            Some(Operator::Minus)
+                if of_literal
+                    && [&expr.left, &expr.right]
+                        .iter()
+                        .any(|of| is_temporal(of, schema)) =>
+            {
                 Operator::Minus
             }
             Some(op @ (Operator::Plus | Operator::Minus)) if has_other_sum(&expr, schema) => op,
@@ -77,7 +82,10 @@ impl ExprPlanner for IntervalSyntax {
             return Ok(PlannerResult::Planned(compared));
         }
         let ScalarFunction { func, mut args } = call;
-        if func.name() == "coalesce" && args.iter().any(|arg| is_interval(arg, schema)) {
+        let needs_type = |args: &[Expr]| {
+            args.iter().any(|arg| is_interval(arg, schema)) || has_mixed_times(args, schema)
+        };
+        if func.name() == "coalesce" && needs_type(&args) {
             args = comparable::of_one_type("COALESCE", args, schema)?;
         }
         if matches!(func.name(), "age" | postgres::SERIES) {
@@ -95,6 +103,19 @@ impl ExprPlanner for IntervalSyntax {
         let call = ScalarFunction::new_udf(function, args);
         Ok(PlannerResult::Planned(Expr::ScalarFunction(call)))
     }
+}
+
+/// Returns true if there is a string literal next to times of different types. DataFusion finds no
+/// common type for them.
+fn has_mixed_times(args: &[Expr], schema: &DFSchema) -> bool {
+    if !args.iter().any(is_text_literal) {
+        return false;
+    }
+    let types = args.iter().filter_map(|arg| arg.get_type(schema).ok());
+    let mut times = types.filter(ArrowType::is_temporal);
+    times
+        .next()
+        .is_some_and(|first| times.any(|of| of != first))
 }
 
 /// Gives string literals among the two times of `age` or `generate_series` the type of the other

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{Column, DFSchema, Result, plan_err};
+use datafusion::common::{Column, DFSchema, Result, ScalarValue, plan_err};
 use datafusion::functions_nested::expr_fn::make_array;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::planner::{
@@ -128,7 +128,7 @@ impl ExprPlanner for JsonSyntax {
         {
             return Ok(PlannerResult::Planned(planned));
         }
-        let expr = with_number(expr, schema)?;
+        let expr = with_null_text(with_number(expr, schema)?, schema);
         let name = match &expr.op {
             BinaryOperator::Arrow => "->",
             BinaryOperator::LongArrow => "->>",
@@ -223,7 +223,7 @@ impl ExprPlanner for JsonSyntax {
         exprs: Vec<Expr>,
         schema: &DFSchema,
     ) -> Result<PlannerResult<Vec<Expr>>> {
-        let exprs = elements(exprs, schema)?;
+        let exprs = comparable::of_one_type("ARRAY", exprs, schema)?;
         Ok(match typed_array(&exprs, schema)? {
             Some(array) => PlannerResult::Planned(array),
             None => PlannerResult::Original(exprs),
@@ -255,11 +255,12 @@ impl ExprPlanner for JsonSyntax {
             return call("$json_of_rows", args).map(PlannerResult::Planned);
         }
         if func.name() == MAKE_CELLS {
-            let cells = kept_types::typed(make_array(elements(args, schema)?), schema);
+            let cells = comparable::of_one_type("ARRAY", args, schema)?;
+            let cells = kept_types::typed(make_array(cells), schema);
             return Ok(PlannerResult::Planned(arrays::for_unnest(cells, schema)));
         }
         if func.name() == MAKE_ARRAY {
-            args = elements(args, schema)?;
+            args = comparable::of_one_type("ARRAY", args, schema)?;
             if let Some(array) = typed_array(&args, schema)? {
                 return Ok(PlannerResult::Planned(array));
             }
@@ -355,6 +356,7 @@ fn collects_rows(args: &[Expr], schema: &DFSchema) -> bool {
 
 /// Gives a CASE the type JSON, or another type that only metadata names, if its results have it.
 fn case_column(mut case: Expr, schema: &DFSchema) -> Expr {
+    comparable::type_numbers(&mut case, schema);
     if float_results::mark(&mut case, schema) {
         return case;
     }
@@ -380,12 +382,6 @@ fn has_only_json(expr: &Expr, schema: &DFSchema) -> bool {
     results.all(|result| has_only_json(result, schema))
 }
 
-/// Gives the elements of an array one type.
-fn elements(exprs: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
-    let exprs = comparable::of_one_type("ARRAY", exprs, schema)?;
-    arrays::with_numerics(exprs, schema)
-}
-
 /// Returns `ARRAY[elements]`, or `None` if DataFusion can plan it. DataFusion accepts rows with
 /// different lengths, and loses the type of elements that are not its own.
 fn typed_array(elements: &[Expr], schema: &DFSchema) -> Result<Option<Expr>> {
@@ -406,6 +402,11 @@ fn with_number(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<RawBinaryEx
             | BinaryOperator::Multiply
             | BinaryOperator::Divide
             | BinaryOperator::Modulo
+            | BinaryOperator::BitwiseAnd
+            | BinaryOperator::BitwiseOr
+            | BinaryOperator::PGBitwiseXor
+            | BinaryOperator::PGBitwiseShiftLeft
+            | BinaryOperator::PGBitwiseShiftRight
     );
     let is_number = |expr: &Expr| expr.get_type(schema).is_ok_and(|of| of.is_numeric());
     if calculates && is_text_literal(&expr.left) && is_number(&expr.right) {
@@ -416,6 +417,23 @@ fn with_number(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<RawBinaryEx
         expr.right = operands::match_type(expr.right, &of)?;
     }
     Ok(expr)
+}
+
+/// Converts an untyped NULL to a text in `id || NULL` and `NULL || NULL`, which DataFusion refuses.
+fn with_null_text(mut expr: RawBinaryExpr, schema: &DFSchema) -> RawBinaryExpr {
+    let RawBinaryExpr { op, left, right } = &mut expr;
+    let is_null = |expr: &Expr| matches!(expr, Expr::Literal(ScalarValue::Null, _));
+    let (null, other) = match is_null(left) {
+        true => (left, right),
+        false => (right, left),
+    };
+    if *op == BinaryOperator::StringConcat && is_null(null) {
+        let other = operands::Operand::of(other, schema);
+        if other.is_flat() && !other.is_text() {
+            *null = lit(ScalarValue::Utf8(None));
+        }
+    }
+    expr
 }
 
 /// Converts the text in `array['2']` to a number. A parameter without a type becomes such a text.

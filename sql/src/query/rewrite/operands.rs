@@ -13,7 +13,7 @@ use types::enum_type::EnumType;
 use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType, Value};
 
 use super::conversion::{as_double, to_double, to_labels, to_type};
-use super::view_texts;
+use super::{array_functions, view_texts};
 use crate::query::assignment::normalized;
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres;
@@ -203,6 +203,7 @@ pub fn match_type(expr: Expr, other: &Operand) -> Result<Expr> {
     if let (Some(text), Some(element)) = (literal_text(&expr), other.element()) {
         let array = array_text::convert(Value::Text(text.to_owned()), element);
         let array = array.and_then(normalized).map_err(external)?;
+        check_digits(text, &array, element)?;
         return scalar(DataType::Array(element), &array);
     }
     if literal_text(&expr).is_some()
@@ -255,6 +256,28 @@ pub fn match_type(expr: Expr, other: &Operand) -> Result<Expr> {
         return Ok(decimal);
     }
     Ok(expr)
+}
+
+/// Refuses a string literal whose numbers were rounded when it became this array of DECIMAL.
+fn check_digits(text: &str, array: &Value, element: ElementType) -> Result<()> {
+    let (DataType::Decimal { .. }, Ok(exact)) = (
+        element.innermost(),
+        ElementType::try_from(DataType::Numeric(None)),
+    ) else {
+        return Ok(());
+    };
+    let key_of = |array: Value| {
+        let exact = exact.with_dimensions(element.dimensions());
+        let array = array_text::convert(array, exact).map_err(external)?;
+        Ok::<_, DataFusionError>(array_functions::key(&array))
+    };
+    match key_of(Value::Text(text.to_owned()))? == key_of(array.clone())? {
+        true => Ok(()),
+        false => plan_err!(
+            "not supported: a quoted array with more digits than the NUMERIC(p, s)[] next to it; \
+             cast both to NUMERIC[]"
+        ),
+    }
 }
 
 /// Converts a DECIMAL column or expression to DOUBLE if it is compared with a FLOAT or DOUBLE,

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::value::DataType;
 
-use super::comparable::common_time;
+use super::comparable::{common_time, is_text_literal};
 use super::conversion;
 use super::operands::as_time;
 use crate::query::expr_types::ExprTypes;
@@ -220,6 +220,13 @@ fn temporal(
         Operator::Minus if is_instant(a) && is_text(b) => {
             let time = common_time([a]).unwrap_or(DataType::Timestamp);
             Some(difference(left.clone(), converted(right, time)?))
+        }
+        Operator::Minus if is_text_literal(left) && is_date(b) => {
+            call("-", (converted(left, DataType::Date)?, right.clone()))
+        }
+        Operator::Minus if is_text_literal(left) && is_instant(b) => {
+            let time = common_time([b]).unwrap_or(DataType::Timestamp);
+            Some(difference(converted(left, time)?, right.clone()))
         }
         Operator::Minus if (is_instant(a) || is_date(a)) && (is_instant(b) || is_date(b)) => {
             let time = Some(common_time([a, b]).unwrap_or(DataType::Timestamp));

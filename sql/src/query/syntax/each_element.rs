@@ -6,8 +6,8 @@ use std::borrow::Cow;
 
 use datafusion::sql::sqlparser::ast::ArrayElemTypeDef::SquareBracket;
 use datafusion::sql::sqlparser::ast::{
-    CaseWhen, DataType, Expr, Ident, Query, SelectItem, SetExpr, TableFactor, Value,
-    helpers::attached_token::AttachedToken,
+    CaseWhen, DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr, TableFactor,
+    Value, helpers::attached_token::AttachedToken,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -77,9 +77,9 @@ pub fn elements(expr: &Expr) -> Option<Cow<'_, [Expr]>> {
             data_type: DataType::Array(of),
             ..
         } => match (&**expr, of) {
-            (literal @ Expr::Value(_), SquareBracket(of, _)) if needs_element_cast(of) => {
+            (literal @ Expr::Value(_), SquareBracket(of, _)) => {
                 let all = elements(literal)?.into_owned().into_iter();
-                Some(all.map(|value| cast(value, DataType::clone(of))).collect())
+                Some(all.map(|value| typed(value, of)).collect())
             }
             (literal @ Expr::Value(_), _) => elements(literal),
             // A parameter gets its declared type first; see `parse::declared_types`.
@@ -120,14 +120,37 @@ pub fn elements(expr: &Expr) -> Option<Cow<'_, [Expr]>> {
     }
 }
 
-/// Returns true for timestamps and REALs. Without a cast, an element takes the type of the left
-/// operand, which would cut off the time next to a date. Other types get no cast, because it can
-/// keep a query from using an index.
-fn needs_element_cast(of: &DataType) -> bool {
-    matches!(
-        of,
-        DataType::Timestamp(..) | DataType::Real | DataType::Float4
-    )
+/// Gives an element of a literal the type of the array's elements. A string literal would take the
+/// type of the left operand, which can cut off a time or be too small for a number. Elements that
+/// mean the same in both types get no cast, because it can keep a query from using an index.
+fn typed(element: Expr, of: &DataType) -> Expr {
+    use ExactNumberInfo::{Precision, PrecisionAndScale};
+    let text = match &element {
+        Expr::Value(literal) if let Value::SingleQuotedString(text) = &literal.value => Some(text),
+        _ => None,
+    };
+    let needs_cast = match of {
+        DataType::Timestamp(..)
+        | DataType::Real
+        | DataType::Float4
+        | DataType::Time(Some(_), _)
+        | DataType::Numeric(Precision(_) | PrecisionAndScale(..))
+        | DataType::Decimal(Precision(_) | PrecisionAndScale(..)) => true,
+        DataType::Date => text.is_some_and(|text| text.contains(':')),
+        _ => false,
+    };
+    let number = text.and_then(|text| match of {
+        DataType::Int(_) | DataType::Integer(_) | DataType::Int4(_) => {
+            text.parse::<i32>().ok().map(i64::from)
+        }
+        DataType::BigInt(_) | DataType::Int8(_) => text.parse().ok(),
+        _ => None,
+    });
+    match number {
+        Some(number) => Expr::Value(Value::Number(number.to_string(), false).into()),
+        None if needs_cast => cast(element, of.clone()),
+        None => element,
+    }
 }
 
 /// Returns an upper bound for the number of elements that [`elements`] would return for an array.

@@ -166,20 +166,8 @@ fn translated(expr: &mut Expr) -> Option<Expr> {
         Expr::AnyOp { .. } | Expr::AllOp { .. } | Expr::InSubquery { .. } => {
             translated_quantifier(expr)
         }
-        // Use `<=>`, because DataFusion calls our planner extensions only for binary operators.
-        Expr::IsDistinctFrom(left, right) => {
-            let equal = binary(
-                (**left).clone(),
-                &BinaryOperator::Spaceship,
-                (**right).clone(),
-            );
-            Some(negated_if(true, equal))
-        }
-        Expr::IsNotDistinctFrom(left, right) => Some(binary(
-            (**left).clone(),
-            &BinaryOperator::Spaceship,
-            (**right).clone(),
-        )),
+        Expr::IsDistinctFrom(left, right) => Some(negated_if(true, not_distinct(left, right)?)),
+        Expr::IsNotDistinctFrom(left, right) => not_distinct(left, right),
         Expr::InList {
             expr,
             list,
@@ -363,7 +351,7 @@ fn translated_pattern(expr: &mut Expr) -> Option<Expr> {
 }
 
 /// Returns the array after `LIKE ANY` or `LIKE ALL`, and the operator between its patterns.
-fn patterns(any: bool, pattern: &Expr) -> Option<(&Expr, BinaryOperator)> {
+pub fn patterns(any: bool, pattern: &Expr) -> Option<(&Expr, BinaryOperator)> {
     match pattern {
         _ if any => Some((pattern, BinaryOperator::Or)),
         // sqlparser takes ALL for a function.
@@ -480,6 +468,22 @@ fn quantified(is_all: bool, left: &Expr, op: &BinaryOperator, right: &Expr) -> O
     let name = if is_all { "$all" } else { "$any" };
     let op = Expr::Value(Value::SingleQuotedString(op.to_owned()).into());
     Some(call_of(name, [&op, left, right]))
+}
+
+/// Translates IS NOT DISTINCT FROM. Rows are compared value by value, so that the values can have
+/// different types. Uses `<=>`, because DataFusion calls our planner extensions only for binary
+/// operators.
+fn not_distinct(left: &Expr, right: &Expr) -> Option<Expr> {
+    let same = |(left, right): (&Expr, &Expr)| {
+        binary(left.clone(), &BinaryOperator::Spaceship, right.clone())
+    };
+    match (row(left), row(right)) {
+        (Some(left), Some(right)) if left.len() == right.len() => {
+            let pairs = left.iter().zip(right.iter());
+            combine(pairs.map(same).collect(), &BinaryOperator::And)
+        }
+        _ => Some(same((left, right))),
+    }
 }
 
 fn equal_rows(left: &[Expr], right: &[Expr]) -> Option<Expr> {

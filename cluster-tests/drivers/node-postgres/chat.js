@@ -98,6 +98,10 @@ for (const until of [at, null]) {
   assert.deepEqual(rows, [{ n: 2, same: true }]);
 }
 
+const day = 'SELECT $1::timestamptz IS NOT NULL AS given, $1::date::text AS day WHERE ($2)';
+const early = await query(day, ['2024-01-01T01:00:00+05:00', true]);
+assert.deepEqual(early.rows, [{ given: true, day: '2023-12-31' }]);
+
 // Returns a function that writes a post. `meanwhile` runs between its read and its writes.
 const write = (body, meanwhile = async () => {}) => async (client) => {
   const { rows } = await client.query('SELECT posts FROM rooms WHERE id = $1', [room.id]);

@@ -85,6 +85,29 @@ async fn parameters_are_described_with_the_types_of_postgresql() {
         ("greatest($1, 0, price)", &[Type::NUMERIC]),
         ("coalesce($1, current_date, now())", &[Type::TIMESTAMPTZ]),
         ("'a' ILIKE ANY ($1)", &[Type::TEXT_ARRAY]),
+        ("'a' NOT LIKE ALL ($1)", &[Type::TEXT_ARRAY]),
+        (
+            "ids[$1:$2], $3 || price",
+            &[Type::INT4, Type::INT4, Type::TEXT],
+        ),
+        (
+            "array_cat(ids, $1), array_position($2, 1::int8)",
+            &[Type::INT4_ARRAY, Type::INT8_ARRAY],
+        ),
+        (
+            "ARRAY[$1]::date[], ARRAY[price, $2]",
+            &[Type::DATE, Type::NUMERIC],
+        ),
+        (
+            "CASE ids[1] WHEN $1 THEN power(price, $2) END",
+            &[Type::INT4, Type::NUMERIC],
+        ),
+        (
+            "jsonb_set('{}', $1, $2, $3)",
+            &[Type::TEXT_ARRAY, Type::JSONB, Type::BOOL],
+        ),
+        ("lag(price, 1, $1) OVER ()", &[Type::NUMERIC]),
+        ("EXISTS (VALUES ($1::int), ($2))", &[Type::INT4, Type::INT4]),
         (
             "generate_series($1, now(), $2)",
             &[Type::TIMESTAMPTZ, Type::INTERVAL],
@@ -94,6 +117,48 @@ async fn parameters_are_described_with_the_types_of_postgresql() {
         let prepared = client.prepare(&query).await.expect(expr);
         assert_eq!(prepared.params(), expected, "{expr}");
     }
+}
+
+#[tokio::test]
+async fn a_column_gives_its_type_only_to_a_parameter_that_has_no_other() {
+    let cluster = Cluster::shared().await;
+    let client = with_table(&cluster, "prepared_assigned").await;
+    let create = "CREATE TABLE d (id INT PRIMARY KEY, day DATE, at TIMESTAMPTZ)";
+    client.batch_execute(create).await.unwrap();
+    for (statement, expected) in [
+        ("UPDATE d SET day = $1", Type::DATE),
+        ("UPDATE d SET day = $1 WHERE at < $1", Type::TIMESTAMPTZ),
+        (
+            "INSERT INTO d VALUES (1, $1, $1::timestamptz)",
+            Type::TIMESTAMPTZ,
+        ),
+        (
+            "INSERT INTO d VALUES (1) ON CONFLICT (id) DO UPDATE SET at = least(excluded.at, $1)",
+            Type::TIMESTAMPTZ,
+        ),
+    ] {
+        let prepared = client.prepare(statement).await.expect(statement);
+        assert_eq!(prepared.params(), [expected], "{statement}");
+    }
+}
+
+#[tokio::test]
+async fn an_array_has_its_described_type_in_all_places() {
+    let cluster = Cluster::shared().await;
+    let client = with_table(&cluster, "prepared_arrays").await;
+    let query = "SELECT id = ANY ($1) OR cardinality($1) = 0, to_jsonb($1)::text FROM t";
+    for (ids, is_found, text) in [(vec![], true, "[]"), (vec![1, 2], false, "[1, 2]")] {
+        let row = client.query_one(query, &[&ids]).await.unwrap();
+        assert_eq!((row.get(0), row.get(1)), (is_found, text));
+    }
+}
+
+#[tokio::test]
+async fn a_count_that_is_null_fetches_all_rows() {
+    let cluster = Cluster::shared().await;
+    let client = with_table(&cluster, "prepared_ties").await;
+    let query = "SELECT id FROM t ORDER BY id FETCH FIRST $1 ROWS WITH TIES";
+    assert_eq!(client.query(query, &[&None::<i64>]).await.unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -145,4 +210,21 @@ async fn a_committed_write_is_not_reported_as_outdated() {
         Some(&SqlState::T_R_STATEMENT_COMPLETION_UNKNOWN)
     );
     assert_eq!(ids(&client).await, [0, 1, 3]);
+}
+
+#[tokio::test]
+async fn an_array_of_enum_values_keeps_them_in_all_places() {
+    let cluster = Cluster::shared().await;
+    let client = with_table(&cluster, "prepared_labels").await;
+    for statement in [
+        "CREATE TYPE state AS ENUM ('new', 'paid')",
+        "CREATE TABLE e (states state[])",
+        "INSERT INTO e VALUES ('{new}')",
+    ] {
+        client.batch_execute(statement).await.expect(statement);
+    }
+    let update = "UPDATE e SET states = coalesce($1, states) WHERE states <> $1 \
+                  RETURNING states::text";
+    let row = client.query_one(update, &[&vec!["paid"]]).await.unwrap();
+    assert_eq!(row.get::<_, &str>(0), "{paid}");
 }

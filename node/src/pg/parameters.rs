@@ -45,6 +45,15 @@ pub fn looks_boolean(text: &[u8]) -> bool {
     words.iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
+/// Returns true for a text that looks like a fraction or contains a time of day. Its value depends
+/// on the type: a REAL rounds it, and a DATE drops the time.
+pub fn depends_on_type(text: &[u8]) -> bool {
+    let is_number = text
+        .first()
+        .is_some_and(|first| b"+-.0123456789".contains(first));
+    is_number && text.iter().any(|byte| b".:".contains(byte))
+}
+
 /// Returns true if a parameter must keep this type. Other parameters, such as integers and texts,
 /// get the type that their place in the statement requires.
 fn has_own_values(data_type: DataType) -> bool {

@@ -25,6 +25,9 @@ use super::session::{Session, session};
 use super::words::{is_about_cursors, is_query};
 use super::{arrays, errors, long_texts, parameters, values};
 
+/// Approximate memory for the use and the described types of one parameter, in bytes.
+const PARAM_USE_BYTES: usize = 32;
+
 /// A prepared statement.
 pub struct Prepared {
     text: String,
@@ -55,7 +58,8 @@ impl Prepared {
     /// Returns the approximate size of the statement in memory, in bytes.
     pub fn size(&self) -> usize {
         // pgwire stores the types, too.
-        self.text.len() + 2 * size_of_val(self.chosen.as_slice())
+        let types = 2 * size_of_val(self.chosen.as_slice());
+        self.text.len() + types + self.text.matches('$').count() * PARAM_USE_BYTES
     }
 
     /// Returns the description, if it is known.
@@ -177,7 +181,11 @@ impl Prepared {
                 continue;
             }
             let used = self.use_of(at).await;
-            let needs_type = used.shares_type || (value.is_none() && used.is_calculated);
+            let needs_type = used.shares_type
+                || match value {
+                    Some(text) => used.is_repeated && parameters::depends_on_type(text),
+                    None => used.is_calculated,
+                };
             if needs_type || (is_boolean && used.may_be_condition) {
                 let fits = |of: &Type| {
                     (needs_type || *of == Type::BOOL)
@@ -201,19 +209,42 @@ impl Prepared {
         }
     }
 
-    /// Returns the text of the statement, in which the parameters that are NULL keep their types.
+    /// Returns the text of the statement with casts for the parameters that would lose their types:
+    /// those that are NULL, and arrays that got their type from another place.
     async fn text_for(&self, given: &[Option<Bytes>], types: &[Type]) -> Cow<'_, str> {
-        let mut nulls = Vec::new();
+        let (mut nulls, mut arrays) = (Vec::new(), Vec::new());
         for (at, value) in given.iter().enumerate() {
-            if value.is_none() && self.use_of(at).await.is_calculated {
-                nulls.resize(at, None);
-                nulls.push(parameters::declared_type(&types[at]));
+            let is_array = self.is_inferred_array(at, &types[at]);
+            if value.is_some() && !is_array {
+                continue;
             }
+            let used = self.use_of(at).await;
+            let list = if used.is_calculated && is_array && used.shares_type {
+                &mut arrays
+            } else if used.is_calculated && value.is_none() {
+                &mut nulls
+            } else {
+                continue;
+            };
+            list.resize(at, None);
+            list.push(parameters::declared_type(&types[at]));
         }
-        match nulls.is_empty() {
-            true => Cow::Borrowed(&self.text),
-            false => long_texts::read(&self.text, |text| with_typed_nulls(text, &nulls)).await,
+        if nulls.is_empty() && arrays.is_empty() {
+            return Cow::Borrowed(&self.text);
         }
+        let typed =
+            |text| with_declared_types(&with_typed_nulls(text, &nulls), &arrays).into_owned();
+        long_texts::read(&self.text, typed).await.into()
+    }
+
+    /// Returns true for an array whose type the client has not chosen. Arrays of enum values do not
+    /// count, because they are described as TEXT[].
+    fn is_inferred_array(&self, at: usize, of: &Type) -> bool {
+        let described = self.description.get().or(self.inferred.get());
+        let is_enum = |described: &Described| described.enum_params.iter().any(|(of, _)| *of == at);
+        arrays::element(of).is_some()
+            && self.chosen_type(at).is_none()
+            && !described.is_some_and(is_enum)
     }
 
     /// Runs the statement with the parameters of a portal.

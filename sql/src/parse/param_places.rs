@@ -47,6 +47,8 @@ pub struct ParamUse {
     pub is_calculated: bool,
     /// True if one place can determine the type that the parameter has in another place.
     pub shares_type: bool,
+    /// True if the parameter has several places, which may give it different types.
+    pub is_repeated: bool,
     /// True if the parameter may be a condition.
     pub may_be_condition: bool,
 }
@@ -64,6 +66,7 @@ pub fn param_uses(text: &str) -> BTreeMap<usize, ParamUse> {
         ParamUse {
             is_calculated,
             shares_type: is_mixed || (is_calculated && own.len() > 1),
+            is_repeated: own.len() > 1,
             may_be_condition: is_calculated || plain().any(|place| place.is_near_logic),
         }
     };
@@ -98,6 +101,8 @@ pub(super) fn places(text: &str) -> Vec<Place> {
             Token::RParen | Token::RBracket => open.truncate(open.len().saturating_sub(1)),
             Token::Placeholder(name) if let Ok(number) = param_number(name) => {
                 let is_first = *before == Token::LParen;
+                let is_alone = is_first && *after == Token::RParen;
+                let logic = [AND, NOT, ON, OR, WHERE];
                 let is_in_cast = is_first && open.last().is_some_and(|of| is_word(of, &[CAST]));
                 let bytes = offsets.of(current.span.start)..offsets.of(current.span.end);
                 let array_cast = match [1, 2, 3, 4].map(|next| token(at + next)) {
@@ -117,8 +122,9 @@ pub(super) fn places(text: &str) -> Vec<Place> {
                     array_cast,
                     is_cast: *after == Token::DoubleColon || (is_in_cast && is_word(after, &[AS])),
                     is_compared: is_compared(before, after, open.last()),
-                    is_near_logic: is_word(before, &[AND, NOT, ON, OR, WHERE])
-                        || (is_first && is_word(after, &[AND, IS, OR])),
+                    is_near_logic: is_word(before, &logic)
+                        || (is_first && is_word(after, &[AND, IS, OR]))
+                        || (is_alone && open.last().is_some_and(|of| is_word(of, &logic))),
                     has_subscript: *after == Token::LBracket,
                 });
             }

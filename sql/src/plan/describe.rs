@@ -4,9 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, Query, SelectItem, SetExpr, TableWithJoins, Value as Literal,
-};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, TableWithJoins};
 use storage::Snapshot;
 use types::grant::Privilege;
 use types::interval::Interval;
@@ -23,6 +21,7 @@ use crate::answer::{Answer, ResultColumn, Rows};
 use crate::failure::Result;
 use crate::names::QualifiedName;
 use crate::permissions;
+use crate::query::params::position;
 use crate::query::{Joined, WithTables, enums, params};
 use crate::session::{Param, Session};
 use crate::statement::{
@@ -105,9 +104,7 @@ impl Planner {
         };
         let mut found = Params {
             types: given.to_vec(),
-            arrays: BTreeSet::new(),
-            oids: BTreeSet::new(),
-            enums: BTreeMap::new(),
+            ..Params::default()
         };
         match statement {
             Statement::CreateTableAs(create) => {
@@ -140,6 +137,7 @@ impl Planner {
                     arrays: written.array_params.into_iter().collect(),
                     oids: written.oid_params.into_iter().collect(),
                     enums: written.enum_params.into_iter().collect(),
+                    ..Params::default()
                 };
                 self.describe_answer(&context, statement, found).await
             }
@@ -293,6 +291,8 @@ impl Planner {
         if let Some(columns) = columns? {
             return Ok(columns);
         }
+        let typed = params::with_array_casts(query, |at| found.element_of(at));
+        let query = typed.as_ref().unwrap_or(query);
         let columns = |samples: Vec<Param>| {
             let read = Arc::clone(read);
             async move { self.engine.columns(read, query, session, &samples).await }
@@ -361,6 +361,9 @@ struct Params {
     oids: BTreeSet<usize>,
     /// Positions of the parameters that have an enum type, with the object ids of the types.
     enums: BTreeMap<usize, u32>,
+    /// The parameters that are assigned to columns, with the types of these columns and the object
+    /// ids of enum types. As in PostgreSQL, they apply only if no other expression gives a type.
+    assigned: Vec<(usize, DataType, Option<u32>)>,
 }
 
 impl Params {
@@ -379,19 +382,23 @@ impl Params {
 
     /// If `expr` is a parameter, notes that it takes values of this column and returns true.
     fn note(&mut self, expr: &Expr, column: &Column) -> bool {
-        let Expr::Value(value) = expr else {
+        let Some(at) = position(expr) else {
             return false;
         };
-        let Literal::Placeholder(name) = &value.value else {
-            return false;
-        };
-        if let Ok(number) = params::number(name) {
-            self.set(number - 1, Some(column.data_type));
-            if let Some(id) = enums::id_of(column).filter(|_| !column.is_enum_array()) {
-                self.enums.insert(number - 1, enums::oid(id));
+        let id = enums::id_of(column).filter(|_| !column.is_enum_array());
+        self.assigned
+            .push((at, column.data_type, id.map(enums::oid)));
+        true
+    }
+
+    /// Gives the parameters that still have no type the type of their column.
+    fn add_assigned(&mut self) {
+        for (at, data_type, enum_oid) in std::mem::take(&mut self.assigned) {
+            self.set(at, Some(data_type));
+            if let Some(oid) = enum_oid.filter(|_| self.type_of(at) == data_type) {
+                self.enums.insert(at, oid);
             }
         }
-        true
     }
 
     /// Adds the types of the parameters that follow from their use in `query`.
@@ -418,6 +425,12 @@ impl Params {
     fn type_of(&self, at: usize) -> DataType {
         let known = self.types.get(at).copied().flatten();
         known.unwrap_or(DataType::Text)
+    }
+
+    /// Returns the type of the elements of an array, unless they are enum values or object ids.
+    fn element_of(&self, at: usize) -> Option<DataType> {
+        let is_plain = !self.enums.contains_key(&at) && !self.oids.contains(&at);
+        (self.arrays.contains(&at) && is_plain).then(|| self.type_of(at))
     }
 
     /// Returns a value for each parameter, with which the statement can be planned.
@@ -475,7 +488,8 @@ impl Relations<'_> {
         values: Vec<&Expr>,
         found: &mut Params,
     ) -> Result<()> {
-        if found.types.iter().all(Option::is_some) {
+        if !found.has_unknown() {
+            found.add_assigned();
             return Ok(());
         }
         let joined = Joined {
@@ -486,7 +500,17 @@ impl Relations<'_> {
             values,
             keeps_columns: false,
         };
-        found.add_of(context, &*joined.query()?)
+        found.add_of(context, &*joined.query()?)?;
+        found.add_assigned();
+        Ok(())
+    }
+
+    /// Returns the items of FROM.
+    fn items_of_from(&self) -> types::Result<Vec<TableWithJoins>> {
+        Ok(match *self.query(&[])?.body {
+            SetExpr::Select(select) => select.from,
+            _ => Vec::new(),
+        })
     }
 
     /// Returns the query `SELECT items FROM …`.
@@ -542,6 +566,7 @@ fn insert_params(
                 }
             }
             found.add_of(context, query)?;
+            found.add_assigned();
         }
         InsertSource::DefaultValues => {}
     }
@@ -551,13 +576,29 @@ fn insert_params(
             selection,
         } = &conflict.action
     {
-        // The relation `excluded` does not exist in queries, so no types are found in expressions
-        // that use it. Use one query for each expression, so that the types in the others are still
-        // found.
-        for value in assigned(table, assignments, found) {
+        let excluded = Relations {
+            alias: Some("excluded"),
+            ..*relations
+        };
+        let excluded = excluded.items_of_from()?;
+        let both = Relations {
+            others: &excluded,
+            ..*relations
+        };
+        // Next to `excluded`, a column without a table would be ambiguous. So try each expression
+        // on its own, with and without this relation.
+        let values = assigned(table, assignments, found);
+        let of_columns = std::mem::take(&mut found.assigned);
+        for value in values {
             relations.params(context, None, vec![value], found)?;
+            both.params(context, None, vec![value], found)?;
         }
+        // Unlike in UPDATE, PostgreSQL looks at WHERE only after the columns have given their
+        // types.
+        found.assigned = of_columns;
+        found.add_assigned();
         relations.params(context, selection.as_ref(), Vec::new(), found)?;
+        both.params(context, selection.as_ref(), Vec::new(), found)?;
     }
     Ok(())
 }
@@ -570,7 +611,10 @@ fn merge_params(
 ) -> Result<()> {
     let mut others = Vec::new();
     for clause in &merge.clauses {
-        others.extend(&clause.condition);
+        match clause.condition.as_ref().and_then(position) {
+            Some(at) => found.set(at, Some(DataType::Boolean)),
+            None => others.extend(&clause.condition),
+        }
         match &clause.action {
             MergeAction::Nothing | MergeAction::Delete => {}
             MergeAction::Update(assignments) => others.extend(assigned(table, assignments, found)),
@@ -597,7 +641,7 @@ fn merge_params(
     relations.params(context, Some(&merge.condition), others, found)
 }
 
-/// Sets the types of parameters that are assigned to columns. Returns the other expressions.
+/// Notes the parameters that are assigned to columns. Returns the other expressions.
 fn given_to<'a>(
     columns: &[Option<&Column>],
     values: &'a [InsertValue],

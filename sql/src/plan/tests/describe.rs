@@ -118,6 +118,10 @@ fn casts_and_other_values_determine_the_types_of_parameters() {
             "SELECT now() - $1::INTERVAL, $2::TIMESTAMPTZ",
             &[Interval, DateTime],
         ),
+        (
+            "SELECT coalesce(id, 0) + $1, v + 1 + $2 FROM t WHERE id * 2 < $3",
+            &[Int, BigInt, Int],
+        ),
         // The first use counts.
         ("SELECT id FROM t WHERE id = $1 OR word = $1::TEXT", &[Int]),
         ("SELECT id FROM t WHERE $1 = 0 OR v = $1", &[Int]),

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err, plan_err};
 use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::planner::RawBinaryExpr;
 use datafusion::logical_expr::{
     BinaryExpr, ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility,
@@ -112,10 +113,34 @@ pub fn with_numerics(rows: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
     let Some(element) = element.filter(|of| DataType::from(*of) == DataType::Numeric(None)) else {
         return Ok(rows);
     };
-    let to = Arc::new(lists::field("", element, true));
-    let rows = rows.into_iter();
-    rows.map(|row| conversion(row, &to, false, schema))
-        .collect()
+    // A literal such as `'{}'` gets the dimensions of the other arrays.
+    let first = rows.iter().find_map(|row| element_of(row, schema));
+    let of_literals = element.with_dimensions(first.map_or(1, ElementType::dimensions));
+    let converted = rows.into_iter().map(|row| {
+        let of = if is_text_literal(&row) {
+            of_literals
+        } else {
+            element
+        };
+        conversion(row, &Arc::new(lists::field("", of, true)), false, schema)
+    });
+    converted.collect()
+}
+
+/// Does the same as [`with_numerics`] for the operands of a comparison.
+///
+/// # Errors
+/// If an array cannot be converted.
+pub fn compare_as_numerics(comparison: &mut RawBinaryExpr, schema: &DFSchema) -> Result<()> {
+    let RawBinaryExpr { left, right, .. } = comparison;
+    let may_be_array = |of: &Expr| is_text_literal(of) || is_array(of, schema);
+    if may_be_array(left) && may_be_array(right) {
+        let converted = with_numerics(vec![left.clone(), right.clone()], schema)?;
+        for (operand, new) in [left, right].into_iter().zip(converted) {
+            *operand = new;
+        }
+    }
+    Ok(())
 }
 
 /// Plans a call of one of our functions. Returns `None` if no argument is an array. DataFusion's

@@ -14,7 +14,7 @@ use types::opaque::OpaqueType;
 use types::value::DataType;
 
 use super::operands::{self, Operand};
-use super::{arrays, chars, conversion, rows};
+use super::{arrays, chars, conversion, enum_arrays, rows};
 use crate::names::OF_ONE_TYPE;
 use crate::query::expr_types::ExprTypes;
 use crate::query::pg_catalog;
@@ -205,6 +205,10 @@ pub fn check_columns(what: &str, first: &DFSchema, other: &DFSchema) -> Result<(
         if are_different(left, right) {
             return unmatched(what, left, right);
         }
+        if enum_arrays::is_next_to_texts(left, right) || enum_arrays::is_next_to_texts(right, left)
+        {
+            return plan_err!("{what} could not convert type text[] to an array of an enum type");
+        }
         rows::check_alike(what, left, right)?;
     }
     Ok(())
@@ -383,7 +387,7 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
     });
     let exprs = chars::of_one_type(what, shown.collect::<Result<_>>()?, schema)?;
     let exprs = keep_digits(with_decimal_literals(exprs, schema)?, schema);
-    let exprs = arrays::with_numerics(exprs, schema)?;
+    let exprs = enum_arrays::of_one_type(arrays::with_numerics(exprs, schema)?, schema)?;
     let field_of = |expr: &Expr| {
         let field = expr.field(schema).ok()?;
         (!field.data_type().is_null()).then_some(field)
@@ -391,6 +395,7 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
     let is_numeric =
         |expr: &Expr| field_of(expr).is_some_and(|of| numerics::is_numeric(of.data_type()));
     let is_known = |expr: &&Expr| !is_text_literal(expr) && field_of(expr).is_some();
+    // Prefer a NUMERIC, because the other numbers are converted to it.
     let known = exprs.iter().find(|expr| is_numeric(expr));
     let known = known.or_else(|| exprs.iter().find(is_known));
     let Some(known) = known.cloned() else {
@@ -398,8 +403,8 @@ pub fn of_one_type(what: &str, exprs: Vec<Expr>, schema: &DFSchema) -> Result<Ve
     };
     let has_numeric = is_numeric(&known);
     let typed = exprs.iter().filter(is_known);
-    let widest = typed.filter(|expr| width(expr, schema) > width(&known, schema));
-    let widest = widest.max_by_key(|expr| width(expr, schema));
+    let widest = typed.filter(|expr| type_rank(expr, schema) > type_rank(&known, schema));
+    let widest = widest.max_by_key(|expr| type_rank(expr, schema));
     let of = Operand::of(widest.unwrap_or(&known), schema);
     let wanted = field_of(&known);
     let fields: Vec<FieldRef> = exprs.iter().filter_map(field_of).collect();
@@ -468,10 +473,14 @@ pub fn type_numbers(expr: &mut Expr, schema: &DFSchema) {
     let numbers = others
         .iter()
         .filter(|of| of.get_type(schema).is_ok_and(is_number));
-    let Some(widest) = numbers.max_by_key(|of| width(of, schema)) else {
+    let Some(widest) = numbers.max_by_key(|of| type_rank(of, schema)) else {
         return;
     };
     let of = Operand::of(widest, schema);
+    // The planner takes `ratio * 2` for a REAL, but it becomes a DOUBLE.
+    if of.is_real() && !others.iter().all(|of| matches!(of, Expr::Column(_))) {
+        return;
+    }
     for literal in literals {
         // The other results may still change their types, so [`of_one_type`] reports the errors.
         if let Ok(number) = operands::match_type(literal.clone(), &of) {
@@ -480,9 +489,9 @@ pub fn type_numbers(expr: &mut Expr, schema: &DFSchema) {
     }
 }
 
-/// Orders the types of numbers, and those of dates and timestamps. PostgreSQL converts values of
-/// several types, and the string literals next to them, to the type with the highest result.
-fn width(expr: &Expr, schema: &DFSchema) -> u8 {
+/// Returns the rank of an expression's type among numbers, or among dates and timestamps.
+/// PostgreSQL converts mixed values, and the string literals next to them, to the highest type.
+fn type_rank(expr: &Expr, schema: &DFSchema) -> u8 {
     match expr.get_type(schema).unwrap_or(ArrowType::Null) {
         ArrowType::Float64 => 6,
         ArrowType::Float32 => 5,

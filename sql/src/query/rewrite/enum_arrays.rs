@@ -7,6 +7,7 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
 use datafusion::common::{DFSchema, Result, plan_err};
 use datafusion::logical_expr::Expr;
 use types::enum_type::EnumType;
+use types::value::DataType;
 
 use super::conversion::{conversion, to_labels};
 use crate::query::expr_types::ExprTypes;
@@ -73,6 +74,36 @@ impl Labels {
         }
         conversion(operand.clone(), &Arc::new(to), false, schema)
     }
+}
+
+/// Converts the arrays of TEXT among these results to the enum type of the other arrays. Drivers
+/// send such arrays, because an array of enum values is described as TEXT[].
+///
+/// # Errors
+/// As [`Labels::convert`].
+pub fn of_one_type(results: Vec<Expr>, schema: &DFSchema) -> Result<Vec<Expr>> {
+    let Some(labels) = Labels::of(&results, schema) else {
+        return Ok(results);
+    };
+    let converted = results.into_iter().map(|result| {
+        let field = result.field(schema).ok();
+        match field.and_then(|field| dimensions_of_texts(&field)) {
+            Some(dimensions) => labels.convert(&result, dimensions, schema),
+            None => Ok(result),
+        }
+    });
+    converted.collect()
+}
+
+/// Returns true if the first field is an array of enum values, and the other one an array of TEXT.
+pub fn is_next_to_texts(field: &Field, other: &Field) -> bool {
+    lists::has_labels(field) && dimensions_of_texts(other).is_some()
+}
+
+/// Returns the number of dimensions of an array of TEXT, or `None` for other types.
+fn dimensions_of_texts(field: &Field) -> Option<usize> {
+    let of = lists::element_of(field).filter(|_| !has_labels(field))?;
+    (of.innermost() == DataType::Text).then(|| of.dimensions())
 }
 
 /// Returns true for enum values and for arrays of them.

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{Expr, GetFieldAccess};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::value::DataType;
 
-use super::{arrays, operators};
+use super::{arrays, operators, whole_literals};
 use crate::query::expr_types::ExprTypes;
 use crate::query::postgres::SERIES;
 use crate::query::values::{convert, lists};
@@ -49,11 +49,15 @@ impl ExprPlanner for InferredParams {
         mut expr: RawFieldAccessExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawFieldAccessExpr>> {
-        if let GetFieldAccess::ListIndex { key } = &mut expr.field_access
-            && is_untyped(key)
-            && arrays::is_array(&expr.expr, schema)
-        {
-            set_type(key, DataType::Int);
+        let subscripts = match &mut expr.field_access {
+            GetFieldAccess::ListIndex { key } => vec![key],
+            GetFieldAccess::ListRange { start, stop, .. } => vec![start, stop],
+            GetFieldAccess::NamedStructField { .. } => Vec::new(),
+        };
+        for subscript in subscripts {
+            if is_untyped(subscript) && arrays::is_array(&expr.expr, schema) {
+                set_type(subscript, DataType::Int);
+            }
         }
         Ok(PlannerResult::Original(expr))
     }
@@ -77,29 +81,49 @@ impl ExprPlanner for InferredParams {
 
 /// Returns the type of a parameter next to `other`, or `None` to leave the choice to DataFusion.
 fn of_operand(op: &BinaryOperator, other: &Expr, schema: &DFSchema) -> Option<DataType> {
-    use DataType::{DateTime, Double, Float, Interval, Text, Time, Timestamp, Uuid};
+    use DataType::{Array, Bytes, DateTime, Double, Float, Interval, Json, Text, Time, Timestamp};
     match (op, type_of(other, schema)?) {
         (BinaryOperator::Plus, DateTime | Timestamp | Time) => Some(Interval),
-        (BinaryOperator::StringConcat, Uuid) => Some(Text),
+        (BinaryOperator::StringConcat, Array(_) | Bytes | Json) => None,
+        (BinaryOperator::StringConcat, _) => Some(Text),
+        (BinaryOperator::PGExp, of) => of_power(of),
         // The planner takes `ratio * 2` for a REAL, but it becomes a DOUBLE.
         (op, Float) if matches!(other, Expr::BinaryExpr(_)) => operators::operator(op)
             .filter(|op| operators::is_comparison(*op))
             .map(|_| Double),
+        // The planner takes `n + 1` for a BIGINT, but it becomes an INT.
+        (_, DataType::BigInt) if !matches!(other, Expr::Column(_) | Expr::Literal(..)) => {
+            let typed = whole_literals::typed(other.clone()).ok()?;
+            type_of(&typed, schema).filter(|of| *of == DataType::Int)
+        }
         _ => None,
+    }
+}
+
+/// Returns the type of a base or an exponent, if the other one has this type.
+fn of_power(other: DataType) -> Option<DataType> {
+    match other {
+        DataType::Decimal { .. } | DataType::Numeric(_) => Some(DataType::Numeric(None)),
+        of => of.is_numeric().then_some(DataType::Double),
     }
 }
 
 /// Returns the type of the parameter at a position among the arguments of a function.
 fn of_argument(function: &str, at: usize, args: &[Expr], schema: &DFSchema) -> Option<DataType> {
     use DataType::{Array, Date, DateTime, Interval, Timestamp};
-    let element = |array: usize| match type_of(args.get(array)?, schema)? {
-        // The digits of the other elements do not limit those of the parameter.
-        Array(of) if matches!(of.innermost(), DataType::Decimal { .. }) => {
-            Some(DataType::Numeric(None))
-        }
-        Array(of) => Some(of.innermost()),
-        _ => None,
+    // Returns the type of an argument or of its elements. Their digits do not limit a parameter.
+    let value = |at: usize| {
+        let of = match type_of(args.get(at)?, schema)? {
+            Array(of) => of.innermost(),
+            of => of,
+        };
+        Some(match of {
+            DataType::Decimal { .. } => DataType::Numeric(None),
+            of => of,
+        })
     };
+    let element = |at: usize| value(at).filter(|_| arrays::is_array(&args[at], schema));
+    let array = |of: DataType| Some(Array(of.try_into().ok()?));
     let time = || {
         let types: Vec<DataType> = args
             .iter()
@@ -116,6 +140,13 @@ fn of_argument(function: &str, at: usize, args: &[Expr], schema: &DFSchema) -> O
         ("$any" | "$all", 1) => element(2),
         ("array_append" | "array_position" | "array_positions" | "array_remove", 1) => element(0),
         ("array_prepend", 0) => element(1),
+        ("array_append" | "array_position" | "array_positions" | "array_remove", 0)
+        | ("array_prepend", 1)
+        | ("array_cat" | "array_concat", 0 | 1) => array(value(1 - at)?),
+        ("json_object" | "jsonb_object", _)
+        | ("jsonb_insert" | "jsonb_set" | "jsonb_set_lax", 1) => array(DataType::Text),
+        ("power", 0 | 1) => of_power(value(1 - at)?),
+        ("timezone", 1) => Some(DateTime),
         ("date_bin", 0) | (SERIES, 2) => time().map(|_| Interval),
         ("age" | "date_bin" | SERIES, _) => time(),
         _ => None,

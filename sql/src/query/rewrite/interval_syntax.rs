@@ -12,6 +12,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use types::value::DataType;
 
+use super::arrays;
 use super::comparable::{self, is_text_literal};
 use super::conversion::to_type;
 use super::interval_keys::{self, is_interval};
@@ -43,6 +44,9 @@ impl ExprPlanner for IntervalSyntax {
             type_factor(&mut expr.right);
         }
         if let Some(op) = operator(&expr.op) {
+            if is_comparison(op) {
+                arrays::compare_as_numerics(&mut expr, schema)?;
+            }
             type_literal(&mut expr, op, schema)?;
         }
         let op = match operator(&expr.op) {

@@ -6,13 +6,14 @@ use std::borrow::Cow;
 
 use datafusion::sql::sqlparser::ast::ArrayElemTypeDef::SquareBracket;
 use datafusion::sql::sqlparser::ast::{
-    CaseWhen, DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr, TableFactor,
-    Value, helpers::attached_token::AttachedToken,
+    BinaryOperator, CaseWhen, DataType, ExactNumberInfo, Expr, Ident, Query, SelectItem, SetExpr,
+    TableFactor, Value, helpers::attached_token::AttachedToken,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 
 use super::ordered_sets::cast;
+use super::set_functions::argument;
 use crate::query::values::array_text;
 
 /// Name of the column with the elements.
@@ -150,6 +151,36 @@ fn typed(element: Expr, of: &DataType) -> Expr {
         Some(number) => Expr::Value(Value::Number(number.to_string(), false).into()),
         None if needs_cast => cast(element, of.clone()),
         None => element,
+    }
+}
+
+/// Returns the left operand of ANY or ALL. A string literal there is cast to BIGINT next to such an
+/// array, because [`elements`] returns plain numbers, which may be too small a type for it.
+pub fn compared<'a>(left: &'a Expr, array: &Expr) -> Cow<'a, Expr> {
+    match (left, array) {
+        (_, Expr::Nested(array)) => compared(left, array),
+        (
+            Expr::Value(literal),
+            Expr::Cast {
+                data_type: DataType::Array(SquareBracket(of, _)),
+                ..
+            },
+        ) if matches!(literal.value, Value::SingleQuotedString(_))
+            && matches!(**of, DataType::BigInt(_) | DataType::Int8(_)) =>
+        {
+            Cow::Owned(cast(left.clone(), DataType::BigInt(None)))
+        }
+        _ => Cow::Borrowed(left),
+    }
+}
+
+/// Returns the array after `LIKE ANY` or `LIKE ALL`, and the operator between its patterns.
+pub fn patterns(any: bool, pattern: &Expr) -> Option<(&Expr, BinaryOperator)> {
+    match pattern {
+        _ if any => Some((pattern, BinaryOperator::Or)),
+        // sqlparser takes ALL for a function.
+        Expr::Function(all) => Some((argument(all, "all")?, BinaryOperator::And)),
+        _ => None,
     }
 }
 

@@ -23,15 +23,14 @@ use datafusion::sql::sqlparser::ast::{
 use types::{Error, Result};
 
 use super::copies::{Copies, count_copied};
-use super::each_element::{count_elements, elements};
-use super::list_aggregates::{self, argument};
+use super::each_element::{compared, count_elements, elements, patterns};
 use super::params::MARKER;
 use super::row_fields::with_calls;
 use super::row_subqueries::row;
 use super::set_functions::{call, unnamed};
 use super::{
-    arrays, catalog_queries, each_element, named_arguments, ordered_sets, other_names,
-    row_subqueries, times, whole_rows,
+    arrays, catalog_queries, each_element, list_aggregates, named_arguments, ordered_sets,
+    other_names, row_subqueries, times, whole_rows,
 };
 use crate::array_names;
 use crate::names;
@@ -252,7 +251,12 @@ fn translated_quantifier(expr: &mut Expr) -> Option<Expr> {
             right,
             ..
         } => match elements(right) {
-            Some(elements) => each(left, compare_op, &elements, &BinaryOperator::Or),
+            Some(elements) => each(
+                &compared(left, right),
+                compare_op,
+                &elements,
+                &BinaryOperator::Or,
+            ),
             None => row_subqueries::quantified(left, compare_op, right, false)
                 .or_else(|| quantified(false, left, compare_op, right)),
         },
@@ -261,7 +265,12 @@ fn translated_quantifier(expr: &mut Expr) -> Option<Expr> {
             compare_op,
             right,
         } => match elements(right) {
-            Some(elements) => each(left, compare_op, &elements, &BinaryOperator::And),
+            Some(elements) => each(
+                &compared(left, right),
+                compare_op,
+                &elements,
+                &BinaryOperator::And,
+            ),
             None => row_subqueries::quantified(left, compare_op, right, true)
                 .or_else(|| quantified(true, left, compare_op, right)),
         },
@@ -346,16 +355,6 @@ fn translated_pattern(expr: &mut Expr) -> Option<Expr> {
         } if is_text(escape) || (is_text(pattern) && is_null(escape)) => {
             Some(call_of("$similar_part", [expr, pattern, escape]))
         }
-        _ => None,
-    }
-}
-
-/// Returns the array after `LIKE ANY` or `LIKE ALL`, and the operator between its patterns.
-pub fn patterns(any: bool, pattern: &Expr) -> Option<(&Expr, BinaryOperator)> {
-    match pattern {
-        _ if any => Some((pattern, BinaryOperator::Or)),
-        // sqlparser takes ALL for a function.
-        Expr::Function(all) => Some((argument(all, "all")?, BinaryOperator::And)),
         _ => None,
     }
 }

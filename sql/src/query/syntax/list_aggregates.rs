@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{
     FunctionArguments, Ident, ObjectName, OrderByExpr, OrderByOptions,
 };
 
-use super::set_functions::{call, names_column, unnamed};
+use super::set_functions::{argument, call, names_column, unnamed};
 use super::value_lists::has_query;
 use crate::names;
 
@@ -71,22 +71,6 @@ pub fn json_array(function: &Function) -> Option<Expr> {
     );
     let values = array_agg(aggregate, value);
     Some(call("$json_array", vec![unnamed(values)]))
-}
-
-/// Returns the only argument of a call, if it calls the function with this name.
-pub fn argument<'a>(function: &'a Function, name: &str) -> Option<&'a Expr> {
-    let ([called], FunctionArguments::List(list)) = (function.name.0.as_slice(), &function.args)
-    else {
-        return None;
-    };
-    match list.args.as_slice() {
-        [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))]
-            if names::fold(called.as_ident()?) == name && list.duplicate_treatment.is_none() =>
-        {
-            Some(argument)
-        }
-        _ => None,
-    }
 }
 
 /// Returns `array_agg(value)` with the clauses of another aggregate.

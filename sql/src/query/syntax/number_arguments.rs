@@ -1,13 +1,15 @@
-//! Finds the arguments of functions that must be numbers, such as the second one of `left`.
+//! Finds the arguments of functions that must be numbers, such as the second one of `left`, and a
+//! few that must be booleans or times.
 //!
 //! In PostgreSQL, a string literal or a parameter without a type gets the type of its argument.
 //! Many drivers send all parameters in this way. DataFusion would take them for texts.
 
 use datafusion::sql::sqlparser::ast::{
     DataType, ExactNumberInfo, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
-    ObjectName, TableFactor, UnaryOperator, Value,
+    ObjectName, TableFactor, TimezoneInfo, UnaryOperator, Value,
 };
 
+use super::params::position;
 use crate::names;
 
 const INT: DataType = DataType::Int(None);
@@ -62,7 +64,7 @@ const SECOND_IS_INT: [&str; 15] = [
     "trunc",
 ];
 
-/// Returns the arguments of a call that must be numbers, with their types.
+/// Returns the arguments of a call that must not be texts, with their types.
 pub fn of_expr(expr: &mut Expr) -> Vec<(&mut Expr, DataType)> {
     let counts = match expr {
         Expr::Function(Function {
@@ -118,10 +120,15 @@ fn of_call<'a>(name: &ObjectName, args: &'a mut [FunctionArg]) -> Vec<(&'a mut E
     };
     let typed = args.iter_mut().enumerate().map(|(at, arg)| match arg {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => {
-            match function == "mod" && has_point_or_exponent(value) {
-                true => Some((value, NUMERIC)),
-                false => Some((value, call.type_at(at)?)),
-            }
+            let of = match function.as_str() {
+                "mod" if has_point_or_exponent(value) => NUMERIC,
+                // For a string literal, `date` is a cast.
+                "date" if position(value).is_some() => {
+                    DataType::Timestamp(None, TimezoneInfo::WithTimeZone)
+                }
+                _ => call.type_at(at)?,
+            };
+            Some((value, of))
         }
         FunctionArg::Named {
             name,
@@ -146,11 +153,15 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// Returns the type of the argument at this position, or `None` if it need not be a number.
+    /// Returns the type of the argument at this position, or `None` if it may be a text.
     fn type_at(&self, position: usize) -> Option<DataType> {
         Some(match (self.function, position) {
             (function, 0) if self.count == 1 && OF_DOUBLE.contains(&function) => DOUBLE,
             ("round" | "trunc", 0) => NUMERIC,
+            ("width_bucket", 1 | 2) if self.count == 4 => NUMERIC,
+            ("current_setting", 1)
+            | ("setval", 2)
+            | ("jsonb_insert" | "jsonb_set" | "jsonb_set_lax", 3) => DataType::Boolean,
             ("setval", 1) => DataType::BigInt(None),
             ("make_time", 2)
             | ("percentile_cont", 0)

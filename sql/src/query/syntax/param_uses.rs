@@ -5,18 +5,19 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
+use datafusion::sql::sqlparser::ast::ArrayElemTypeDef::SquareBracket;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CaseWhen, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArguments, LimitClause, Query, Select, TableFactor, UnaryOperator, Value, Visitor,
-    VisitorMut,
+    FunctionArguments, LimitClause, Query, Select, SetExpr, TableFactor, UnaryOperator, Value,
+    Visitor, VisitorMut,
 };
 use types::{Error, Result};
 
 use super::copies::{Copies, count_copied};
-use super::params::number;
+use super::params::position;
 use super::set_functions::{call, unnamed};
-use super::{number_arguments, ordered_sets};
+use super::{arrays, number_arguments, ordered_sets};
 use crate::names;
 use crate::query::limits::recursion;
 use crate::visitors::{visit, visit_mut};
@@ -41,24 +42,67 @@ struct Casts {
     found: Vec<(usize, DataType)>,
 }
 
-impl Visitor for Casts {
-    type Break = Infallible;
-
-    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
-        let (value, to) = match expr {
-            Expr::Cast {
-                expr, data_type, ..
-            } => (unnested(expr), Some(data_type.clone())),
-            Expr::Function(call) if let Some(count) = window_count(call) => {
-                (count, Some(DataType::Int(None)))
-            }
-            expr => (expr, None),
-        };
+impl Casts {
+    /// Records a use of `value` with this type, if it is a parameter without an earlier use.
+    fn add(&mut self, value: &Expr, to: Option<&DataType>) {
         if let Some(at) = position(value)
             && self.seen.insert(at)
             && let Some(to) = to
         {
-            self.found.push((at, to));
+            self.found.push((at, to.clone()));
+        }
+    }
+}
+
+fn cast_type(expr: &Expr) -> Option<&DataType> {
+    match expr {
+        Expr::Cast { data_type, .. } => Some(data_type),
+        _ => None,
+    }
+}
+
+impl Visitor for Casts {
+    type Break = Infallible;
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Infallible> {
+        let SetExpr::Values(values) = &*query.body else {
+            return ControlFlow::Continue(());
+        };
+        // A cast in one row gives a type to the whole column.
+        for at in 0..values.rows.first().map_or(0, |row| row.len()) {
+            let column = || values.rows.iter().map_while(|row| row.get(at));
+            let mut typed = column().filter(|cell| position(cell).is_none());
+            if let Some(to) = typed.next().and_then(cast_type)
+                && typed.all(|cell| cast_type(cell) == Some(to))
+            {
+                column().for_each(|cell| self.add(cell, Some(to)));
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
+        match expr {
+            Expr::Cast {
+                expr,
+                data_type: DataType::Array(SquareBracket(of, _)),
+                ..
+            } if let Expr::Array(array) = unnested(expr) => {
+                // Next to a column or an array, the cast may not be that of one element. A text
+                // then gets its type from the other elements, as a literal does.
+                let is_flat = !matches!(**of, DataType::Array(_))
+                    && array.elem.iter().all(|of| matches!(of, Expr::Value(_)));
+                for value in &array.elem {
+                    self.add(value, Some(if is_flat { of } else { &DataType::Text }));
+                }
+            }
+            Expr::Cast {
+                expr, data_type, ..
+            } => self.add(unnested(expr), Some(data_type)),
+            Expr::Function(call) if let Some(count) = window_count(call) => {
+                self.add(count, Some(&DataType::Int(None)));
+            }
+            expr => self.add(expr, None),
         }
         ControlFlow::Continue(())
     }
@@ -85,17 +129,6 @@ pub(super) fn unnested(expr: &Expr) -> &Expr {
     match expr {
         Expr::Nested(inner) => unnested(inner),
         expr => expr,
-    }
-}
-
-/// Returns the position of a parameter, or `None` for other expressions.
-fn position(expr: &Expr) -> Option<usize> {
-    match expr {
-        Expr::Value(value) => match &value.value {
-            Value::Placeholder(name) => number(name).ok()?.checked_sub(1),
-            _ => None,
-        },
-        _ => None,
     }
 }
 
@@ -191,25 +224,25 @@ impl VisitorMut for Comparer {
                 args: FunctionArguments::List(list),
                 ..
             }) => {
-                let name = name.0.last().and_then(|name| name.as_ident());
-                if name.is_some_and(|name| names::OF_ONE_TYPE.contains(&names::fold(name).as_str()))
-                {
-                    let values = list.args.iter_mut().filter_map(|arg| match arg {
-                        FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => Some(arg),
-                        _ => None,
-                    });
-                    self.compare_with_typed(values)?;
-                }
+                let values = list.args.iter_mut().filter_map(|arg| match arg {
+                    FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => Some(arg),
+                    _ => None,
+                });
+                self.compare_arguments(&names::last_part(name).unwrap_or_default(), values)?;
             }
+            Expr::Array(array) => self.compare_with_typed(array.elem.iter_mut())?,
             Expr::Case {
                 conditions,
                 else_result,
                 operand,
                 ..
             } => {
-                if operand.is_none() {
-                    let conditions = conditions.iter_mut();
-                    conditions.for_each(|when| compare_with_true(&mut when.condition));
+                let whens = conditions.iter_mut().map(|when| &mut when.condition);
+                match operand {
+                    Some(operand) => {
+                        self.compare_with_typed([&mut **operand].into_iter().chain(whens))?;
+                    }
+                    None => whens.for_each(compare_with_true),
                 }
                 let results = conditions.iter_mut().map(|when| &mut when.result);
                 let results = results.chain(else_result.as_deref_mut());
@@ -254,12 +287,34 @@ impl VisitorMut for Comparer {
 
 /// Replaces a parameter `$1` with `$1 = true`.
 fn compare_with_true(expr: &mut Expr) {
-    if position(expr).is_some() {
+    if position(unnested(expr)).is_some() {
         *expr = equals(expr.clone(), Expr::Value(Value::Boolean(true).into()));
     }
 }
 
 impl Comparer {
+    /// Handles the parameters among the arguments of a function.
+    fn compare_arguments<'a>(
+        &mut self,
+        function: &str,
+        mut args: impl Iterator<Item = &'a mut Expr>,
+    ) -> ControlFlow<Error> {
+        match function {
+            _ if names::OF_ONE_TYPE.contains(&function) => self.compare_with_typed(args)?,
+            // The value and the default have one type.
+            "lag" | "lead" => self.compare_with_typed(args.step_by(2))?,
+            // These accept any array, so hide the parameter and let another use determine its type.
+            "array_length" | "cardinality" => {
+                if let Some(array) = args.next().filter(|arg| position(arg).is_some()) {
+                    let null = Expr::Value(Value::Null.into());
+                    *array = ordered_sets::cast(null, arrays::array_of(DataType::Text, 1));
+                }
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
     /// Replaces each parameter `$1` with `CASE WHEN $1 = x THEN x END`, where `x` has the type of
     /// the other values. Replaces only the first use of a parameter, which is enough to find its
     /// type.

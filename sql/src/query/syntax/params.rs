@@ -7,22 +7,24 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, TableFactor,
-    TimezoneInfo, UnaryOperator, Value as Literal, ValueWithSpan, Visit, VisitMut, Visitor,
-    VisitorMut, WindowFrameBound, WindowType,
+    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, Query,
+    TableFactor, TimezoneInfo, UnaryOperator, Value as Literal, ValueWithSpan, Visit, VisitMut,
+    Visitor, VisitorMut, WindowFrameBound, WindowType,
 };
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::parser::Parser;
 use types::cell::to_text;
 use types::limits::PARAM_USES_MAX_BYTES;
 use types::numeric::Numeric;
-use types::value::Value;
+use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
 use super::arrays::{WITH_ELEMENT, WITH_SLICE};
-use super::number_arguments;
+use super::{each_element, number_arguments};
 use crate::query::values::{array_text, numbers};
 use crate::session::Param;
 pub use crate::statement::param_number as number;
-use crate::visitors::{visit, visit_expressions, visit_mut};
+use crate::visitors::{visit, visit_expressions, visit_expressions_mut, visit_mut};
 
 /// Name of the function that marks a parameter. It cannot collide with another function, because
 /// unquoted names do not begin with `$`.
@@ -59,24 +61,29 @@ pub fn highest<T: Visit>(statement: &T) -> Result<usize> {
     }
 }
 
+/// Returns the position of a parameter from 0, or `None` for other expressions.
+pub fn position(expr: &Expr) -> Option<usize> {
+    match expr {
+        Expr::Value(value) => match &value.value {
+            Literal::Placeholder(name) => number(name).ok()?.checked_sub(1),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
 /// Returns the positions of the parameters that are arrays, as in `x = ANY ($1)`.
 pub fn arrays<T: Visit>(statement: &T) -> Vec<usize> {
     let mut positions = Vec::new();
     let _: ControlFlow<()> = visit_expressions(statement, |expr| {
-        if let Expr::AnyOp { right, .. }
-        | Expr::AllOp { right, .. }
-        | Expr::Like {
-            any: true,
-            pattern: right,
-            ..
-        }
-        | Expr::ILike {
-            any: true,
-            pattern: right,
-            ..
-        } = expr
-        {
-            let mut array = &**right;
+        let array = match expr {
+            Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } => Some(&**right),
+            Expr::Like { any, pattern, .. } | Expr::ILike { any, pattern, .. } => {
+                each_element::patterns(*any, pattern).map(|(array, _)| array)
+            }
+            _ => None,
+        };
+        if let Some(mut array) = array {
             while let Expr::Nested(inner)
             | Expr::Cast {
                 expr: inner,
@@ -86,16 +93,43 @@ pub fn arrays<T: Visit>(statement: &T) -> Vec<usize> {
             {
                 array = inner;
             }
-            if let Expr::Value(value) = array
-                && let Literal::Placeholder(name) = &value.value
-                && let Ok(number) = number(name)
-            {
-                positions.push(number - 1);
-            }
+            positions.extend(position(array));
         }
         ControlFlow::Continue(())
     });
     positions
+}
+
+/// Returns the query with casts for the arrays that it uses more than once, or `None` if there are
+/// none. An array is bound as a text, which is not enough for `id = ANY ($1) OR cardinality($1) =
+/// 0`. `element` returns the type of the elements for the position of an array.
+pub fn with_array_casts(
+    query: &Query,
+    element: impl Fn(usize) -> Option<DataType>,
+) -> Option<Query> {
+    let array_type = |(name, uses): (String, usize)| {
+        let at = number(&name).ok().filter(|_| uses > 1)? - 1;
+        let text = format!("{}[]", element(at)?);
+        let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(&text);
+        Some((at, parser.ok()?.parse_data_type().ok()?))
+    };
+    let types: BTreeMap<_, _> = count_uses(query)
+        .into_iter()
+        .filter_map(array_type)
+        .collect();
+    if types.is_empty() {
+        return None;
+    }
+    let mut typed = query.clone();
+    let _: ControlFlow<()> = visit_expressions_mut(&mut typed, |expr| {
+        if let Some(to) = position(expr).and_then(|at| types.get(&at))
+            && let Expr::Value(place) = expr
+        {
+            *expr = cast(place.value.clone(), to.clone());
+        }
+        ControlFlow::Continue(())
+    });
+    Some(typed)
 }
 
 /// Checks that the client sent as many values as the statement has parameters.

@@ -627,6 +627,22 @@ pub fn names_column(part: &impl Visit) -> bool {
     found.is_break()
 }
 
+/// Returns the only argument of a call, if it calls the function with this name.
+pub fn argument<'a>(function: &'a Function, name: &str) -> Option<&'a Expr> {
+    let ([called], FunctionArguments::List(list)) = (function.name.0.as_slice(), &function.args)
+    else {
+        return None;
+    };
+    match list.args.as_slice() {
+        [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))]
+            if names::fold(called.as_ident()?) == name && list.duplicate_treatment.is_none() =>
+        {
+            Some(argument)
+        }
+        _ => None,
+    }
+}
+
 /// Creates an argument without a name.
 pub fn unnamed(expr: Expr) -> FunctionArg {
     FunctionArg::Unnamed(FunctionArgExpr::Expr(expr))

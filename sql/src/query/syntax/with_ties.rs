@@ -83,6 +83,10 @@ impl Translator {
             .add(keys.iter().map(|key| count_copied(&key.expr)).sum())?;
         let number = |digits: &str| Expr::Value(Value::Number(digits.to_owned(), false).into());
         let rows = fetch.quantity.unwrap_or_else(|| number("1"));
+        // A parameter that is NULL stands for all rows.
+        if matches!(&rows, Expr::Value(rows) if rows.value == Value::Null) {
+            return Ok(());
+        }
         let mut last = cast(rows, DataType::BigInt(None));
         if let Some(LimitClause::LimitOffset {
             offset: Some(offset),

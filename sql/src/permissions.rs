@@ -79,6 +79,19 @@ impl<'a> Permissions<'a> {
         Ok(())
     }
 
+    /// Returns true if the user has all of these privileges on a table.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn has(&self, table: &Table, privileges: &[Privilege]) -> storage::Result<bool> {
+        for privilege in privileges {
+            if self.obstacle(table, *privilege)?.is_some() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Removes the tables for which the user has no permission at all. The remaining ones may be
     /// listed.
     ///

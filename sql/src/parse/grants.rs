@@ -12,6 +12,11 @@ use crate::statement::{ChangeGrants, GrantTargets, NamedObject, NoEffect, Statem
 /// Privileges of PostgreSQL that do not exist here.
 const OTHERS: [&str; 6] = ["USAGE", "CREATE", "CONNECT", "TEMPORARY", "TEMP", "EXECUTE"];
 
+/// The notice for GRANT ALL ON SCHEMA.
+const ALL_ON_SCHEMA: &str = "ALL ON SCHEMA changes nothing, because every user has USAGE and CREATE \
+                             needs the role dba (ALL ON NAMESPACE grants access to its tables and \
+                             topics), skipping";
+
 /// Parses the statement after its first word, which is GRANT or REVOKE.
 pub(super) fn change(tokens: &mut Tokens<'_>, is_grant: bool) -> Result<Statement> {
     let at = tokens.location();
@@ -27,16 +32,27 @@ pub(super) fn change(tokens: &mut Tokens<'_>, is_grant: bool) -> Result<Statemen
         true => ("GRANT", "TO"),
         false => ("REVOKE", "FROM"),
     };
+    // In PostgreSQL, ALL on a schema gives no access to its tables.
+    let is_of_schema = is_grant
+        && names.is_none()
+        && !tokens.peek_words(&["SCHEMA", end])
+        && tokens.peek_words(&["SCHEMA"]);
+    let (names, message) = match is_of_schema {
+        true => (Some(vec!["USAGE"]), ALL_ON_SCHEMA),
+        false => (names, "these objects have no such privileges, skipping"),
+    };
     if let Some(objects) = unprotected(tokens, names.as_deref(), is_grant)? {
         tokens.expect_words(&[end])?;
         tokens.list(grantee)?;
         return Ok(Statement::NoEffect(NoEffect {
             kind,
             objects,
-            message: "these objects have no such privileges, skipping".to_owned(),
+            message: message.to_owned(),
         }));
     }
-    let privileges = names.map(|names| {
+    let privileges = names.map(|mut names| {
+        // USAGE alone is accepted, so name another privilege in the error.
+        names.sort_by_key(|name| *name == "USAGE");
         let found = names.into_iter().map(|name| known(name, at));
         found.collect::<Result<Vec<Privilege>>>()
     });

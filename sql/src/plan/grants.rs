@@ -5,20 +5,52 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::keys::catalog as keys;
 use types::grant::{Grant, GrantObject, Grantee, Privilege};
 use types::limits::GRANTS_MAX;
-use types::schema::{Role, Table, TableKind};
+use types::schema::{AccessLevel, Role, Table, TableKind};
 use types::{Error, ErrorCode};
 
-use super::column_sequences;
 use super::context::{Context, failed, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::users::no_user;
+use super::{column_sequences, jobs};
 use crate::answer::Answer;
+use crate::catalog::Found;
 use crate::failure::Result;
 use crate::statement::{ChangeGrants, GrantTargets};
 use crate::work;
 
 /// The first version of apply whose builds know grants.
 const GRANT_VERSION: u32 = 5;
+
+/// The grantee that stands for all users.
+const PUBLIC: Grantee = Grantee::Role(Role::User);
+
+// Notices for a REVOKE that leaves the grantee a way to use a table.
+const STILL_PUBLIC: &str =
+    "every user can read a public table until you REVOKE SELECT on it FROM PUBLIC";
+const STILL_ON_NAMESPACE: &str = "the privileges are also granted on the whole namespace";
+const STILL_ON_TABLES: &str =
+    "single tables keep their own privileges until you REVOKE them ON ALL TABLES IN SCHEMA";
+
+/// An object of a statement.
+struct Target {
+    /// Its name, for the audit log.
+    name: String,
+    /// Its definition, if it is a table.
+    table: Option<Found<Table>>,
+}
+
+impl Target {
+    fn named(name: String) -> Target {
+        Target { name, table: None }
+    }
+
+    fn of_table(found: Found<Table>) -> Target {
+        Target {
+            name: found.record.qualified_name(),
+            table: Some(found),
+        }
+    }
+}
 
 pub(super) fn change(context: &Context<'_>, change: &ChangeGrants) -> Result<Plan> {
     let statement = match change.is_grant {
@@ -36,10 +68,30 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeGrants) -> Result<Pla
     let mut is_changed = false;
     let mut room =
         GRANTS_MAX.saturating_sub(context.catalog().all_grants(context.snapshot())?.len());
-    for (object, name) in &objects {
+    // Explains why a grantee keeps a privilege after REVOKE.
+    let mut remaining = None;
+    for (object, Target { name, table }) in &objects {
         let privileges = privileges(change, *object)?;
+        let public = table
+            .iter()
+            .find(|of| of.record.access == AccessLevel::Public);
+        if let Some(found) = public.filter(|_| revokes_reading(change, &privileges)) {
+            if !grantees.contains(&PUBLIC) {
+                remaining = Some(STILL_PUBLIC);
+            } else if let Some(plan) = jobs::wait_for_rewrite(&found.record) {
+                return Ok(plan);
+            } else {
+                make_private(context, &mut draft, found);
+                is_changed = true;
+            }
+        }
         for grantee in &grantees {
             work::step(work::WRITE_STEPS)?;
+            if let Some(found) = table.as_ref().filter(|_| !change.is_grant)
+                && is_granted_on_namespace(context, &found.record, grantee, &privileges)?
+            {
+                remaining = remaining.or(Some(STILL_ON_NAMESPACE));
+            }
             let pair = (*object, *grantee);
             let changed = (&privileges, change.is_grant);
             if change_one(context, &mut draft, pair, changed, &mut room)? {
@@ -49,34 +101,76 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeGrants) -> Result<Pla
             }
         }
     }
+    if !change.is_grant && matches!(change.targets, GrantTargets::Namespaces(_)) {
+        remaining = Some(STILL_ON_TABLES);
+    }
     if !is_changed {
-        let reason = match change.is_grant {
+        let reason = remaining.unwrap_or(match change.is_grant {
             _ if objects.is_empty() => "there are no objects with such privileges",
             true => "the privileges were granted before",
             false => "the privileges are not granted",
-        };
+        });
         return Ok(Plan::nothing(Answer::done(skipping(reason))));
     }
-    let done = match change.is_grant {
-        true => "Granted",
-        false => "Revoked",
+    let done = match (change.is_grant, remaining) {
+        (true, _) => "Granted".to_owned(),
+        (false, None) => "Revoked".to_owned(),
+        // Only a part that ends with "skipping" reaches PostgreSQL clients as a notice.
+        (false, Some(reason)) => format!("Revoked; {}", skipping(reason)),
     };
     Ok(draft.into_plan(Answer::done(done))?)
 }
 
-/// Returns the objects with their names. The plan expects that they still exist.
+fn revokes_reading(change: &ChangeGrants, privileges: &BTreeSet<Privilege>) -> bool {
+    !change.is_grant && privileges.contains(&Privilege::Select)
+}
+
+/// Returns true if the grantee has one of these privileges on the namespace of a table.
+fn is_granted_on_namespace(
+    context: &Context<'_>,
+    table: &Table,
+    grantee: &Grantee,
+    privileges: &BTreeSet<Privilege>,
+) -> Result<bool> {
+    let namespace = GrantObject::Namespace(table.namespace_id);
+    let found = context
+        .catalog()
+        .grant(context.snapshot(), namespace, grantee)?;
+    Ok(found.is_some_and(|found| !found.record.privileges.is_disjoint(privileges)))
+}
+
+/// Takes from all users the right to read a table that its access level gives them.
+fn make_private(context: &Context<'_>, draft: &mut Draft, found: &Found<Table>) {
+    let table = Table {
+        access: AccessLevel::Private,
+        ..Table::clone(&found.record)
+    };
+    draft.put(found.key.clone(), json(&table));
+    let entry = AuditEntry {
+        action: "REVOKE",
+        target: &table.qualified_name(),
+        details: "ACCESS_LEVEL = 'PRIVATE'",
+        subject: None,
+    };
+    draft.audit(&context.session, entry);
+}
+
+/// Returns the objects of a statement. The plan expects that they still exist.
 fn objects(
     context: &Context<'_>,
     draft: &mut Draft,
     targets: &GrantTargets,
-) -> Result<BTreeMap<GrantObject, String>> {
+) -> Result<BTreeMap<GrantObject, Target>> {
     let mut objects = BTreeMap::new();
     match targets {
         GrantTargets::Namespaces(names) => {
             for name in names {
                 let found = context.writable_namespace(name)?;
                 draft.expect_unchanged(&found);
-                objects.insert(GrantObject::Namespace(found.record.id), name.clone());
+                objects.insert(
+                    GrantObject::Namespace(found.record.id),
+                    Target::named(name.clone()),
+                );
             }
         }
         GrantTargets::TablesIn(names) => {
@@ -88,8 +182,8 @@ fn objects(
                     work::step(1)?;
                     if obstacle(&found.record).is_none() {
                         draft.expect_unchanged(&found);
-                        let name = found.record.qualified_name();
-                        objects.insert(GrantObject::Table(found.record.id), name);
+                        objects
+                            .insert(GrantObject::Table(found.record.id), Target::of_table(found));
                     }
                 }
             }
@@ -104,8 +198,7 @@ fn objects(
                 let found = context.relation(name)?;
                 obstacle(&found.record).map_or(Ok(()), Err)?;
                 draft.expect_unchanged(&found);
-                let name = found.record.qualified_name();
-                objects.insert(GrantObject::Table(found.record.id), name);
+                objects.insert(GrantObject::Table(found.record.id), Target::of_table(found));
             }
         }
         GrantTargets::Topics(names) => {
@@ -113,7 +206,7 @@ fn objects(
                 let found = context.topic(name)?;
                 draft.expect_unchanged(&found);
                 let name = found.record.qualified_name();
-                objects.insert(GrantObject::Topic(found.record.id), name);
+                objects.insert(GrantObject::Topic(found.record.id), Target::named(name));
             }
         }
     }

@@ -370,3 +370,86 @@ fn a_transaction_can_grant_what_it_creates() {
     database.ok("alice", "INSERT INTO new VALUES (1)");
     assert_eq!(database.texts("alice", "SELECT * FROM new"), ["1"]);
 }
+
+#[test]
+fn revoking_from_all_users_protects_a_public_table() {
+    let database = database();
+    database.ok("root", "CREATE TABLE open (id INT PRIMARY KEY)");
+    database.ok("root", "CREATE VIEW shown AS SELECT * FROM open");
+    let notice = database.done("root", "REVOKE ALL ON open FROM alice");
+    assert!(notice.contains("FROM PUBLIC"), "{notice}");
+    database.ok("root", "REVOKE INSERT ON open FROM PUBLIC");
+    assert_eq!(database.plan_or_read("alice", "SELECT * FROM open"), Ok(()));
+
+    database.ok("root", "GRANT SELECT ON open TO bob, PUBLIC");
+    database.ok(
+        "root",
+        "REVOKE ALL ON ALL TABLES IN SCHEMA demo FROM PUBLIC",
+    );
+    for read in ["SELECT * FROM open", "SELECT * FROM shown"] {
+        refuses(&database, "alice", read);
+        for who in ["bob", "agent"] {
+            assert_eq!(database.plan_or_read(who, read), Ok(()), "{who}: {read}");
+        }
+    }
+    refuses(&database, "agent", "SELECT * FROM secret");
+}
+
+#[test]
+fn all_on_a_schema_gives_no_access_to_its_tables() {
+    let database = database();
+    let notice = database.done("root", "GRANT ALL ON SCHEMA demo TO PUBLIC");
+    assert!(notice.contains("ON NAMESPACE"), "{notice}");
+    refuses(&database, "alice", "SELECT * FROM t");
+}
+
+#[test]
+fn revoke_says_if_the_user_keeps_a_privilege() {
+    let database = database();
+    database.ok("root", "CREATE TABLE open (id INT PRIMARY KEY)");
+    database.ok("root", "GRANT ALL ON open, t TO alice");
+    database.ok("root", "GRANT INSERT ON NAMESPACE demo TO bob");
+    for (revoke, notice) in [
+        ("ON open FROM alice", "can read a public table"),
+        ("ON t FROM bob", "also granted on the whole namespace"),
+        ("ON SCHEMA demo FROM alice", "keep their own privileges"),
+    ] {
+        let done = database.done("root", &format!("REVOKE ALL {revoke}"));
+        assert!(done.contains(notice), "{revoke}: {done}");
+    }
+}
+
+#[test]
+fn has_table_privilege_agrees_with_what_users_can_do() {
+    let database = database();
+    database.ok("root", "CREATE VIEW shown AS SELECT * FROM t");
+    database.ok("root", "GRANT SELECT, DELETE ON t TO alice");
+    database.ok("root", "GRANT INSERT, UPDATE ON t TO bob");
+    for who in ["alice", "bob", "agent"] {
+        for (relation, privilege, statement) in [
+            ("t", "select", "SELECT * FROM t"),
+            ("t", "insert", "INSERT INTO t VALUES (2)"),
+            ("t", "update", "UPDATE t SET v = ''"),
+            ("t", "truncate", "TRUNCATE t"),
+            ("shown", "select", "SELECT * FROM shown"),
+            ("secret", "select", "SELECT * FROM secret"),
+            (
+                "system.audit_log",
+                "select",
+                "SELECT * FROM system.audit_log",
+            ),
+        ] {
+            let can = database.plan_or_read(who, statement).is_ok().to_string();
+            let query = format!("SELECT has_table_privilege('{who}', '{relation}', '{privilege}')");
+            assert_eq!(database.texts("root", &query), [can], "{who}: {statement}");
+        }
+    }
+    for call in [
+        "'nobody', 't', 'select'",
+        "'nothing', 'select'",
+        "'t', 'fly'",
+    ] {
+        let query = format!("SELECT has_table_privilege({call})");
+        assert!(database.plan_or_read("root", &query).is_err(), "{query}");
+    }
+}

@@ -2,7 +2,6 @@
 
 use datafusion::common::{Result, internal_err, not_impl_err};
 use types::cell::to_text;
-use types::schema::{AccessLevel, Role, Table, TableKind};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
@@ -10,7 +9,7 @@ use super::fixed_names::{PG_CATALOG, ROOT};
 use super::objects::{PgCatalog, Relation, RelationKind, identifiers, qualified};
 use super::signatures::{Call, CatalogFunction, Returns};
 use super::sizes::{self, Part};
-use super::{definitions, descriptions, oids, pg_types, shown, user_types};
+use super::{definitions, descriptions, oids, pg_types, privileges, shown, user_types};
 use crate::query::failure::storage_error;
 use crate::query::postgres::{external, quote_ident};
 use crate::query::values::{cast, enums};
@@ -249,36 +248,18 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
             |name| quote_ident(&name),
         )))
     }),
-    // ---- Permissions of the session ----
-    boolean("has_table_privilege", 3, table_privilege),
-    boolean("has_any_column_privilege", 3, table_privilege),
-    boolean("has_column_privilege", 4, column_privilege),
-    boolean("has_sequence_privilege", 3, |catalog, args| {
-        let is_found = match args {
-            [.., sequence, _] => relation(catalog, sequence)?.is_some(),
-            _ => false,
-        };
-        let may_use = catalog.session().role >= Role::Service;
-        Ok(Value::Boolean(is_found && may_use))
-    }),
-    boolean("has_schema_privilege", 3, create_privilege),
-    boolean("has_database_privilege", 3, create_privilege),
-    boolean("has_tablespace_privilege", 3, create_privilege),
+    // ---- Permissions ----
+    boolean("has_table_privilege", 3, privileges::on_table),
+    boolean("has_any_column_privilege", 3, privileges::on_table),
+    boolean("has_column_privilege", 4, privileges::on_column),
+    boolean("has_sequence_privilege", 3, privileges::on_sequence),
+    boolean("has_schema_privilege", 3, privileges::on_schema),
+    boolean("has_database_privilege", 3, privileges::on_container),
+    boolean("has_tablespace_privilege", 3, privileges::on_container),
     boolean("has_function_privilege", 3, always),
     boolean("has_type_privilege", 3, always),
     boolean("has_language_privilege", 3, always),
-    boolean("pg_has_role", 3, |catalog, args| {
-        let (role, session) = match args {
-            [.., role, _] => (role, catalog.session()),
-            _ => return Ok(Value::Null),
-        };
-        let name = match role {
-            Value::Text(name) => Some(name.clone()),
-            oid => user_name(catalog, number(oid))?,
-        };
-        let is_own = name.is_some_and(|name| name == session.user);
-        Ok(Value::Boolean(is_own || session.role == Role::System))
-    }),
+    boolean("pg_has_role", 3, privileges::has_role),
     // ---- The server ----
     text("pg_encoding_to_char", 1, |_, args| {
         let is_utf8 = number(&args[0]) == Some(6);
@@ -345,7 +326,7 @@ fn never(_: &PgCatalog, _: &[Value]) -> Result<Value> {
 // ---- Arguments --------------------------------------------------------------------------------
 
 /// Converts an argument to a number. Also accepts text such as `'16384'`.
-fn number(value: &Value) -> Option<i64> {
+pub(super) fn number(value: &Value) -> Option<i64> {
     match value {
         Value::SmallInt(number) => Some((*number).into()),
         Value::Int(number) => Some((*number).into()),
@@ -372,7 +353,7 @@ fn id(number: Option<i64>) -> Value {
 }
 
 /// Finds a relation by its object id or name.
-fn relation<'a>(catalog: &'a PgCatalog, value: &Value) -> Result<Option<&'a Relation>> {
+pub(super) fn relation<'a>(catalog: &'a PgCatalog, value: &Value) -> Result<Option<&'a Relation>> {
     if let Some(number) = number(value) {
         let objects = catalog.objects().map_err(storage_error)?;
         let oid = u32::try_from(number).ok();
@@ -421,7 +402,7 @@ fn role(catalog: &PgCatalog, name: &str) -> Result<Option<i64>> {
 
 /// Returns the name of a user, or `None` if the session may not see this user. Every session may
 /// see `root`, because this user owns all tables.
-fn user_name(catalog: &PgCatalog, oid: Option<i64>) -> Result<Option<String>> {
+pub(super) fn user_name(catalog: &PgCatalog, oid: Option<i64>) -> Result<Option<String>> {
     if oid == Some(oids::ROOT.into()) {
         return Ok(Some(ROOT.to_owned()));
     }
@@ -431,7 +412,7 @@ fn user_name(catalog: &PgCatalog, oid: Option<i64>) -> Result<Option<String>> {
     Ok(found.map(|(_, user)| user.name.clone()))
 }
 
-fn missing(code: ErrorCode, what: &str, name: &str) -> Result<Value> {
+pub(super) fn missing<T>(code: ErrorCode, what: &str, name: &str) -> Result<T> {
     let message = format!("{what} \"{name}\" does not exist");
     Err(external(Error::new(code, message)))
 }
@@ -558,67 +539,7 @@ fn comment(
     Ok(text.cloned().map_or(Value::Null, Value::Text))
 }
 
-// ---- Permissions ------------------------------------------------------------------------------
-
-fn table_privilege(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
-    // The first of three arguments names a user. It is ignored: the result is for the session's own
-    // user.
-    let [.., object, Value::Text(privilege)] = args else {
-        return Ok(Value::Null);
-    };
-    let found = relation(catalog, object)?;
-    Ok(found.map_or(Value::Null, |found| {
-        Value::Boolean(has_any(catalog, found, privilege))
-    }))
-}
-
-fn column_privilege(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
-    match args {
-        [.., table, _, privilege] => {
-            let args = [table.clone(), privilege.clone()];
-            table_privilege(catalog, &args)
-        }
-        _ => Ok(Value::Null),
-    }
-}
-
-/// Returns true if the session has one of these privileges, such as `SELECT, INSERT`. It always has
-/// SELECT, because the catalog only contains relations that the session may read.
-fn has_any(catalog: &PgCatalog, relation: &Relation, privileges: &str) -> bool {
-    let may_write = match &relation.kind {
-        RelationKind::Table(table) => table.view.is_none() && may_write(catalog, table),
-        _ => false,
-    };
-    privileges.split(',').any(|privilege| {
-        let privilege = privilege.trim().to_ascii_uppercase();
-        match privilege.trim_end_matches(" WITH GRANT OPTION") {
-            "SELECT" => true,
-            "INSERT" | "UPDATE" | "DELETE" => may_write,
-            "TRUNCATE" | "REFERENCES" | "TRIGGER" => {
-                may_write && catalog.session().role >= Role::Dba
-            }
-            _ => false,
-        }
-    })
-}
-
-/// Returns true if the planner would let the session write to a table that it may read.
-fn may_write(catalog: &PgCatalog, table: &Table) -> bool {
-    let is_public = table.kind == TableKind::Shared && table.access == AccessLevel::Public;
-    !is_public || table.is_temporary() || catalog.session().role >= Role::Service
-}
-
-/// Returns whether the session has a privilege on a schema, database or tablespace. Only CREATE
-/// requires the role `dba`. Every session has the others, such as USAGE and CONNECT.
-fn create_privilege(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
-    let creates = match args {
-        [.., Value::Text(privilege)] => privilege.trim().to_ascii_uppercase().starts_with("CREATE"),
-        _ => return Ok(Value::Null),
-    };
-    Ok(Value::Boolean(
-        !creates || catalog.session().role >= Role::Dba,
-    ))
-}
+// ---- Sizes --------------------------------------------------------------------------------------
 
 /// Same as [`shown_size`], for any number. Its fraction is shown only if the unit is bytes.
 fn pretty_size(bytes: &Value) -> Option<String> {

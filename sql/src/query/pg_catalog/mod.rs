@@ -8,7 +8,8 @@
 //!   [`user_types`] user-defined types, and [`shown`] indexes and constraints.
 //!   [`descriptions`] collects the comments. [`rows`] converts the rows to Arrow.
 //! - [`calls`] contains the functions, [`signatures`] the type that describes a function, and
-//!   [`functions`] adapts them to DataFusion. [`sizes`] estimates the sizes of tables.
+//!   [`functions`] adapts them to DataFusion. [`sizes`] estimates the sizes of tables, and
+//!   [`privileges`] tells what users may do.
 //! - [`shown_names`] converts object ids in results to names, as for `oid::regclass`.
 //!   [`fixed_names`] has the names that exist in every cluster.
 
@@ -22,6 +23,7 @@ mod information_schema;
 mod objects;
 mod oids;
 mod pg_types;
+mod privileges;
 mod rows;
 mod shown;
 mod shown_names;

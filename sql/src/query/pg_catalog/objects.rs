@@ -139,6 +139,14 @@ impl PgCatalog {
         }
     }
 
+    /// Returns the permissions of a user with this role.
+    pub fn permissions<'a>(&'a self, user: &'a str, role: Role) -> Permissions<'a> {
+        match user == self.user {
+            true => Permissions::new(self.snapshot(), &self.catalog, &self.session()),
+            false => Permissions::of_user(self.snapshot(), &self.catalog, user, role),
+        }
+    }
+
     /// Returns the name of the schema with the session's temporary tables.
     pub fn temporary(&self) -> Option<&str> {
         self.session().temporary_namespace()

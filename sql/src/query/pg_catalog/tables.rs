@@ -540,7 +540,7 @@ fn roles(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<(
             ("rolinherit", Cell::from(true)),
             ("rolcreaterole", Cell::from(is_dba)),
             ("rolcreatedb", Cell::from(is_dba)),
-            ("rolcanlogin", Cell::from(true)),
+            ("rolcanlogin", Cell::from(!user.password_hash.is_empty())),
             ("rolconnlimit", Cell::from(-1_i64)),
             // Nobody sees a password, or its hash.
             ("rolpassword", Cell::from("********")),

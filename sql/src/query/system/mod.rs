@@ -192,6 +192,11 @@ const SYSTEM_TABLES: [(&str, Columns); 14] = [
     ("views", VIEWS),
 ];
 
+/// Returns true if users with this role may read a table of `system`.
+pub fn may_read(name: &str, role: Role) -> bool {
+    role >= Role::Dba || !matches!(name, "audit_log" | "jobs")
+}
+
 /// Returns the names of the system tables.
 pub fn table_names() -> impl Iterator<Item = &'static str> {
     SYSTEM_TABLES.iter().map(|(name, _)| *name)
@@ -202,7 +207,7 @@ pub fn table_names() -> impl Iterator<Item = &'static str> {
 /// # Errors
 /// `PERMISSION_DENIED` if the session's role may not read the table.
 pub fn table_columns(name: &str, session: &Session<'_>) -> types::Result<Option<Columns>> {
-    if matches!(name, "audit_log" | "jobs") && session.role < Role::Dba {
+    if !may_read(name, session.role) {
         let message = format!("permission denied for table {name}: reading requires role dba");
         return Err(types::Error::new(
             types::ErrorCode::PermissionDenied,

@@ -23,6 +23,7 @@ const TIME_UNITS: [(&str, u32); 5] = [
 /// Settings that clients cannot set freely, as names in lower case with their default values. Most
 /// accept no other value. The time zone, `intervalstyle` and the transaction modes do.
 pub const SETTINGS: &[(&str, &str)] = &[
+    ("array_nulls", "on"),
     ("bytea_output", "hex"),
     ("client_encoding", "UTF8"),
     ("datestyle", "ISO, MDY"),
@@ -48,6 +49,7 @@ pub const SETTINGS: &[(&str, &str)] = &[
     ("transaction_deferrable", "off"),
     ("transaction_isolation", "repeatable read"),
     ("transaction_read_only", "off"),
+    ("transform_null_equals", "off"),
 ];
 
 /// The other settings, which clients can change, with their default values. Only

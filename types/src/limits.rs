@@ -78,6 +78,8 @@ pub const PG_STARTING_MAX: usize = 1_024;
 pub const PG_SETTINGS_MAX: usize = 100;
 /// Largest name, and largest value, of a setting of a PostgreSQL client. Beyond: SQLSTATE 54000.
 pub const PG_SETTING_MAX_BYTES: usize = KIB;
+/// Longest `application_name` of a startup message. Beyond: it is cut off, as in PostgreSQL.
+pub const PG_APPLICATION_NAME_MAX_BYTES: usize = 63;
 /// Maximum number of topics that one connection of a PostgreSQL client can LISTEN to. Beyond:
 /// SQLSTATE 54000. Each of them counts as an open stream.
 pub const PG_LISTEN_MAX: usize = 100;

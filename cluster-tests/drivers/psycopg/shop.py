@@ -223,6 +223,14 @@ def main():
         with conn.pipeline():
             cursors = [conn.execute("SELECT %s::int + 1", [n]) for n in range(50)]
             assert [cursor.fetchone()[0] for cursor in cursors] == list(range(1, 51))
+    with pool.connection() as conn:
+        conn.autocommit = True
+        conn.execute("SET app.tenant = 'old'")
+        with conn.pipeline():
+            conn.execute("SELECT set_config('app.tenant', %s, true)", ["new"])
+            tenant = conn.execute("SELECT current_setting('app.tenant')")
+        assert tenant.fetchone()[0] == "new"
+        assert conn.execute("SHOW app.tenant").fetchone()[0] == "old"
     pool.close()
     print("done")
 

@@ -48,6 +48,7 @@ mod postgres_clients;
 mod postgres_copies;
 mod postgres_logins;
 mod postgres_prepared;
+mod postgres_settings;
 mod postgres_time_zones;
 mod postgres_timeouts;
 mod postgres_wire;

@@ -42,12 +42,13 @@ use tokio::sync::OnceCell;
 use types::limits::{BODY_SMALL_BYTES, PG_MEMORY_MAX_BYTES};
 
 use super::calls::create_public;
-use super::login::{Login, time_zone};
+use super::login::Login;
 use super::prepared::{Prepared, Preparer};
 use super::results::{Outcome, ResultRows, described_fields};
 use super::session::{Session, session};
+use super::session_state::SessionState;
 use super::words::{has_no_rows, is_copy, is_query};
-use super::{copy, errors, long_texts};
+use super::{copy, errors, long_texts, startup};
 use crate::http::Front;
 
 /// Longest time that a login waits for the namespace `public`. It exists after the first login,
@@ -90,11 +91,13 @@ impl ServerParameterProvider for Parameters {
         let mut defaults = DefaultServerParameterProvider::default();
         defaults.server_version = "15.0".into();
         defaults.date_style = "ISO, MDY".into();
-        // An invalid time zone has already ended the login.
-        let time_zone = time_zone(client.metadata()).unwrap_or_default();
-        defaults.time_zone = time_zone.name().to_owned();
         defaults.is_superuser = false;
-        defaults.server_parameters(client)
+        let mut parameters = defaults.server_parameters(client)?;
+        // An invalid setting has already ended the login.
+        if let Ok(state) = SessionState::new(startup::settings(client.metadata()), 0) {
+            parameters.extend(state.reported());
+        }
+        Some(parameters)
     }
 }
 
@@ -155,8 +158,8 @@ where
     C::Error: Debug,
     PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
 {
-    if let Some(name) = session.changed_zone().await {
-        let changed = ParameterStatus::new("TimeZone".to_owned(), name);
+    for (name, value) in session.changed_reports().await {
+        let changed = ParameterStatus::new(name, value);
         let changed = PgWireBackendMessage::ParameterStatus(changed);
         client.feed(changed).await?;
     }
@@ -560,6 +563,8 @@ async fn portal_fields(
     let mut state = portal.state.lock().await;
     let is_new = matches!(*state, PortalExecutionState::Initial);
     if is_new && is_query(prepared.text()) && prepared.known_description().is_none() {
+        // The query may call `set_config`, and more statements may follow before Sync.
+        session.begin_scope().await;
         *state = match prepared.run(session, portal).await? {
             Outcome::Rows(result, tag) => ready(portal, result, tag)?,
             Outcome::Done(_) | Outcome::Noticed(..) | Outcome::Deallocated(..) => {

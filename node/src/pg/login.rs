@@ -1,7 +1,6 @@
 //! Logs clients in. They prove their password with SCRAM-SHA-256 and do not send it. Only users
 //! without a SCRAM verifier have to send it, or all users if SCRAM is off.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -21,15 +20,12 @@ use service::auth::tokens::TokenType;
 use service::call::{Call, Caller};
 use service::handler::Handler;
 use service::share::Shares;
-use sql::TimeZone;
 use types::ids::LogIndex;
 use types::{Error, ErrorCode, Result, limits};
 
 use super::calls::{Client, answer, call};
-use super::errors;
 use super::session::Session;
-use super::settings::{COPY_IN_PARTS, INTERVAL_STYLE, Settings};
-use super::timeouts::Timeouts;
+use super::{errors, startup};
 use crate::http::Front;
 
 /// The login of one connection.
@@ -186,24 +182,13 @@ impl Login {
         last: Option<Authentication>,
     ) -> PgWireResult<AuthState<Session>> {
         let ip = client.socket_addr().ip();
-        let option = |name| startup_option(client.metadata(), name);
-        let path = option("search_path").unwrap_or_default();
-        let time_zone = time_zone(client.metadata()).map_err(fatal)?;
-        let timeouts = Timeouts::of_startup(option).map_err(fatal)?;
-        let mut settings = Settings::default();
-        for name in [COPY_IN_PARTS, INTERVAL_STYLE] {
-            if let Some(value) = option(name) {
-                let set = settings.set(name, Some(value.to_owned()));
-                set.map_err(fatal)?;
-            }
-        }
+        let settings = startup::settings(client.metadata());
         let client = Client {
             front: self.front.clone(),
             caller,
             ip,
         };
-        let startup = (path, time_zone, timeouts, settings);
-        let session = Session::new(client, &self.memory, startup, seen);
+        let session = Session::new(client, &self.memory, settings, seen);
         Ok(AuthState::Ok {
             final_message: last,
             identity: Some(session.map_err(fatal)?),
@@ -258,51 +243,4 @@ fn wrong_password(user: &str) -> Error {
 
 fn fatal(error: Error) -> PgWireError {
     errors::fatal(&error)
-}
-
-/// Returns the time zone of a startup message.
-///
-/// # Errors
-/// INVALID_PARAMETER if it is unknown.
-pub fn time_zone(metadata: &HashMap<String, String>) -> Result<TimeZone> {
-    let value = startup_option(metadata, "timezone");
-    TimeZone::parse(value.unwrap_or(TimeZone::UTC.name()))
-}
-
-/// Returns a setting of a startup message, which can also be in its `options`. Ignores the case of
-/// the name.
-fn startup_option<'a>(metadata: &'a HashMap<String, String>, name: &str) -> Option<&'a str> {
-    let is_meant = |known: &str| known.eq_ignore_ascii_case(name);
-    if let Some((_, value)) = metadata.iter().find(|(known, _)| is_meant(known)) {
-        return Some(value);
-    }
-    let mut options = metadata.get("options")?.split_whitespace();
-    options.find_map(|option| {
-        let option = option.trim_start_matches("-c").trim_start_matches("--");
-        let (known, value) = option.split_once('=')?;
-        is_meant(known).then_some(value)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn clients_choose_a_time_zone_when_they_connect() {
-        let chosen = |name: &str, value: &str| {
-            let metadata = HashMap::from([(name.to_owned(), value.to_owned())]);
-            time_zone(&metadata).map(|zone| zone.name().to_owned())
-        };
-        for (name, value) in [
-            ("TimeZone", "Asia/Tokyo"),
-            ("timezone", "asia/tokyo"),
-            ("options", "-c TimeZone=Asia/Tokyo"),
-            ("options", "-csearch_path=a --timezone=Asia/Tokyo"),
-        ] {
-            assert_eq!(chosen(name, value).as_deref(), Ok("Asia/Tokyo"), "{value}");
-        }
-        assert_eq!(chosen("options", "-c a=b").as_deref(), Ok("UTC"));
-        assert!(chosen("TimeZone", "PST").is_err());
-    }
 }

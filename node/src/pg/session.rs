@@ -41,11 +41,10 @@ use super::errors;
 use super::listen::Listeners;
 use super::memory::Memory;
 use super::results::{Outcome, Response, ResultRows, outcome};
-use super::session_state::{Chosen, SessionState};
+use super::session_state::SessionState;
 use super::set_config::SetConfig;
-use super::settings::{ALL, Command, SHOWN_COLUMNS, Settings, schemas};
+use super::settings::{ALL, Command, SHOWN_COLUMNS};
 use super::sizes::Sizes;
-use super::timeouts::Timeouts;
 use super::words::{first_word, is_about_cursors, is_copy, is_one_of, is_query};
 use super::{locks, long_texts};
 
@@ -71,27 +70,18 @@ pub struct Session {
 
 impl Session {
     /// Returns the session of a user who has logged in. `memory` is the limit for all connections,
-    /// `search_path`, `time_zone`, `timeouts` and `settings` are those of the client's startup
-    /// message, and `seen` is the log index at which the account was read.
+    /// `settings` are those of the client's startup message, and `seen` is the log index at which
+    /// the account was read.
     ///
     /// # Errors
-    /// Those of [`Memory::new`] and [`schemas`].
+    /// Those of [`Memory::new`] and [`SessionState::new`].
     pub fn new(
         client: Client,
         memory: &Shares<String>,
-        (search_path, time_zone, timeouts, settings): (&str, TimeZone, Timeouts, Settings),
+        settings: BTreeMap<String, String>,
         seen: LogIndex,
     ) -> Result<Session> {
         let memory = Memory::new(memory, &client.caller.user)?;
-        let chosen = Chosen {
-            schemas: match search_path {
-                "" => Vec::new(),
-                path => schemas(path)?,
-            },
-            time_zone,
-            timeouts,
-            custom: BTreeMap::new(),
-        };
         Ok(Session {
             client,
             cancel: None,
@@ -101,7 +91,7 @@ impl Session {
             portals: Sizes::new(memory.clone()),
             memory,
             listeners: Listeners::default(),
-            state: Mutex::new(SessionState::new(settings, chosen, seen)),
+            state: Mutex::new(SessionState::new(settings, seen)?),
         })
     }
 
@@ -130,7 +120,7 @@ impl Session {
         let mut outcome = self.run_in(&mut state, text, params).await?;
         if let Outcome::Rows(rows, _) = &mut outcome {
             rows.time_zone = state.chosen.time_zone.clone();
-            rows.interval_style = state.settings.interval_style();
+            rows.interval_style = state.chosen.settings.interval_style();
         }
         Ok(outcome)
     }
@@ -179,7 +169,7 @@ impl Session {
                 Ok(done("USE"))
             }
             None => match long_texts::read(text, Command::parse).await {
-                Some(command) if command.is_serializable() && state.transaction.is_some() => {
+                Some(command) if command.is_serializable() && state.has_scope() => {
                     self.make_serializable(state).await?;
                     Ok(done("SET"))
                 }
@@ -188,7 +178,7 @@ impl Session {
                     match is_default {
                         true => state.set_default_modes(modes).map_err(of)?,
                         // Without a transaction, PostgreSQL only warns.
-                        false if state.transaction.is_none() => {}
+                        false if !state.has_scope() => {}
                         false => self.set_modes(state, modes).await?,
                     }
                     Ok(done("SET"))
@@ -422,15 +412,18 @@ impl Session {
         self.state.lock().await.chosen.time_zone.clone()
     }
 
-    /// Returns the name of the time zone if it has changed since the last call.
-    pub async fn changed_zone(&self) -> Option<String> {
-        self.state.lock().await.changed_zone()
+    /// See [`SessionState::changed_reports`].
+    pub async fn changed_reports(&self) -> Vec<(String, String)> {
+        self.state.lock().await.changed_reports()
     }
 
-    /// Marks the open transaction as failed, because the client gets an error.
+    /// Marks the open transaction as failed, because the client gets an error. Without one, undoes
+    /// the settings that the current message has changed.
     pub async fn fail(&self) {
-        if let Some(transaction) = &mut self.state.lock().await.transaction {
-            transaction.has_failed = true;
+        let mut state = self.state.lock().await;
+        match &mut state.transaction {
+            Some(transaction) => transaction.has_failed = true,
+            None => state.end_transaction(false),
         }
     }
 
@@ -439,7 +432,8 @@ impl Session {
     /// a BEGIN. The statements after them are another transaction.
     ///
     /// No transaction begins if nothing can write. A single statement without a COMMIT or ROLLBACK
-    /// after it needs none either, because it commits on its own.
+    /// after it needs none either, because it commits on its own. SET LOCAL ends with these
+    /// statements even if no transaction begins.
     pub async fn begin_in_message(&self, statements: &[&str], at: usize) -> PgWireResult<()> {
         if statements.len() == 1 {
             return Ok(());
@@ -452,15 +446,22 @@ impl Session {
         if before.last().is_some_and(|last| !is_control(last)) {
             return Ok(());
         }
+        self.begin_scope().await;
         let end = after.iter().position(is_control);
         let together = after.iter().take(end.unwrap_or(after.len()));
         let of_server = together.filter(|text| Command::is_of_server(text));
         let of_server: Vec<&str> = of_server.copied().collect();
-        let can_write = |text: &&str| !is_query(text) && !is_one_of(first_word(text), &[USE]);
+        let can_write =
+            |text: &&str| !is_query(text) && !is_one_of(first_word(text), &["CLOSE", USE]);
         match of_server.iter().any(can_write) && (of_server.len() > 1 || end.is_some()) {
             true => self.begin_implicitly().await,
             false => Ok(()),
         }
+    }
+
+    /// See [`SessionState::begin_scope`].
+    pub async fn begin_scope(&self) {
+        self.state.lock().await.begin_scope();
     }
 
     /// Stores whether the client has already sent Sync after the current Execute message.
@@ -473,6 +474,9 @@ impl Session {
     /// up to Sync together. Begins none if the statement is the only one that can write.
     pub async fn begin_execute(&self, text: &str) -> PgWireResult<()> {
         let is_alone = self.is_followed_by_sync.load(Ordering::Relaxed);
+        if !is_alone {
+            self.begin_scope().await;
+        }
         let is_control = is_one_of(first_word(text), CONTROLS);
         if is_alone || is_control || is_query(text) || !Command::is_of_server(text) {
             return Ok(());
@@ -490,10 +494,11 @@ impl Session {
     }
 
     /// Commits the transaction that has begun without BEGIN, or rolls it back after an error.
+    /// Without a transaction, ends the effect of SET LOCAL.
     pub async fn end_implicit(&self) -> PgWireResult<()> {
         let mut state = self.state.lock().await;
         let transaction = state.transaction.as_ref();
-        if transaction.is_some_and(|transaction| transaction.is_implicit) {
+        if transaction.is_none_or(|transaction| transaction.is_implicit) {
             self.commit(&mut state).await?;
         }
         Ok(())
@@ -503,7 +508,7 @@ impl Session {
     /// transaction is open.
     pub async fn copies_in_parts(&self) -> bool {
         let state = self.state.lock().await;
-        state.transaction.is_none() && state.settings.copies_in_parts()
+        state.transaction.is_none() && state.chosen.settings.copies_in_parts()
     }
 
     /// Returns the namespace with the client's temporary tables, if it may have some.
@@ -585,9 +590,12 @@ impl Session {
         Ok(ended)
     }
 
-    /// Makes the open transaction SERIALIZABLE. After an error it can only be rolled back, so that
-    /// it does not continue with a weaker isolation.
+    /// Makes the open transaction SERIALIZABLE, and begins an implicit one if there is none. After
+    /// an error it can only be rolled back, so that it does not continue with a weaker isolation.
     async fn make_serializable(&self, state: &mut SessionState) -> PgWireResult<()> {
+        if state.transaction.is_none() {
+            self.begin(state, true).await.map_err(of)?;
+        }
         let text = "BEGIN ISOLATION LEVEL SERIALIZABLE";
         let changed = self.request(state, text, Vec::new()).await;
         if let Some(transaction) = &mut state.transaction {
@@ -602,7 +610,10 @@ impl Session {
         let open = state.transaction.as_ref();
         match open.map(|transaction| transaction.has_failed) {
             // PostgreSQL only warns.
-            None => return Ok(done("COMMIT")),
+            None => {
+                state.end_transaction(true);
+                return Ok(done("COMMIT"));
+            }
             Some(true) => return Ok(self.roll_back(state).await),
             Some(false) => {}
         }

@@ -26,25 +26,31 @@ use super::results::{Outcome, ResultRows};
 use super::set_config::Column;
 use super::settings::{
     ALL, COPY_IN_PARTS, Command, DEFAULT_DEFERRABLE, DEFAULT_READ_ONLY, PUBLIC, SERIALIZABLE,
-    SHOWN_COLUMNS, Settings, check_size, is_custom, names, schemas,
+    SHOWN_COLUMNS, Settings, check_size, is_custom, names, schemas, switch,
 };
 use super::temporary::ClientTables;
 use super::timeouts::{TIMEOUTS, Timeouts};
 
+/// The settings whose changes the server tells the client, as PostgreSQL spells their names.
+const REPORTED: [&str; 4] = [
+    "application_name",
+    DEFAULT_READ_ONLY,
+    "IntervalStyle",
+    "TimeZone",
+];
+
 /// The state of a session.
 pub struct SessionState {
-    /// The settings that have no fixed value.
-    pub settings: Settings,
     /// The statements that the client has prepared with SQL.
     pub named: NamedStatements,
-    /// The search path, the time zone and the timeouts.
+    /// The current settings.
     pub chosen: Chosen,
-    /// The time zone after RESET, which is that of the startup message.
-    default_zone: TimeZone,
-    /// The timeouts after RESET, which are those of the startup message.
-    default_timeouts: Timeouts,
-    /// The name of the time zone that the client was told last.
-    reported_zone: String,
+    /// The settings of the startup message, to which RESET returns.
+    defaults: BTreeMap<String, String>,
+    /// The time zone and the settings when the client was last told about them.
+    reported: (String, Settings),
+    /// What happens to the settings at the end of the transaction, or else of the current message.
+    scope: Option<Scope>,
     /// The open transaction.
     pub transaction: Option<Transaction>,
     /// The client's cursors.
@@ -61,7 +67,7 @@ pub struct SessionState {
 
 /// The settings that can change when a transaction ends: ROLLBACK restores them, and SET LOCAL is
 /// valid only until the end of the transaction.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Chosen {
     /// The schemas of `search_path`, or none if the client has not chosen any.
     pub schemas: Vec<String>,
@@ -73,6 +79,8 @@ pub struct Chosen {
     /// client's own queries use them.
     /// Savepoints share the texts, so that many of them need little memory.
     pub custom: BTreeMap<Arc<str>, Arc<str>>,
+    /// All other settings.
+    pub settings: Settings,
 }
 
 impl Chosen {
@@ -105,14 +113,24 @@ pub struct Transaction {
     pub modes: TransactionModes,
     /// True after the first statement of the transaction that does more than change the modes.
     pub is_used: bool,
-    /// The settings after COMMIT. SET LOCAL does not change them.
-    after_commit: Chosen,
-    /// The settings after ROLLBACK.
-    after_rollback: Chosen,
     /// Number of cursors that the client had declared when the transaction began.
     cursors: usize,
     /// The open savepoints, from the oldest to the newest.
     savepoints: Vec<Savepoint>,
+}
+
+/// The statements for which SET LOCAL is valid, and whose changes of settings a rollback undoes.
+///
+/// In PostgreSQL, the statements of one message are a transaction even without BEGIN. Here they
+/// often have only a scope, because some statements cannot run in a transaction, such as the CREATE
+/// INDEX of a large table after `SET LOCAL lock_timeout`.
+struct Scope {
+    /// The settings after COMMIT. SET LOCAL does not change them.
+    after_commit: Chosen,
+    /// The settings after ROLLBACK.
+    after_rollback: Chosen,
+    /// True if the statements are READ ONLY, while there is no transaction.
+    read_only: bool,
 }
 
 /// An open savepoint, with the state of the session that ROLLBACK TO SAVEPOINT restores.
@@ -126,23 +144,31 @@ struct Savepoint {
 }
 
 impl SessionState {
-    /// Returns the state of a client that has just logged in. `seen` is the log index at which its
-    /// account was read.
-    pub fn new(settings: Settings, chosen: Chosen, seen: LogIndex) -> SessionState {
-        SessionState {
-            settings,
+    /// Returns the state of a client that has just logged in. `defaults` are the settings of its
+    /// startup message, and `seen` is the log index at which its account was read.
+    ///
+    /// # Errors
+    /// As SET.
+    pub fn new(defaults: BTreeMap<String, String>, seen: LogIndex) -> Result<SessionState> {
+        let mut state = SessionState {
             named: NamedStatements::default(),
-            default_zone: chosen.time_zone.clone(),
-            default_timeouts: chosen.timeouts,
-            reported_zone: chosen.time_zone.name().to_owned(),
-            chosen,
+            chosen: Chosen::default(),
+            defaults,
+            reported: Default::default(),
+            scope: None,
             transaction: None,
             cursors: Cursors::default(),
             locks: ClientLocks::default(),
             tables: ClientTables::default(),
             numbers: Vec::new(),
             seen,
-        }
+        };
+        state.reset_all()?;
+        state.reported = (
+            state.chosen.time_zone.name().to_owned(),
+            state.chosen.settings.clone(),
+        );
+        Ok(state)
     }
 
     /// Returns the parts of the session that each call of the client must contain. `backend_pid` is
@@ -161,41 +187,61 @@ impl SessionState {
         }
     }
 
-    /// Returns the name of the time zone if it has changed since the last call, because the client
-    /// must learn it.
-    pub fn changed_zone(&mut self) -> Option<String> {
-        let name = self.chosen.time_zone.name();
-        if name == self.reported_zone {
-            return None;
+    /// Returns the names and values of the settings that the server tells the client.
+    pub fn reported(&self) -> Vec<(String, String)> {
+        let value = |name: &str| self.setting(&name.to_ascii_lowercase()).unwrap_or_default();
+        REPORTED.map(|name| (name.to_owned(), value(name))).into()
+    }
+
+    /// Same as [`SessionState::reported`], but empty if nothing has changed since the last call.
+    pub fn changed_reports(&mut self) -> Vec<(String, String)> {
+        let (zone, settings) = (self.chosen.time_zone.name(), &self.chosen.settings);
+        if zone == self.reported.0 && *settings == self.reported.1 {
+            return Vec::new();
         }
-        name.clone_into(&mut self.reported_zone);
-        Some(self.reported_zone.clone())
+        self.reported = (zone.to_owned(), settings.clone());
+        self.reported()
+    }
+
+    /// Begins a [`Scope`], unless there is one. [`SessionState::end_transaction`] ends it.
+    pub fn begin_scope(&mut self) {
+        self.scope.get_or_insert_with(|| Scope {
+            after_commit: self.chosen.clone(),
+            after_rollback: self.chosen.clone(),
+            read_only: self.chosen.settings.are_read_only(),
+        });
+    }
+
+    /// Returns true in a transaction, and in a message with a [`Scope`].
+    pub fn has_scope(&self) -> bool {
+        self.scope.is_some()
     }
 
     /// Remembers a transaction that the leader has begun.
     pub fn begin(&mut self, id: String, is_implicit: bool) {
+        self.begin_scope();
         self.transaction = Some(Transaction {
             id,
             has_failed: false,
             is_implicit,
             modes: self.modes(),
             is_used: false,
-            after_commit: self.chosen.clone(),
-            after_rollback: self.chosen.clone(),
             cursors: self.cursors.declared(),
             savepoints: Vec::new(),
         });
     }
 
-    /// Forgets the transaction with its cursors, because it has ended, and restores the settings
-    /// that it has changed.
+    /// Ends the transaction with its cursors, if there is one, and the [`Scope`]. Restores the
+    /// settings that SET LOCAL has changed or, after a rollback, all settings.
     pub fn end_transaction(&mut self, is_committed: bool) {
         if let Some(transaction) = self.transaction.take() {
-            let declared = transaction.cursors;
-            self.cursors.end_transaction(declared, is_committed);
+            self.cursors
+                .end_transaction(transaction.cursors, is_committed);
+        }
+        if let Some(scope) = self.scope.take() {
             self.chosen = match is_committed {
-                true => transaction.after_commit,
-                false => transaction.after_rollback,
+                true => scope.after_commit,
+                false => scope.after_rollback,
             };
         }
     }
@@ -229,8 +275,8 @@ impl SessionState {
 
     /// Changes the chosen settings. `is_local` is true if the change ends with the transaction.
     pub fn choose(&mut self, change: impl Fn(&mut Chosen), is_local: bool) {
-        match &mut self.transaction {
-            Some(transaction) if !is_local => change(&mut transaction.after_commit),
+        match &mut self.scope {
+            Some(scope) if !is_local => change(&mut scope.after_commit),
             Some(_) => {}
             // PostgreSQL only warns about SET LOCAL outside of a transaction.
             None if is_local => return,
@@ -244,69 +290,68 @@ impl SessionState {
         self.choose(|chosen| chosen.schemas = schemas.to_vec(), is_local);
     }
 
-    /// Changes the time zone. Without a value, restores that of the startup message.
-    fn set_zone(&mut self, value: Option<&str>, is_local: bool) -> Result<()> {
-        let is_default = |value: &&str| {
-            ["default", "local"]
-                .iter()
-                .any(|word| word.eq_ignore_ascii_case(value))
-        };
-        let zone = match value.filter(|value| !is_default(value)) {
-            Some(value) => TimeZone::parse(value)?,
-            None => self.default_zone.clone(),
-        };
-        self.choose(|chosen| chosen.time_zone = zone.clone(), is_local);
-        Ok(())
-    }
-
-    /// Returns the milliseconds for the value of a timeout. Without a value, they are those of the
-    /// startup message.
-    fn timeout_ms(&self, name: &str, value: Option<&str>) -> Result<u32> {
-        match value.filter(|value| !value.eq_ignore_ascii_case("default")) {
-            Some(value) => timeout_ms(name, value),
-            None => Ok(self.default_timeouts.get(name)),
-        }
-    }
-
     /// Changes a setting. Without a value, restores its default.
     fn set(&mut self, name: &str, value: Option<String>, is_local: bool) -> Result<()> {
+        let is_default = |value: &String| {
+            let is = |word: &str| value.eq_ignore_ascii_case(word);
+            (is("default") && !is_custom(name)) || (is("local") && name == "timezone")
+        };
+        let value = value.filter(|value| !is_default(value));
+        let value = value.or_else(|| self.defaults.get(name).cloned());
         match name {
             "search_path" => {
-                let value = value.filter(|value| !value.eq_ignore_ascii_case("default"));
                 let schemas = value.map(|value| schemas(&value)).transpose()?;
                 self.select(&schemas.unwrap_or_default(), is_local);
                 Ok(())
             }
-            "timezone" => self.set_zone(value.as_deref(), is_local),
+            "timezone" => {
+                let zone = value.map_or(Ok(TimeZone::UTC), |value| TimeZone::parse(&value))?;
+                self.choose(|chosen| chosen.time_zone = zone.clone(), is_local);
+                Ok(())
+            }
             COPY_IN_PARTS if is_local || self.transaction.is_some() => {
                 let message = "not supported: duet.copy_in_parts in a transaction or with LOCAL; \
                                use SET outside of transactions";
                 Err(Error::new(ErrorCode::InvalidSql, message))
             }
-            "transaction_read_only" if self.transaction.is_some() => {
+            "transaction_read_only" if self.has_scope() => {
+                let Some(is_on) = value.as_deref().map_or(Some(false), switch) else {
+                    let message = format!("parameter \"{name}\" requires a Boolean value");
+                    return Err(Error::new(ErrorCode::InvalidParameter, message));
+                };
                 self.set_modes(TransactionModes {
-                    read_only: Some(value.as_deref() == Some("on")),
+                    read_only: Some(is_on),
                     ..TransactionModes::default()
                 })
             }
             _ if TIMEOUTS.contains(&name) => {
-                let ms = self.timeout_ms(name, value.as_deref())?;
+                let ms = value.map_or(Ok(0), |value| timeout_ms(name, &value))?;
                 self.choose(|chosen| chosen.timeouts.set(name, ms), is_local);
                 Ok(())
             }
             _ if is_custom(name) => self.set_custom(name, value, is_local),
-            _ => self.settings.set(name, value),
+            _ => {
+                let mut changed = self.chosen.settings.clone();
+                changed.set(name, value)?;
+                self.choose(|chosen| chosen.settings.copy_from(&changed, name), is_local);
+                Ok(())
+            }
         }
     }
 
     /// Restores the defaults of all settings.
     fn reset_all(&mut self) -> Result<()> {
-        let timeouts = self.default_timeouts;
-        self.settings.reset();
-        self.choose(|chosen| chosen.custom.clear(), false);
-        self.choose(|chosen| chosen.timeouts = timeouts, false);
-        self.select(&[], false);
-        self.set_zone(None, false)
+        self.chosen = Chosen::default();
+        // Hide the transaction, because `duet.copy_in_parts` cannot be set in one.
+        let (transaction, scope) = (self.transaction.take(), self.scope.take());
+        let mut defaults = self.defaults.clone().into_iter();
+        let set = defaults.try_for_each(|(name, value)| self.set(&name, Some(value), false));
+        self.transaction = transaction;
+        self.scope = scope.map(|scope| Scope {
+            after_commit: self.chosen.clone(),
+            ..scope
+        });
+        set
     }
 
     /// Changes a custom setting such as `app.user`. `None` resets it to the empty string.
@@ -318,16 +363,13 @@ impl SessionState {
         let name: Arc<str> = name.into();
         let value: Arc<str> = value.unwrap_or_default().into();
         // RESET ALL in a transaction does not remove the names that a rollback restores.
-        let transaction = self.transaction.as_ref();
-        let known = transaction.map_or(&self.chosen, |open| &open.after_rollback);
+        let scope = self.scope.as_ref();
+        let known = scope.map_or(&self.chosen, |scope| &scope.after_rollback);
         let others = known.custom.keys().filter(|known| **known != name);
         check_size(&name, &value, others.count())?;
         // As in PostgreSQL, the setting still exists after the transaction, even after a rollback.
-        if let Some(transaction) = &mut self.transaction {
-            for chosen in [
-                &mut transaction.after_commit,
-                &mut transaction.after_rollback,
-            ] {
+        if let Some(scope) = &mut self.scope {
+            for chosen in [&mut scope.after_commit, &mut scope.after_rollback] {
                 chosen.custom.entry(Arc::clone(&name)).or_default();
             }
         }
@@ -340,13 +382,20 @@ impl SessionState {
 
     /// Returns all settings that the client has changed, except for the time zone.
     fn changed_settings(&self) -> BTreeMap<String, String> {
-        let mut changed = self.settings.changed().clone();
+        let mut changed = BTreeMap::new();
         if !self.chosen.schemas.is_empty() {
             changed.insert("search_path".to_owned(), self.chosen.search_path());
         }
         changed.extend(self.chosen.timeouts.changed());
-        let custom = self.chosen.custom.iter();
-        changed.extend(custom.map(|(name, value)| (name.to_string(), value.to_string())));
+        let modes = self.changed_modes();
+        changed.extend(modes.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let others = self
+            .chosen
+            .settings
+            .changed()
+            .iter()
+            .chain(&self.chosen.custom);
+        changed.extend(others.map(|(name, value)| (name.to_string(), value.to_string())));
         changed
     }
 
@@ -376,7 +425,10 @@ impl SessionState {
                     let shown = match (name.as_str(), &value) {
                         ("timezone", Some(zone)) => Some(TimeZone::parse(zone)?.name().to_owned()),
                         (name, Some(time)) if TIMEOUTS.contains(&name) => {
-                            Some(shown_timeout(self.timeout_ms(name, Some(time))?))
+                            Some(shown_timeout(timeout_ms(name, time)?))
+                        }
+                        (name, None) if is_custom(name) => {
+                            Some(self.defaults.get(name).cloned().unwrap_or_default())
                         }
                         _ => value.clone(),
                     };
@@ -404,10 +456,31 @@ impl SessionState {
             Some(transaction) => transaction.modes,
             None => TransactionModes {
                 serializable: false,
-                read_only: Some(self.settings.are_read_only()),
-                deferrable: Some(self.settings.are_deferrable()),
+                read_only: self
+                    .scope
+                    .as_ref()
+                    .map(|scope| scope.read_only)
+                    .or(Some(self.chosen.settings.are_read_only())),
+                deferrable: Some(self.chosen.settings.are_deferrable()),
             },
         }
+    }
+
+    /// Returns the names and values of the settings that show the modes, unless they are the usual
+    /// ones.
+    fn changed_modes(&self) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
+        let modes = self.modes();
+        let all = [
+            ("transaction_isolation", SERIALIZABLE, modes.serializable),
+            ("transaction_read_only", "on", modes.read_only == Some(true)),
+            (
+                "transaction_deferrable",
+                "on",
+                modes.deferrable == Some(true),
+            ),
+        ];
+        all.into_iter()
+            .filter_map(|(name, value, is_set)| is_set.then_some((name, value)))
     }
 
     /// Returns true if the open transaction, or else the next one, is READ ONLY.
@@ -416,12 +489,17 @@ impl SessionState {
     }
 
     /// Makes the open transaction READ ONLY or READ WRITE, and DEFERRABLE or NOT DEFERRABLE.
+    /// Without a transaction, stores READ ONLY in the [`Scope`].
     ///
     /// # Errors
     /// `INVALID_SQL` if it is READ ONLY and should become READ WRITE after its first statement or
     /// savepoint.
     pub fn set_modes(&mut self, modes: TransactionModes) -> Result<()> {
         let Some(transaction) = &mut self.transaction else {
+            // Without a scope, PostgreSQL only warns.
+            if let Some(scope) = &mut self.scope {
+                scope.read_only = modes.read_only.unwrap_or(scope.read_only);
+            }
             return Ok(());
         };
         let current = &mut transaction.modes;
@@ -443,25 +521,24 @@ impl SessionState {
         let switch = |is_on: bool| Some(if is_on { "on" } else { "off" }.to_owned());
         if modes.serializable {
             let level = Some(SERIALIZABLE.to_owned());
-            self.settings.set("default_transaction_isolation", level)?;
+            self.set("default_transaction_isolation", level, false)?;
         }
         if let Some(is_read_only) = modes.read_only {
-            self.settings.set(DEFAULT_READ_ONLY, switch(is_read_only))?;
+            self.set(DEFAULT_READ_ONLY, switch(is_read_only), false)?;
         }
         if let Some(is_deferrable) = modes.deferrable {
-            self.settings
-                .set(DEFAULT_DEFERRABLE, switch(is_deferrable))?;
+            self.set(DEFAULT_DEFERRABLE, switch(is_deferrable), false)?;
         }
         Ok(())
     }
 
     /// Remembers the settings and cursors at a savepoint that the server has set.
     pub fn set_savepoint(&mut self, name: String) {
-        if let Some(transaction) = &mut self.transaction {
+        if let (Some(transaction), Some(scope)) = (&mut self.transaction, &self.scope) {
             transaction.savepoints.push(Savepoint {
                 name,
                 chosen: self.chosen.clone(),
-                after_commit: transaction.after_commit.clone(),
+                after_commit: scope.after_commit.clone(),
                 read_only: transaction.modes.read_only,
                 cursors: self.cursors.declared(),
             });
@@ -484,7 +561,7 @@ impl SessionState {
     /// Chooses the settings of a savepoint again, and forgets the savepoints and cursors after it.
     /// The transaction can continue after an error.
     pub fn roll_back_to(&mut self, name: &str) {
-        let Some(transaction) = &mut self.transaction else {
+        let (Some(transaction), Some(scope)) = (&mut self.transaction, &mut self.scope) else {
             return;
         };
         transaction.has_failed = false;
@@ -494,8 +571,7 @@ impl SessionState {
             self.cursors.roll_back_to(savepoints[at].cursors);
             self.chosen.clone_from(&savepoints[at].chosen);
             transaction.modes.read_only = savepoints[at].read_only;
-            let after_commit = &savepoints[at].after_commit;
-            transaction.after_commit.clone_from(after_commit);
+            scope.after_commit.clone_from(&savepoints[at].after_commit);
         }
     }
 
@@ -504,13 +580,13 @@ impl SessionState {
         Ok(match name {
             "search_path" => self.chosen.search_path(),
             "timezone" => self.chosen.time_zone.name().to_owned(),
-            "transaction_isolation" if self.modes().serializable => SERIALIZABLE.to_owned(),
-            "transaction_read_only" if self.is_read_only() => "on".to_owned(),
-            "transaction_deferrable" if self.modes().deferrable == Some(true) => "on".to_owned(),
+            _ if let Some((_, mode)) = self.changed_modes().find(|(of, _)| *of == name) => {
+                mode.to_owned()
+            }
             _ if TIMEOUTS.contains(&name) => shown_timeout(self.chosen.timeouts.get(name)),
             _ => match self.chosen.custom.get(name) {
                 Some(value) => value.to_string(),
-                None => self.settings.get(name)?,
+                None => self.chosen.settings.get(name)?,
             },
         })
     }
@@ -545,9 +621,14 @@ impl SessionState {
                 let rows = ResultRows::one(column, self.setting(&name)?);
                 return Ok(Outcome::Rows(rows, "SHOW"));
             }
+            Command::Reset(name) => self.set(&name, None, false)?,
             Command::ResetAll => self.reset_all()?,
             Command::DiscardAll => {
                 self.reset_all()?;
+                // A later error must not bring back the settings of a pool's previous client.
+                if self.scope.take().is_some() {
+                    self.begin_scope();
+                }
                 self.cursors = Cursors::default();
                 self.numbers.clear();
                 self.named.remove(None);
@@ -582,13 +663,8 @@ mod tests {
 
     #[test]
     fn show_returns_the_settings_of_the_session() {
-        let chosen = Chosen {
-            schemas: vec!["App".to_owned(), "public".to_owned()],
-            time_zone: TimeZone::UTC,
-            timeouts: Timeouts::default(),
-            custom: BTreeMap::new(),
-        };
-        let mut state = SessionState::new(Settings::default(), chosen, 0);
+        let path = ("search_path".to_owned(), "\"App\", public".to_owned());
+        let mut state = SessionState::new([path].into(), 0).unwrap();
         let mut show = |name: &str| match state.command(Command::Show(name.to_owned())) {
             Ok(Outcome::Rows(rows, "SHOW")) => (rows.count(), rows.first_row()),
             _ => panic!("SHOW {name} has no rows"),
@@ -605,13 +681,7 @@ mod tests {
 
     #[test]
     fn settings_that_a_rollback_restores_count_towards_the_limit() {
-        let chosen = Chosen {
-            schemas: Vec::new(),
-            time_zone: TimeZone::UTC,
-            timeouts: Timeouts::default(),
-            custom: BTreeMap::new(),
-        };
-        let mut state = SessionState::new(Settings::default(), chosen, 0);
+        let mut state = SessionState::new(BTreeMap::new(), 0).unwrap();
         state.begin("id".to_owned(), false);
         for number in 0..types::limits::PG_SETTINGS_MAX {
             let name = format!("app.{number}");

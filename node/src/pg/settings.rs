@@ -2,16 +2,17 @@
 //! send them when they connect. They never reach the SQL service.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use sql::parse::creates_by_execute;
+use sql::parse::{creates_by_execute, simplified};
 use sql::settings::{DEFAULT_SETTINGS as DEFAULTS, SETTINGS as FIXED};
 use sql::temporary::PG_TEMP;
 use types::interval::IntervalStyle;
-use types::limits::{PG_SETTING_MAX_BYTES, PG_SETTINGS_MAX};
+use types::limits::{PG_SETTING_MAX_BYTES, PG_SETTINGS_MAX, SQL_INLINE_MAX_BYTES};
 use types::{Error, ErrorCode, Result};
 
 use super::set_config::SetConfig;
-use super::words::{identifier, mentions, unquoted, without_comments};
+use super::words::{first_word, identifier, is_one_of, mentions, unquoted, without_comments};
 
 /// The namespace of a session that has not chosen another one.
 pub const PUBLIC: &str = "public";
@@ -65,6 +66,18 @@ const OTHER_VALUES: &[(&str, &str)] = &[
     (INTERVAL_STYLE, VERBOSE),
 ];
 
+/// First words of the commands that are parsed without a tokenizer, so their comments and special
+/// quotes must be removed first.
+const READ_BY_WORDS: [&str; 7] = [
+    "DEALLOCATE",
+    "DISCARD",
+    "LISTEN",
+    "RESET",
+    "SET",
+    "SHOW",
+    "UNLISTEN",
+];
+
 /// The name that SHOW has for all settings.
 pub const ALL: &str = "all";
 /// The columns in the result of SHOW ALL.
@@ -78,13 +91,14 @@ pub fn names() -> BTreeSet<&'static str> {
 
 /// The settings of one connection that have no fixed value, except for the namespace, the time zone
 /// and the timeouts. Only [`COPY_IN_PARTS`] and those in [`OTHER_VALUES`] have an effect.
-#[derive(Debug, Default)]
-pub struct Settings(BTreeMap<String, String>);
+/// Copies share the texts, so that many savepoints need little memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings(BTreeMap<Arc<str>, Arc<str>>);
 
 /// A statement about the session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// SET or RESET. No value means the default.
+    /// SET. No value stands for DEFAULT.
     Set {
         /// Name in lower case.
         name: String,
@@ -104,6 +118,8 @@ pub enum Command {
     },
     /// SHOW, with the setting's name in lower case.
     Show(String),
+    /// RESET, with the setting's name in lower case.
+    Reset(String),
     /// RESET ALL.
     ResetAll,
     /// DISCARD ALL.
@@ -132,7 +148,16 @@ pub enum Command {
 impl Command {
     /// Returns the command in a statement, or none if the SQL service has to run it.
     pub fn parse(text: &str) -> Option<Command> {
-        let text = without_comments(text).trim_end().trim_end_matches(';');
+        let needs_simplifying = match first_word(text) {
+            word if is_one_of(word, &["SELECT"]) => mentions(text, "set_config"),
+            word => is_one_of(word, &READ_BY_WORDS),
+        };
+        // Tokenizing a longer text would block other connections, and no valid value is that long.
+        let text = match needs_simplifying && text.len() <= SQL_INLINE_MAX_BYTES {
+            true => simplified(text),
+            false => text.into(),
+        };
+        let text = without_comments(&text).trim_end().trim_end_matches(';');
         let mut words = text.split_whitespace();
         let first = words.next()?;
         let rest = text[first.len()..].trim();
@@ -144,11 +169,7 @@ impl Command {
                 Some(Command::Show(setting(rest)))
             }
             "RESET" if second == "ALL" => Some(Command::ResetAll),
-            "RESET" if second != "CONSUMER" => Some(Command::Set {
-                name: setting(rest),
-                value: None,
-                is_local: false,
-            }),
+            "RESET" if second != "CONSUMER" => Some(Command::Reset(setting(rest))),
             "PREPARE" => Some(Command::Prepare),
             "EXECUTE" if second != "AS" => Some(Command::Execute),
             "CREATE" if mentions(text, "execute") && creates_by_execute(text) => {
@@ -195,7 +216,7 @@ impl Command {
     /// Returns the tag of the command's response.
     pub fn tag(&self) -> &'static str {
         match self {
-            Command::Set { value: None, .. } | Command::ResetAll => "RESET",
+            Command::Reset(_) | Command::ResetAll => "RESET",
             Command::Set { .. } | Command::SetModes { .. } => "SET",
             Command::SetConfig(_) => "SELECT",
             Command::Show(_) => "SHOW",
@@ -219,7 +240,7 @@ fn setting(name: &str) -> String {
     match name.to_ascii_lowercase().as_str() {
         "transaction isolation level" => "transaction_isolation".to_owned(),
         "time zone" => "timezone".to_owned(),
-        name => name.to_owned(),
+        name => name.replace('"', ""),
     }
 }
 
@@ -233,11 +254,13 @@ fn after<'a>(text: &'a str, word: &str) -> Option<&'a str> {
 /// Parses the part of a SET statement after SET.
 fn set(text: &str) -> Command {
     let of = |name: &str, value: &str, is_local: bool| Command::Set {
-        name: name.to_ascii_lowercase(),
-        value: Some(match name.eq_ignore_ascii_case("search_path") {
-            true => value.trim().to_owned(),
-            false => unquoted(value),
-        }),
+        name: setting(name),
+        value: match value.trim() {
+            value if value.eq_ignore_ascii_case("default") => None,
+            value if setting(name) == "search_path" => Some(value.to_owned()),
+            value if is_custom(name) => Some(identifier(value)),
+            value => Some(unquoted(value)),
+        },
         is_local,
     };
     let local = after(text, "LOCAL");
@@ -305,7 +328,7 @@ impl Settings {
         let is_meant =
             |(known, other): &&(&str, &str)| *known == name && is_same(name, other, &value);
         if let Some((_, other)) = OTHER_VALUES.iter().find(is_meant) {
-            self.0.insert(name.to_owned(), (*other).to_owned());
+            self.0.insert(name.into(), (*other).into());
             return Ok(());
         }
         let fixed = FIXED.iter().find(|(known, _)| *known == name);
@@ -335,9 +358,9 @@ impl Settings {
             let message = format!("parameter \"{name}\" requires a Boolean value");
             return Err(Error::new(ErrorCode::InvalidParameter, message));
         }
-        let others = self.0.keys().filter(|known| *known != name).count();
+        let others = self.0.keys().filter(|known| ***known != *name).count();
         check_size(name, &value, others)?;
-        self.0.insert(name.to_owned(), value);
+        self.0.insert(name.into(), value.into());
         Ok(())
     }
 
@@ -346,15 +369,23 @@ impl Settings {
         let mut defaults = FIXED.iter().chain(DEFAULTS);
         let default = defaults.find(|(known, _)| *known == name);
         match (self.0.get(name), default) {
-            (Some(value), _) => Ok(value.clone()),
+            (Some(value), _) => Ok(value.to_string()),
             (None, Some((_, value))) => Ok((*value).to_owned()),
             (None, None) => Err(sql::settings::unknown(name)),
         }
     }
 
     /// Returns the settings that the client has set and not reset.
-    pub fn changed(&self) -> &BTreeMap<String, String> {
+    pub fn changed(&self) -> &BTreeMap<Arc<str>, Arc<str>> {
         &self.0
+    }
+
+    /// Gives one setting the value that it has in `other`.
+    pub fn copy_from(&mut self, other: &Settings, name: &str) {
+        match other.0.get_key_value(name) {
+            Some((name, value)) => self.0.insert(Arc::clone(name), Arc::clone(value)),
+            None => self.0.remove(name),
+        };
     }
 
     /// Returns true if COPY FROM may commit its rows in parts.
@@ -365,7 +396,7 @@ impl Settings {
 
     /// Returns the format in which the client sees intervals.
     pub fn interval_style(&self) -> IntervalStyle {
-        match self.0.get(INTERVAL_STYLE).map(String::as_str) {
+        match self.0.get(INTERVAL_STYLE).map(AsRef::as_ref) {
             Some(ISO_8601) => IntervalStyle::Iso8601,
             Some(VERBOSE) => IntervalStyle::PostgresVerbose,
             _ => IntervalStyle::Postgres,
@@ -380,11 +411,6 @@ impl Settings {
     /// Returns true if new transactions are DEFERRABLE.
     pub fn are_deferrable(&self) -> bool {
         self.0.contains_key(DEFAULT_DEFERRABLE)
-    }
-
-    /// Resets all settings to their defaults.
-    pub fn reset(&mut self) {
-        self.0.clear();
     }
 }
 
@@ -415,10 +441,10 @@ fn is_same(name: &str, fixed: &str, value: &str) -> bool {
 }
 
 /// Parses a boolean setting, such as `on` or `false`.
-fn switch(value: &str) -> Option<bool> {
+pub fn switch(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
-        "on" | "true" | "yes" | "1" => Some(true),
-        "off" | "false" | "no" | "0" => Some(false),
+        "on" | "true" | "t" | "yes" | "y" | "1" => Some(true),
+        "off" | "false" | "f" | "no" | "n" | "0" => Some(false),
         _ => None,
     }
 }
@@ -449,6 +475,11 @@ mod tests {
             ),
             ("set datestyle=ISO;", set_to("datestyle", "ISO")),
             ("SET a €", set_to("a", "€")),
+            ("SET /* a */ \"A.b\" = 'x' /* c='d' */", set_to("a.b", "x")),
+            ("SET a.b = X -- comment", set_to("a.b", "x")),
+            (r"SET a.b = E'it\'s --'", set_to("a.b", "it's --")),
+            ("SET a.b = $$default$$", set_to("a.b", "default")),
+            ("DISCARD ALL/* comment */", Some(Command::DiscardAll)),
             ("SET tone today", set_to("tone", "today")),
             (
                 "/* tool */ SET SESSION search_path = app, public",
@@ -491,14 +522,7 @@ mod tests {
                 Some(Command::Show("transaction_isolation".into())),
             ),
             ("SHOW TIME ZONE", Some(Command::Show("timezone".into()))),
-            (
-                "RESET TIME ZONE",
-                Some(Command::Set {
-                    name: "timezone".into(),
-                    value: None,
-                    is_local: false,
-                }),
-            ),
+            ("RESET TIME ZONE", Some(Command::Reset("timezone".into()))),
             ("SET CONSTRAINTS ALL DEFERRED", None),
             ("SHOW TABLES", None),
             ("RESET CONSUMER GROUP 'g' ON t TO EARLIEST", None),

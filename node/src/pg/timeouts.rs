@@ -1,8 +1,8 @@
 //! The settings `statement_timeout` and `lock_timeout`. The first one shortens the deadlines of the
 //! session's calls. The leader applies the second one, because it has the locks.
 
-use sql::settings::{LOCK_TIMEOUT, STATEMENT_TIMEOUT, shown_timeout, timeout_ms};
-use types::{Error, ErrorCode, Result};
+use sql::settings::{LOCK_TIMEOUT, STATEMENT_TIMEOUT, shown_timeout};
+use types::{Error, ErrorCode};
 
 /// The names of the settings.
 pub const TIMEOUTS: [&str; 2] = [LOCK_TIMEOUT, STATEMENT_TIMEOUT];
@@ -15,18 +15,6 @@ pub struct Timeouts {
 }
 
 impl Timeouts {
-    /// Returns the timeouts of a startup message. `option` returns the value of a setting in it.
-    ///
-    /// # Errors
-    /// Those of [`timeout_ms`].
-    pub fn of_startup<'a>(option: impl Fn(&'static str) -> Option<&'a str>) -> Result<Timeouts> {
-        let ms = |name| option(name).map_or(Ok(0), |value| timeout_ms(name, value));
-        Ok(Timeouts {
-            lock_ms: ms(LOCK_TIMEOUT)?,
-            statement_ms: ms(STATEMENT_TIMEOUT)?,
-        })
-    }
-
     /// Returns the value of one of [`TIMEOUTS`].
     pub fn get(self, name: &str) -> u32 {
         match name {

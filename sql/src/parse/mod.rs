@@ -89,7 +89,7 @@ pub use prepare::{
 };
 pub use replace::replace;
 pub use select_into::selects_into;
-pub use split::split;
+pub use split::{simplified, split};
 use tokens::{Tokens, invalid};
 pub use transactions::transaction_modes;
 use types::limits::STATEMENTS_MAX;

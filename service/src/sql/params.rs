@@ -50,7 +50,8 @@ fn typed(number: usize, value: Value, name: &str) -> Result<Param> {
 fn param(number: usize, json: &str) -> Result<Param> {
     let not_one = || {
         invalid(format!(
-            "${number} must be null, a boolean, a number, a string or an array of these"
+            "${number} must be null, a boolean, a number, a string or an array of these; send a \
+             JSON object as a string"
         ))
     };
     Ok(match json.as_bytes().first() {

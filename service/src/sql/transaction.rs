@@ -35,7 +35,10 @@ impl StatementBatch<'_> {
                 _ => {}
             }
         }
-        Err(invalid("the transaction has no COMMIT and was rolled back"))
+        Err(invalid(
+            "the transaction has no COMMIT and was rolled back; to keep one open between requests, \
+             begin it with POST /v1/api/transactions",
+        ))
     }
 
     /// Runs the transaction between the BEGIN at `begin` and the COMMIT or ROLLBACK at `end`. An

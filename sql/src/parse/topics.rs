@@ -103,6 +103,9 @@ fn source(tokens: &mut Tokens<'_>) -> Result<(crate::names::QualifiedName, RowOp
     } else {
         return Err(tokens.expected("INSERT, UPDATE or DELETE"));
     };
+    if tokens.peek_words(&["OR"]) {
+        return Err(tokens.error("a source has one operation; use one statement for each"));
+    }
     Ok((table, op))
 }
 

@@ -144,7 +144,7 @@ impl Command {
             ("\\i" | "\\include", None) => return wrong("needs a file name"),
             (_, None) => return wrong("is not a command; \\? lists all commands"),
             (_, Some(_)) => {
-                return wrong("is not a command with an argument; \\? lists all commands");
+                return wrong("is not a command, or takes no argument; \\? lists all commands");
             }
         })
     }

@@ -7,6 +7,7 @@
 //! that has created a temporary table can use it, whatever the role of the user.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use storage::Read;
 use types::grant::{GrantObject, Grantee, Privilege};
@@ -79,17 +80,50 @@ impl<'a> Permissions<'a> {
         Ok(())
     }
 
-    /// Returns true if the user has all of these privileges on a table.
+    /// Returns true if the user has all of these privileges on a table, or on all tables below a
+    /// view. Views have no grants, so this is how the grants on their tables apply.
     ///
     /// # Errors
     /// If the storage fails.
-    pub fn has(&self, table: &Table, privileges: &[Privilege]) -> storage::Result<bool> {
-        for privilege in privileges {
-            if self.obstacle(table, *privilege)?.is_some() {
-                return Ok(false);
+    pub fn has_on_tables(&self, table: &Table, privileges: &[Privilege]) -> storage::Result<bool> {
+        let (mut pending, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut is_allowed = self.check_relation(table, privileges, &mut pending)?;
+        while is_allowed && let Some(next) = pending.pop() {
+            if seen.insert(next.id) {
+                is_allowed = self.check_relation(&next, privileges, &mut pending)?;
             }
         }
-        Ok(true)
+        Ok(is_allowed)
+    }
+
+    /// Returns true if a table or view allows these privileges. Adds the tables and views that a
+    /// view reads to `pending`, because they must allow them, too.
+    fn check_relation(
+        &self,
+        relation: &Table,
+        privileges: &[Privilege],
+        pending: &mut Vec<Arc<Table>>,
+    ) -> storage::Result<bool> {
+        let Some(view) = &relation.view else {
+            for privilege in privileges {
+                if self.obstacle(relation, *privilege)?.is_some() {
+                    return Ok(false);
+                }
+            }
+            return Ok(true);
+        };
+        // System tables are not among the sources. So if no source has the access level DBA of the
+        // view, it reads one such as `audit_log`.
+        let mut reads_secret = relation.access == AccessLevel::Dba;
+        for source in &view.sources {
+            let Some(found) = self.catalog.table_by_id(self.read, source.table_id)? else {
+                return Ok(false);
+            };
+            reads_secret &= found.record.access != AccessLevel::Dba;
+            pending.push(found.record);
+        }
+        let writes_no_table = view.sources.is_empty() && privileges != [Privilege::Select];
+        Ok(!writes_no_table && (!reads_secret || self.role >= Role::Dba))
     }
 
     /// Removes the tables for which the user has no permission at all. The remaining ones may be
@@ -97,19 +131,26 @@ impl<'a> Permissions<'a> {
     ///
     /// # Errors
     /// If the storage fails.
-    pub fn visible(&self, mut tables: Vec<Found<Table>>) -> storage::Result<Vec<Found<Table>>> {
+    pub fn visible(&self, tables: Vec<Found<Table>>) -> storage::Result<Vec<Found<Table>>> {
         let granted = self.granted(|privilege| privilege != Privilege::Consume)?;
-        tables.retain(|found| {
+        let mut visible = Vec::new();
+        for found in tables {
             let table = &found.record;
-            if table.is_temporary() {
-                return self.is_own(&table.namespace);
+            let is_visible = if table.is_temporary() {
+                self.is_own(&table.namespace)
+            } else if table.kind.has_owner() || self.is_for_other {
+                table.kind.has_owner()
+            } else {
+                self.role >= least_role(table, Privilege::Select)
+                    || granted.contains(&GrantObject::Table(table.id))
+                    || granted.contains(&GrantObject::Namespace(table.namespace_id))
+                    || (!granted.is_empty() && self.may_read_view(table)?)
+            };
+            if is_visible {
+                visible.push(found);
             }
-            let is_granted = granted.contains(&GrantObject::Table(table.id))
-                || granted.contains(&GrantObject::Namespace(table.namespace_id));
-            let may_read = self.role >= least_role(table, Privilege::Select);
-            table.kind.has_owner() || (!self.is_for_other && (may_read || is_granted))
-        });
-        Ok(tables)
+        }
+        Ok(visible)
     }
 
     /// Returns true if a sequence may be listed. `tables` contains the ids of the tables that the
@@ -200,7 +241,10 @@ impl<'a> Permissions<'a> {
         }
         let least = least_role(table, privilege);
         let object = GrantObject::Table(table.id);
-        if self.role >= least || self.is_granted(object, table.namespace_id, privilege)? {
+        if self.role >= least
+            || self.is_granted(object, table.namespace_id, privilege)?
+            || (privilege == Privilege::Select && self.may_read_view(table)?)
+        {
             return Ok(None);
         }
         let doing = match privilege {
@@ -212,6 +256,11 @@ impl<'a> Permissions<'a> {
             least.as_str(),
             privilege.as_str()
         )))
+    }
+
+    /// Returns true for a view if the user may read all tables below it.
+    fn may_read_view(&self, view: &Table) -> storage::Result<bool> {
+        Ok(view.view.is_some() && self.has_on_tables(view, &[Privilege::Select])?)
     }
 
     /// Returns true if the privilege was granted on the object or on its namespace.

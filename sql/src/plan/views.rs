@@ -404,7 +404,7 @@ impl Sources {
     }
 
     /// Returns the kind and the access level of a view that reads these tables. They determine
-    /// which users see the view in lists: those who may read all of the tables.
+    /// which roles see the view in lists. Users with grants on all of its tables also see it.
     fn visibility(&self) -> (TableKind, AccessLevel) {
         let tables = self.tables.iter().map(|found| &found.record);
         let all_owned = tables.clone().all(|table| table.kind.has_owner());

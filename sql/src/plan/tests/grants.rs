@@ -453,3 +453,25 @@ fn has_table_privilege_agrees_with_what_users_can_do() {
         assert!(database.plan_or_read("root", &query).is_err(), "{query}");
     }
 }
+
+#[test]
+fn grants_on_tables_apply_to_their_views() {
+    let database = database();
+    for statement in [
+        "CREATE VIEW shown AS SELECT * FROM t",
+        "CREATE VIEW nested AS SELECT v FROM shown",
+        "CREATE VIEW joined AS SELECT v FROM shown, secret",
+        "CREATE VIEW audited AS SELECT v FROM t, system.audit_log",
+        "GRANT SELECT, UPDATE ON t TO alice",
+    ] {
+        database.ok("root", statement);
+    }
+    database.ok("alice", "UPDATE shown SET v = 'new'");
+    assert_eq!(database.texts("alice", "SELECT * FROM nested"), ["new"]);
+    refuses(&database, "alice", "SELECT * FROM joined");
+    refuses(&database, "alice", "SELECT * FROM audited");
+    refuses(&database, "bob", "SELECT * FROM nested");
+    let listed = "SELECT relname FROM pg_class WHERE relname IN ('nested', 'joined', 'audited')";
+    assert_eq!(database.texts("alice", listed), ["nested"]);
+    assert!(database.texts("bob", listed).is_empty());
+}

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use datafusion::common::Result;
 use types::grant::Privilege;
-use types::schema::{Role, Table};
+use types::schema::Role;
 use types::value::Value;
 use types::{Error, ErrorCode};
 
@@ -90,7 +90,10 @@ pub fn on_table(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
         let is_allowed = match &found.kind {
             RelationKind::Table(_) if needed.is_empty() => user.role >= Role::Dba,
             RelationKind::Table(table) => {
-                may_use(catalog, &user, table, needed).map_err(storage_error)?
+                let allowed = catalog.permissions(user.name, user.role);
+                allowed
+                    .has_on_tables(table, needed)
+                    .map_err(storage_error)?
             }
             RelationKind::Sequence(_) => user.role >= Role::Service,
             RelationKind::System(_) => name == "SELECT" && system::may_read(&found.name, user.role),
@@ -111,35 +114,6 @@ fn existing<'a>(catalog: &'a PgCatalog, object: &Value) -> Result<Option<&'a Rel
         }
         (found, _) => Ok(found),
     }
-}
-
-/// Returns true if the user has these privileges on a table, or on all tables that a view reads.
-fn may_use(
-    catalog: &PgCatalog,
-    user: &Subject<'_>,
-    table: &Table,
-    privileges: &[Privilege],
-) -> storage::Result<bool> {
-    let (objects, allowed) = (
-        catalog.objects()?,
-        catalog.permissions(user.name, user.role),
-    );
-    let (mut pending, mut seen) = (vec![table], BTreeSet::new());
-    while let Some(table) = pending.pop() {
-        match &table.view {
-            Some(view) if view.sources.is_empty() && privileges != [Privilege::Select] => {
-                return Ok(false);
-            }
-            Some(view) => {
-                let ids = view.sources.iter().map(|source| source.table_id);
-                let tables = ids.filter(|id| seen.insert(*id));
-                pending.extend(tables.filter_map(|id| Some(&**objects.table(id)?)));
-            }
-            None if allowed.has(table, privileges)? => {}
-            None => return Ok(false),
-        }
-    }
-    Ok(true)
 }
 
 /// Same as [`on_table`], because columns have no privileges of their own.

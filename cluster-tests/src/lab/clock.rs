@@ -6,10 +6,11 @@
 
 use std::path::{Path, PathBuf};
 
-/// Paths of the library on Debian and Ubuntu, by processor.
+/// Paths of the library on Debian and Ubuntu, by processor. This is its variant for programs with
+/// threads. The other one sometimes returns the real time while another thread reads a clock.
 const LIBRARIES: [&str; 2] = [
-    "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1",
-    "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1",
+    "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
+    "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
 ];
 
 /// Returns the reason why this machine cannot change clocks, or none.

@@ -25,7 +25,7 @@ use crate::step::{self, Caller};
 use crate::usage::Process;
 
 /// Name of the system in results, and of its program.
-pub const NAME: &str = "etcd";
+const NAME: &str = "etcd";
 const MEMBERS: usize = 3;
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";

@@ -32,7 +32,7 @@ use crate::usage::Process;
 use crate::workload::point_select::select;
 
 /// Name of the server in results.
-pub const NAME: &str = "HTTP without a database";
+const NAME: &str = "HTTP without a database";
 /// Name of the process.
 const PROCESS: &str = "http-handler";
 /// Subcommand of this program that runs the server.

@@ -14,7 +14,7 @@ use crate::step;
 use crate::workload::{Bench, sql_success};
 
 /// Numbers of clients to compare.
-pub const CLIENTS: [u32; 2] = [8, 64];
+const CLIENTS: [u32; 2] = [8, 64];
 const CREATE: &str =
     "CREATE SHARED TABLE bench.counters (id BIGINT PRIMARY KEY, n BIGINT NOT NULL)";
 const INSERT: &str = "INSERT INTO bench.counters (id, n) VALUES (1, 0)";

@@ -4,7 +4,6 @@
 //! Only one system runs at a time, so that idle servers use no CPU. Each part of a round starts its
 //! systems anew, in another order than in the last round.
 
-mod aims;
 mod backup;
 mod chart;
 mod content;
@@ -33,14 +32,12 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use serde::Serialize;
 use tokio::task::spawn_blocking;
 
 use crate::args::{CompareArgs, Part, System};
 use crate::error::BenchError;
 use crate::servers::{Servers, until_interrupted};
 
-use self::aims::Aim;
 use self::results::{DUET, Results};
 
 /// Durations of the measurements by `floor.rs`.
@@ -100,14 +97,9 @@ pub async fn run(args: &CompareArgs) -> Result<(), BenchError> {
 fn write(directory: &Path, results: &Results) -> Result<(), BenchError> {
     fs::create_dir_all(directory).map_err(BenchError::at(directory))?;
     let rows = results.medians();
-    let aims = aims::list(results, &rows);
-    let data = Data {
-        aims: &aims,
-        results,
-    };
-    let data = serde_json::to_string_pretty(&data).expect("the results are valid JSON");
+    let data = serde_json::to_string_pretty(results).expect("the results are valid JSON");
     for (name, text) in [
-        (PAGE, page::write(results, &rows, &aims)),
+        (PAGE, page::write(results, &rows)),
         (DATA, data + "\n"),
         (PLOT, chart::draw(&rows)),
     ] {
@@ -125,14 +117,6 @@ fn write(directory: &Path, results: &Results) -> Result<(), BenchError> {
         fs::write(&path, readme).map_err(BenchError::at(&path))?;
     }
     Ok(())
-}
-
-/// The contents of the file with all results.
-#[derive(Serialize)]
-struct Data<'a> {
-    aims: &'a [Aim],
-    #[serde(flatten)]
-    results: &'a Results,
 }
 
 /// Returns the reason why a system cannot be measured, or none.

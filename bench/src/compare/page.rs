@@ -1,6 +1,5 @@
 //! Writes the results as the Markdown page docs/performance.md.
 
-use super::aims::{self, Aim};
 use super::results::{
     BATCH, BackupTimes, Delivery, FileRates, MESSAGES, NodeMemory, Operation, Results, Row,
     SqlTimes, TableTimes, clients, median, subjects,
@@ -53,24 +52,9 @@ const SELECT_ONLY: &str = "\
 The script `select-only` selects one of these accounts by its key.
 ";
 
-const AIMS: &str = "
-## Aims
-
-Most values are ratios of two measurements below: those of Duet and of another system, or of Duet in
-two cases. Reads and writes are those at Duet's leader, unless the line says otherwise.
-
-";
-
-/// The aim that is missing in the table.
-const NO_CORE: &str = "
-One more aim is 60 % of the rate of the consensus core alone. It is not measured, because the core
-runs only as a part of a node. Serving it alone would need another server.
-";
-
 /// Returns the page. `rows` are the medians of the results.
-pub fn write(results: &Results, rows: &[Row], aims: &[Aim]) -> String {
+pub fn write(results: &Results, rows: &[Row]) -> String {
     let mut page = introduction(results);
-    page += &[AIMS, &aims::table(aims), NO_CORE].concat();
     for (operation, text) in [
         (Operation::Write, WRITES.to_owned()),
         (Operation::Read, READS.to_owned()),
@@ -140,6 +124,9 @@ them and wrote the page:
   takes {} s after a warm-up of {} s. [performance.json](performance.json) has all results.
 - **CPU**: time per operation, of all servers together and of the clients.
 - **Written**: bytes per operation that all servers together write to disks.
+
+[bench/README.md](../bench/README.md#reading-the-comparison) says how far the values can be compared,
+and what limits Duet's speed.
 ",
         results.date,
         results.command,
@@ -441,8 +428,7 @@ mod tests {
     use super::*;
 
     fn write(results: &Results) -> String {
-        let rows = results.medians();
-        super::write(results, &rows, &aims::list(results, &rows))
+        super::write(results, &results.medians())
     }
 
     #[test]
@@ -453,9 +439,6 @@ mod tests {
             "On 2026-01-31, this command measured\nthem and wrote the page:\n\n```sh\n\
              cargo xtask bench\n```\n",
             "- **Machine**: 2 cores (Model), ext4. Clients",
-            "| `INSERT`, 1 client: p50, compared with the shortest possible latency | 2.50× | \
-             at most 1.5× | **no** |\n",
-            "| `INSERT`, 64 clients: rate, compared with etcd | not measured | at least 2× | – |\n",
             "medians of 3 rounds",
             "| clients | Duet, at the leader | etcd |\n|---|---|---|\n| 1 | 200/s | 200/s |\n\
              | 16 | 3,200/s | 3,200/s |\n",

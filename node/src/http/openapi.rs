@@ -422,4 +422,23 @@ mod tests {
         let linked = descriptions.iter().find(|text| text.contains("[`"));
         assert_eq!(linked, None);
     }
+
+    #[test]
+    fn the_reference_lists_every_route() {
+        let document = serde_json::to_value(document()).expect("is JSON");
+        let mut served = BTreeSet::new();
+        for (path, methods) in document["paths"].as_object().expect("has paths") {
+            for method in methods.as_object().expect("has methods").keys() {
+                served.insert(format!("{} {path}", method.to_uppercase()));
+            }
+        }
+        // The row of a route begins with its method and its path.
+        let listed: BTreeSet<String> = include_str!("../../../docs/http.md")
+            .lines()
+            .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
+            .filter(|cell| cell.contains(" /"))
+            .map(str::to_owned)
+            .collect();
+        assert_eq!(listed, served, "docs/http.md is out of date");
+    }
 }

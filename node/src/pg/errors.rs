@@ -316,4 +316,22 @@ mod tests {
         let unknown = Error::new(ClusterUnavailable, "lost").maybe_applied();
         assert_eq!(sqlstate(&unknown), "08007");
     }
+
+    #[test]
+    fn the_reference_lists_every_error_code() {
+        let page = include_str!("../../../docs/errors.md");
+        let (_, rest) = page.split_once("\n## Codes\n").expect("has the section");
+        let section = rest.lines().take_while(|line| !line.starts_with("## "));
+        let rows: Vec<&str> = section.filter(|line| line.starts_with("| `")).collect();
+        for code in ErrorCode::ALL {
+            let status = code.http_status();
+            let retryable = if code.retryable() { "yes" } else { "no" };
+            let state = sqlstate(&Error::new(code, ""));
+            let start = format!("| `{code}` | {status} | {retryable} | {state}");
+            let is_listed = rows.iter().any(|row| row.starts_with(&start));
+            assert!(is_listed, "docs/errors.md lacks the row {start}");
+        }
+        let surplus = "docs/errors.md has an unknown or repeated code";
+        assert_eq!(rows.len(), ErrorCode::ALL.len(), "{surplus}");
+    }
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask readme`: runs the commands of README.md.
+//! `cargo xtask readme`: runs the commands of README.md and docs/walkthrough.md.
 //!
 //! The `sh` blocks between two markers become one script, as if typed into one shell. Each script
 //! runs in an empty directory, with the binary that was built last.
@@ -12,6 +12,9 @@ use anyhow::{Context, Result, bail};
 
 use crate::cargo::{self, Workspace};
 
+/// The pages whose marked commands run.
+const PAGES: [&str; 2] = ["README.md", "docs/walkthrough.md"];
+
 const START: &str = "<!-- readme-check: start -->";
 const END: &str = "<!-- readme-check: end -->";
 
@@ -22,13 +25,12 @@ const SERVE_AND_WAIT: &str = "duet serve 2> serve.log &
 curl -s --fail -o /dev/null --retry 60 --retry-delay 1 --retry-all-errors $DUET_URL/ready";
 
 pub fn run(workspace: &Workspace) -> Result<()> {
-    workspace.build("build", &["--package", "node"])?;
+    workspace.build_programs(&["duet"])?;
     let duet = workspace.duet()?;
-    let text = fs::read_to_string(workspace.root().join("README.md")).context("README.md")?;
     let directory = duet
         .parent()
         .context("the path of duet has no parent directory")?;
-    for (number, script) in scripts(&text)?.into_iter().enumerate() {
+    for (number, script) in scripts_of_pages(workspace.root())?.into_iter().enumerate() {
         let dir = env::temp_dir().join(format!("duet-readme-{}-{number}", std::process::id()));
         run_in(&dir, directory, &script)?;
     }
@@ -70,11 +72,21 @@ fn free_address() -> Result<String> {
     Ok(listener.local_addr()?.to_string())
 }
 
+/// Returns the scripts of all [`PAGES`] in the checkout at `root`.
+fn scripts_of_pages(root: &Path) -> Result<Vec<String>> {
+    let mut all = Vec::new();
+    for page in PAGES {
+        let text = fs::read_to_string(root.join(page)).context(page)?;
+        all.extend(scripts(&text).context(page)?);
+    }
+    Ok(all)
+}
+
 /// Returns one script per pair of markers.
-fn scripts(readme: &str) -> Result<Vec<String>> {
-    let flows: Vec<&str> = readme.split(START).skip(1).collect();
+fn scripts(page: &str) -> Result<Vec<String>> {
+    let flows: Vec<&str> = page.split(START).skip(1).collect();
     if flows.is_empty() {
-        bail!("README.md contains no start marker");
+        bail!("the page contains no start marker");
     }
     flows.into_iter().map(script).collect()
 }
@@ -82,7 +94,7 @@ fn scripts(readme: &str) -> Result<Vec<String>> {
 fn script(rest: &str) -> Result<String> {
     let (flow, _) = rest
         .split_once(END)
-        .context("README.md contains no end marker")?;
+        .context("the page contains no end marker")?;
     // Kill background jobs when the shell exits.
     let mut script = "trap 'kill $(jobs -p) 2>/dev/null; wait' EXIT\n".to_owned();
     let mut inside = false;

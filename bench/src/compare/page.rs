@@ -125,8 +125,8 @@ them and wrote the page:
 - **CPU**: time per operation, of all servers together and of the clients.
 - **Written**: bytes per operation that all servers together write to disks.
 
-[bench/README.md](../bench/README.md#reading-the-comparison) says how far the values can be compared,
-and what limits Duet's speed.
+[bench/README.md](../bench/README.md#reading-the-comparison) says how far the values can be
+compared, and what limits Duet's speed.
 ",
         results.date,
         results.command,

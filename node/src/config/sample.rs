@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     const SAMPLE: &str = include_str!("../../../deploy/duet.toml");
-    const README: &str = include_str!("../../../README.md");
+    const PAGE: &str = include_str!("../../../docs/configuration.md");
 
     #[test]
     fn the_sample_configuration_is_up_to_date() {
@@ -148,9 +148,9 @@ mod tests {
     }
 
     #[test]
-    fn the_readme_names_existing_options_with_their_defaults() {
-        let rows = readme_rows();
-        assert!(!rows.is_empty(), "README.md names no option");
+    fn the_manual_names_existing_options_with_their_defaults() {
+        let rows = page_rows();
+        assert!(!rows.is_empty(), "the page names no option");
         let command = ServeArgs::augment_args(Command::new("serve"));
         for (flag, variable, default) in rows {
             let is_named = |arg: &&Arg| {
@@ -169,9 +169,9 @@ mod tests {
         }
     }
 
-    /// Returns the flag, the variable and the default of each row of README.md's table.
-    fn readme_rows() -> Vec<(String, String, String)> {
-        let (_, rest) = README
+    /// Returns the flag, the variable and the default of each row of the page's table.
+    fn page_rows() -> Vec<(String, String, String)> {
+        let (_, rest) = PAGE
             .split_once("\n## Configuration\n")
             .expect("the section");
         let section = rest.split("\n## ").next().unwrap_or_default();

@@ -24,3 +24,9 @@ pub fn duet() -> PathBuf {
         ),
     }
 }
+
+/// Returns the path of another server, which the full tier builds and names in this variable.
+pub fn of_full_tier(variable: &str) -> PathBuf {
+    let path = std::env::var_os(variable).map(PathBuf::from);
+    path.unwrap_or_else(|| panic!("{variable} is not set: run `cargo xtask test --full`"))
+}

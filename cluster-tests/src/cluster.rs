@@ -1,6 +1,6 @@
 //! Starts a cluster of several nodes, and checks their logs at the end of a test.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -39,6 +39,8 @@ pub struct Cluster {
     /// Nodes that were removed from the cluster. Their logs are checked too.
     former: Vec<Node>,
     env: Vec<(String, String)>,
+    /// Server program of nodes that join. None if it is the build under test.
+    server: Option<PathBuf>,
     directory: Option<TempDir>,
     expected_errors: Vec<String>,
 }
@@ -47,8 +49,8 @@ pub struct Cluster {
 static SHARED: Mutex<Weak<Cluster>> = Mutex::const_new(Weak::new());
 
 impl Cluster {
-    /// Returns a cluster of three nodes that other tests use at the same time. A test may use it if
-    /// it stops no node and has a namespace of its own.
+    /// Returns a cluster of three nodes that the tests of this process share. A test may use it if
+    /// it stops no node and has a namespace of its own. nextest gives each test its own process.
     pub async fn shared() -> Arc<Cluster> {
         let mut shared = SHARED.lock().await;
         if let Some(cluster) = shared.upgrade() {
@@ -112,6 +114,14 @@ impl Cluster {
             .collect();
         cluster.relays = Some(relays);
         cluster
+    }
+
+    /// Sets the server program for the next starts of all nodes, including those that join later.
+    pub fn set_server(&mut self, server: PathBuf) {
+        self.server = Some(server);
+        for node in &mut self.nodes {
+            node.set_server(self.server.clone());
+        }
     }
 
     /// Gives every node its own wall clock, which takes effect at its next start.
@@ -195,6 +205,7 @@ impl Cluster {
             proxies: Vec::new(),
             former: Vec::new(),
             env: all,
+            server: None,
             directory: Some(directory),
             expected_errors: Vec::new(),
         }
@@ -237,6 +248,7 @@ impl Cluster {
         } else {
             Node::new(self.directory(), &name, env)
         };
+        node.set_server(self.server.clone());
         if self.nodes.iter().any(Node::has_clock) {
             node.give_clock();
         }

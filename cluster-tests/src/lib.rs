@@ -1,4 +1,4 @@
-//! Starts real `duet` processes, injects faults, and checks the promises of README.md.
+//! Starts real `duet` processes, injects faults, and checks the promises of docs/guarantees.md.
 //!
 //! The tests in `tests/cluster` start the binary named by `DUET_BIN`, or the one beside the test
 //! binary, and use it over the network like any client. A failed test keeps its data and logs and
@@ -22,6 +22,7 @@ pub mod logs;
 pub mod metrics;
 pub mod node;
 pub mod ports;
+pub mod release;
 pub mod settled;
 pub mod sql_files;
 pub mod sse;

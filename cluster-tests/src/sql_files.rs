@@ -4,7 +4,10 @@
 use std::path::Path;
 
 use async_trait::async_trait;
-use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Runner, parse_with_name};
+use sqllogictest::{
+    AsyncDB, DBOutput, DefaultColumnType, QueryExpect, Record, Runner, StatementExpect,
+    parse_with_name,
+};
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
 use crate::differential::answer::Refusal;
@@ -49,9 +52,9 @@ impl Server {
     /// Runs a script in a schema of its own. Returns a description of each statement that failed or
     /// returned another result.
     pub async fn run(&self, name: &str, script: &str) -> Vec<String> {
-        let records = match parse_with_name::<DefaultColumnType>(script, name) {
+        let records = match parse(name, script) {
             Ok(records) => records,
-            Err(error) => return vec![error.to_string()],
+            Err(error) => return vec![error],
         };
         let schema = format!("slt_{}", name.replace(['/', '.'], "_"));
         let create = format!("CREATE {} {schema}", self.schema);
@@ -73,6 +76,29 @@ impl Server {
         }
         failures
     }
+}
+
+/// Parses a script. Refuses a record that accepts any error, because a typing mistake or an
+/// internal error would pass it.
+fn parse(name: &str, script: &str) -> Result<Vec<Record<DefaultColumnType>>, String> {
+    let records = parse_with_name(script, name).map_err(|error| error.to_string())?;
+    for record in &records {
+        if let Record::Statement {
+            loc,
+            expected: StatementExpect::Error(error),
+            ..
+        }
+        | Record::Query {
+            loc,
+            expected: QueryExpect::Error(error),
+            ..
+        } = record
+            && error.is_match("", None)
+        {
+            return Err(format!("{loc}: name the text or the SQLSTATE of the error"));
+        }
+    }
+    Ok(records)
 }
 
 /// Connects to these nodes of the server with this name.
@@ -222,6 +248,17 @@ pub fn examples(page: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_record_must_name_its_error() {
+        let is_accepted = |head: &str| parse("a.slt", &format!("{head}\nSELECT 1 / 0\n")).is_ok();
+        for head in ["statement error", "query error", "statement error .*"] {
+            assert!(!is_accepted(head), "{head}");
+        }
+        for head in ["statement error (22012)", "query error division by zero"] {
+            assert!(is_accepted(head), "{head}");
+        }
+    }
 
     #[test]
     fn examples_of_a_page_become_a_script() {

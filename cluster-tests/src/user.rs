@@ -173,11 +173,17 @@ impl User {
 
 /// Returns the JSON payload of a message.
 pub fn payload(message: &Value) -> Value {
+    let text = payload_text(message);
+    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {message}"))
+}
+
+/// Returns the payload of a message exactly as the server has written it.
+pub fn payload_text(message: &Value) -> String {
     let text = message["payload"]
         .as_str()
         .unwrap_or_else(|| panic!("no payload: {message}"));
     let bytes = STANDARD
         .decode(text)
         .unwrap_or_else(|error| panic!("{error}: {message}"));
-    serde_json::from_slice(&bytes).unwrap_or_else(|error| panic!("{error}: {message}"))
+    String::from_utf8(bytes).unwrap_or_else(|error| panic!("{error}: {message}"))
 }

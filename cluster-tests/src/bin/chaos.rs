@@ -11,7 +11,7 @@ use cluster_tests::chaos::history::History;
 use cluster_tests::chaos::{Fault, Plan, Report, Setting, Workload, runner};
 use cluster_tests::lab;
 
-/// Inject faults into a cluster under load and check the promises of README.md
+/// Inject faults into a cluster under load and check the promises of docs/guarantees.md
 #[derive(Debug, Parser)]
 struct Arguments {
     /// Approximate time for injecting faults, in minutes

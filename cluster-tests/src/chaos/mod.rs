@@ -1,4 +1,4 @@
-//! Injects random faults into a cluster under load and checks the promises of README.md.
+//! Injects random faults into a cluster under load and checks the promises of docs/guarantees.md.
 //!
 //! [`plan`] creates a plan from a seed. [`faults`] inject and repair faults, and [`workloads`] send
 //! requests and check the results; both have one file per kind. [`pairs`], [`cycles`] and [`wgl`]

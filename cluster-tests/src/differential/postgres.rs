@@ -51,16 +51,6 @@ pub fn missing() -> Option<String> {
     None
 }
 
-/// Returns true if PostgreSQL is installed. Otherwise it prints the reason, or panics if `CI` is
-/// set, because a skipped test would go unnoticed there.
-pub fn available() -> bool {
-    let Some(reason) = missing() else { return true };
-    let must = std::env::var_os("CI").is_some();
-    assert!(!must, "no PostgreSQL: {reason}");
-    println!("nothing was compared: {reason}");
-    false
-}
-
 impl Postgres {
     /// Starts an empty server.
     ///
@@ -69,7 +59,7 @@ impl Postgres {
     pub async fn start() -> Postgres {
         let directory = tempfile::Builder::new().prefix("duet-postgres-").tempdir();
         let directory = directory.expect("the temporary directory is writable");
-        let programs = programs().expect("PostgreSQL is installed");
+        let programs = programs().expect("PostgreSQL is installed: run `cargo xtask setup`");
         let data = directory.path().join("data");
         let user = geteuid().is_root().then(server_user).flatten();
         if let Some((uid, gid)) = user {

@@ -52,7 +52,7 @@ impl Clock {
 
     /// Returns the environment variables of a process that uses this clock.
     pub fn env(&self) -> Vec<(String, String)> {
-        let library = library().expect("the library is installed");
+        let library = library().expect("libfaketime is installed: run `cargo xtask setup`");
         let file = self.file.to_string_lossy();
         [
             ("LD_PRELOAD", library),

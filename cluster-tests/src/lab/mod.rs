@@ -70,15 +70,12 @@ fn installed(tool: &str) -> bool {
         .any(|dir| Path::new(dir).join(tool).is_file())
 }
 
-/// Returns true if the lab is available, and prints the reason if not, so that a test can skip
-/// itself. Panics instead if the user is root and `CI` is set, because nobody would notice skipped
-/// tests there.
-pub fn available() -> bool {
-    let Some(reason) = missing() else { return true };
-    let must = std::env::var_os("CI").is_some() && rustix::process::geteuid().is_root();
-    assert!(!must, "no lab: {reason}");
-    println!("skipped, because the lab is not available: {reason}");
-    false
+/// Fails the test if this machine has no lab. A test that calls this belongs to the group `lab` in
+/// `.config/nextest.toml`, which `cargo xtask test` reports as skipped on such a machine.
+pub fn require() {
+    if let Some(reason) = missing() {
+        panic!("this test needs the lab: {reason}");
+    }
 }
 
 /// Runs a tool, which must succeed.

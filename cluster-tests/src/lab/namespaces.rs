@@ -172,9 +172,7 @@ mod tests {
 
     #[test]
     fn network_numbers_are_unique() {
-        if !lab::available() {
-            return;
-        }
+        lab::require();
         let first = Namespaces::new(1);
         assert_eq!(claim(&[first.tag]), None);
         let second = Namespaces::new(1);
@@ -183,9 +181,7 @@ mod tests {
 
     #[test]
     fn a_network_is_removed_although_its_namespace_is_in_use() {
-        if !lab::available() {
-            return;
-        }
+        lab::require();
         let network = Namespaces::new(1);
         let (tag, link) = (network.tag, network.link(0));
         let inside = format!("--net={}", network.namespace_file(0));

@@ -21,8 +21,6 @@ const WRITERS: u32 = 4;
 const WRITES: u64 = 100;
 /// Time limit for a node to report a backup, and for the S3 server to start.
 const KNOWN_MAX: Duration = Duration::from_secs(30);
-/// Longest time until the log is archived.
-const ARCHIVED_MAX: Duration = Duration::from_secs(60);
 const FINISHED: &str = "duet_backup_finished_seconds";
 const ARCHIVED: &str = "duet_backup_archived_seconds";
 const GROUP: &str = "workers";
@@ -312,19 +310,6 @@ fn follow(cluster: &Cluster, target: &str) -> tokio::process::Child {
     command.spawn().unwrap()
 }
 
-/// Waits until the log is archived up to an entry.
-async fn wait_until_archived(directory: &Path, index: u64) {
-    wait::until("the log is archived", ARCHIVED_MAX, async || {
-        let segments = std::fs::read_dir(directory.join("log")).ok()?;
-        let names = segments.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        // The name of a complete segment ends with its last log index. Files that are still being
-        // written have other names.
-        let ends = names.filter_map(|name| name.rsplit('-').next()?.parse::<u64>().ok());
-        ends.max().filter(|end| *end >= index).map(|_| ())
-    })
-    .await;
-}
-
 #[tokio::test]
 async fn a_restore_reaches_any_time_in_the_archived_log() {
     let cluster = Cluster::start(3).await;
@@ -344,7 +329,7 @@ async fn a_restore_reaches_any_time_in_the_archived_log() {
     let time = root.rows("SELECT NOW() AS now").await[0]["now"].clone();
     let time = time.as_str().unwrap();
     let deleted = root.sql("DELETE FROM d.t").await.index();
-    wait_until_archived(&directory, deleted).await;
+    wait::until_archived(&directory, deleted).await;
     for node in 0..3 {
         wait::until("the node reports the archive", KNOWN_MAX, async || {
             (cluster.metrics(node).await.get(ARCHIVED) > 0.0).then_some(())
@@ -353,7 +338,7 @@ async fn a_restore_reaches_any_time_in_the_archived_log() {
     }
     // Write one more entry, which is archived in another segment.
     let inserted = root.sql("INSERT INTO d.t VALUES (1, NULL)").await.index();
-    wait_until_archived(&directory, inserted).await;
+    wait::until_archived(&directory, inserted).await;
     follower.kill().await.unwrap();
     cluster.duet_ok(&["backup", "verify", &target]).await;
 
@@ -421,8 +406,8 @@ struct Moto {
 }
 
 impl Moto {
-    /// Starts the server. Returns none if it is not installed.
-    fn start() -> Option<Moto> {
+    /// Starts the server.
+    fn start() -> Moto {
         let address = ports::free();
         let started = Command::new("moto_server")
             .args(["-H", &address.ip().to_string()])
@@ -430,14 +415,10 @@ impl Moto {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn();
-        let Ok(process) = started else {
-            println!("skipped: `moto_server` is not installed");
-            return None;
-        };
-        Some(Moto {
+        Moto {
             url: format!("http://{address}"),
-            process,
-        })
+            process: started.expect("`moto_server` is installed: run `cargo xtask test --full`"),
+        }
     }
 }
 
@@ -449,9 +430,8 @@ impl Drop for Moto {
 }
 
 #[tokio::test]
-#[ignore = "needs another server"]
 async fn a_bucket_holds_backups() {
-    let Some(moto) = Moto::start() else { return };
+    let moto = Moto::start();
     let cluster = Cluster::start(1).await;
     let api = cluster.api();
     wait::until("the bucket exists", KNOWN_MAX, async || {

@@ -17,6 +17,12 @@ const NO_LAB: Setting = Setting {
 /// change of the code. `cargo xtask chaos` uses random seeds.
 const SEED: u64 = 1;
 
+/// The chaos run of the gate. The other tests of this file belong to the full tier.
+#[tokio::test]
+async fn a_leader_is_killed_and_disconnected_and_all_nodes_lose_power() {
+    survive(&["F1-kill-leader", "F4-isolate-leader", "F2-power-all"]).await;
+}
+
 #[tokio::test]
 async fn processes_are_killed() {
     survive(&["F1"]).await;
@@ -54,9 +60,8 @@ async fn without_the_lab_a_leader_is_disconnected() {
 /// Injects each fault whose code or name starts with one of these once, in the lab, and asserts
 /// that all checks pass.
 async fn survive(faults: &[&str]) {
-    if lab::available() {
-        survive_in(LAB, faults, &Workload::all()).await;
-    }
+    lab::require();
+    survive_in(LAB, faults, &Workload::all()).await;
 }
 
 /// Same as [`survive`], but in the given environment and with the given workloads.

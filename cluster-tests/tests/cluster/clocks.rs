@@ -7,7 +7,6 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use client::RequestOptions;
 use client::api::SqlRequest;
-use cluster_tests::lab::clock;
 use cluster_tests::{Cluster, User, wait};
 use serde_json::{Value, json};
 
@@ -20,16 +19,6 @@ const MONTH: i64 = 30 * 86_400;
 const NOW_OFF_MAX_S: u64 = 20;
 /// Longest time until retention has run. It runs every second, but a busy machine may be late.
 const SOON: Duration = Duration::from_secs(40);
-
-/// Returns true if nodes can have their own clocks on this machine. Otherwise prints the reason.
-fn can_set_clocks() -> bool {
-    let Some(reason) = clock::missing() else {
-        return true;
-    };
-    assert!(std::env::var_os("CI").is_none(), "{reason}");
-    println!("skipped: {reason}");
-    false
-}
 
 async fn cluster_with_clocks(nodes: usize) -> Cluster {
     let mut cluster = Cluster::describe(nodes, &[]);
@@ -81,9 +70,6 @@ async fn retention_reaches(root: &User, offset: u64) {
 
 #[tokio::test]
 async fn a_leader_with_a_fast_clock_expires_nothing_early() {
-    if !can_set_clocks() {
-        return;
-    }
     let mut cluster = cluster_with_clocks(3).await;
     let root = cluster.root().await;
     root.ok("CREATE NAMESPACE t").await;
@@ -133,9 +119,6 @@ async fn a_leader_with_a_fast_clock_expires_nothing_early() {
 
 #[tokio::test]
 async fn tokens_work_on_a_node_that_starts_with_a_wrong_clock() {
-    if !can_set_clocks() {
-        return;
-    }
     let mut cluster = cluster_with_clocks(3).await;
     let root = cluster.root().await;
     let wrong = (cluster.leader().await + 1) % 3;
@@ -160,9 +143,6 @@ async fn tokens_work_on_a_node_that_starts_with_a_wrong_clock() {
 
 #[tokio::test]
 async fn now_follows_the_corrected_clock_of_a_single_node() {
-    if !can_set_clocks() {
-        return;
-    }
     let mut cluster = Cluster::describe(1, &[]);
     cluster.give_clocks();
     cluster.nodes()[0].clock().set(MONTH);

@@ -1,5 +1,4 @@
-//! Checks the files in deploy/ with the tools that use them. If a tool is missing, its test is
-//! skipped with a message.
+//! Checks the files in deploy/ with the tools that use them. The full tier installs them.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -15,25 +14,21 @@ fn deploy(file: &str) -> PathBuf {
     repository().join("deploy").join(file)
 }
 
-/// Returns a command that runs a tool with its first arguments, or none if the tool is not
-/// installed.
-fn tool(words: &[&str], says_so: &[&str]) -> Option<Command> {
-    let command = || {
-        let mut command = Command::new(words[0]);
-        command.args(&words[1..]).stdin(Stdio::null());
-        command
-    };
-    let asked = command().args(says_so).output();
-    let there = asked.is_ok_and(|output| output.status.success());
-    if !there {
-        eprintln!("skipped: {} is not installed", words.join(" "));
+/// Returns the command of Docker Compose, which is a plugin of Docker or a program of its own.
+fn compose() -> Command {
+    let plugin = Command::new("docker").args(["compose", "version"]).output();
+    if !plugin.is_ok_and(|output| output.status.success()) {
+        return Command::new("docker-compose");
     }
-    there.then(command)
+    let mut command = Command::new("docker");
+    command.arg("compose");
+    command
 }
 
 /// Runs a tool, which must succeed. Returns its output.
 fn agrees(command: &mut Command) -> String {
-    let output = command.output().unwrap();
+    let output = command.output();
+    let output = output.unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
     let said = [output.stdout, output.stderr].concat();
     let said = String::from_utf8_lossy(&said).into_owned();
     assert!(output.status.success(), "{command:?}: {said}");
@@ -42,18 +37,15 @@ fn agrees(command: &mut Command) -> String {
 
 #[test]
 fn prometheus_reads_the_alert_rules() {
-    if let Some(mut promtool) = tool(&["promtool"], &["--version"]) {
-        promtool.args(["check", "rules"]);
-        let said = agrees(promtool.arg(deploy("monitoring/alerts.yml")));
-        assert!(said.contains("SUCCESS"), "{said}");
-    }
+    let mut promtool = Command::new("promtool");
+    promtool.args(["check", "rules"]);
+    let said = agrees(promtool.arg(deploy("monitoring/alerts.yml")));
+    assert!(said.contains("SUCCESS"), "{said}");
 }
 
 #[test]
 fn systemd_reads_the_unit() {
-    let Some(mut analyze) = tool(&["systemd-analyze"], &["--version"]) else {
-        return;
-    };
+    let mut analyze = Command::new("systemd-analyze");
     let directory = tempfile::tempdir().unwrap();
     let unit = std::fs::read_to_string(deploy("duet.service")).unwrap();
     // The tool also checks that the program in the unit exists, so use the tested binary.
@@ -67,14 +59,10 @@ fn systemd_reads_the_unit() {
 
 #[test]
 fn compose_accepts_its_file_and_requires_the_secrets() {
-    let plugin = tool(&["docker", "compose"], &["version"]);
-    let Some(compose) = plugin.or_else(|| tool(&["docker-compose"], &["version"])) else {
-        return;
-    };
     let config = |variables: &[(&str, &str)]| {
-        let mut command = Command::new(compose.get_program());
-        command.args(compose.get_args()).arg("--file");
+        let mut command = compose();
         command
+            .arg("--file")
             .arg(deploy("compose.yml"))
             .args(["config", "--quiet"]);
         command
@@ -93,10 +81,9 @@ fn compose_accepts_its_file_and_requires_the_secrets() {
 
 #[test]
 fn kubernetes_accepts_the_manifests() {
-    if let Some(mut validate) = tool(&["kubernetes-validate"], &["--version"]) {
-        validate.args(["--kubernetes-version", "1.29", "--strict"]);
-        agrees(validate.arg(deploy("kubernetes/duet.yml")));
-    }
+    let mut validate = Command::new("kubernetes-validate");
+    validate.args(["--kubernetes-version", "1.29", "--strict"]);
+    agrees(validate.arg(deploy("kubernetes/duet.yml")));
 }
 
 /// Returns the code block of the runbook that begins with this text.
@@ -111,9 +98,6 @@ fn commands(begin: &str) -> String {
 
 #[tokio::test]
 async fn the_runbooks_commands_make_certificates_that_nodes_accept() {
-    if tool(&["openssl"], &["version"]).is_none() {
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     let script = commands("openssl req -x509").replace("IP:10.0.0.1", "IP:127.0.0.1");
     let mut shell = Command::new("sh");

@@ -8,20 +8,25 @@ use cluster_tests::differential;
 /// The seed is fixed, so that each test run has the same statements, and a new failure comes from a
 /// change of the code.
 const SEED: u64 = 1;
-/// Largest number of generated statements. Without it, a faster machine would run more of them.
+/// Number of generated statements, which follow the recorded ones.
 const STATEMENTS: u64 = 400;
-const LENGTH: Duration = Duration::from_secs(30);
+/// Smallest share of the statements that must have PostgreSQL's result, among those that PostgreSQL
+/// accepts. Without this floor, a server that refuses every statement would pass.
+const EQUAL_MIN_PERCENT: f64 = 99.3;
 
 #[tokio::test]
 async fn results_match_those_of_postgresql() {
-    if !differential::postgres::available() {
-        return;
-    }
-    let report = differential::run(SEED, 0..STATEMENTS, LENGTH).await;
+    let report = differential::run(SEED, 0..STATEMENTS, Duration::MAX).await;
     println!("{report}");
     assert!(
         report.faults.is_empty(),
         "the results differ: see the report above"
     );
-    assert!(report.equal > 0, "nothing was compared");
+    let refused: u64 = report.refused.values().sum();
+    let equal_percent = 100.0 * report.equal as f64 / (report.equal + refused) as f64;
+    assert!(
+        equal_percent >= EQUAL_MIN_PERCENT,
+        "only {equal_percent:.2} % have PostgreSQL's result; Duet refused: {:#?}",
+        report.refused
+    );
 }

@@ -155,18 +155,14 @@ async fn only_writes_that_grow_are_refused_on_full_disks() {
 struct Small(PathBuf);
 
 impl Small {
-    /// Returns none and prints the reason if this process may not mount file systems.
-    fn mount(at: &Path, megabytes: u32) -> Option<Small> {
+    /// Mounts the file system, which needs root.
+    fn mount(at: &Path, megabytes: u32) -> Small {
         std::fs::create_dir_all(at).unwrap();
         let mut command = Command::new("mount");
         command.args(["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"]);
-        match command.arg(at).output() {
-            Ok(output) if output.status.success() => Some(Small(at.to_owned())),
-            other => {
-                println!("skipped: mounting a small file system needs root: {other:?}");
-                None
-            }
-        }
+        let output = command.arg(at).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        Small(at.to_owned())
     }
 
     fn resize(&self, megabytes: u32) {
@@ -191,22 +187,20 @@ impl Drop for Small {
 }
 
 /// Starts a single node on a small disk.
-async fn alone(megabytes: u32, reserve: u64) -> Option<(Small, Cluster)> {
+async fn alone(megabytes: u32, reserve: u64) -> (Small, Cluster) {
     let reserve = reserve.to_string();
     let mut cluster = Cluster::describe(1, &[("DUET_DISK_RESERVE_BYTES", &reserve)]);
-    let small = Small::mount(&cluster.nodes()[0].data_dir(), megabytes)?;
+    let small = Small::mount(&cluster.nodes()[0].data_dir(), megabytes);
     let node = &mut cluster.nodes_mut()[0];
     node.spawn(&["--bootstrap".into()]);
     node.ready().await;
-    Some((small, cluster))
+    (small, cluster)
 }
 
 #[tokio::test]
 async fn a_node_recovers_when_its_disk_has_free_space() {
     const MIB: u64 = 1024 * 1024;
-    let Some((small, cluster)) = alone(512, 100 * MIB).await else {
-        return;
-    };
+    let (small, cluster) = alone(512, 100 * MIB).await;
     let root = cluster.root().await;
     tables(&root).await;
     let balloon = small.0.join("balloon");
@@ -222,9 +216,7 @@ async fn a_node_recovers_when_its_disk_has_free_space() {
 
 #[tokio::test]
 async fn a_completely_full_disk_stops_the_node_until_there_is_space() {
-    let Some((small, mut cluster)) = alone(48, 0).await else {
-        return;
-    };
+    let (small, mut cluster) = alone(48, 0).await;
     cluster.expect_errors("No space left on device");
     let root = cluster.root().await;
     tables(&root).await;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use cluster_tests::lab::syncs::{self, FailingSyncs};
+use cluster_tests::lab::syncs::FailingSyncs;
 use cluster_tests::load::{Load, Table};
 use cluster_tests::{Cluster, lab, wait};
 
@@ -40,9 +40,7 @@ impl Failure {
 
 #[tokio::test]
 async fn a_failed_disk_stops_only_its_own_node() {
-    if !lab::available() {
-        return;
-    }
+    lab::require();
     let mut cluster = Cluster::start_in_lab(3, DISK_MIB, &[]).await;
     let root = cluster.root().await;
     let table = Table::create(&root, "shop").await;
@@ -71,9 +69,7 @@ async fn a_failed_disk_stops_only_its_own_node() {
 
 #[tokio::test]
 async fn another_node_leads_when_the_leaders_disk_stalls() {
-    if !lab::available() {
-        return;
-    }
+    lab::require();
     let mut cluster = Cluster::start_in_lab(3, DISK_MIB, &[]).await;
     let root = cluster.root().await;
     let table = Table::create(&root, "shop").await;
@@ -106,13 +102,7 @@ async fn fails(cluster: &mut Cluster, which: usize, id: u64, failure: Failure) {
     match failure {
         Failure::Dead => node.disk().break_down(),
         Failure::ReadOnly => node.turn_disk_read_only().await,
-        Failure::Syncs => match syncs::missing() {
-            None => failing = Some(FailingSyncs::of(node)),
-            Some(reason) => {
-                println!("cannot make syncs fail, so the whole disk fails instead: {reason}");
-                node.disk().break_down();
-            }
-        },
+        Failure::Syncs => failing = Some(FailingSyncs::of(node)),
     }
     let status = node.ends(STOP_MAX).await;
     drop(failing);

@@ -27,22 +27,16 @@ fn programs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers")
 }
 
-/// Runs a command that a test needs, such as the installation of packages. Returns false if it
-/// fails, so that the test is skipped. Panics instead if `CI` is set, because nobody would notice a
-/// skipped test there.
-async fn succeeds(command: &mut Command) -> bool {
+/// Runs a command that must succeed before a test, such as the installation of packages.
+async fn prepare(command: &mut Command) {
     let output = command.stdin(Stdio::null()).output().await;
-    if output.as_ref().is_ok_and(|output| output.status.success()) {
-        return true;
-    }
-    assert!(std::env::var_os("CI").is_none(), "{command:?}: {output:?}");
-    println!("nothing was tested: {command:?}: {output:?}");
-    false
+    let succeeded = output.as_ref().is_ok_and(|output| output.status.success());
+    assert!(succeeded, "{command:?}: {output:?}");
 }
 
 /// Returns the directory with the packages of a tool. If no earlier run has installed them, runs
 /// the command that `install` returns. `list` is the file that names the versions.
-async fn packages(list: &str, install: impl FnOnce(&Path) -> Command) -> Option<PathBuf> {
+async fn packages(list: &str, install: impl FnOnce(&Path) -> Command) -> PathBuf {
     let mut hasher = DefaultHasher::new();
     std::fs::read(programs().join(list))
         .unwrap()
@@ -54,18 +48,16 @@ async fn packages(list: &str, install: impl FnOnce(&Path) -> Command) -> Option<
     let cache = cache.join("drivers");
     let installed = cache.join(format!("{:016x}", hasher.finish()));
     if installed.exists() {
-        return Some(installed);
+        return installed;
     }
     std::fs::create_dir_all(&cache).unwrap();
     let new = tempfile::tempdir_in(&cache).unwrap();
-    if !succeeds(&mut install(new.path())).await {
-        return None;
-    }
+    prepare(&mut install(new.path())).await;
     // Another test run may have installed the same packages meanwhile.
     if let Err(error) = std::fs::rename(new.path(), &installed) {
         assert!(installed.exists(), "{error}");
     }
-    Some(installed)
+    installed
 }
 
 /// Runs a program with three nodes. It must succeed.
@@ -115,9 +107,7 @@ async fn run_python(tool: &str, programs_of_tool: &[&str]) {
         pip.arg("--requirement").arg(programs().join(&list));
         pip
     };
-    let Some(packages) = packages(&list, install).await else {
-        return;
-    };
+    let packages = packages(&list, install).await;
     for program in programs_of_tool {
         let mut python = Command::new("python3");
         python.arg(programs().join(tool).join(program));
@@ -141,15 +131,11 @@ async fn run_node(tool: &str, program: &str) {
             .current_dir(to);
         npm
     };
-    let Some(packages) = packages(&format!("{tool}/package-lock.json"), install).await else {
-        return;
-    };
+    let packages = packages(&format!("{tool}/package-lock.json"), install).await;
     // Node.js looks for packages beside the program, so run a copy of the program there.
     let copy = tempfile::tempdir().unwrap();
     let mut cp = Command::new("cp");
-    if !succeeds(cp.arg("-R").arg(programs()).arg(copy.path())).await {
-        return;
-    }
+    prepare(cp.arg("-R").arg(programs()).arg(copy.path())).await;
     let copied = copy.path().join("drivers").join(tool);
     std::os::unix::fs::symlink(packages.join("node_modules"), copied.join("node_modules")).unwrap();
     run(Command::new("node").arg(copied.join(program))).await;
@@ -187,18 +173,15 @@ async fn drizzle() {
 
 #[tokio::test]
 async fn jdbc() {
-    if !succeeds(Command::new("javac").arg("-version")).await
-        || !succeeds(Command::new("ls").arg(JDBC)).await
-    {
-        return;
-    }
+    assert!(
+        Path::new(JDBC).exists(),
+        "{JDBC} is missing: run `cargo xtask setup`"
+    );
     let program = programs().join("pgjdbc/Parcels.java");
     run(Command::new("java").args(["-cp", JDBC]).arg(program)).await;
 }
 
 #[tokio::test]
 async fn pgbench() {
-    if succeeds(Command::new("pgbench").arg("--version")).await {
-        run(Command::new("sh").arg(programs().join("pgbench/bank.sh"))).await;
-    }
+    run(Command::new("sh").arg(programs().join("pgbench/bank.sh"))).await;
 }

@@ -2,6 +2,7 @@
 //! become much slower.
 
 use std::ops::RangeInclusive;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -32,6 +33,12 @@ const BY_SNAPSHOT_MAX: Duration = Duration::from_secs(60);
 const BY_LOG_MAX: Duration = Duration::from_secs(600);
 
 const LAST: &str = "duet_raft_last_log_index";
+const PURGED: &str = "duet_raft_purged_index";
+/// With these settings, nodes keep all entries.
+const KEEP: [(&str, &str); 2] = [
+    ("DUET_LOG_KEEP_ENTRIES", "3000000"),
+    ("DUET_LOG_KEEP_BYTES", "8000000000"),
+];
 
 /// Clients that add one to the number in their row with each update.
 struct Counters {
@@ -80,7 +87,7 @@ impl Counters {
 
 impl Counted {
     /// Asserts that the numbers in the rows are possible and the same on every node.
-    async fn check(self, cluster: &Cluster, root: &User) {
+    async fn check(&self, cluster: &Cluster, root: &User) {
         let sql = "UPDATE shop.counters SET n = n + 1 WHERE id = 0";
         let answer = self.client.sql(sql).await.unwrap();
         let index = answer.results[0].receipt.as_ref().unwrap().index;
@@ -117,75 +124,141 @@ async fn fill(client: Client, id: u64, stop: Arc<AtomicBool>) -> RangeInclusive<
     sure..=sure + unknown
 }
 
-/// Stops a node, writes a million entries and restarts the node under load. Returns the number of
-/// snapshots that it installed.
-async fn a_million_entries_behind(env: &[(&str, &str)], limit: Duration) -> (f64, Slowdown) {
-    let mut cluster = Cluster::start_with(3, env).await;
-    let root = cluster.root().await;
-    let table = Table::create(&root, "shop").await;
-    let leader = cluster.leader().await;
-    let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    let load = steady::load(&cluster, &table, &[leader, other]).await;
-    println!("with all nodes:      {}", watch(&load).await);
-    let ended = cluster.nodes_mut()[away].terminate().await;
-    assert!(ended.success(), "{ended}");
-    let had = cluster.metrics(leader).await.get(LAST);
-    let (began, goal) = (Instant::now(), had + BEHIND as f64);
-    let counters = Counters::start(&cluster, leader).await;
-    let what = "a million entries are written";
-    shows(&cluster, leader, what, FILL_MAX, |metrics| {
-        metrics.get(LAST) >= goal
-    })
-    .await;
-    let counted = counters.stop().await;
-    println!(
-        "writing them took {:?}, with {:?} writes",
-        began.elapsed(),
-        counted.changes
-    );
-    let before = watch(&load).await;
-    println!("with one node stopped: {before}");
-    let since = Instant::now();
-    cluster.nodes_mut()[away].spawn(&[]);
-    let aim = cluster.metrics(leader).await.get(LAST);
-    let aims = |metrics: &Metrics| metrics.find(APPLIED).is_some_and(|applied| applied >= aim);
-    let there = shows(&cluster, away, "the node has caught up", limit, aims).await;
-    let took = since.elapsed();
-    let slowdown = Slowdown {
-        before,
-        meanwhile: load.times_since(since),
-    };
-    println!("while it catches up:  {}", slowdown.meanwhile);
-    let installed = there.get(INSTALLED);
-    println!("it needed {took:?} and {installed} snapshots");
-    cluster.nodes_mut()[away].ready().await;
-    let ops = load.finish().await;
-    assert_history(&cluster, &root, &table, ops).await;
-    counted.check(&cluster, &root).await;
-    (installed, slowdown)
+/// A cluster with a stopped node that lacks a million entries.
+struct Behind {
+    cluster: Cluster,
+    root: User,
+    table: Table,
+    counted: Counted,
+    /// Position of the stopped node.
+    away: usize,
+    /// Positions of the running nodes.
+    others: [usize; 2],
+    /// Highest log index that the stopped node can have.
+    had: f64,
 }
 
-#[tokio::test]
-#[ignore = "slow: writes a million entries"]
-async fn a_node_a_million_entries_behind_gets_a_snapshot() {
-    // By default, a node takes a snapshot only after more log than a million small entries need.
-    let little = [("DUET_SNAPSHOT_LOG_BYTES", "33554432")];
-    let (installed, slowdown) = a_million_entries_behind(&little, BY_SNAPSHOT_MAX).await;
-    assert!(installed >= 1.0, "the node must receive a snapshot");
-    slowdown.assert_acceptable();
+impl Behind {
+    async fn new() -> Behind {
+        let mut cluster = steady::cluster(&KEEP).await;
+        let root = cluster.root().await;
+        let table = Table::create(&root, "shop").await;
+        let leader = cluster.leader().await;
+        let (away, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
+        let ended = cluster.nodes_mut()[away].terminate().await;
+        assert!(ended.success(), "{ended}");
+        let had = cluster.metrics(leader).await.get(LAST);
+        let began = Instant::now();
+        let counters = Counters::start(&cluster, leader).await;
+        let is_full = |metrics: &Metrics| metrics.get(LAST) >= had + BEHIND as f64;
+        shows(
+            &cluster,
+            leader,
+            "a million entries are written",
+            FILL_MAX,
+            is_full,
+        )
+        .await;
+        let counted = counters.stop().await;
+        println!("{:?} writes took {:?}", counted.changes, began.elapsed());
+        Behind {
+            cluster,
+            root,
+            table,
+            counted,
+            away,
+            others,
+            had,
+        }
+    }
+
+    /// Copies the data directories of all nodes.
+    async fn save(&mut self) {
+        for node in self.others {
+            let ended = self.cluster.nodes_mut()[node].terminate().await;
+            assert!(ended.success(), "{ended}");
+        }
+        for node in self.cluster.nodes() {
+            let paths = [node.data_dir(), node.data_dir().with_extension("saved")];
+            assert!(
+                Command::new("cp")
+                    .arg("-R")
+                    .args(paths)
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+        }
+        // Otherwise the copies would be written to the disk during the measurement.
+        rustix::fs::sync();
+        self.cluster.restart(&self.others).await;
+    }
+
+    /// Returns all nodes to the saved copies, and lets the leader purge its log.
+    async fn rewind_and_purge(&mut self) {
+        self.cluster.kill_all();
+        for node in self.cluster.nodes_mut() {
+            node.lose_data();
+            std::fs::rename(node.data_dir().with_extension("saved"), node.data_dir()).unwrap();
+            for (name, _) in KEEP {
+                node.set_variable(name, None);
+            }
+        }
+        self.cluster.restart(&self.others).await;
+        let leader = self.cluster.leader().await;
+        let url = self.cluster.nodes()[leader].url();
+        self.cluster
+            .duet_ok(&["cluster", "snapshot", "--url", &url])
+            .await;
+        let is_purged = |metrics: &Metrics| metrics.get(PURGED) > self.had;
+        shows(
+            &self.cluster,
+            leader,
+            "the log is purged",
+            BY_SNAPSHOT_MAX,
+            is_purged,
+        )
+        .await;
+    }
+
+    /// Restarts the node under load. Returns the number of snapshots that it installed.
+    async fn catch_up(&mut self, limit: Duration) -> (f64, Slowdown) {
+        let (cluster, away) = (&mut self.cluster, self.away);
+        let load = steady::load(cluster, &self.table, &self.others).await;
+        let before = watch(&load).await;
+        println!("with one node stopped: {before}");
+        let since = Instant::now();
+        cluster.nodes_mut()[away].spawn(&[]);
+        let aim = cluster.metrics(self.others[0]).await.get(LAST);
+        let aims = |metrics: &Metrics| metrics.find(APPLIED).is_some_and(|applied| applied >= aim);
+        let there = shows(cluster, away, "the node has caught up", limit, aims).await;
+        let (took, meanwhile) = (since.elapsed(), load.times_since(since));
+        println!("while it catches up:  {meanwhile}");
+        let installed = there.get(INSTALLED);
+        println!("it needed {took:?} and {installed} snapshots");
+        cluster.nodes_mut()[away].ready().await;
+        let ops = load.finish().await;
+        assert_history(cluster, &self.root, &self.table, ops).await;
+        self.counted.check(cluster, &self.root).await;
+        (installed, Slowdown { before, meanwhile })
+    }
 }
 
+/// Both ways start from the same entries, because writing them takes most of the time.
 #[tokio::test]
 #[ignore = "slow: writes a million entries"]
-async fn a_node_a_million_entries_behind_gets_them_from_the_log() {
-    let keep = [
-        ("DUET_LOG_KEEP_ENTRIES", "3000000"),
-        ("DUET_LOG_KEEP_BYTES", "8000000000"),
-    ];
-    let (installed, slowdown) = a_million_entries_behind(&keep, BY_LOG_MAX).await;
+async fn a_node_a_million_entries_behind_catches_up_from_the_log_or_a_snapshot() {
+    let mut behind = Behind::new().await;
+    behind.save().await;
+    let (installed, by_log) = behind.catch_up(BY_LOG_MAX).await;
     assert_eq!(
         installed, 0.0,
         "the node must receive entries, not a snapshot"
     );
-    slowdown.assert_acceptable();
+
+    behind.rewind_and_purge().await;
+    let (installed, by_snapshot) = behind.catch_up(BY_SNAPSHOT_MAX).await;
+    assert!(installed >= 1.0, "the node must receive a snapshot");
+    by_log.assert_acceptable();
+    by_snapshot.assert_acceptable();
 }

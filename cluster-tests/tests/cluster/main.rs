@@ -56,6 +56,7 @@ mod power;
 mod prompt;
 mod reads;
 mod recover;
+mod releases;
 mod restored_tables;
 mod retention;
 mod row_expiry;

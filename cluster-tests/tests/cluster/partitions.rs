@@ -17,9 +17,7 @@ const NOT_READY_MAX: Duration = Duration::from_secs(20);
 
 #[tokio::test]
 async fn a_disconnected_leader_refuses_requests() {
-    if !lab::available() {
-        return;
-    }
+    lab::require();
     cut_off(Cluster::start_in_lab(3, DISK_MIB, &[]).await).await;
 }
 

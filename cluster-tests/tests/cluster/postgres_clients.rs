@@ -384,10 +384,9 @@ async fn workers_acknowledge_their_own_messages_by_lease() {
     assert_eq!(again.code(), Some(&state), "{again}");
 }
 
-/// Runs a command in `psql` and returns its output, or none if `psql` is not installed. `form` is
-/// the flag for the output format: `--csv`, or `--no-align`, which also prints what follows a
-/// table.
-async fn psql(cluster: &Cluster, form: &'static str, command: &'static str) -> Option<String> {
+/// Runs a command in `psql` and returns its output. `form` is the flag for the output format:
+/// `--csv`, or `--no-align`, which also prints what follows a table.
+async fn psql(cluster: &Cluster, form: &'static str, command: &'static str) -> String {
     psql_with(cluster, "", form, command).await
 }
 
@@ -397,7 +396,7 @@ pub async fn psql_with(
     parameters: &str,
     form: &'static str,
     command: &'static str,
-) -> Option<String> {
+) -> String {
     let address = cluster.nodes()[0].pg;
     let url = format!("postgres://root@{address}/duet{parameters}");
     let run = move || {
@@ -406,26 +405,16 @@ pub async fn psql_with(
             .env("PGPASSWORD", ROOT_PASSWORD)
             .output()
     };
-    match tokio::task::spawn_blocking(run).await.unwrap() {
-        Ok(output) => {
-            assert!(output.status.success(), "{command}: {output:?}");
-            Some(String::from_utf8(output.stdout).unwrap())
-        }
-        // CI installs `psql`, so only there its absence is an error.
-        Err(error) if std::env::var_os("CI").is_none() => {
-            println!("psql is not installed, so nothing was tested: {error}");
-            None
-        }
-        Err(error) => panic!("psql: {error}"),
-    }
+    let output = tokio::task::spawn_blocking(run).await.unwrap();
+    let output = output.expect("`psql` is installed: run `cargo xtask setup`");
+    assert!(output.status.success(), "{command}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[tokio::test]
 async fn psql_connects() {
     let cluster = Cluster::shared().await;
-    let Some(text) = psql(&cluster, "--csv", "SELECT 1 AS one, 'é' AS letter").await else {
-        return;
-    };
+    let text = psql(&cluster, "--csv", "SELECT 1 AS one, 'é' AS letter").await;
     assert_eq!(text, "one,letter\n1,é\n");
 }
 
@@ -440,28 +429,23 @@ async fn psql_describes_and_copies_tables() {
         )
         .await
         .unwrap();
-    let Some(tables) = psql(&cluster, "--csv", "\\dt pg_psql.*").await else {
-        return;
-    };
+    let tables = psql(&cluster, "--csv", "\\dt pg_psql.*").await;
     assert_eq!(
         tables,
         "Schema,Name,Type,Owner\npg_psql,orders,table,root\n"
     );
     let table = psql(&cluster, "--no-align", "\\d pg_psql.orders").await;
     assert_eq!(
-        table.unwrap(),
+        table,
         "Table \"pg_psql.orders\"\nColumn|Type|Collation|Nullable|Default\n\
          id|integer||not null|\nnote|text|||'none'::text\n\
          Indexes:\n    \"orders_pkey\" PRIMARY KEY, btree (id)\n"
     );
     let copy = "\\copy pg_psql.orders from program 'printf \"1,a\\n2,\\n\"' csv";
-    psql(&cluster, "--csv", copy).await.unwrap();
+    psql(&cluster, "--csv", copy).await;
     let copy = "\\copy (select * from pg_psql.orders order by id) to stdout csv header";
-    assert_eq!(
-        psql(&cluster, "--csv", copy).await.unwrap(),
-        "id,note\n1,a\n2,\n"
-    );
+    assert_eq!(psql(&cluster, "--csv", copy).await, "id,note\n1,a\n2,\n");
     for command in ["\\d", "\\dn", "\\du", "\\l", "\\dv", "\\di", "\\ds", "\\df"] {
-        psql(&cluster, "--csv", command).await.unwrap();
+        psql(&cluster, "--csv", command).await;
     }
 }

@@ -119,9 +119,7 @@ async fn psql_binds_its_login_to_the_certificate() {
         .collect();
     let cluster = Cluster::start_with(1, &env).await;
     let parameters = "?sslmode=require&channel_binding=require";
-    let Some(text) = psql_with(&cluster, parameters, "--csv", "SELECT 1 AS one").await else {
-        return;
-    };
+    let text = psql_with(&cluster, parameters, "--csv", "SELECT 1 AS one").await;
     assert_eq!(text, "one\n1\n");
 }
 

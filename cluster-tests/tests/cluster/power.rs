@@ -16,9 +16,7 @@ const BEFORE_LOSS: u64 = 300;
 
 #[tokio::test]
 async fn all_nodes_lose_power_at_once() {
-    if !lab::available() {
-        return;
-    }
+    lab::require();
     let mut cluster = Cluster::start_in_lab(3, DISK_MIB, &[]).await;
     let root = cluster.root().await;
     let table = Table::create(&root, "shop").await;
@@ -35,9 +33,7 @@ async fn all_nodes_lose_power_at_once() {
 
 #[tokio::test]
 async fn one_node_after_the_other_loses_power() {
-    if !lab::available() {
-        return;
-    }
+    lab::require();
     let mut cluster = Cluster::start_in_lab(3, DISK_MIB, &[]).await;
     let root = cluster.root().await;
     let table = Table::create(&root, "shop").await;
@@ -56,9 +52,7 @@ async fn one_node_after_the_other_loses_power() {
 /// Tests the simulated power loss itself: it must lose unsynced data, and nothing else.
 #[tokio::test]
 async fn the_lab_loses_only_unsynced_data() {
-    if !lab::available() {
-        return;
-    }
+    lab::require();
     let directory = tempfile::tempdir().unwrap();
     let disk = lab::Disk::new(&directory.path().join("disk"), 64);
     let synced = disk.path().join("synced");

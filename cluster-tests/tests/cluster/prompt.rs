@@ -117,12 +117,8 @@ struct Terminal {
 }
 
 impl Terminal {
-    /// Returns none if this machine has no suitable `script`.
-    fn open(cluster: &Cluster, home: &std::path::Path) -> Option<Terminal> {
-        let version = Command::new("script").arg("--version").output().ok()?;
-        if !String::from_utf8_lossy(&version.stdout).contains("util-linux") {
-            return None;
-        }
+    /// Starts the prompt with the program `script` of util-linux.
+    fn open(cluster: &Cluster, home: &std::path::Path) -> Terminal {
         // `script` starts the command in a shell. Without `exec`, Ctrl-C would kill this shell.
         let command = format!("exec '{}' sql", binary::duet().display());
         let mut process = Command::new("script")
@@ -146,11 +142,11 @@ impl Terminal {
                 shown.lock().unwrap().extend_from_slice(&bytes[..count]);
             }
         });
-        Some(Terminal {
+        Terminal {
             process,
             keys,
             screen,
-        })
+        }
     }
 
     fn types(&mut self, keys: &str) {
@@ -197,10 +193,7 @@ impl Drop for Terminal {
 async fn the_prompt_survives_errors_and_interrupts() {
     let cluster = Cluster::shared().await;
     let home = tempfile::tempdir().unwrap();
-    let Some(mut terminal) = Terminal::open(&cluster, home.path()) else {
-        eprintln!("skipped: util-linux's `script` is not installed");
-        return;
-    };
+    let mut terminal = Terminal::open(&cluster, home.path());
     terminal.shows("as root", 1).await;
     terminal.shows("duet> ", 1).await;
     // The screen also shows the typed text and the node's URL. The expected results are sums with

@@ -5,18 +5,14 @@ use std::path::Path;
 use std::time::Instant;
 
 use cluster_tests::Cluster;
-use cluster_tests::differential::postgres::{Postgres, available};
+use cluster_tests::differential::postgres::Postgres;
 use cluster_tests::sql_files::{Server, examples, read};
 
-/// Runs the scripts on a cluster, and on PostgreSQL if it is installed.
+/// Runs the scripts on a cluster and on PostgreSQL.
 async fn check(scripts: Vec<(String, String)>) {
     let cluster = Cluster::start(3).await;
-    let postgres = match available() {
-        true => Some(Postgres::start().await),
-        false => None,
-    };
-    let mut servers = vec![Server::duet(&cluster)];
-    servers.extend(postgres.as_ref().map(Server::postgres));
+    let postgres = Postgres::start().await;
+    let servers = [Server::duet(&cluster), Server::postgres(&postgres)];
     let mut failures = Vec::new();
     for (name, script) in &scripts {
         let started = Instant::now();

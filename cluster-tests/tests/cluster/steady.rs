@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cluster_tests::load::{Load, Table};
-use cluster_tests::{Cluster, Metrics, Times, wait};
+use cluster_tests::{Cluster, Metrics, Times, binary, wait};
 
 /// Number of clients.
 const WRITERS: usize = 32;
@@ -24,6 +24,14 @@ const UNNOTICED_MAX: Duration = Duration::from_millis(25);
 
 pub const APPLIED: &str = "duet_raft_applied_index";
 pub const INSTALLED: &str = "duet_raft_snapshots_installed_total";
+
+/// Starts three nodes of the optimised server, which the full tier builds.
+pub async fn cluster(env: &[(&str, &str)]) -> Cluster {
+    let mut cluster = Cluster::describe(3, env);
+    cluster.set_server(binary::of_full_tier("DUET_OPTIMISED_BIN"));
+    cluster.bootstrap().await;
+    cluster
+}
 
 /// Starts a load on the nodes `on`. Returns when every client has connected and logged in.
 pub async fn load(cluster: &Cluster, table: &Table, on: &[usize]) -> Load {

@@ -9,12 +9,12 @@ use client::api::cluster::DigestQuery;
 use client::{Client, RequestOptions};
 use cluster_tests::digests::{assert_same_state, clients, same};
 use cluster_tests::load::{Load, Table};
-use cluster_tests::{Cluster, wait};
+use cluster_tests::{Cluster, binary, wait};
 use serde_json::json;
 
 use crate::history::assert_history;
 
-/// Variable with the path of the older server. CONTRIBUTING.md describes how to build one.
+/// Variable with the path of the older server. The full tier sets it to the latest release.
 const OLD: &str = "DUET_OLD_BIN";
 const WRITERS: u32 = 6;
 /// Number of acknowledged writes between two steps. They need more than [`MARK`] log entries.
@@ -26,14 +26,8 @@ const KNOWN_MAX: std::time::Duration = std::time::Duration::from_secs(60);
 
 #[tokio::test]
 async fn a_rolling_upgrade_from_an_older_build_under_load() {
-    let Some(old) = std::env::var_os(OLD) else {
-        println!("skipped: {OLD} does not name an older server");
-        return;
-    };
     let mut cluster = Cluster::describe(3, &[]);
-    for node in cluster.nodes_mut() {
-        node.set_server(Some(old.clone().into()));
-    }
+    cluster.set_server(binary::of_full_tier(OLD));
     cluster.bootstrap().await;
     let root = cluster.root().await;
     let table = Table::create(&root, "shop").await;

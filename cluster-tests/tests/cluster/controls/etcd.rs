@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use cluster_tests::{Api, wait};
 use serde_json::{Value, json};
 
-use super::{Machines, NODES, READY_MAX, available, load, lost};
+use super::{Machines, NODES, READY_MAX, load, lost, require};
 
 const PROGRAM: &str = "etcd";
 const CLIENT: u16 = 2379;
@@ -16,9 +16,7 @@ const PEER: u16 = 2380;
 #[tokio::test]
 #[ignore = "slow, and needs another server"]
 async fn etcd_loses_nothing_when_all_nodes_lose_power() {
-    if !available(PROGRAM) {
-        return;
-    }
+    require(PROGRAM);
     let mut machines = Machines::new();
     start(&mut machines, "new");
     let urls: Vec<String> = (0..NODES)

@@ -2,8 +2,7 @@
 //! known. NATS JetStream syncs its files only every two minutes by default, so it must lose
 //! acknowledged writes. etcd syncs before it responds, so it must lose nothing.
 //!
-//! The tests install nothing. If a server is missing, its test is skipped with a message. Debian
-//! and Ubuntu have the packages `nats-server` and `etcd-server`.
+//! `cargo xtask test --full` installs both servers.
 
 mod etcd;
 mod nats;
@@ -117,18 +116,16 @@ impl Drop for Machines {
     }
 }
 
-/// Returns true if the lab and this program are available, and prints the reason if not.
-fn available(program: &str) -> bool {
-    if !lab::available() {
-        return false;
-    }
+/// Fails the test if the lab or this program is missing.
+fn require(program: &str) {
+    lab::require();
     let there = ["/usr/sbin", "/usr/bin", "/usr/local/bin"]
         .iter()
         .any(|dir| Path::new(dir).join(program).is_file());
-    if !there {
-        println!("skipped: `{program}` is not installed");
-    }
-    there
+    assert!(
+        there,
+        "`{program}` is missing: run `cargo xtask test --full`"
+    );
 }
 
 /// Returns the acknowledged writes that are lost.

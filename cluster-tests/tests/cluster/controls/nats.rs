@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use super::{Machines, NODES, READY_MAX, available, load, lost};
+use super::{Machines, NODES, READY_MAX, load, lost, require};
 
 const PROGRAM: &str = "nats-server";
 const CLIENT: u16 = 4222;
@@ -20,9 +20,7 @@ const ANSWER_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 #[tokio::test]
 #[ignore = "slow, and needs another server"]
 async fn nats_loses_acknowledged_writes_when_all_nodes_lose_power() {
-    if !available(PROGRAM) {
-        return;
-    }
+    require(PROGRAM);
     let mut machines = Machines::new();
     start(&mut machines);
     let stream = json!({
@@ -46,7 +44,7 @@ async fn nats_loses_acknowledged_writes_when_all_nodes_lose_power() {
     let acked: BTreeSet<String> = [a, b, c].into_iter().flatten().collect();
     machines.lose_power().await;
     start(&mut machines);
-    let there = wait::until("the stream is available again", READY_MAX, async || {
+    let there = wait::until("the stream is require again", READY_MAX, async || {
         all(&machines.address(0, CLIENT)).await
     })
     .await;
@@ -86,7 +84,7 @@ async fn publish(address: String, writer: u32) -> BTreeSet<String> {
     .await
 }
 
-/// Returns all messages of the stream, or none while the stream is unavailable.
+/// Returns all messages of the stream, or none while the stream is unrequire.
 async fn all(address: &str) -> Option<BTreeSet<String>> {
     let mut nats = Nats::connect(address).await?;
     let info = nats.ask("$JS.API.STREAM.INFO.CONTROL", "").await?;

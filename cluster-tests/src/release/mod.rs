@@ -1,0 +1,150 @@
+//! Keeps what a release has written and offered, so that tests can compare later builds with it.
+//!
+//! Each release has a directory in `cluster-tests/releases`:
+//!
+//! ```text
+//! write.txt            a script that creates the data, see `script`
+//! read.txt             a script that reads the data and continues to write
+//! data.tar.gz          the data in each `Form`, and the time at which it was written
+//! answers.txt          the release's answers to read.txt with its data directory
+//! answers-restored.txt the same after a restore, which ends all leases
+//! interface.txt        its commands, flags, routes and metrics, see `interface`
+//! ```
+
+mod interface;
+pub mod record;
+mod script;
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::SystemTime;
+
+use crate::Cluster;
+use crate::certificates::Authority;
+
+const DATA: &str = "data.tar.gz";
+/// File in [`DATA`] with the time of the last write, in seconds since 1970.
+const WRITTEN_AT: &str = "written-at";
+/// File in [`DATA`] with the key of [`Form::ArchivedLog`].
+const KEY: &str = "backup.key";
+/// File with the interface of the release.
+pub const INTERFACE: &str = "interface.txt";
+
+/// A way in which a release has stored its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// The data directory of a killed node. The next start applies the entries of its log.
+    Crashed,
+    /// The data directory after a snapshot and an orderly stop.
+    Stopped,
+    /// A backup.
+    Backup,
+    /// An encrypted backup of the empty cluster, and the archived log with all writes.
+    ArchivedLog,
+}
+
+impl Form {
+    /// Returns the name of its directory in [`DATA`].
+    fn name(self) -> &'static str {
+        match self {
+            Form::Crashed => "crashed",
+            Form::Stopped => "stopped",
+            Form::Backup => "backup",
+            Form::ArchivedLog => "archived-log",
+        }
+    }
+
+    /// Returns the name of the file with the release's answers.
+    pub fn answers(self) -> &'static str {
+        match self {
+            Form::Crashed | Form::Stopped => "answers.txt",
+            Form::Backup | Form::ArchivedLog => "answers-restored.txt",
+        }
+    }
+}
+
+/// The directory of a release.
+#[derive(Debug)]
+pub struct Release(pub PathBuf);
+
+impl Release {
+    /// Returns the text of one of its files.
+    pub fn text(&self, name: &str) -> String {
+        let path = self.0.join(name);
+        fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+    }
+
+    /// Starts the tested binary on a copy of the data, and returns its answers to `read.txt`.
+    pub async fn answers(&self, form: Form) -> String {
+        let mut cluster = Cluster::describe(1, &[]);
+        let unpacked = cluster.directory().to_owned();
+        run("tar", &[&"-xzf", &self.0.join(DATA), &"-C", &unpacked]);
+        let (stored, data_dir) = (unpacked.join(form.name()), cluster.nodes()[0].data_dir());
+        let (url, key) = (url(&stored), unpacked.join(KEY));
+        let mut restore = vec!["restore", "--from", &url, "--data-dir", text(&data_dir)];
+        if form == Form::ArchivedLog {
+            restore.extend(["--at", "latest", "--key-file", text(&key)]);
+        }
+
+        // Turn the clock back, because messages, groups and idempotency keys expire.
+        let written_at = fs::read_to_string(unpacked.join(WRITTEN_AT)).expect("the file exists");
+        let written_at: i64 = written_at.parse().expect("the file contains a number");
+        cluster.give_clocks();
+        let clock = cluster.nodes()[0].clock();
+        clock.set(written_at + 60 - now_seconds());
+
+        if matches!(form, Form::Crashed | Form::Stopped) {
+            fs::rename(&stored, &data_dir).expect("the release has this form");
+        } else {
+            let restored = cluster
+                .duet_command(&restore)
+                .envs(clock.env())
+                .output()
+                .await;
+            let restored = restored.expect("the tested binary starts");
+            assert!(restored.status.success(), "{restored:?}");
+        }
+        cluster.restart(&[0]).await;
+        script::run(&cluster, &self.text("read.txt")).await
+    }
+
+    /// Runs `write.txt` on a new cluster of the tested binary, and returns the names of its
+    /// interface.
+    pub async fn interface(&self) -> BTreeSet<String> {
+        // Some metrics exist only with followers, certificates, topics and groups.
+        let mut cluster = Cluster::describe(2, &[]);
+        let authority = Authority::new("duet tests");
+        let files = authority.issue(cluster.directory(), "node", &authority);
+        for node in cluster.nodes_mut() {
+            for (name, value) in files.rpc() {
+                node.set(&name, &value);
+            }
+        }
+        cluster.bootstrap().await;
+        script::run(&cluster, &self.text("write.txt")).await;
+        interface::names(&cluster).await
+    }
+}
+
+fn now_seconds() -> i64 {
+    let now = SystemTime::UNIX_EPOCH.elapsed();
+    now.expect("it is after 1970").as_secs().cast_signed()
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("temporary paths are UTF-8")
+}
+
+fn url(directory: &Path) -> String {
+    format!("file://{}", directory.display())
+}
+
+/// Runs a program, which must succeed.
+fn run(program: &str, args: &[&dyn AsRef<OsStr>]) {
+    let output = Command::new(program).args(args).output();
+    let succeeded = output.as_ref().is_ok_and(|output| output.status.success());
+    assert!(succeeded, "{program}: {output:?}");
+}

@@ -1,0 +1,70 @@
+//! Writes the files of a release, with that release's binary as the tested one.
+
+use std::fs;
+use std::path::Path;
+
+use super::{DATA, Form, INTERFACE, KEY, Release, WRITTEN_AT, now_seconds, run, script, text, url};
+use crate::{Cluster, wait};
+
+/// Creates all files of a release from its two scripts.
+pub async fn record(release: &Release) {
+    let interface = release.interface().await;
+    let has_backups = interface.contains("command duet backup");
+    let lines: String = interface.into_iter().map(|name| name + "\n").collect();
+    write(&release.0.join(INTERFACE), &lines);
+
+    write_data(release, has_backups).await;
+    for form in [Form::Stopped]
+        .into_iter()
+        .chain(has_backups.then_some(Form::Backup))
+    {
+        let answers = release.answers(form).await;
+        write(&release.0.join(form.answers()), &answers);
+    }
+}
+
+/// Runs `write.txt` on a single node, and packs its data in every form.
+async fn write_data(release: &Release, has_backups: bool) {
+    let mut cluster = Cluster::start(1).await;
+    let kept = cluster.directory().join("kept");
+    fs::create_dir(&kept).expect("the temporary directory is writable");
+    let place = |form: Form| kept.join(form.name());
+    let (target, key) = (url(&place(Form::ArchivedLog)), kept.join(KEY));
+    let encrypted = ["backup", "--to", &target, "--key-file", text(&key)];
+    if has_backups {
+        write(&key, &"0123456789abcdef".repeat(4));
+        cluster.duet_ok(&encrypted).await;
+    }
+
+    script::run(&cluster, &release.text("write.txt")).await;
+    cluster.kill_all();
+    let data_dir = cluster.nodes()[0].data_dir();
+    run("cp", &[&"-R", &data_dir, &place(Form::Crashed)]);
+    cluster.restart(&[0]).await;
+
+    if has_backups {
+        let last = cluster.root().await.sql("SELECT 1").await.index();
+        let archiver = cluster.duet_command(&encrypted).arg("--follow").spawn();
+        let mut archiver = archiver.expect("the tested binary starts");
+        wait::until_archived(&place(Form::ArchivedLog), last).await;
+        archiver.kill().await.expect("a child can be killed");
+        let target = url(&place(Form::Backup));
+        cluster.duet_ok(&["backup", "--to", &target]).await;
+    }
+    cluster.duet_ok(&["cluster", "snapshot"]).await;
+    let status = cluster.nodes_mut()[0].terminate().await;
+    assert!(status.success(), "{status}");
+    run("cp", &[&"-R", &data_dir, &place(Form::Stopped)]);
+
+    write(&kept.join(WRITTEN_AT), &now_seconds().to_string());
+    // RocksDB's files LOG and LOG.old.* only describe the machine.
+    let archive = release.0.join(DATA);
+    run(
+        "tar",
+        &[&"-czf", &archive, &"--exclude=LOG*", &"-C", &kept, &"."],
+    );
+}
+
+fn write(path: &Path, text: &str) {
+    fs::write(path, text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+}

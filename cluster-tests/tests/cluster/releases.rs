@@ -1,0 +1,58 @@
+//! This build opens the data of every release, gives the same answers, and keeps its interface.
+
+use std::path::Path;
+
+use cluster_tests::release::{Form, INTERFACE, Release};
+
+/// Returns the releases that have this file.
+fn releases_with(file: &str) -> Vec<Release> {
+    let all = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")).unwrap();
+    let all = all.map(|entry| Release(entry.unwrap().path()));
+    let found: Vec<Release> = all
+        .filter(|release| release.0.join(file).exists())
+        .collect();
+    assert!(!found.is_empty(), "no release has {file}");
+    found
+}
+
+async fn assert_same_answers(form: Form) {
+    for release in releases_with(form.answers()) {
+        let (then, now) = (release.text(form.answers()), release.answers(form).await);
+        for (then, now) in then.split("\n\n").zip(now.split("\n\n")) {
+            assert!(
+                then == now,
+                "{release:?} answered\n{then}\nbut this build answers\n{now}"
+            );
+        }
+        assert_eq!(then.len(), now.len(), "{release:?} has other steps");
+    }
+}
+
+#[tokio::test]
+async fn the_data_directory_of_a_stopped_node_opens() {
+    assert_same_answers(Form::Stopped).await;
+}
+
+#[tokio::test]
+async fn the_log_of_a_crashed_node_keeps_its_meaning() {
+    assert_same_answers(Form::Crashed).await;
+}
+
+#[tokio::test]
+async fn a_backup_is_restored() {
+    assert_same_answers(Form::Backup).await;
+}
+
+#[tokio::test]
+async fn an_encrypted_backup_is_restored_with_its_archived_log() {
+    assert_same_answers(Form::ArchivedLog).await;
+}
+
+#[tokio::test]
+async fn statements_flags_routes_and_metrics_remain() {
+    for release in releases_with(INTERFACE) {
+        let (then, now) = (release.text(INTERFACE), release.interface().await);
+        let lost: Vec<&str> = then.lines().filter(|name| !now.contains(*name)).collect();
+        assert!(lost.is_empty(), "only {release:?} has {lost:#?}");
+    }
+}

@@ -10,7 +10,6 @@
 #![expect(clippy::unwrap_used, reason = "a panic makes the test fail")]
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -28,21 +27,15 @@ const WRITES_MAX: u64 = 40;
 const LARGE_WRITES: u64 = 1_000;
 /// Size of each large message in bytes.
 const LARGE_BYTES: usize = 64 << 10;
-/// A file that marks the directory of a writer. Without it a writer refuses to run.
-const WRITER_FILE: &str = "written-by-the-crash-test";
+/// Each test starts itself again with this environment variable, and that process is its writer.
+const IS_WRITER: &str = "CRASH_TEST_IS_WRITER";
 /// Number of entries that a purge of the log keeps. The state is never further behind the log than
 /// that.
 const KEEP: u64 = 100;
 
 /// The writing process. It applies the missing entries to the state, then writes numbered entries
 /// and prints each on stderr once it is synced.
-#[test]
-#[ignore = "another test starts this process and kills it"]
 fn writer() {
-    assert!(
-        Path::new(WRITER_FILE).exists(),
-        "only the test that kills this process may start it"
-    );
     let log = RocksEngine::open_log(Path::new("log")).unwrap();
     let state = RocksEngine::open_state(Path::new("state")).unwrap();
     let last = last_entry(&*log.snapshot());
@@ -64,13 +57,7 @@ fn writer() {
 
 /// The writing process of the test with large messages. It fills the memtables of the state, so
 /// that RocksDB flushes them by itself.
-#[test]
-#[ignore = "another test starts this process and kills it"]
 fn writer_of_large_messages() {
-    assert!(
-        Path::new(WRITER_FILE).exists(),
-        "only the test that kills this process may start it"
-    );
     let state = RocksEngine::open_state(Path::new("state")).unwrap();
     for index in 1..100 * LARGE_WRITES {
         state.write(&large_ops(index), Durability::Flushed).unwrap();
@@ -82,9 +69,12 @@ fn writer_of_large_messages() {
 /// families up to the same entry.
 #[test]
 fn automatic_flushes_keep_all_column_families_at_the_same_entry() {
+    if std::env::var_os(IS_WRITER).is_some() {
+        return writer_of_large_messages();
+    }
+    let test = "automatic_flushes_keep_all_column_families_at_the_same_entry";
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join(WRITER_FILE), "").unwrap();
-    killed_after("writer_of_large_messages", LARGE_WRITES, dir.path());
+    killed_after(test, LARGE_WRITES, dir.path());
     let state = RocksEngine::open_state(&dir.path().join("state")).unwrap();
     let applied = applied(&state);
     assert!(
@@ -108,16 +98,19 @@ fn automatic_flushes_keep_all_column_families_at_the_same_entry() {
 
 #[test]
 fn after_a_kill_the_state_equals_a_prefix_of_the_log() {
+    if std::env::var_os(IS_WRITER).is_some() {
+        return writer();
+    }
+    let test = "after_a_kill_the_state_equals_a_prefix_of_the_log";
     let seed = u64::from(std::process::id());
     println!("seed {seed}");
     let mut random = Random(seed);
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join(WRITER_FILE), "").unwrap();
     let mut acknowledged = 0;
     let mut prefixes = Vec::new();
     for round in 0..ROUNDS {
         acknowledged =
-            killed_after("writer", random.below(WRITES_MAX), dir.path()).unwrap_or(acknowledged);
+            killed_after(test, random.below(WRITES_MAX), dir.path()).unwrap_or(acknowledged);
         let last = check_log(dir.path(), acknowledged);
         let applied = check_state(dir.path(), last);
         println!("round {round}: acknowledged {acknowledged}, log {last}, state {applied}");
@@ -138,7 +131,8 @@ fn after_a_kill_the_state_equals_a_prefix_of_the_log() {
 /// Starts a writer and kills it after this many acknowledged writes. Returns the last one.
 fn killed_after(test: &str, writes: u64, dir: &Path) -> Option<u64> {
     let mut writer = Command::new(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", test, "--nocapture"])
+        .args(["--exact", test, "--nocapture"])
+        .env(IS_WRITER, "1")
         .current_dir(dir)
         .stdout(Stdio::null())
         .stderr(Stdio::piped())

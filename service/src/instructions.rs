@@ -29,7 +29,7 @@ use crate::inject::{ClusterFacts, Ids};
 
 /// The functions in the order in which they run, each with the instructions for one INSERT in the
 /// development profile.
-const BUDGET: [(&str, u64); 3] = [("plan", 195_000), ("encode", 41_700), ("apply", 99_500)];
+const BUDGET: [(&str, u64); 3] = [("plan", 195_000), ("encode", 29_200), ("apply", 85_900)];
 /// A count may exceed its budget by this much, because it depends a little on the versions of Rust
 /// and of the C library, and on the processor.
 const TOLERANCE_PERCENT: u64 = 10;
@@ -54,6 +54,7 @@ fn an_insert_takes_no_more_instructions_than_its_budget() {
     println!("instructions for one INSERT: {counts:?}");
     let mut grown = Vec::new();
     for ((function, budget), (_, count)) in BUDGET.into_iter().zip(counts) {
+        assert!(count > 0, "valgrind counted nothing in `{function}`");
         if count * 100 > budget * (100 + TOLERANCE_PERCENT) {
             grown.push(format!("`{function}` grew from {budget} to {count}"));
         }

@@ -12,6 +12,10 @@ use crate::rocksdb;
 /// File in the target directory with the path of the checkout that was built there last.
 const CHECKOUT_MARK: &str = ".duet-checkout";
 
+/// With these arguments, dependencies have the same features as in a build of all tests, so cargo
+/// compiles them only once. `--examples` adds the features that dev-dependencies enable.
+const SAME_FEATURES: &[&str] = &["--workspace", "--examples"];
+
 pub struct Workspace {
     root: PathBuf,
     /// Directory of this profile's binaries, which contains this program.
@@ -83,7 +87,7 @@ impl Workspace {
 
     /// Returns a cargo command that compiles. `subcommand` may have two words (`nextest run`).
     pub fn build_command(&self, subcommand: &str, args: &[&str]) -> Result<Command> {
-        self.claim_target_dir()?;
+        self.claim_target_dir(&self.root)?;
         let mut command = self.command(subcommand);
         if self.locked {
             command.arg("--locked");
@@ -94,6 +98,31 @@ impl Workspace {
 
     pub fn build(&self, subcommand: &str, args: &[&str]) -> Result<()> {
         run(&mut self.build_command(subcommand, args)?)
+    }
+
+    /// Returns the command that builds the programs with these names.
+    pub fn programs_command(&self, names: &[&str]) -> Result<Command> {
+        let mut command = self.build_command("build", SAME_FEATURES)?;
+        command.args(names.iter().flat_map(|name| ["--bin", name]));
+        Ok(command)
+    }
+
+    pub fn build_programs(&self, names: &[&str]) -> Result<()> {
+        run(&mut self.programs_command(names)?)
+    }
+
+    /// Builds the server of another checkout, with the settings and the compiled dependencies of
+    /// this one. [`Workspace::duet`] is that server until the next build.
+    pub fn build_server_of(&self, checkout: &Path) -> Result<()> {
+        self.claim_target_dir(checkout)?;
+        let mut command = self.command("build");
+        command
+            .args(SAME_FEATURES)
+            .args(["--locked", "--bin", "duet"]);
+        command.arg("--target-dir").arg(self.target_dir()?);
+        run(command
+            .arg("--manifest-path")
+            .arg(checkout.join("Cargo.toml")))
     }
 
     /// Runs a cargo command that does not compile.
@@ -137,19 +166,19 @@ impl Workspace {
         command
     }
 
-    /// Makes sure that a build uses the sources of this checkout.
+    /// Makes sure that a build uses the sources of `checkout`.
     ///
     /// If two checkouts share a target directory, cargo could use the compiled crates of one for
     /// the other. It does not notice the difference, because it compares only file times and paths
     /// *within* the workspace. If another checkout was built last, this function therefore updates
     /// the file times of all sources in this one.
-    fn claim_target_dir(&self) -> Result<()> {
+    fn claim_target_dir(&self, checkout: &Path) -> Result<()> {
         let mark = self.bin_dir.join(CHECKOUT_MARK);
-        let here = self.root.to_string_lossy();
+        let here = checkout.to_string_lossy();
         match fs::read_to_string(&mark) {
             Ok(last) if last == here => return Ok(()),
-            Ok(_) => touch_sources(&self.root)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => touch_sources(&self.root)?,
+            Ok(_) => touch_sources(checkout)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => touch_sources(checkout)?,
             Err(error) => return Err(error).context(format!("cannot read {}", mark.display())),
         }
         fs::write(&mark, here.as_bytes())
@@ -294,11 +323,11 @@ mod tests {
                 fs::write(dir.join(CHECKOUT_MARK), last).unwrap();
             }
             open(&source).set_modified(old).unwrap();
-            workspace.claim_target_dir().unwrap();
+            workspace.claim_target_dir(&workspace.root).unwrap();
             assert!(modified() > old, "{last:?}");
         }
         open(&source).set_modified(old).unwrap();
-        workspace.claim_target_dir().unwrap();
+        workspace.claim_target_dir(&workspace.root).unwrap();
         assert_eq!(modified(), old);
         fs::remove_dir_all(&dir).unwrap();
     }

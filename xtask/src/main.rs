@@ -7,17 +7,20 @@ mod bench;
 mod cargo;
 mod dist;
 mod readme;
+mod releases;
 mod rocksdb;
 mod setup;
+mod steps;
 mod test;
 mod tidy;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
 use crate::cargo::Workspace;
+use crate::steps::Steps;
 use crate::test::Pinned;
 
 const USAGE: &str = "\
@@ -25,10 +28,9 @@ usage: cargo xtask COMMAND
 
   setup                 install missing tools, or print the command that does, and compile RocksDB
   demo [ARGS]           build, then run `duet demo ARGS`
-  test [--fast|--slow] [-- FILTER]
-                        build, then run all tests; --fast leaves out tests that start a cluster,
-                        --slow adds those marked `#[ignore]`, on an optimised build; FILTER is
-                        passed to the test runner
+  test [--fast|--full] [-- FILTER]
+                        build, then run the tests of the gate; --fast leaves out those that start a
+                        cluster, --full runs all tests (needs root); FILTER is passed to nextest
   chaos [ARGS]          build, then inject faults into a loaded cluster and check its guarantees;
                         --minutes N, --seed S, --faults F1,F2-power-all, --workloads W2,
                         --nodes N, --history FILE, --plan
@@ -44,7 +46,8 @@ usage: cargo xtask COMMAND
   dist [OPTIONS]        build a release and package it in target/dist; --binary PATH packages an
                         existing binary, --target TRIPLE is its platform, --native PATH is the same
                         version for this machine
-  readme                run the commands of README.md
+  record-release COMMIT write the data, backups and interface of a release to cluster-tests/releases
+  readme                run the commands of README.md and docs/walkthrough.md
   verify                check formatting, lints and house rules without changing files
   fix                   format, and apply clippy's suggestions
   tidy                  check the house rules only
@@ -84,7 +87,14 @@ fn main() -> ExitCode {
 fn run(command: &str, args: &[String]) -> Result<()> {
     let takes_args = matches!(
         command,
-        "demo" | "test" | "chaos" | "planted" | "differential" | "bench" | "dist"
+        "demo"
+            | "test"
+            | "chaos"
+            | "planted"
+            | "differential"
+            | "bench"
+            | "dist"
+            | "record-release"
     );
     if !takes_args && !args.is_empty() {
         return Err(Usage(format!("`{command}` takes no arguments")).into());
@@ -93,9 +103,8 @@ fn run(command: &str, args: &[String]) -> Result<()> {
     match command {
         "setup" => {
             prepare(&workspace)?;
-            setup::ensure_reference()?;
-            setup::ensure_drivers()?;
-            setup::ensure_counting()?;
+            setup::ensure_unit_tests()?;
+            setup::ensure_cluster_tests()?;
             setup::report();
         }
         "demo" => {
@@ -103,8 +112,9 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             demo(&workspace, args)?;
         }
         "test" => {
+            let options = test::Options::parse(args)?;
             prepare(&workspace)?;
-            test::run(&workspace, &test::Options::parse(args)?)?;
+            Steps::timed(|steps| test::run(&workspace, &options, steps))?;
         }
         "chaos" => {
             prepare(&workspace)?;
@@ -136,23 +146,21 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             prepare(&workspace)?;
             readme::run(&workspace)?;
         }
-        "verify" => {
+        "record-release" => {
+            let [commit] = args else {
+                return Err(Usage("`record-release` takes the id of a commit".into()).into());
+            };
             prepare(&workspace)?;
-            verify(&workspace)?;
+            setup::ensure_cluster_tests()?;
+            releases::record(&workspace, commit)?;
         }
+        "verify" => Steps::timed(|steps| verify(&workspace, steps))?,
         "fix" => {
             prepare(&workspace)?;
             fix(&workspace)?;
         }
         "tidy" => tidy::run(workspace.root())?,
-        "ci" => {
-            prepare(&workspace)?;
-            setup::ensure_lab()?;
-            setup::ensure_reference()?;
-            setup::ensure_drivers()?;
-            setup::ensure_counting()?;
-            ci(&workspace.locked())?;
-        }
+        "ci" => Steps::timed(|steps| ci(&workspace.locked(), steps))?,
         other => return Err(Usage(format!("unknown command `{other}`\n\n{USAGE}")).into()),
     }
     Ok(())
@@ -180,7 +188,7 @@ impl std::error::Error for Usage {}
 fn demo(workspace: &Workspace, args: &[String]) -> Result<()> {
     use std::os::unix::process::CommandExt;
 
-    workspace.build("build", &["--package", "node"])?;
+    workspace.build_programs(&["duet"])?;
     let mut duet = std::process::Command::new(workspace.duet()?);
     duet.arg("demo").args(args);
     Err(anyhow::Error::new(duet.exec()).context("cannot start duet"))
@@ -190,8 +198,7 @@ fn demo(workspace: &Workspace, args: &[String]) -> Result<()> {
 fn exec_test_program(workspace: &Workspace, name: &str, args: &[String]) -> Result<()> {
     use std::os::unix::process::CommandExt;
 
-    let packages = ["--package", "node", "--package", "cluster-tests"];
-    let mut build = workspace.build_command("build", &packages)?;
+    let mut build = workspace.programs_command(&["duet", name])?;
     cargo::run(cargo::optimised(&mut build))?;
     let mut program = std::process::Command::new(workspace.bin_dir().join(name));
     program.args(args).env("DUET_BIN", workspace.duet()?);
@@ -202,17 +209,16 @@ fn exec_test_program(workspace: &Workspace, name: &str, args: &[String]) -> Resu
 /// gets another name. Then the normal one is built again, so that no other command starts the one
 /// with bugs.
 fn planted(workspace: &Workspace, args: &[String]) -> Result<()> {
-    let packages = ["--package", "node", "--package", "cluster-tests"];
-    let with_bugs = [&packages[..], &["--features", "node/planted"]].concat();
-    workspace.build("build", &with_bugs)?;
+    let mut with_bugs = workspace.programs_command(&["duet"])?;
+    cargo::run(with_bugs.args(["--features", "node/planted"]))?;
     let duet = Pinned::new(&workspace.duet()?, workspace.bin_dir())?;
-    workspace.build("build", &packages)?;
+    workspace.build_programs(&["duet", "planted"])?;
     let mut cases = std::process::Command::new(workspace.bin_dir().join("planted"));
     cargo::run(cases.args(args).env("DUET_BIN", duet.path()))
 }
 
-/// Runs all checks, even after one has failed.
-fn verify(workspace: &Workspace) -> Result<()> {
+/// Runs the checks, the quickest first, and stops at the first that fails.
+fn verify(workspace: &Workspace, steps: &mut Steps) -> Result<()> {
     cargo::ensure_component("fmt", "rustfmt")?;
     cargo::ensure_component("clippy", "clippy")?;
     // rustfmt prints colours even if stdout is not a terminal.
@@ -223,11 +229,10 @@ fn verify(workspace: &Workspace) -> Result<()> {
     };
     let format = ["--all", "--check", "--", "--color", color];
     let lints = [LINTED, &["--", "-D", "warnings"]].concat();
-    all(&[
-        ("tidy", &|| tidy::run(workspace.root())),
-        ("formatting", &|| workspace.cargo("fmt", &format)),
-        ("clippy", &|| workspace.build("clippy", &lints)),
-    ])
+    steps.run("tidy", || tidy::run(workspace.root()))?;
+    steps.run("formatting", || workspace.cargo("fmt", &format))?;
+    steps.run("compilers and RocksDB", || prepare(workspace))?;
+    steps.run("clippy", || workspace.build("clippy", &lints))
 }
 
 fn fix(workspace: &Workspace) -> Result<()> {
@@ -238,26 +243,7 @@ fn fix(workspace: &Workspace) -> Result<()> {
     workspace.cargo("fmt", &["--all"])
 }
 
-fn ci(workspace: &Workspace) -> Result<()> {
-    all(&[
-        ("verify", &|| verify(workspace)),
-        ("test", &|| test::run(workspace, &test::Options::default())),
-    ])
-}
-
-/// Name and function of a step.
-type Step<'a> = (&'a str, &'a dyn Fn() -> Result<()>);
-
-fn all(steps: &[Step<'_>]) -> Result<()> {
-    let mut failed = Vec::new();
-    for (name, step) in steps {
-        if let Err(error) = step() {
-            println!("xtask: {name}: {error:#}");
-            failed.push(*name);
-        }
-    }
-    if !failed.is_empty() {
-        bail!("failed: {}", failed.join(", "));
-    }
-    Ok(())
+fn ci(workspace: &Workspace, steps: &mut Steps) -> Result<()> {
+    verify(workspace, steps)?;
+    test::run(workspace, &test::Options::default(), steps)
 }

@@ -431,7 +431,7 @@ fn compiler_version(compiler: &Path) -> Result<String> {
 }
 
 /// Returns `DUET_BUILD_CACHE`, or `duet` in the user's cache directory.
-fn cache_dir() -> Result<PathBuf> {
+pub fn cache_dir() -> Result<PathBuf> {
     if let Some(dir) = env::var_os("DUET_BUILD_CACHE") {
         return std::path::absolute(dir).context("DUET_BUILD_CACHE is empty");
     }

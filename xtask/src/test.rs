@@ -1,26 +1,49 @@
-//! `cargo xtask test`: runs all tests of the workspace.
+//! `cargo xtask test`: runs a tier of tests. `.config/nextest.toml` lists the tests of each tier.
 
-use std::io::{BufRead, BufReader, Write};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::{fs, io};
+use std::process::Stdio;
+use std::{env, fs, io, iter, thread};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
-use crate::Usage;
 use crate::cargo::{self, Workspace};
+use crate::steps::{self, Steps};
+use crate::{Usage, readme, releases, setup};
 
 /// Environment variable with the path of the server's binary, for the tests in `cluster-tests`.
 const DUET_BIN: &str = "DUET_BIN";
-const CLUSTER_TESTS: &str = "cluster-tests";
+/// Environment variable with the path of the server from which a test upgrades.
+const DUET_OLD_BIN: &str = "DUET_OLD_BIN";
+/// Environment variable with the path of the server for the tests that measure its speed.
+const DUET_OPTIMISED_BIN: &str = "DUET_OPTIMISED_BIN";
+/// The settings of that server. These crates take most of the time of a write, and `validit` checks
+/// the whole state of Raft at each access.
+const OPTIMISED: [&str; 4] = [
+    "profile.dev.package.raft.opt-level=1",
+    "profile.dev.package.service.opt-level=1",
+    "profile.dev.package.node.opt-level=1",
+    "profile.dev.package.validit.debug-assertions=false",
+];
+/// Environment variable with the number of tests that run at the same time.
+const THREADS: &str = "NEXTEST_TEST_THREADS";
+/// Number of tests in the list of the slowest.
+const SLOWEST: usize = 30;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Tier {
+    /// The tests of the gate that start no cluster.
+    Fast,
+    #[default]
+    Gate,
+    /// All tests.
+    Full,
+}
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// Leaves out `cluster-tests`.
-    fast: bool,
-    /// Adds the tests marked `#[ignore]`, which take minutes.
-    slow: bool,
-    /// Arguments for the test runner.
+    tier: Tier,
+    /// Arguments for nextest.
     filter: Vec<String>,
 }
 
@@ -30,151 +53,116 @@ impl Options {
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             match arg.as_str() {
-                "--fast" => options.fast = true,
-                "--slow" => options.slow = true,
+                "--fast" | "--full" | "--slow" if options.tier != Tier::Gate => {
+                    return Err(Usage("give only one of --fast and --full".into()).into());
+                }
+                "--fast" => options.tier = Tier::Fast,
+                "--full" | "--slow" => options.tier = Tier::Full,
                 "--" => options.filter.extend(args.by_ref().cloned()),
                 other => return Err(Usage(format!("`test` has no option `{other}`")).into()),
             }
         }
-        if options.fast && options.slow {
-            return Err(Usage("--fast and --slow cannot be combined".into()).into());
-        }
         Ok(options)
     }
-
-    /// Returns a cargo command that builds what these tests need. Slow tests need an optimised
-    /// build.
-    fn command(&self, workspace: &Workspace, command: &str, args: &[&str]) -> Result<Command> {
-        let mut command = workspace.build_command(command, args)?;
-        if self.slow {
-            cargo::optimised(&mut command);
-        }
-        Ok(command)
-    }
 }
 
-pub fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    // Build everything at once, so that the tests and the server share all dependencies.
-    cargo::run(&mut options.command(workspace, "build", &["--workspace", "--all-targets"])?)?;
-    let duet = Pinned::new(&workspace.duet()?, workspace.bin_dir())?;
-    if cargo::has_subcommand("nextest") {
-        nextest(workspace, options, &duet.path)
+/// Environment variables for the tests.
+type Variables = Vec<(&'static str, OsString)>;
+
+pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Result<()> {
+    let (is_full, is_whole) = (options.tier == Tier::Full, options.filter.is_empty());
+    ensure!(
+        !(is_full && is_whole) || setup::has_lab(),
+        "the full tier skips no test, so it needs root and loop devices"
+    );
+    let mut variables = steps.run("tools of the tests", || install(workspace, options.tier))?;
+    if is_full && env::var_os(DUET_OLD_BIN).is_none() {
+        let build = || releases::server(workspace, releases::LATEST);
+        let server = steps.run("build of the latest release", build)?;
+        variables.push((DUET_OLD_BIN, server.into()));
+    }
+    let optimised = if is_full && env::var_os(DUET_OPTIMISED_BIN).is_none() {
+        Some(steps.run("build of an optimised server", || {
+            optimised_server(workspace)
+        })?)
     } else {
-        cargo_test(workspace, options, &duet.path)
+        None
+    };
+    variables.extend(
+        optimised
+            .iter()
+            .map(|server| (DUET_OPTIMISED_BIN, server.path().into())),
+    );
+    // Build everything at once, so that the tests and the server share all dependencies.
+    let everything = ["--workspace", "--bins", "--tests"];
+    steps.run("build", || workspace.build("build", &everything))?;
+    let duet = Pinned::new(&workspace.duet()?, workspace.bin_dir())?;
+    variables.push((DUET_BIN, duet.path().into()));
+    if is_whole {
+        // nextest cannot run these.
+        let examples = || workspace.build("test", &["--quiet", "--workspace", "--doc"]);
+        steps.run("examples in doc comments", examples)?;
     }
+    if is_whole && is_full {
+        steps.run("commands in the manual", || readme::run(workspace))?;
+    }
+    steps.run("tests", || nextest(workspace, options, variables))
 }
 
-/// Runs the documentation tests, which nextest does not support, and then all others with nextest.
-/// The summary of nextest is then at the end of the output.
-fn nextest(workspace: &Workspace, options: &Options, duet: &Path) -> Result<()> {
-    let mut docs = options.command(workspace, "test", &["--workspace", "--doc"])?;
-    docs.arg("--").args(&options.filter);
-    let docs = tallied(&mut docs).context("documentation tests");
-
-    let mut tests = options.command(workspace, "nextest run", &["--workspace"])?;
-    // A filter may match no test in most packages.
-    tests.args(["--no-fail-fast", "--no-tests", "pass"]);
-    if options.fast {
-        tests.args(["--exclude", CLUSTER_TESTS]);
+/// Installs the tools that a tier needs. Returns the variables with which tests find them.
+fn install(workspace: &Workspace, tier: Tier) -> Result<Variables> {
+    setup::ensure_unit_tests()?;
+    if tier != Tier::Fast {
+        setup::ensure_cluster_tests()?;
     }
-    if options.slow {
-        tests.args(["--profile", "slow", "--run-ignored", "all"]);
+    if tier != Tier::Full {
+        return Ok(Vec::new());
     }
-    tests.args(&options.filter).env(DUET_BIN, duet);
-    // The results are the output of this command, so they belong on stdout.
-    tests.stderr(Stdio::from(io::stdout()));
-    let tests = cargo::run(&mut tests);
-    docs?;
-    tests
+    let path = env::var_os("PATH").unwrap_or_default();
+    let path = iter::once(setup::full::ensure(workspace.root())?).chain(env::split_paths(&path));
+    Ok(vec![("PATH", env::join_paths(path)?)])
 }
 
-fn cargo_test(workspace: &Workspace, options: &Options, duet: &Path) -> Result<()> {
-    let mut tests = options.command(workspace, "test", &["--workspace", "--no-fail-fast"])?;
-    if options.fast {
-        tests.args(["--exclude", CLUSTER_TESTS]);
-    }
-    tests.arg("--").args(&options.filter);
-    if options.slow {
-        tests.arg("--include-ignored");
-    }
-    tallied(tests.env(DUET_BIN, duet))
+fn optimised_server(workspace: &Workspace) -> Result<Pinned> {
+    let mut build = workspace.programs_command(&["duet"])?;
+    cargo::run(build.args(OPTIMISED.iter().flat_map(|setting| ["--config", setting])))?;
+    let dir = workspace.bin_dir().join("optimised");
+    fs::create_dir_all(&dir)?;
+    Pinned::new(&workspace.duet()?, &dir)
 }
 
-/// Runs `cargo test`, prints its output, and adds a last line with the totals.
-fn tallied(command: &mut Command) -> Result<()> {
-    let line = cargo::describe(command);
-    let mut child = command
-        .stdout(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("cannot start {line}"))?;
-    let output = child
-        .stdout
-        .take()
-        .context("cannot read the output of the test runner")?;
-    let mut tally = Tally::default();
-    let mut stdout = io::stdout().lock();
-    for text in BufReader::new(output).split(b'\n') {
-        let text = text.context("cannot read the runner's output")?;
-        stdout.write_all(&text)?;
-        stdout.write_all(b"\n")?;
-        stdout.flush()?;
-        tally.add(&String::from_utf8_lossy(&text));
-    }
-    let status = child
-        .wait()
-        .with_context(|| format!("cannot wait for {line}"))?;
-    writeln!(stdout, "{line}: {tally}")?;
-    if !status.success() {
-        bail!("{line} exited with {status}");
-    }
-    Ok(())
-}
-
-/// The totals of libtest's lines `test result: ok. 3 passed; 0 failed; 1 ignored; …`.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Tally {
-    passed: u64,
-    failed: u64,
-    ignored: u64,
-}
-
-impl Tally {
-    fn add(&mut self, line: &str) {
-        let Some((_, counts)) = line
-            .strip_prefix("test result: ")
-            .and_then(|l| l.split_once(". "))
-        else {
-            return;
-        };
-        for part in counts.split("; ") {
-            let Some((number, what)) = part.split_once(' ') else {
-                continue;
-            };
-            let Ok(number) = number.parse::<u64>() else {
-                continue;
-            };
-            match what {
-                "passed" => self.passed += number,
-                "failed" => self.failed += number,
-                "ignored" => self.ignored += number,
-                _ => {}
-            }
+/// Runs the tests and prints the slowest.
+fn nextest(workspace: &Workspace, options: &Options, variables: Variables) -> Result<()> {
+    let (profile, selection): (&str, &[&str]) = match options.tier {
+        Tier::Fast => ("gate", &["--filterset", "not package(cluster-tests)"]),
+        Tier::Gate if setup::has_lab() => ("gate", &[]),
+        Tier::Gate => {
+            println!("xtask: skipping the tests of the lab, which need root and loop devices");
+            ("gate", &["--filterset", "not group(lab)"])
         }
+        Tier::Full => ("full", &["--run-ignored", "all"]),
+    };
+    // nextest writes here even if the target directory is elsewhere.
+    let report = format!("target/nextest/{profile}/junit.xml");
+    let report = workspace.root().join(report);
+    if report.exists() {
+        fs::remove_file(&report)?;
     }
-}
-
-impl std::fmt::Display for Tally {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Tally {
-            passed,
-            failed,
-            ignored,
-        } = self;
-        write!(
-            f,
-            "{passed} passed, {failed} failed, {ignored} ignored in all"
-        )
+    let mut tests = workspace.build_command("nextest run", &["--workspace"])?;
+    tests.args(["--profile", profile, "--no-tests", "fail"]);
+    tests.args(selection).args(&options.filter).envs(variables);
+    if env::var_os(THREADS).is_none() {
+        // Many tests wait for timers, so one test per core would leave cores idle.
+        let threads = thread::available_parallelism()?.get() + 1;
+        tests.env(THREADS, threads.to_string());
     }
+    // The results are the output of this command, so they belong on stdout.
+    let result = cargo::run(tests.stderr(Stdio::from(io::stdout())));
+    // There is no report if nextest has refused its arguments.
+    if let Ok(report) = fs::read_to_string(report) {
+        print!("{}", steps::slowest_tests(&report, SLOWEST));
+    }
+    result
 }
 
 /// A hard link to the server's binary, which the tests use. If the server is built again during the
@@ -239,29 +227,15 @@ mod tests {
     #[test]
     fn options() {
         assert_eq!(parse(&[]).unwrap(), Options::default());
-        assert!(parse(&["--fast"]).unwrap().fast);
+        assert_eq!(parse(&["--fast"]).unwrap().tier, Tier::Fast);
+        assert_eq!(parse(&["--full"]).unwrap().tier, Tier::Full);
+        assert_eq!(parse(&["--slow"]).unwrap().tier, Tier::Full);
         assert_eq!(
             parse(&["--", "lease", "ack"]).unwrap().filter,
             ["lease", "ack"]
         );
         assert!(parse(&["--fats"]).unwrap_err().is::<Usage>());
         assert!(parse(&["--fast", "--slow"]).unwrap_err().is::<Usage>());
-    }
-
-    #[test]
-    fn totals_are_added_up() {
-        let mut tally = Tally::default();
-        tally.add("test result: ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out");
-        tally.add("test result: FAILED. 4 passed; 2 failed; 0 ignored; 0 measured");
-        tally.add("test lease::expires ... ok");
-        assert_eq!(
-            tally,
-            Tally {
-                passed: 7,
-                failed: 2,
-                ignored: 1
-            }
-        );
     }
 
     #[test]

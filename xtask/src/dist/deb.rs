@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn the_package_contains_every_file() {
         let root = Workspace::locate().unwrap().root().to_path_buf();
-        let target = "x86_64-unknown-linux-gnu";
+        let target = &format!("{}-unknown-linux-gnu", env::consts::ARCH);
         let dir = env::temp_dir().join(format!("xtask-deb-{}", std::process::id()));
         recreate(&dir).unwrap();
         let native = dir.join("duet");
@@ -225,31 +225,28 @@ mod tests {
         }
         packaged_unit(&release.files["deploy/duet.service"].contents).unwrap();
 
-        if let Some(reason) = missing(target) {
-            eprintln!("skipped: {reason}");
-        } else {
-            let package = write(&release, &root, &dir).unwrap();
-            let contents = output(Command::new("dpkg-deb").arg("--contents").arg(&package));
-            let contents = contents.unwrap();
-            for line in [
-                "-rw------- root/root",
-                "./etc/duet.env",
-                "-rwxr-xr-x root/root",
-                "./usr/bin/duet",
-                "./usr/lib/systemd/system/duet.service",
-                "./usr/share/man/man1/duet.1.gz",
-                "./usr/share/zsh/vendor-completions/_duet",
-            ] {
-                assert!(contents.contains(line), "{line} in\n{contents}");
-            }
-            let depends = output(
-                Command::new("dpkg-deb")
-                    .arg("-f")
-                    .arg(&package)
-                    .arg("Depends"),
-            );
-            assert!(depends.unwrap().contains("libc6 (>= "));
+        assert_eq!(missing(target), None);
+        let package = write(&release, &root, &dir).unwrap();
+        let contents = output(Command::new("dpkg-deb").arg("--contents").arg(&package));
+        let contents = contents.unwrap();
+        for line in [
+            "-rw------- root/root",
+            "./etc/duet.env",
+            "-rwxr-xr-x root/root",
+            "./usr/bin/duet",
+            "./usr/lib/systemd/system/duet.service",
+            "./usr/share/man/man1/duet.1.gz",
+            "./usr/share/zsh/vendor-completions/_duet",
+        ] {
+            assert!(contents.contains(line), "{line} in\n{contents}");
         }
+        let depends = output(
+            Command::new("dpkg-deb")
+                .arg("-f")
+                .arg(&package)
+                .arg("Depends"),
+        );
+        assert!(depends.unwrap().contains("libc6 (>= "));
         fs::remove_dir_all(&dir).unwrap();
     }
 }

@@ -3,6 +3,8 @@
 //!
 //! Cargo itself checks the version of Rust (`rust-version` in Cargo.toml).
 
+pub mod full;
+
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
@@ -10,6 +12,9 @@ use std::{env, fs};
 use anyhow::{Context, Result, bail};
 
 use crate::cargo;
+
+/// The version of the test runner that is installed if the machine has none.
+const NEXTEST: &str = "cargo-nextest@0.9.143";
 
 /// A required tool, and the package that contains it on each system.
 struct Need {
@@ -27,17 +32,24 @@ struct Packages {
     brew: &'static str,
 }
 
+impl Packages {
+    /// Returns a package that has the same name on all systems.
+    const fn named(name: &'static str) -> Packages {
+        Packages {
+            apt: name,
+            dnf: name,
+            pacman: name,
+            apk: name,
+            brew: name,
+        }
+    }
+}
+
 const NEEDS: &[Need] = &[
     Need {
         what: "a C compiler",
         why: "it links Rust programs and compiles lz4",
-        packages: Packages {
-            apt: "gcc",
-            dnf: "gcc",
-            pacman: "gcc",
-            apk: "gcc",
-            brew: "gcc",
-        },
+        packages: Packages::named("gcc"),
         present: || env::var_os("CC").is_some() || on_path(&["cc", "gcc", "clang"]),
     },
     Need {
@@ -55,13 +67,7 @@ const NEEDS: &[Need] = &[
     Need {
         what: "git",
         why: "it lists the files of the repository",
-        packages: Packages {
-            apt: "git",
-            dnf: "git",
-            pacman: "git",
-            apk: "git",
-            brew: "git",
-        },
+        packages: Packages::named("git"),
         present: || on_path(&["git"]),
     },
     Need {
@@ -96,41 +102,37 @@ const LAB_NEEDS: &[Need] = &[
     Need {
         what: "mkfs.ext4",
         why: "cluster tests give each node a disk that can lose power",
-        packages: Packages {
-            apt: "e2fsprogs",
-            dnf: "e2fsprogs",
-            pacman: "e2fsprogs",
-            apk: "e2fsprogs",
-            brew: "e2fsprogs",
-        },
+        packages: Packages::named("e2fsprogs"),
         present: || on_path(&["mkfs.ext4"]),
     },
     Need {
         what: "nft",
         why: "chaos makes links lose packets and reset connections",
-        packages: Packages {
-            apt: "nftables",
-            dnf: "nftables",
-            pacman: "nftables",
-            apk: "nftables",
-            brew: "nftables",
-        },
+        packages: Packages::named("nftables"),
         present: || on_path(&["nft"]) || Path::new("/usr/sbin/nft").exists(),
     },
     Need {
-        what: "libfaketime",
-        why: "chaos sets the wall clocks of nodes",
-        packages: Packages {
-            apt: "faketime",
-            dnf: "libfaketime",
-            pacman: "libfaketime",
-            apk: "libfaketime",
-            brew: "libfaketime",
-        },
-        // The package contains both the command and the library.
-        present: || on_path(&["faketime"]),
+        what: "strace",
+        why: "cluster tests make the syncs of a node fail",
+        packages: Packages::named("strace"),
+        present: || on_path(&["strace"]),
     },
 ];
+
+/// Tools for the tests that give nodes their own clocks.
+const CLOCK_NEEDS: &[Need] = &[Need {
+    what: "libfaketime",
+    why: "cluster tests set the wall clocks of nodes",
+    packages: Packages {
+        apt: "faketime",
+        dnf: "libfaketime",
+        pacman: "libfaketime",
+        apk: "libfaketime",
+        brew: "libfaketime",
+    },
+    // The package contains both the command and the library.
+    present: || on_path(&["faketime"]),
+}];
 
 /// Tools for the test that compares Duet with PostgreSQL.
 const REFERENCE_NEEDS: &[Need] = &[Need {
@@ -190,7 +192,7 @@ const DRIVER_NEEDS: &[Need] = &[
         packages: Packages {
             apt: "libpostgresql-jdbc-java",
             dnf: "postgresql-jdbc",
-            // Without a package, the test is skipped.
+            // These systems have no such package.
             pacman: "",
             apk: "",
             brew: "",
@@ -206,13 +208,7 @@ const DRIVER_NEEDS: &[Need] = &[
 const COUNTING_NEEDS: &[Need] = &[Need {
     what: "valgrind",
     why: "a test counts the instructions of a write",
-    packages: Packages {
-        apt: "valgrind",
-        dnf: "valgrind",
-        pacman: "valgrind",
-        apk: "valgrind",
-        brew: "valgrind",
-    },
+    packages: Packages::named("valgrind"),
     // The test exists only for this platform.
     present: || {
         let is_tested = cfg!(all(target_os = "linux", target_arch = "x86_64"));
@@ -237,13 +233,7 @@ const PEER_NEEDS: &[Need] = &[
     Need {
         what: "nats-server",
         why: "the benchmark compares its speed with Duet's",
-        packages: Packages {
-            apt: "nats-server",
-            dnf: "nats-server",
-            pacman: "nats-server",
-            apk: "nats-server",
-            brew: "nats-server",
-        },
+        packages: Packages::named("nats-server"),
         present: || on_path(&["nats-server"]) || Path::new("/usr/sbin/nats-server").exists(),
     },
 ];
@@ -260,7 +250,13 @@ pub fn ensure_lab() -> Result<()> {
     if !is_root() {
         return Ok(());
     }
-    ensure_all(LAB_NEEDS)
+    ensure_all(LAB_NEEDS)?;
+    ensure_all(CLOCK_NEEDS)
+}
+
+/// Returns true if this user can run the lab on this machine.
+pub fn has_lab() -> bool {
+    is_root() && Path::new("/dev/loop-control").exists()
 }
 
 /// Installs the PostgreSQL server, with which the differential test compares Duet.
@@ -268,14 +264,19 @@ pub fn ensure_reference() -> Result<()> {
     ensure_all(REFERENCE_NEEDS)
 }
 
-/// Installs the tools that the tests of PostgreSQL's drivers need.
-pub fn ensure_drivers() -> Result<()> {
-    ensure_all(DRIVER_NEEDS)
+/// Installs what the tests without clusters need.
+pub fn ensure_unit_tests() -> Result<()> {
+    if !cargo::has_subcommand("nextest") {
+        cargo::run(Command::new("cargo").args(["install", "--locked", NEXTEST]))?;
+    }
+    ensure_all(COUNTING_NEEDS)
 }
 
-/// Installs valgrind, which counts the instructions of a write in a test.
-pub fn ensure_counting() -> Result<()> {
-    ensure_all(COUNTING_NEEDS)
+/// Installs what the cluster tests of the gate need.
+pub fn ensure_cluster_tests() -> Result<()> {
+    ensure_lab()?;
+    let mut needs = [CLOCK_NEEDS, REFERENCE_NEEDS, DRIVER_NEEDS].into_iter();
+    needs.try_for_each(ensure_all)
 }
 
 /// Installs the servers that the benchmark compares with Duet, if that is possible without a
@@ -316,19 +317,20 @@ fn ensure_all(needs: &'static [Need]) -> Result<()> {
 
 /// Prints the tools that [`ensure`] has found or installed.
 pub fn report() {
-    let needs = [NEEDS, REFERENCE_NEEDS, DRIVER_NEEDS, COUNTING_NEEDS].into_iter();
+    let needs = [
+        NEEDS,
+        CLOCK_NEEDS,
+        REFERENCE_NEEDS,
+        DRIVER_NEEDS,
+        COUNTING_NEEDS,
+    ]
+    .into_iter();
     for need in needs.flatten() {
         println!("ok    {}", need.what);
     }
     if let Some(path) = libclang() {
         println!("      libclang: {}", path.display());
     }
-    let runner = if cargo::has_subcommand("nextest") {
-        "cargo-nextest"
-    } else {
-        "cargo test"
-    };
-    println!("      test runner: {runner}");
 }
 
 fn missing(needs: &'static [Need]) -> Vec<&'static Need> {

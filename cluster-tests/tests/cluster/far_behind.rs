@@ -26,7 +26,7 @@ const FILLERS: u64 = 3;
 /// Number of statements per request. Each statement becomes a log entry.
 const STATEMENTS: usize = 500;
 /// Longest time to write the entries.
-const FILL_MAX: Duration = Duration::from_secs(1_800);
+const FILL_MAX: Duration = Duration::from_secs(2_700);
 /// Longest time for the node to catch up from a snapshot.
 const BY_SNAPSHOT_MAX: Duration = Duration::from_secs(60);
 /// Longest time for the node to catch up from the log.

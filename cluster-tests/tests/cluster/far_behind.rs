@@ -21,8 +21,8 @@ use crate::steady::{self, APPLIED, INSTALLED, Slowdown, shows, watch};
 /// Number of log entries that the node lacks.
 const BEHIND: u64 = 1_000_000;
 /// Number of clients that write these entries. More would not be faster: at most two entries are in
-/// flight, while a third one collects waiting writes.
-const FILLERS: u64 = 3;
+/// flight, and further writes would share an entry.
+const FILLERS: u64 = 2;
 /// Number of statements per request. Each statement becomes a log entry.
 const STATEMENTS: usize = 500;
 /// Longest time to write the entries.
@@ -139,12 +139,16 @@ struct Behind {
 }
 
 impl Behind {
+    /// A single voter writes the entries, because that is much faster than replicating each. The
+    /// stopped node is therefore a learner, to which the leader replicates as to a voter. A second
+    /// voter joins afterwards, so that the measured writes need the network.
     async fn new() -> Behind {
-        let mut cluster = steady::cluster(&KEEP).await;
+        let mut cluster = steady::cluster(1, &KEEP).await;
         let root = cluster.root().await;
         let table = Table::create(&root, "shop").await;
         let leader = cluster.leader().await;
-        let (away, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
+        let away = cluster.invite(leader, &["--learner"]);
+        cluster.nodes_mut()[away].ready().await;
         let ended = cluster.nodes_mut()[away].terminate().await;
         assert!(ended.success(), "{ended}");
         let had = cluster.metrics(leader).await.get(LAST);
@@ -161,13 +165,17 @@ impl Behind {
         .await;
         let counted = counters.stop().await;
         println!("{:?} writes took {:?}", counted.changes, began.elapsed());
+        let voter = cluster.invite(leader, &[]);
+        let is_ready = |metrics: &Metrics| metrics.find("duet_ready") == Some(1.0);
+        shows(&cluster, voter, "a node has joined", BY_LOG_MAX, is_ready).await;
+        cluster.wait_for_voters(2).await;
         Behind {
             cluster,
             root,
             table,
             counted,
             away,
-            others,
+            others: [leader, voter],
             had,
         }
     }

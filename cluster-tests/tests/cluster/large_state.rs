@@ -94,7 +94,7 @@ impl Most {
 #[tokio::test]
 #[ignore = "slow: writes a state of 2 GB"]
 async fn a_fresh_node_joins_over_a_state_of_two_gigabytes() {
-    let mut cluster = steady::cluster(&[]).await;
+    let mut cluster = steady::cluster(3, &[]).await;
     let root = cluster.root().await;
     let table = Table::create(&root, "shop").await;
     let began = Instant::now();

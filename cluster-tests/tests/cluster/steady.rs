@@ -25,9 +25,9 @@ const UNNOTICED_MAX: Duration = Duration::from_millis(25);
 pub const APPLIED: &str = "duet_raft_applied_index";
 pub const INSTALLED: &str = "duet_raft_snapshots_installed_total";
 
-/// Starts three nodes of the optimised server, which the full tier builds.
-pub async fn cluster(env: &[(&str, &str)]) -> Cluster {
-    let mut cluster = Cluster::describe(3, env);
+/// Starts nodes of the optimised server, which the full tier builds.
+pub async fn cluster(nodes: usize, env: &[(&str, &str)]) -> Cluster {
+    let mut cluster = Cluster::describe(nodes, env);
     cluster.set_server(binary::of_full_tier("DUET_OPTIMISED_BIN"));
     cluster.bootstrap().await;
     cluster

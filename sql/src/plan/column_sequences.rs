@@ -183,6 +183,9 @@ pub(super) fn changed(
     options: &SequenceOptions,
 ) -> Result<Sequence> {
     draft.expect_unchanged(found);
+    if options.restart.is_some() && context.in_transaction {
+        expect_position(context, draft, &found.record)?;
+    }
     let mut sequence = match options.restart {
         Some(_) => Sequence::clone(&found.record),
         None => continued(context, draft, found)?,
@@ -204,7 +207,18 @@ pub(super) fn continued(
     let position = context.planner.sequences.last(found, stored);
     sequence.last = sequence.number(position).unwrap_or(sequence.last);
     sequence.is_called |= position > 0;
-    let key = position_key(&sequence);
+    expect_position(context, draft, &sequence)?;
+    Ok(sequence)
+}
+
+/// Expects that nobody takes another number. A transaction that sets the next number needs this,
+/// because its commit would otherwise hand out the numbers of other clients again.
+pub(super) fn expect_position(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    sequence: &Sequence,
+) -> Result<()> {
+    let key = position_key(sequence);
     match context.snapshot().get(&key)? {
         Some(value) => {
             // Add the expectation even if the current transaction has written the position.
@@ -214,7 +228,7 @@ pub(super) fn continued(
         }
         None => draft.expect([Expectation::absent(key)]),
     }
-    Ok(sequence)
+    Ok(())
 }
 
 /// Stores the last position that the leader has handed out. This is necessary before a new version
@@ -500,6 +514,9 @@ pub(super) fn restart(context: &Context<'_>, draft: &mut Draft, table: &Table) -
         let mut sequence = Sequence::clone(&found.record);
         set_options(&mut sequence, &options, false)?;
         draft.expect_unchanged(&found);
+        if context.in_transaction {
+            expect_position(context, draft, &sequence)?;
+        }
         draft.put(found.key, json(&sequence));
         draft.delete(position_key(&sequence));
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use serde::Serialize;
-use storage::keys::catalog as keys;
+use storage::keys::{catalog as keys, rows};
 use storage::{KeyRange, Read};
 use types::command::{
     Audit, BuiltEntry, Change, Command, CommandKind, DeleteRange, Expectation, JobStep,
@@ -262,6 +262,17 @@ impl Draft {
         self.command(CommandKind::Audit(Audit {
             record: json(&record).into(),
         }));
+    }
+
+    /// Returns the plan of a statement that has nothing to change. If existing rows are the reason,
+    /// the plan keeps its expectations, so that a transaction fails if these rows change.
+    pub fn into_checks(self, answer: Answer) -> Plan {
+        let is_about_rows = |expected: &Expectation| rows::storage_id(&expected.key).is_some();
+        let mut plan = Plan::nothing(answer);
+        if self.expectations.iter().any(is_about_rows) {
+            plan.expectations = self.expectations;
+        }
+        plan
     }
 
     /// Returns the plan. Its first command writes all changes; the others follow in order.

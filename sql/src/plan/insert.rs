@@ -84,7 +84,7 @@ async fn plan_for(
         returning: returned,
     };
     if changes.is_empty() {
-        return Ok(Plan::nothing(answer));
+        return Ok(writer.draft.into_checks(answer));
     }
     let owner = writer.owner;
     let plan = writer.draft.into_plan(answer)?;

@@ -144,7 +144,7 @@ impl Planner {
         }
         draft.job_step(&job, entries, Some(index));
         let plan = draft.into_plan(Answer::done(""))?;
-        let plan = with_changes(plan, sequences.finish())?;
+        let plan = with_changes(plan, sequences.finish(), None)?;
         Ok(Some(JobPlan { plan, job }))
     }
 

@@ -160,7 +160,7 @@ async fn finish(
         returning: returned,
     };
     if changes.is_empty() {
-        return Ok(Plan::nothing(answer));
+        return Ok(writer.draft.into_checks(answer));
     }
     let (table, owner) = (Arc::clone(&writer.prepared.table), writer.owner);
     let plan = writer.draft.into_plan(answer)?;

@@ -66,7 +66,7 @@ pub(super) async fn plan(context: &Context<'_>, merge: &Merge) -> Result<Plan> {
         returning: None,
     };
     if changes.is_empty() {
-        return Ok(Plan::nothing(answer));
+        return Ok(writer.draft.into_checks(answer));
     }
     let owner = writer.owner;
     let plan = writer.draft.into_plan(answer)?;

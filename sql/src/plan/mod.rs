@@ -158,7 +158,8 @@ impl Planner {
         if let Some(failure) = sequences.take_failure() {
             return Err(failure.into());
         }
-        sequences::with_changes(planned?, sequences.finish())
+        let transaction = in_transaction.then_some(&context);
+        sequences::with_changes(planned?, sequences.finish(), transaction)
     }
 
     async fn plan_in(&self, context: &Context<'_>, statement: &Statement) -> Result<Plan> {

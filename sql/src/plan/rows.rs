@@ -634,9 +634,10 @@ impl<'a> RowWriter<'a> {
     }
 
     /// Removes updates that do not change the row. They count as updated rows, but write nothing
-    /// and send no messages. In a table with a TTL these updates stay, because they postpone the
+    /// and send no messages. The plan expects that these rows are unchanged, because the update
+    /// would otherwise be lost. In a table with a TTL these updates stay, because they postpone the
     /// time at which the row expires.
-    pub fn without_unchanged(&self, changes: Vec<RowChange>) -> types::Result<Vec<RowChange>> {
+    pub fn without_unchanged(&mut self, changes: Vec<RowChange>) -> types::Result<Vec<RowChange>> {
         if self.prepared.table.ttl_seconds.is_some() {
             return Ok(changes);
         }
@@ -647,12 +648,11 @@ impl<'a> RowWriter<'a> {
         }
         let mut kept = Vec::with_capacity(changes.len());
         for change in changes {
-            let unchanged = match &change {
-                RowChange::Update { before, values } => self.is_unchanged(before, values)?,
-                _ => false,
-            };
-            if !unchanged {
-                kept.push(change);
+            match &change {
+                RowChange::Update { before, values } if self.is_unchanged(before, values)? => {
+                    self.draft.expect(unchanged(&before.key, before.version));
+                }
+                _ => kept.push(change),
             }
         }
         Ok(kept)

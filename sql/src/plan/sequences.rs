@@ -26,7 +26,12 @@ use crate::statement::{
 // ---- Numbers that a statement takes ------------------------------------------------------------
 
 /// Adds the changes of sequences to the plan of the statement that caused them.
-pub(super) fn with_changes(mut plan: Plan, changes: Vec<SequenceUse>) -> Result<Plan> {
+/// `transaction` is the statement's context if it runs in a transaction.
+pub(super) fn with_changes(
+    mut plan: Plan,
+    changes: Vec<SequenceUse>,
+    transaction: Option<&Context<'_>>,
+) -> Result<Plan> {
     // Do not add the changes if the statement must wait for a job, because it is planned again
     // afterwards.
     let must_wait = plan.job.is_some() && !plan.writes;
@@ -38,6 +43,9 @@ pub(super) fn with_changes(mut plan: Plan, changes: Vec<SequenceUse>) -> Result<
         draft.expect_unchanged(&change.found);
         let position_key = position_key(&change.found.record);
         if let Some(record) = &change.replaced {
+            if let Some(context) = transaction {
+                column_sequences::expect_position(context, &mut draft, record)?;
+            }
             draft.put(change.found.key, json(record));
             draft.delete(position_key.clone());
         }

@@ -98,7 +98,7 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -
         returning: returned,
     };
     if changes.is_empty() {
-        return Ok(Plan::nothing(answer));
+        return Ok(writer.draft.into_checks(answer));
     }
     let owner = writer.owner;
     match writer.draft.into_plan(answer) {

@@ -21,6 +21,7 @@ mod join_lookups;
 mod joined;
 mod loads;
 mod locking;
+mod lost_writes;
 mod merge;
 mod recreate;
 mod refusals;

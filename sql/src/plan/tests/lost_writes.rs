@@ -1,0 +1,66 @@
+//! Tests of transactions that must fail after a concurrent write, because one of both would be
+//! lost.
+
+use super::fixture::Database;
+
+const SCHEMA: &str = "CREATE NAMESPACE demo; CREATE TOPIC demo.out;
+    CREATE USER ann WITH PASSWORD 'long enough'; CREATE SEQUENCE s;
+    CREATE TABLE t (id INT PRIMARY KEY, v TEXT); INSERT INTO t VALUES (1, 'on'), (2, 'off');
+    CREATE TABLE copied (id INT PRIMARY KEY, v TEXT);
+    CREATE USER TABLE own (id INT PRIMARY KEY); CREATE USER TABLE sent (id INT PRIMARY KEY);
+    ALTER TOPIC demo.out ADD SOURCE sent ON DELETE";
+
+/// Returns true if a transaction commits after another write. Each has a user and a text.
+fn commits(transaction: (&str, &str), other: (&str, &str)) -> bool {
+    let database = Database::new();
+    database.ok("root", SCHEMA);
+    database.ok(
+        "ann",
+        "INSERT INTO own VALUES (1); INSERT INTO sent VALUES (1)",
+    );
+    let (expectations, commands) = database.plan_transaction(transaction.0, transaction.1);
+    database.ok(other.0, other.1);
+    database.apply(&expectations, &commands).is_ok()
+}
+
+#[test]
+fn a_write_of_the_value_in_the_snapshot_conflicts_like_any_other() {
+    for write in [
+        "UPDATE t SET v = 'on' WHERE id = 1",
+        "UPDATE t SET v = 'on'",
+        "UPDATE t SET v = n.v FROM (VALUES (1, 'on')) n (id, v) WHERE t.id = n.id",
+        "INSERT INTO t VALUES (1, 'on') ON CONFLICT (id) DO UPDATE SET v = excluded.v",
+        "MERGE INTO t USING (VALUES (1)) n (id) ON t.id = n.id
+         WHEN MATCHED THEN UPDATE SET v = 'on'",
+        "WITH w AS (UPDATE t SET v = 'on' WHERE id = 1 RETURNING id) SELECT * FROM w",
+    ] {
+        let after = |other| commits(("root", write), ("root", other));
+        assert!(!after("UPDATE t SET v = 'off' WHERE id = 1"), "{write}");
+        assert!(after("INSERT INTO t VALUES (3, 'new')"), "{write}");
+    }
+}
+
+#[test]
+fn a_skipped_insert_needs_the_existing_row() {
+    let insert = (
+        "root",
+        "INSERT INTO t VALUES (1, 'x') ON CONFLICT DO NOTHING",
+    );
+    assert!(!commits(insert, ("root", "DELETE FROM t")));
+    assert!(commits(insert, ("root", "UPDATE t SET v = 'y'")));
+}
+
+#[test]
+fn a_transaction_does_not_rewind_a_sequence_past_the_numbers_of_others() {
+    for set in [
+        "SELECT setval('s', 1, false)",
+        "SELECT nextval('s'); SELECT setval('s', 1)",
+        "ALTER SEQUENCE s RESTART",
+    ] {
+        assert!(
+            !commits(("root", set), ("root", "SELECT nextval('s')")),
+            "{set}"
+        );
+        assert!(commits(("root", set), ("root", "DELETE FROM t")), "{set}");
+    }
+}

@@ -39,7 +39,11 @@ use crate::schema::{PayloadMode, RowOp};
 ///   types, arrays of enum types, WITH CHECK OPTION, TIME WITH TIME ZONE, and NUMERIC with a scale
 ///   below 0 or above its precision. They keep comments when they change a definition, and
 ///   support CHECK constraints that depend on the time.
-pub const APPLY_VERSION: u32 = 10;
+/// - 11 lets `Write` store the log index of the last write to each table.
+pub const APPLY_VERSION: u32 = 11;
+
+/// The version of apply since which the state has the log index of the last write to each table.
+pub const KEEPS_LAST_WRITES: u32 = 11;
 
 /// One entry of the log.
 #[derive(Clone, PartialEq, Message)]

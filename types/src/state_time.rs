@@ -7,13 +7,16 @@ use prost::Message;
 
 use crate::ids::WallTimeUs;
 
-/// The part of the state's record `applied` that contains its time. The crate `raft` writes the
-/// whole record.
+/// The part of the state's record `applied` that planners need. The crate `raft` writes the whole
+/// record.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct StateTime {
     /// Wall time of the last entry that has a time stamp, in µs since 1970.
     #[prost(int64, tag = "4")]
     pub wall_time: WallTimeUs,
+    /// The version of apply of the last entry. Later entries have no lower one.
+    #[prost(uint32, tag = "6")]
+    pub apply_version: u32,
 }
 
 impl StateTime {

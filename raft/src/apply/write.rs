@@ -1,8 +1,9 @@
 //! Applies changes of keys, and appends the messages that row changes cause.
 
+use storage::keys::{meta, rows};
 use storage::{Batch, KeyRange};
-use types::command::{Change, Write};
-use types::ids::Version;
+use types::command::{Change, KEEPS_LAST_WRITES, Write};
+use types::ids::{LogIndex, Version};
 use types::outcome::{AppendedRange, CommandResult};
 use types::planted;
 
@@ -26,7 +27,38 @@ pub(super) fn run(
         let change = &write.changes[planted::place(at, count)];
         apply_change(batch, context, change, &mut appended)?;
     }
+    if context.apply_version >= KEEPS_LAST_WRITES {
+        record_last_writes(batch, context.index, write);
+    }
     Ok(CommandResult::Written(appended))
+}
+
+/// Stores the log index for each table whose rows have changed. With it, a plan can expect that a
+/// table of any size is unchanged.
+fn record_last_writes(batch: &mut Batch, index: LogIndex, write: &Write) {
+    let value = Version { index, ordinal: 0 }.to_bytes();
+    for range in &write.delete_ranges {
+        let Some(table) = rows::storage_id(&range.start) else {
+            continue;
+        };
+        match range
+            .start
+            .strip_prefix(rows::table_prefix(table).as_slice())
+        {
+            Some([]) => batch.delete(meta::last_write(table)),
+            Some(_) => batch.put(meta::last_write(table), value.to_vec()),
+            // The range has index entries.
+            None => {}
+        }
+    }
+    let mut previous = None;
+    for change in &write.changes {
+        if let Some(table) = rows::storage_id(&change.key)
+            && previous.replace(table) != Some(table)
+        {
+            batch.put(meta::last_write(table), value.to_vec());
+        }
+    }
 }
 
 fn apply_change(

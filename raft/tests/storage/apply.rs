@@ -2,6 +2,7 @@
 //! ids. The effects must not depend on how entries are grouped into batches.
 
 mod jobs;
+mod last_writes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -196,7 +197,7 @@ fn a_refused_command_undoes_its_whole_envelope() {
     let mut state = State::default();
     state.apply_one(register(b"first", 7));
     state.apply_one(put(&row_key(1), b"old"));
-    let before = state.dump();
+    let mut before = state.dump();
 
     let routed = Change {
         key: row_key(2).into(),
@@ -227,6 +228,8 @@ fn a_refused_command_undoes_its_whole_envelope() {
         "the next envelope must be applied"
     );
     state.apply_one(delete(&row_key(3)));
+    // That deletion is now the last write to the table.
+    before[0] = (meta::last_write(0), at(4, 0).to_bytes().to_vec());
     assert_eq!(state.dump(), before, "the refused envelope left data");
 }
 

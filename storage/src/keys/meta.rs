@@ -1,5 +1,7 @@
 //! Keys of information about the whole state database.
 
+use types::ids::TableId;
+
 use super::Kind;
 use super::encoding::put_bytes;
 
@@ -37,6 +39,14 @@ pub fn archive() -> Vec<u8> {
 /// search from the first one would read their tombstones.
 pub fn idempotency_swept() -> Vec<u8> {
     named("idempotency_swept")
+}
+
+/// The key of the last write to the rows with this storage id. Its value is a version with the log
+/// index of the write. The key is removed when all rows are removed as one range.
+pub fn last_write(table: TableId) -> Vec<u8> {
+    let mut key = named("last_write");
+    key.extend_from_slice(&table.to_be_bytes());
+    key
 }
 
 fn named(name: &str) -> Vec<u8> {

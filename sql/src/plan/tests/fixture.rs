@@ -182,7 +182,11 @@ impl Database {
     pub fn set_time(&self, seconds: i64) {
         let wall_time = NOW + seconds * 1_000_000;
         self.now.store(wall_time, Ordering::Relaxed);
-        let mut value = StateTime { wall_time }.encode_to_vec();
+        let mut value = StateTime {
+            wall_time,
+            ..StateTime::default()
+        }
+        .encode_to_vec();
         // Real records have other fields too, so add one.
         value.extend_from_slice(&[0x29, 1, 2, 3, 4, 5, 6, 7, 8]);
         let key = meta::applied();

@@ -60,6 +60,19 @@ impl Dispatcher {
         &self.services.auth
     }
 
+    /// Returns the default isolation level of the cluster at the log index `seen` or later.
+    ///
+    /// # Errors
+    /// DEADLINE_EXCEEDED if this node has not applied that index by the deadline.
+    pub async fn default_isolation(
+        &self,
+        seen: types::ids::LogIndex,
+        deadline: Instant,
+    ) -> Result<sql::statement::Isolation, Error> {
+        let view = self.consensus.view_at(seen, deadline).await?;
+        self.consensus.stored(sql::default_isolation(&*view.state))
+    }
+
     /// Returns the file service, which gives chunks to other nodes.
     pub(crate) fn files(&self) -> &FileService {
         &self.services.files

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql::TimeZone;
-use sql::settings::{LOCK_TIMEOUT, timeout_ms};
+use sql::settings::{DEFAULT_ISOLATION, LOCK_TIMEOUT, timeout_ms};
+use sql::statement::Isolation;
 use types::Result;
 use types::sequence::TakenNumber;
 
@@ -43,6 +44,16 @@ impl ClientSession {
     pub fn lock_timeout(&self) -> Option<Duration> {
         let ms = timeout_ms(LOCK_TIMEOUT, self.settings.get(LOCK_TIMEOUT)?).ok()?;
         (ms > 0).then(|| Duration::from_millis(ms.into()))
+    }
+
+    /// Returns the isolation level for a new transaction of a PostgreSQL client. HTTP clients have
+    /// none, and use that of the cluster.
+    pub fn isolation(&self) -> Option<Isolation> {
+        let chosen = self
+            .settings
+            .get(DEFAULT_ISOLATION)
+            .and_then(|name| Isolation::named(name));
+        self.time_zone.is_some().then(|| chosen.unwrap_or_default())
     }
 
     /// Returns the time zone of the session.

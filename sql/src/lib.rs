@@ -46,7 +46,7 @@ pub use permissions::Permissions;
 pub use plan::{
     Ahead, CurrentGrants, DeferredReference, Description, ExpirySearch, JobPlan, Load, LoadedRows,
     Mark, NextExpiry, Plan, Planner, ReadAhead, StepInput, Transaction, after_rollback,
-    attach_request, job_answer, overlay, runs_query,
+    attach_request, default_isolation, job_answer, overlay, runs_query,
 };
 pub use query::{ArrowWriter, Portion, QueryDisk, QueryEngine, RowStream, forget_regexes, number};
 pub use sequences::SequenceSession;

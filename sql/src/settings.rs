@@ -10,6 +10,8 @@ use crate::{time_zone, unsupported};
 pub const STATEMENT_TIMEOUT: &str = "statement_timeout";
 /// The setting that limits the time for which a statement waits for a lock.
 pub const LOCK_TIMEOUT: &str = "lock_timeout";
+/// The setting with the isolation level of new transactions.
+pub const DEFAULT_ISOLATION: &str = "default_transaction_isolation";
 
 /// The units of a timeout with their milliseconds, from the longest to the shortest.
 const TIME_UNITS: [(&str, u32); 5] = [

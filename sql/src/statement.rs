@@ -169,6 +169,8 @@ pub enum Statement {
     NoEffect(NoEffect),
     /// SET CONSTRAINTS.
     SetConstraints(SetConstraints),
+    /// ALTER SYSTEM SET default_transaction_isolation.
+    SetDefaultIsolation(Isolation),
     /// BEGIN.
     Begin(TransactionModes),
     /// COMMIT.
@@ -206,6 +208,24 @@ impl Statement {
             Statement::Consume(consume) => consume.group.is_none(),
             _ => false,
         }
+    }
+
+    /// Returns false if the statement certainly changes no definition of an object.
+    pub fn may_define(&self) -> bool {
+        let is_about_data = matches!(
+            self,
+            Statement::LeaderSelect(_)
+                | Statement::Insert(_)
+                | Statement::Update(_)
+                | Statement::Delete(_)
+                | Statement::Merge(_)
+                | Statement::With(_)
+                | Statement::ExecuteAs(_)
+                | Statement::Ack(_)
+                | Statement::Nack(_)
+                | Statement::SetConstraints(_)
+        );
+        !is_about_data && !self.is_read()
     }
 
     /// Returns the kind of the statement, as metrics and the audit log spell it.
@@ -267,6 +287,7 @@ impl Statement {
             Statement::Comment(_) => "COMMENT",
             Statement::NoEffect(statement) => statement.kind,
             Statement::SetConstraints(_) => "SET CONSTRAINTS",
+            Statement::SetDefaultIsolation(_) => "ALTER SYSTEM",
             Statement::Begin(_) => "BEGIN",
             Statement::Commit | Statement::Chain { commits: true } => "COMMIT",
             Statement::Rollback | Statement::RollbackTo(_) | Statement::Chain { .. } => "ROLLBACK",

@@ -98,6 +98,11 @@ impl Batch {
         }
     }
 
+    /// Puts the changes and savepoints on top of another snapshot.
+    pub fn rebase(&mut self, base: Arc<dyn Snapshot>) {
+        self.base = base;
+    }
+
     /// Returns the hash chain over all requested changes, including those that were rolled back.
     /// The same calls in the same order always give the same digest, even if they are distributed
     /// over several batches.

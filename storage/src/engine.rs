@@ -116,7 +116,7 @@ pub trait Read {
     }
 
     /// Returns the underlying snapshot if this reader records what it reads, and otherwise `None`.
-    /// A SERIALIZABLE transaction records its reads, because it can only commit if their results
+    /// A transaction records its reads, because it may depend on the condition that their results
     /// are still the same. The planner's estimates are not part of that, so they read the snapshot
     /// directly. It lacks the changes of the transaction itself.
     fn unrecorded(&self) -> Option<&dyn Snapshot> {

@@ -151,6 +151,12 @@ pub const ROW_LOCKS_PER_STATEMENT_MAX: usize = 10_000;
 /// Maximum number of locked rows that the leader remembers. Beyond: other transactions do not wait
 /// for further locked rows, and fail when they commit if they conflict.
 pub const ROW_LOCKS_MAX: usize = 100_000;
+/// Longest time for which writers wait for one transaction that has locked or changed their rows.
+/// Beyond: they go on, and the first of them to commit wins.
+pub const WRITER_WAIT_MAX_MS: u64 = 3_000;
+/// Maximum number of times that a transaction moves to a later state to run one statement again.
+/// Beyond: it stays, and its COMMIT returns 409 `WRITE_CONFLICT`.
+pub const STATEMENT_MOVES_MAX: u32 = 8;
 /// Maximum number of advisory locks of one session or transaction. Beyond: 429
 /// `RATE_LIMIT_EXCEEDED`.
 pub const ADVISORY_LOCKS_MAX: usize = 1_000;

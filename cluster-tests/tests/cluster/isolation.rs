@@ -85,6 +85,7 @@ async fn begin<'a>(own: &'a Own, level: &str, is_http: bool) -> [Session<'a>; 2]
 async fn check_anomalies(own: &Own, level: &str, is_http: bool) {
     let case = format!("{level}, http: {is_http}");
     let is_serializable = level == "SERIALIZABLE";
+    let sees_commits = level == "READ COMMITTED";
     let first = own.sql("SELECT v FROM {ns}.t WHERE id = 1");
     let second = own.sql("SELECT v FROM {ns}.t WHERE id = 2");
     let set = |id: i32, v: i32| own.sql(&format!("UPDATE {{ns}}.t SET v = {v} WHERE id = {id}"));
@@ -96,7 +97,8 @@ async fn check_anomalies(own: &Own, level: &str, is_http: bool) {
     assert!(one.run(&set(2, 21)).await.is_some());
     two.is(&first, "10").await;
     assert!(one.run("COMMIT").await.is_some(), "{case}");
-    two.is(&second, "20").await;
+    two.is(&second, if sees_commits { "21" } else { "20" })
+        .await;
     assert!(
         two.run("COMMIT").await.is_some(),
         "{case}: a transaction that only reads must commit"
@@ -104,12 +106,12 @@ async fn check_anomalies(own: &Own, level: &str, is_http: bool) {
 
     // Lost update.
     let [one, two] = begin(own, level, is_http).await;
-    for (session, v) in [(&one, 11), (&two, 12)] {
-        session.is(&first, "10").await;
-        assert!(session.run(&set(1, v)).await.is_some());
-    }
+    two.is(&first, "10").await;
+    assert!(one.run(&set(1, 11)).await.is_some());
     assert!(one.run("COMMIT").await.is_some(), "{case}");
-    assert!(two.run("COMMIT").await.is_none(), "{case}: lost update");
+    assert!(two.run(&set(1, 12)).await.is_some());
+    let commits = two.run("COMMIT").await.is_some();
+    assert_eq!(commits, sees_commits, "{case}: lost update");
 
     // Write skew.
     let [one, two] = begin(own, level, is_http).await;
@@ -131,7 +133,7 @@ async fn check_anomalies(own: &Own, level: &str, is_http: bool) {
         assert!(session.run(&insert).await.is_some());
     }
     assert!(one.run("COMMIT").await.is_some(), "{case}");
-    two.is(&count, "1").await;
+    two.is(&count, if sees_commits { "2" } else { "1" }).await;
     let conflicts = two.run("COMMIT").await.is_none();
     assert_eq!(conflicts, is_serializable, "{case}: phantom");
 }

@@ -88,7 +88,7 @@ impl Front {
     }
 
     /// Waits until the node can serve requests. Returns CLUSTER_UNAVAILABLE at the deadline.
-    async fn opened(&self, deadline: Instant) -> Result<Arc<Edge>, Error> {
+    pub async fn opened(&self, deadline: Instant) -> Result<Arc<Edge>, Error> {
         if let Some(edge) = self.edge() {
             return Ok(edge);
         }

@@ -20,6 +20,7 @@ use service::auth::tokens::TokenType;
 use service::call::{Call, Caller};
 use service::handler::Handler;
 use service::share::Shares;
+use sql::settings::DEFAULT_ISOLATION;
 use types::ids::LogIndex;
 use types::{Error, ErrorCode, Result, limits};
 
@@ -79,7 +80,7 @@ impl AuthMechanism<Session> for Login {
             Some(Step::Password) => {
                 let password = message.into_password()?.password;
                 let (caller, seen) = self.check_password(client, password).await.map_err(fatal)?;
-                self.finish(client, caller, seen, None)
+                self.finish(client, caller, seen, None).await
             }
             Some(Step::Start(scram, challenge)) => {
                 let message = message.into_sasl_initial_response()?;
@@ -106,7 +107,7 @@ impl AuthMechanism<Session> for Login {
                 let caller = claim.caller(ip);
                 let caller = caller.ok_or_else(|| fatal(wrong_password(user(client))))?;
                 let answer = Authentication::SASLFinal(answer.into());
-                self.finish(client, caller, claim.index, Some(answer))
+                self.finish(client, caller, claim.index, Some(answer)).await
             }
             None => Err(PgWireError::InvalidSASLState),
         }
@@ -174,7 +175,7 @@ impl Login {
 
     /// Returns the session of a user who has logged in. `seen` is the log index at which the
     /// account was read. `last` is the message that ends the authentication, if there is one.
-    fn finish(
+    async fn finish(
         &self,
         client: &(dyn ClientInfo + Send + Sync),
         caller: Caller,
@@ -182,7 +183,16 @@ impl Login {
         last: Option<Authentication>,
     ) -> PgWireResult<AuthState<Session>> {
         let ip = client.socket_addr().ip();
-        let settings = startup::settings(client.metadata());
+        let mut settings = startup::settings(client.metadata());
+        let deadline = Instant::now() + Duration::from_millis(limits::DEADLINE_DEFAULT_MS);
+        let edge = self.front.opened(deadline).await.map_err(fatal)?;
+        let level = edge
+            .dispatcher
+            .default_isolation(seen, deadline)
+            .await
+            .map_err(fatal)?;
+        let setting = settings.entry(DEFAULT_ISOLATION.to_owned());
+        setting.or_insert_with(|| level.name().to_owned());
         let client = Client {
             front: self.front.clone(),
             caller,

@@ -27,7 +27,7 @@ use service::topics::{ArrivalsRequest, STREAM};
 use sql::names::QualifiedName;
 use sql::parse::{Arguments, ExecuteStatement};
 use sql::settings::shown_name;
-use sql::statement::TransactionModes;
+use sql::statement::{Isolation, TransactionModes};
 use sql::{Param, TimeZone};
 use tokio::sync::Mutex;
 use types::ids::LogIndex;
@@ -169,8 +169,11 @@ impl Session {
                 Ok(done("USE"))
             }
             None => match long_texts::read(text, Command::parse).await {
-                Some(command) if command.is_serializable() && state.has_scope() => {
-                    self.make_serializable(state).await?;
+                Some(command)
+                    if let Some(level) = command.isolation()
+                        && state.has_scope() =>
+                {
+                    self.set_isolation(state, level).await?;
                     Ok(done("SET"))
                 }
                 Some(Command::SetModes { modes, is_default }) => {
@@ -567,8 +570,8 @@ impl Session {
         state: &mut SessionState,
         modes: TransactionModes,
     ) -> PgWireResult<()> {
-        if modes.serializable {
-            self.make_serializable(state).await?;
+        if let Some(level) = modes.isolation {
+            self.set_isolation(state, level).await?;
         }
         state.set_modes(modes).map_err(of)
     }
@@ -590,16 +593,26 @@ impl Session {
         Ok(ended)
     }
 
-    /// Makes the open transaction SERIALIZABLE, and begins an implicit one if there is none. After
+    /// Sets the level of the open transaction, and begins an implicit one if there is none. After
     /// an error it can only be rolled back, so that it does not continue with a weaker isolation.
-    async fn make_serializable(&self, state: &mut SessionState) -> PgWireResult<()> {
+    async fn set_isolation(&self, state: &mut SessionState, level: Isolation) -> PgWireResult<()> {
+        let current = state.modes().isolation.unwrap_or_default();
+        let is_new = state
+            .transaction
+            .as_ref()
+            .is_some_and(|open| !open.has_begun());
+        if level == current || (level < current && !is_new) {
+            return Ok(());
+        }
         if state.transaction.is_none() {
             self.begin(state, true).await.map_err(of)?;
         }
-        let text = "BEGIN ISOLATION LEVEL SERIALIZABLE";
-        let changed = self.request(state, text, Vec::new()).await;
+        let text = format!("BEGIN ISOLATION LEVEL {}", level.name());
+        let changed = self.request(state, &text, Vec::new()).await;
         if let Some(transaction) = &mut state.transaction {
-            transaction.modes.serializable |= changed.is_ok();
+            if changed.is_ok() {
+                transaction.modes.isolation = Some(level);
+            }
             transaction.has_failed |= changed.is_err();
         }
         changed.map(drop).map_err(of)

@@ -9,8 +9,8 @@ use pgwire::api::results::Tag;
 use pgwire::error::PgWireResult;
 use service::session::ClientSession;
 use sql::names::quoted;
-use sql::settings::{shown_name, shown_timeout, timeout_ms};
-use sql::statement::TransactionModes;
+use sql::settings::{DEFAULT_ISOLATION, shown_name, shown_timeout, timeout_ms};
+use sql::statement::{Isolation, TransactionModes};
 use sql::{ResultColumn, Rows, TimeZone};
 use types::ids::LogIndex;
 use types::sequence::TakenNumber;
@@ -25,8 +25,8 @@ use super::named::NamedStatements;
 use super::results::{Outcome, ResultRows};
 use super::set_config::Column;
 use super::settings::{
-    ALL, COPY_IN_PARTS, Command, DEFAULT_DEFERRABLE, DEFAULT_READ_ONLY, PUBLIC, SERIALIZABLE,
-    SHOWN_COLUMNS, Settings, check_size, is_custom, names, schemas, switch,
+    ALL, COPY_IN_PARTS, Command, DEFAULT_DEFERRABLE, DEFAULT_READ_ONLY, PUBLIC, SHOWN_COLUMNS,
+    Settings, check_size, is_custom, names, schemas, switch,
 };
 use super::temporary::ClientTables;
 use super::timeouts::{TIMEOUTS, Timeouts};
@@ -117,6 +117,13 @@ pub struct Transaction {
     cursors: usize,
     /// The open savepoints, from the oldest to the newest.
     savepoints: Vec<Savepoint>,
+}
+
+impl Transaction {
+    /// Returns true after the first statement or savepoint.
+    pub fn has_begun(&self) -> bool {
+        self.is_used || !self.savepoints.is_empty()
+    }
 }
 
 /// The statements for which SET LOCAL is valid, and whose changes of settings a rollback undoes.
@@ -451,11 +458,11 @@ impl SessionState {
     }
 
     /// Returns the modes of the open transaction, or else those of the next one.
-    fn modes(&self) -> TransactionModes {
+    pub fn modes(&self) -> TransactionModes {
         match &self.transaction {
             Some(transaction) => transaction.modes,
             None => TransactionModes {
-                serializable: false,
+                isolation: Some(self.chosen.settings.isolation()),
                 read_only: self
                     .scope
                     .as_ref()
@@ -470,8 +477,13 @@ impl SessionState {
     /// ones.
     fn changed_modes(&self) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
         let modes = self.modes();
+        let level = modes.isolation.unwrap_or_default();
         let all = [
-            ("transaction_isolation", SERIALIZABLE, modes.serializable),
+            (
+                "transaction_isolation",
+                level.name(),
+                level != Isolation::default(),
+            ),
             ("transaction_read_only", "on", modes.read_only == Some(true)),
             (
                 "transaction_deferrable",
@@ -502,8 +514,8 @@ impl SessionState {
             }
             return Ok(());
         };
+        let has_begun = transaction.has_begun();
         let current = &mut transaction.modes;
-        let has_begun = transaction.is_used || !transaction.savepoints.is_empty();
         if has_begun && current.read_only == Some(true) && modes.read_only == Some(false) {
             let message = "transaction read-write mode must be set before any query";
             return Err(Error::new(ErrorCode::InvalidSql, message));
@@ -519,9 +531,8 @@ impl SessionState {
     /// `INVALID_PARAMETER` for SERIALIZABLE, which each transaction has to choose.
     pub fn set_default_modes(&mut self, modes: TransactionModes) -> Result<()> {
         let switch = |is_on: bool| Some(if is_on { "on" } else { "off" }.to_owned());
-        if modes.serializable {
-            let level = Some(SERIALIZABLE.to_owned());
-            self.set("default_transaction_isolation", level, false)?;
+        if let Some(level) = modes.isolation {
+            self.set(DEFAULT_ISOLATION, Some(level.name().to_owned()), false)?;
         }
         if let Some(is_read_only) = modes.read_only {
             self.set(DEFAULT_READ_ONLY, switch(is_read_only), false)?;

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql::parse::{creates_by_execute, simplified};
-use sql::settings::{DEFAULT_SETTINGS as DEFAULTS, SETTINGS as FIXED};
+use sql::settings::{DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, SETTINGS as FIXED};
+use sql::statement::Isolation;
 use sql::temporary::PG_TEMP;
 use types::interval::IntervalStyle;
 use types::limits::{PG_SETTING_MAX_BYTES, PG_SETTINGS_MAX, SQL_INLINE_MAX_BYTES};
@@ -17,10 +18,7 @@ use super::words::{first_word, identifier, is_one_of, mentions, unquoted, withou
 /// The namespace of a session that has not chosen another one.
 pub const PUBLIC: &str = "public";
 
-/// The isolation level that a transaction can have instead of snapshot isolation.
-pub const SERIALIZABLE: &str = "serializable";
-
-/// Isolation levels that are accepted, because all transactions have a stronger one.
+/// Isolation levels that are accepted without an effect outside of a transaction.
 const LEVELS: &[&str] = &["read committed", "read uncommitted"];
 
 /// Other texts that are accepted for settings with a fixed value, because they mean the same as
@@ -31,7 +29,6 @@ const SAME: &[(&str, &[&str])] = &[
         "datestyle",
         &["iso", "iso,mdy", "iso,us", "mdy", "mdy,iso", "us", "us,iso"],
     ),
-    ("default_transaction_isolation", LEVELS),
     ("transaction_isolation", LEVELS),
 ];
 
@@ -61,6 +58,7 @@ pub const DEFAULT_DEFERRABLE: &str = "default_transaction_deferrable";
 /// Settings that can have other values instead of the fixed one.
 const OTHER_VALUES: &[(&str, &str)] = &[
     (DEFAULT_DEFERRABLE, "on"),
+    (DEFAULT_ISOLATION, Isolation::ReadCommitted.name()),
     (DEFAULT_READ_ONLY, "on"),
     (INTERVAL_STYLE, ISO_8601),
     (INTERVAL_STYLE, VERBOSE),
@@ -194,17 +192,17 @@ impl Command {
         }
     }
 
-    /// Returns true for SET transaction_isolation = 'serializable'.
-    pub fn is_serializable(&self) -> bool {
+    /// Returns the level of SET transaction_isolation.
+    pub fn isolation(&self) -> Option<Isolation> {
         let Command::Set {
             name,
             value: Some(value),
             ..
         } = self
         else {
-            return false;
+            return None;
         };
-        name == "transaction_isolation" && value.eq_ignore_ascii_case(SERIALIZABLE)
+        Isolation::named(value).filter(|_| name == "transaction_isolation")
     }
 
     /// Returns true if the SQL service runs the statement, or the prepared statement that it
@@ -403,6 +401,13 @@ impl Settings {
         }
     }
 
+    /// Returns the isolation level of new transactions.
+    pub fn isolation(&self) -> Isolation {
+        let name = self.0.get(DEFAULT_ISOLATION);
+        name.and_then(|name| Isolation::named(name))
+            .unwrap_or_default()
+    }
+
     /// Returns true if new transactions are READ ONLY.
     pub fn are_read_only(&self) -> bool {
         self.0.contains_key(DEFAULT_READ_ONLY)
@@ -436,6 +441,7 @@ fn is_same(name: &str, fixed: &str, value: &str) -> bool {
     let value = value.to_ascii_lowercase();
     let others = SAME.iter().find(|(known, _)| *known == name);
     value == fixed.to_ascii_lowercase()
+        || Isolation::named(&value).is_some_and(|level| level.name() == fixed)
         || (switch(fixed).is_some() && switch(fixed) == switch(&value))
         || others.is_some_and(|(_, others)| others.contains(&value.replace(", ", ",").as_str()))
 }

@@ -187,37 +187,57 @@ fn first_unmet(
                 what: "expectation",
             }
         })?;
-        let key = &expectation.key;
-        let holds = match kind {
-            ExpectationKind::Version => {
-                let expected = Version {
-                    index: expectation.version_index,
-                    ordinal: expectation.version_ordinal,
-                };
-                let stored = read.get(key)?;
-                stored.is_some_and(|value| starts_with_version(&value, expected))
-            }
-            ExpectationKind::Absent => read.get(key)?.is_none(),
-            ExpectationKind::Exists => read.get(key)?.is_some(),
-            ExpectationKind::PrefixEmpty => read
-                .scan(&KeyRange::prefix(key), Direction::Forward)
-                .next()
-                .transpose()?
-                .is_none(),
-            ExpectationKind::PrefixUnchanged => {
-                is_unchanged(read, &KeyRange::prefix(key), expectation)?
-            }
-            ExpectationKind::RangeUnchanged => {
-                let end = (!expectation.end.is_empty()).then(|| expectation.end.to_vec());
-                let start = key.to_vec();
-                is_unchanged(read, &KeyRange { start, end }, expectation)?
-            }
-        };
-        if !holds {
-            return Ok(Some(key.clone()));
+        if !holds(read, kind, expectation)? {
+            return Ok(Some(expectation.key.clone()));
         }
     }
     Ok(None)
+}
+
+/// Returns true if apply would accept these expectations in this state.
+///
+/// # Errors
+/// If the state cannot be read.
+pub fn all_hold(read: &dyn Read, expectations: &[Expectation]) -> storage::Result<bool> {
+    for expectation in expectations {
+        if !holds(read, expectation.kind(), expectation)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn holds(
+    read: &dyn Read,
+    kind: ExpectationKind,
+    expectation: &Expectation,
+) -> storage::Result<bool> {
+    let key = &expectation.key;
+    Ok(match kind {
+        ExpectationKind::Version => {
+            let expected = Version {
+                index: expectation.version_index,
+                ordinal: expectation.version_ordinal,
+            };
+            let stored = read.get(key)?;
+            stored.is_some_and(|value| starts_with_version(&value, expected))
+        }
+        ExpectationKind::Absent => read.get(key)?.is_none(),
+        ExpectationKind::Exists => read.get(key)?.is_some(),
+        ExpectationKind::PrefixEmpty => read
+            .scan(&KeyRange::prefix(key), Direction::Forward)
+            .next()
+            .transpose()?
+            .is_none(),
+        ExpectationKind::PrefixUnchanged => {
+            is_unchanged(read, &KeyRange::prefix(key), expectation)?
+        }
+        ExpectationKind::RangeUnchanged => {
+            let end = (!expectation.end.is_empty()).then(|| expectation.end.to_vec());
+            let start = key.to_vec();
+            is_unchanged(read, &KeyRange { start, end }, expectation)?
+        }
+    })
 }
 
 /// Returns true if the range has the expected number of keys, and none of their values is newer
@@ -226,7 +246,7 @@ fn is_unchanged(
     read: &dyn Read,
     range: &KeyRange,
     expectation: &Expectation,
-) -> Result<bool, ApplyFailure> {
+) -> storage::Result<bool> {
     let mut count = 0;
     for pair in read.scan(range, Direction::Forward) {
         let (_, value) = pair?;

@@ -3,8 +3,8 @@
 //!
 //! A lock protects data only if its holder sees the writes of the holders before it. An open
 //! transaction therefore sees the state after it took its first locks, and not the state at BEGIN.
-//! If it has read something before, and another client has held the lock since, the transaction
-//! fails and must be repeated.
+//! If another client has held the lock since, and something that the transaction has read before
+//! has changed, the transaction fails and must be repeated.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -76,10 +76,13 @@ impl StatementBatch<'_> {
         let outcome = self.call_all(locks, keys, &client).await?;
         if !outcome.taken.is_empty() {
             let view = self.latest(open.term).await?;
-            let mut keys = outcome.taken.iter().map(|(_, _, key)| *key);
+            let was_held = outcome
+                .taken
+                .iter()
+                .any(|(_, _, key)| service.locks.released_at(*key) > open.index);
             if open.is_new() {
                 open.renew(view);
-            } else if keys.any(|key| service.locks.released_at(key) > open.index) {
+            } else if was_held && !self.move_between_statements(open, view).await? {
                 for (owner, wanted, _) in &outcome.taken {
                     service.locks.release(owner, wanted);
                 }
@@ -94,8 +97,10 @@ impl StatementBatch<'_> {
 
     /// Returns the client as an owner of locks.
     pub(in crate::sql) fn client(&self, open: Option<&OpenTransaction>) -> Client {
+        let of_unit = self.write_locks.as_ref().map(|(locks, _)| locks);
+        let locks = open.map(|open| &open.locks).or(of_unit);
         Client {
-            transaction: open.map(|open| Arc::clone(open.locks.owner())),
+            transaction: locks.map(|locks| Arc::clone(locks.owner())),
             session: self.call.session.locks.as_deref().map(Arc::from),
         }
     }
@@ -200,7 +205,7 @@ impl StatementBatch<'_> {
     /// # Errors
     /// [`CallFailure::NotLeader`] if this node does not lead in the same term any more. All locks
     /// are lost in that case.
-    async fn latest(&self, term: Term) -> Result<View, CallFailure> {
+    pub(super) async fn latest(&self, term: Term) -> Result<View, CallFailure> {
         let consensus = &self.service.consensus;
         let view = consensus.linearizable_view(self.call.deadline).await?;
         match consensus.planning_view_for(self.call).await? {

@@ -9,6 +9,7 @@ use types::limits::RESULT_MAX_BYTES;
 use types::{Error, ErrorCode, Result};
 
 use super::evaluate::Evaluation;
+use super::locks::OwnedLocks;
 use super::open::Held;
 use super::planning::{RequestState, StatementSession};
 use super::write::Unit;
@@ -37,6 +38,9 @@ pub struct StatementBatch<'a> {
     began: Instant,
     /// The transaction in which the statements run, if the call names one that is open.
     pub(super) open: Option<Held>,
+    /// The locks of the unit that is being committed, if it has had to wait for other writers, and
+    /// the time after which it waits no more.
+    pub(super) write_locks: Option<(OwnedLocks, Instant)>,
 }
 
 impl<'a> StatementBatch<'a> {
@@ -59,6 +63,7 @@ impl<'a> StatementBatch<'a> {
             held: Vec::new(),
             began: Instant::now(),
             open: None,
+            write_locks: None,
         }
     }
 

@@ -5,6 +5,8 @@
 //! waits: apply checks that the rows of a transaction are unchanged. An advisory lock belongs to a
 //! transaction or a session, and both can only write while this node leads in the same term.
 
+mod writers;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,10 +15,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sql::statement::AdvisoryKey;
 use tokio::sync::watch;
-use types::ids::LogIndex;
+use types::ids::{LogIndex, TableId};
 use types::limits::{ADVISORY_LOCKS_MAX, ADVISORY_RELEASES_MAX, ROW_LOCKS_MAX};
 use types::{Error, ErrorCode, Result};
 
+pub use self::writers::{InFlight, Written, writer_deadline};
 use crate::call::Call;
 use crate::consensus::too_late;
 
@@ -30,8 +33,10 @@ pub const LOCK_NOT_FREE: &str = "could not obtain lock";
 /// Something that can be locked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LockKey {
-    /// A row, with its storage key.
+    /// A row or an entry of a unique index, with its storage key.
     Row(Bytes),
+    /// All rows with this storage id. The writers of single rows share this lock.
+    Table(TableId),
     /// An advisory lock, which is a number. Clients decide what it protects.
     Advisory(AdvisoryKey),
 }
@@ -91,6 +96,10 @@ struct Table {
     released: HashMap<AdvisoryKey, LogIndex>,
     /// The log index that applies to all advisory locks that are not in `released`.
     released_before: LogIndex,
+    /// The writes that are proposed without locks, by their numbers.
+    in_flight: HashMap<u64, writers::Flight>,
+    /// The last number that a holder or a write in flight has got.
+    last_number: u64,
 }
 
 #[derive(Default)]
@@ -106,6 +115,10 @@ struct Holder {
     is_shared: bool,
     /// Number of times that the owner has taken the lock.
     count: usize,
+    /// Holders are numbered in the order in which they took their locks.
+    number: u64,
+    /// The time after which writers ignore this holder. `None` until one of them waits.
+    ignored_from: Option<Instant>,
 }
 
 impl Locks {
@@ -152,22 +165,6 @@ impl Locks {
             table.add(owner, wanted);
         }
         Ok(None)
-    }
-
-    /// Remembers that a transaction has changed rows, even if others have locked them. The first of
-    /// them to commit wins.
-    pub fn add_changed(&self, owner: &Arc<str>, rows: Vec<Bytes>) {
-        if rows.is_empty() {
-            return;
-        }
-        let mut table = self.table.lock();
-        for row in rows {
-            let wanted = Wanted {
-                key: LockKey::Row(row),
-                is_shared: false,
-            };
-            table.add(owner, &wanted);
-        }
     }
 
     /// Same as [`Locks::wait`], but ends at the deadline of a call or at the `lock_timeout` of its
@@ -307,6 +304,7 @@ impl Table {
         if owned.insert(wanted.key.clone()) && is_row {
             self.rows += 1;
         }
+        self.last_number += 1;
         let lock = self.locks.entry(wanted.key.clone()).or_default();
         let mut holders = lock.holders.iter_mut();
         let known =
@@ -317,6 +315,8 @@ impl Table {
                 owner: Arc::clone(owner),
                 is_shared: wanted.is_shared,
                 count: 1,
+                number: self.last_number,
+                ignored_from: None,
             }),
         }
     }
@@ -350,14 +350,15 @@ impl Table {
 
     /// Removes an owner from a lock that is no longer in `owned`, and tells the waiting clients.
     fn remove(&mut self, owner: &str, key: &LockKey, applied: LogIndex) {
-        match key {
-            LockKey::Row(_) => self.rows = self.rows.saturating_sub(1),
-            LockKey::Advisory(key) => self.remember_release(*key, applied),
-        }
         let is_owned = self
             .owned
             .get(owner)
             .is_some_and(|owned| owned.contains(key));
+        match key {
+            LockKey::Row(_) if !is_owned => self.rows = self.rows.saturating_sub(1),
+            LockKey::Row(_) | LockKey::Table(_) => {}
+            LockKey::Advisory(key) => self.remember_release(*key, applied),
+        }
         let Some(lock) = self.locks.get_mut(key) else {
             return;
         };
@@ -368,6 +369,29 @@ impl Table {
             self.locks.remove(key);
         } else if let Some(released) = &lock.released {
             released.send_replace(());
+        }
+    }
+
+    /// Releases the locks that the owner has taken after a mark.
+    fn release_after(&mut self, owner: &str, mark: LockMark, applied: LogIndex) {
+        let Some(owned) = self.owned.get_mut(owner) else {
+            return;
+        };
+        let mut released = Vec::new();
+        owned.retain(|key| {
+            let Some(lock) = self.locks.get_mut(key) else {
+                return false;
+            };
+            let before = lock.holders.len();
+            lock.holders
+                .retain(|holder| *holder.owner != *owner || holder.number <= mark.0);
+            if lock.holders.len() < before {
+                released.push(key.clone());
+            }
+            lock.holders.iter().any(|holder| *holder.owner == *owner)
+        });
+        for key in released {
+            self.remove(owner, &key, applied);
         }
     }
 
@@ -395,6 +419,10 @@ impl Drop for Waiting<'_> {
     }
 }
 
+/// A point in time for [`OwnedLocks::release_after`]. The default is before all locks.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LockMark(u64);
+
 /// The locks of one owner. Dropping this releases them.
 pub struct OwnedLocks {
     locks: Locks,
@@ -405,6 +433,20 @@ impl OwnedLocks {
     /// Returns the owner.
     pub fn owner(&self) -> &Arc<str> {
         &self.owner
+    }
+
+    /// Returns a mark after all locks that were taken so far.
+    pub fn mark(&self) -> LockMark {
+        LockMark(self.locks.table.lock().last_number)
+    }
+
+    /// Releases the locks that were taken after the mark.
+    pub fn release_after(&self, mark: LockMark) {
+        let applied = *self.locks.applied.borrow();
+        self.locks
+            .table
+            .lock()
+            .release_after(&self.owner, mark, applied);
     }
 }
 
@@ -463,7 +505,14 @@ mod tests {
         let (_applied, locks) = locks();
         let (a, a_owner) = client("a");
         let rows = (0..ADVISORY_LOCKS_MAX).map(|row| Bytes::from(row.to_string()));
-        locks.add_changed(&a_owner, rows.collect());
+        let rows = rows.map(|row| Wanted {
+            key: LockKey::Row(row),
+            is_shared: false,
+        });
+        assert_eq!(
+            locks.take(&a, &a_owner, &rows.collect::<Vec<_>>()),
+            Ok(None)
+        );
         assert_eq!(locks.take(&a, &a_owner, &[number(1, false)]), Ok(None));
     }
 

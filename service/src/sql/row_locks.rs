@@ -1,4 +1,4 @@
-//! FOR UPDATE and FOR SHARE: waits for rows that other transactions have locked.
+//! Waits for rows that other transactions have locked, in writes and for FOR UPDATE and FOR SHARE.
 //!
 //! The plan of the statement expects that its rows are unchanged, so a transaction is correct even
 //! if the leader remembers no lock. The locks only let transactions run one after another, instead
@@ -11,16 +11,18 @@ use bytes::Bytes;
 use sql::catalog::PROVISIONAL_INDEX;
 use sql::{IfLocked, OtherLocks, RowLock, RowLocks};
 use storage::{Read, Snapshot};
-use types::ids::Version;
+use types::ids::{Term, Version};
 use types::{Error, ErrorCode, Result};
 
 use super::SqlService;
 use super::batch::StatementBatch;
 use super::contention::Turn;
-use super::locks::{Client, LOCK_NOT_FREE, LockKey, Locks, OwnedLocks, Wanted};
+use super::locks::{
+    Client, InFlight, LOCK_NOT_FREE, LockKey, Locks, OwnedLocks, Wanted, Written, writer_deadline,
+};
 use super::write::{Planned, Unplanned};
 use crate::call::Call;
-use crate::consensus::{View, too_late};
+use crate::consensus::View;
 
 /// The locks of other transactions, which SKIP LOCKED avoids.
 struct Others {
@@ -79,41 +81,20 @@ impl SqlService {
     }
 
     /// Locks the rows that a statement of an open transaction has selected. Returns false if the
-    /// statement has to be evaluated again, because another transaction has locked or changed a
-    /// row. `can_renew` is true if the transaction can see a later state then.
+    /// statement has to be evaluated again, because another transaction had locked a row.
     ///
     /// # Errors
-    /// WRITE_CONFLICT if a row was changed and the transaction sees an earlier state, or if a row
-    /// is locked and the statement has NOWAIT. DEADLINE_EXCEEDED.
+    /// WRITE_CONFLICT if a row is locked and the statement has NOWAIT. DEADLINE_EXCEEDED.
     pub(super) async fn lock_rows(
         &self,
         (client, own): (&Client, &OwnedLocks),
         rows: &[RowLock],
-        can_renew: bool,
         call: &Call,
     ) -> Result<bool> {
         let all: Vec<Wanted> = rows.iter().map(wanted).collect();
         if let Some(at) = self.locks.take(client, own.owner(), &all)? {
             self.wait_for_row(client, &rows[at], call).await?;
             return Ok(false);
-        }
-        let current = self.consensus.local_view();
-        for row in rows {
-            let is_current = is_current(&*current.state, &row.key, row.version);
-            if self.consensus.stored(is_current)? {
-                continue;
-            }
-            if !can_renew {
-                // Fail now, because the transaction could not commit.
-                let message = "could not serialize access due to concurrent update";
-                return Err(Error::new(ErrorCode::WriteConflict, message));
-            }
-            return match Instant::now() < call.deadline {
-                true => Ok(false),
-                false => Err(too_late(
-                    "timed out because of concurrent writes to the rows",
-                )),
-            };
         }
         Ok(true)
     }
@@ -136,8 +117,40 @@ impl SqlService {
 }
 
 impl StatementBatch<'_> {
+    /// Waits for the open transactions that write or lock what a unit writes. Returns true if it
+    /// has waited, so that the unit must be planned again. The caller keeps the second value until
+    /// the write has an outcome.
+    pub(super) async fn wait_for_writers(
+        &mut self,
+        mut written: Written,
+        term: Term,
+        turn: &mut Option<Turn<'_>>,
+    ) -> (bool, Option<InFlight>) {
+        let (service, call) = (self.service, self.call);
+        let mut client = self.client(None);
+        if self.write_locks.is_none() {
+            written = match service.locks.register(&client, written) {
+                Ok(in_flight) => return (false, Some(in_flight)),
+                Err(written) => written,
+            };
+            // Transactions of earlier terms cannot commit any more.
+            service.open.forget_before(term);
+            // The holder of a lock may be waiting for this turn.
+            *turn = None;
+        }
+        let (own, deadline) = self.write_locks.get_or_insert_with(|| {
+            let owner = ulid::Ulid::generate().to_string();
+            (service.locks.of_owner(&owner), writer_deadline(call))
+        });
+        client.transaction = Some(Arc::clone(own.owner()));
+        (
+            Box::pin(own.take_for(&client, &written, *deadline)).await,
+            None,
+        )
+    }
+
     /// Waits if open transactions have locked rows that the planned statements lock too. Returns
-    /// false if it did not have to wait. The planned statements themselves take no locks, because
+    /// false if it did not have to wait. The planned statements do not lock these rows, because
     /// they commit at once.
     ///
     /// # Errors

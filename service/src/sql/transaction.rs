@@ -1,5 +1,6 @@
 //! BEGIN … COMMIT within one request.
 
+use sql::statement::Isolation;
 use sql::{Answer, Statement};
 use types::Result;
 
@@ -55,7 +56,7 @@ impl StatementBatch<'_> {
             transaction: true,
             commits,
             serializable: match &self.statements[begin] {
-                Statement::Begin(modes) => modes.serializable,
+                Statement::Begin(modes) => modes.isolation == Some(Isolation::Serializable),
                 _ => false,
             },
         };

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use prost::Message;
 use raft::apply::idempotency;
 use sha2::{Digest, Sha256};
+use sql::statement::Isolation;
 use sql::{Answer, RowLock, Statement};
-use storage::Batch;
+use storage::{Batch, Snapshot};
 use types::command::{Command, CommandKind, Envelope, Expectation, Idempotency};
-use types::ids::{JobId, LogIndex, Term};
+use types::ids::{JobId, LogIndex, TableId, Term};
 use types::limits::{ENVELOPE_MAX_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES, REPLAN_MAX};
 use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection, Replayed};
 use types::{Error, ErrorCode, Result};
@@ -17,6 +18,7 @@ use types::{Error, ErrorCode, Result};
 use super::batch::StatementBatch;
 use super::contention::Turn;
 use super::evaluate::{Evaluated, Evaluation};
+use super::locks::Written;
 use super::render::{self, ReceiptRange};
 use super::{Fragment, SqlService};
 use crate::call::{CallFailure, key_reused};
@@ -41,6 +43,20 @@ impl Unit<'_> {
     fn last(&self) -> usize {
         self.first + self.statements.len().max(1) - 1
     }
+
+    /// Returns the transaction that collects the unit's plans. It records reads only if they can
+    /// become expectations.
+    fn begin(&self, base: Arc<dyn Snapshot>) -> sql::Transaction {
+        let may_migrate = match self.statements {
+            [only] => matches!(only, Statement::Do(_)),
+            several => several.iter().any(Statement::may_define),
+        };
+        match (self.serializable, may_migrate) {
+            (true, _) => sql::Transaction::recording(base, Isolation::Serializable),
+            (false, true) => sql::Transaction::recording(base, Isolation::RepeatableRead),
+            (false, false) => sql::Transaction::new(base),
+        }
+    }
 }
 
 /// The plan of a unit.
@@ -63,6 +79,8 @@ pub(super) struct Planned {
     pub waits_for: Option<JobId>,
     /// The rows that the statements lock with FOR UPDATE or FOR SHARE.
     pub locked: Vec<RowLock>,
+    /// The storage ids of the tables to which nobody else may write before the commit.
+    whole_tables: Vec<TableId>,
 }
 
 /// Reason why a unit cannot be planned.
@@ -78,6 +96,12 @@ impl Planned {
     /// Returns which statement of the unit a command belongs to.
     fn statement_of(&self, command: usize) -> usize {
         self.commands_upto.partition_point(|upto| *upto <= command)
+    }
+
+    fn written(&self) -> Written {
+        let mut written = Written::of(&self.expectations, &self.commands, &self.locked);
+        written.whole_tables.clone_from(&self.whole_tables);
+        written
     }
 
     /// Returns the keys that the unit writes or deletes.
@@ -123,7 +147,10 @@ impl StatementBatch<'_> {
         let mut conflicts = 0;
         loop {
             let key = match self.attempt(unit, &mut turn).await? {
-                Attempt::Done(fragments) => return Ok(fragments),
+                Attempt::Done(fragments) => {
+                    self.write_locks = None;
+                    return Ok(fragments);
+                }
                 Attempt::Outdated => continue,
                 Attempt::Contended { key } => key,
                 Attempt::Conflict { key } => {
@@ -173,6 +200,10 @@ impl StatementBatch<'_> {
             return Ok(Attempt::Outdated);
         }
         let mut planned = self.audited(planned, term).await?;
+        let (has_waited, in_flight) = self.wait_for_writers(planned.written(), term, turn).await;
+        if has_waited {
+            return Ok(Attempt::Outdated);
+        }
         if !proposes && !self.is_remembered(unit) {
             let fragment = |json| Fragment {
                 json,
@@ -191,11 +222,12 @@ impl StatementBatch<'_> {
         let envelope = envelope.map_err(|e| at_end(e.into()))?;
         let proposed = service.consensus.propose(envelope, self.call.deadline);
         let (index, outcome) = proposed.await.map_err(at_end)?;
+        drop(in_flight);
         let fragments = match outcome {
             Outcome::Applied(applied) => {
                 // Release the turn: writers that wait for the same contended key need not wait for
                 // a job.
-                *turn = None;
+                (*turn, self.write_locks) = (None, None);
                 if let (true, Some(job)) = (planned.continues, planned.job) {
                     let prepared = self.finish_job(job, Vec::new()).await;
                     prepared.map_err(|error| at_end(error.into()))?;
@@ -350,11 +382,7 @@ impl StatementBatch<'_> {
         let mut session = self.session(view).map_err(at_first)?;
         let (mut room, deadline) = (self.room(), self.call.deadline);
         let mut ordinal = 0;
-        let base = Arc::clone(&view.state);
-        let mut transaction = match unit.serializable {
-            true => sql::Transaction::serializable(base),
-            false => sql::Transaction::new(base),
-        };
+        let mut transaction = unit.begin(Arc::clone(&view.state));
         let mut state = transaction.state();
         for (offset, statement) in unit.statements.iter().enumerate() {
             let at_this = |error| (unit.first + offset, error);
@@ -400,6 +428,7 @@ impl StatementBatch<'_> {
             };
             *job = job.or(plan.job);
             planned.continues |= plan.continues;
+            planned.whole_tables.extend(&plan.locked_tables);
             if plan.has_effect() {
                 let pushed = self.service.checked(transaction.push(plan));
                 pushed.map_err(at_this)?;
@@ -423,7 +452,10 @@ impl StatementBatch<'_> {
             let pushed = self.service.checked(transaction.push(plan));
             pushed.map_err(at_last)?;
         }
-        let reads = transaction.read_expectations().map_err(at_last)?;
+        let reads = self.service.checked(transaction.read_expectations());
+        let reads = reads.map_err(at_last)?;
+        let tables = self.service.checked(transaction.whole_tables(None));
+        planned.whole_tables.extend(tables.map_err(at_last)?);
         (planned.expectations, planned.commands) = transaction.into_parts();
         planned.expectations.extend(reads);
         Ok(())

@@ -310,6 +310,12 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         tuning::alter_statistics(tokens)
     } else if tokens.take_words(&["NAMESPACE"]) || tokens.take_words(&["SCHEMA"]) {
         no_effect::alter_namespace(tokens)
+    } else if tokens.take_words(&["SYSTEM"]) {
+        transactions::default_isolation(tokens)
+    } else if tokens.take_words(&["DATABASE"]) {
+        // A cluster has one database, which clients can reach under any name.
+        tokens.name("a database")?;
+        transactions::default_isolation(tokens)
     } else {
         Err(tokens.expected("TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC or USER"))
     }

@@ -5,7 +5,8 @@ use types::Result;
 
 use super::dialect::BoundedDialect;
 use super::tokens::Tokens;
-use crate::statement::{Statement, TransactionModes};
+use crate::settings::DEFAULT_ISOLATION;
+use crate::statement::{Isolation, Statement, TransactionModes};
 
 pub(super) fn begin(tokens: &mut Tokens<'_>, word: &str) -> Result<Statement> {
     if word == "START" {
@@ -31,22 +32,12 @@ pub fn transaction_modes(text: &str) -> Result<TransactionModes> {
     }
 }
 
-/// Parses the modes of a transaction. At all isolation levels except SERIALIZABLE, it has snapshot
-/// isolation, which is at least as strict as REPEATABLE READ.
+/// Parses the modes of a transaction.
 fn modes(tokens: &mut Tokens<'_>) -> Result<TransactionModes> {
     let mut modes = TransactionModes::default();
     loop {
         if tokens.take_words(&["ISOLATION", "LEVEL"]) {
-            modes.serializable = tokens.take_words(&["SERIALIZABLE"]);
-            let is_covered = modes.serializable
-                || tokens.take_words(&["READ", "UNCOMMITTED"])
-                || tokens.take_words(&["READ", "COMMITTED"])
-                || tokens.take_words(&["REPEATABLE", "READ"]);
-            if !is_covered {
-                return Err(tokens.error(
-                    "the isolation levels are READ COMMITTED, REPEATABLE READ and SERIALIZABLE",
-                ));
-            }
+            modes.isolation = Some(level(tokens)?);
         } else if tokens.take_words(&["READ", "ONLY"]) {
             modes.read_only = Some(true);
         } else if tokens.take_words(&["READ", "WRITE"]) {
@@ -59,6 +50,44 @@ fn modes(tokens: &mut Tokens<'_>) -> Result<TransactionModes> {
             return Ok(modes);
         }
         let _comma = tokens.take(&Token::Comma);
+    }
+}
+
+fn level(tokens: &mut Tokens<'_>) -> Result<Isolation> {
+    if tokens.take_words(&["SERIALIZABLE"]) {
+        Ok(Isolation::Serializable)
+    } else if tokens.take_words(&["REPEATABLE", "READ"]) {
+        Ok(Isolation::RepeatableRead)
+    } else if tokens.take_words(&["READ", "COMMITTED"])
+        || tokens.take_words(&["READ", "UNCOMMITTED"])
+    {
+        Ok(Isolation::ReadCommitted)
+    } else {
+        let message = "the isolation levels are READ COMMITTED, REPEATABLE READ and SERIALIZABLE";
+        Err(tokens.error(message))
+    }
+}
+
+/// Parses the rest of ALTER SYSTEM and ALTER DATABASE, which can set the default isolation level.
+pub(super) fn default_isolation(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let name = DEFAULT_ISOLATION.to_ascii_uppercase();
+    let reset = Statement::SetDefaultIsolation(Isolation::default());
+    if tokens.take_words(&["RESET", &name]) {
+        return Ok(reset);
+    }
+    tokens.expect_words(&["SET", &name])?;
+    if !tokens.take(&Token::Eq) {
+        tokens.expect_words(&["TO"])?;
+    }
+    if tokens.take_words(&["DEFAULT"]) {
+        return Ok(reset);
+    }
+    match Isolation::named(&tokens.name_or_string_any("an isolation level")?) {
+        Some(Isolation::Serializable) | None => Err(tokens.error(&format!(
+            "invalid value for parameter \"{DEFAULT_ISOLATION}\": it can only be 'repeatable read' \
+             or 'read committed'"
+        ))),
+        Some(level) => Ok(Statement::SetDefaultIsolation(level)),
     }
 }
 

@@ -39,6 +39,14 @@ impl CurrentGrants {
         }
     }
 
+    /// Returns a snapshot with the data and the grants of `base`, which remembers the grants that
+    /// statements have looked up so far.
+    pub fn moved_to(&self, base: Arc<dyn Snapshot>) -> CurrentGrants {
+        let moved = CurrentGrants::new(base);
+        moved.grants().used.clone_from(&self.grants().used);
+        moved
+    }
+
     /// Replaces the grants with those of a later state.
     pub fn update(&self, state: Arc<dyn Snapshot>) {
         self.grants().state = state;

@@ -9,7 +9,7 @@ use types::command::{
     Audit, BuiltEntry, Change, Command, CommandKind, DeleteRange, Expectation, JobStep,
     RequireVersion, Write,
 };
-use types::ids::{JobId, LogIndex, NamespaceId};
+use types::ids::{JobId, LogIndex, NamespaceId, TableId};
 use types::job::Job;
 use types::limits::ENVELOPE_MAX_BYTES;
 use types::schema::{AuditRecord, Namespace, Table};
@@ -51,6 +51,8 @@ pub struct Plan {
     pub deferred: Vec<DeferredReference>,
     /// The effect of SET CONSTRAINTS on the transaction.
     pub check_times: Option<CheckTimeChange>,
+    /// The storage ids of the SHARED tables that LOCK TABLE names. Their writers should wait.
+    pub locked_tables: Vec<TableId>,
 }
 
 impl Plan {
@@ -65,6 +67,7 @@ impl Plan {
             continues: false,
             deferred: Vec::new(),
             check_times: None,
+            locked_tables: Vec::new(),
         }
     }
 

@@ -49,7 +49,7 @@ pub enum NextExpiry {
     /// Rows have expired.
     Now {
         /// Removes the oldest expired rows.
-        plan: Plan,
+        plan: Box<Plan>,
         /// True if more expired rows are left.
         has_more: bool,
     },
@@ -144,7 +144,10 @@ impl Planner {
                     // The next key after the last removed one.
                     let mut reached = due.pop().map(|last| last.key).unwrap_or_default();
                     reached.push(0);
-                    let next = plan.map(|plan| NextExpiry::Now { plan, has_more });
+                    let next = plan.map(|plan| NextExpiry::Now {
+                        plan: Box::new(plan),
+                        has_more,
+                    });
                     return next.map(|next| ExpirySearch { next, reached });
                 }
             }

@@ -1,18 +1,16 @@
 //! Plans LOCK TABLE.
 //!
-//! Other transactions that lock the table wait, as they do for a locked row. All others can still
-//! write to it. The plan therefore expects that its rows are unchanged, so that the transaction
-//! fails in this case instead of continuing with outdated rows.
+//! Other transactions that lock the table wait, as they do for a locked row. Writers wait only for
+//! a limited time. The plan therefore expects that its rows are unchanged, so that the transaction
+//! fails after such a write instead of continuing with outdated rows.
 
-use storage::keys::rows;
-use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::{Error, ErrorCode};
 
-use super::context::{Context, failed};
+use super::context::Context;
 use super::draft::Plan;
-use super::transaction::prefix_unchanged;
+use super::unchanged::rows_unchanged;
 use crate::answer::Answer;
-use crate::failure::{Failure, Result};
+use crate::failure::Result;
 use crate::locks::RowLock;
 use crate::query::owner;
 use crate::statement::LockTable;
@@ -23,23 +21,17 @@ pub(super) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<Plan> {
         let message = "LOCK TABLE can only be used in transaction blocks";
         return Err(Error::new(ErrorCode::InvalidSql, message).into());
     }
-    let mut expectations = Vec::new();
+    let (mut expectations, mut locked_tables) = (Vec::new(), Vec::new());
     for name in &lock.tables {
         work::step(1)?;
         let found = context.table(name)?;
         let table = &found.record;
         context.permissions().require(table, permissions::UPDATE)?;
-        let rows = rows::owner_prefix(table.storage_id(), owner(table, &context.session));
-        expectations.push(match prefix_unchanged(context.snapshot(), &rows) {
-            Err(Failure::Refused(error)) if error.code == ErrorCode::ValueTooLarge => {
-                let message = format!(
-                    "not supported: LOCK TABLE for more than {ROWS_PER_STATEMENT_MAX} rows; lock \
-                     rows, or use an advisory lock"
-                );
-                return Err(failed(message).into());
-            }
-            unchanged => unchanged?,
-        });
+        let (id, owner) = (table.storage_id(), owner(table, &context.session));
+        expectations.push(rows_unchanged(context.snapshot(), id, owner)?);
+        if owner.is_none() {
+            locked_tables.push(id);
+        }
         if let Some(locks) = context.session.locking {
             locks.add(vec![RowLock {
                 key: found.key,
@@ -51,6 +43,7 @@ pub(super) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<Plan> {
     }
     Ok(Plan {
         expectations,
+        locked_tables,
         ..Plan::nothing(Answer::done("Tables locked"))
     })
 }

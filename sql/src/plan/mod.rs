@@ -45,6 +45,7 @@ mod index_entries;
 mod indexes;
 mod insert;
 mod insert_returning;
+mod isolation;
 mod job_steps;
 mod jobs;
 mod joined;
@@ -60,6 +61,7 @@ mod owner;
 mod prepared;
 mod read_set;
 mod references;
+mod reshaped;
 mod returning;
 mod retype;
 mod rewrite;
@@ -77,6 +79,7 @@ mod truncate;
 mod type_cascade;
 mod type_texts;
 mod type_users;
+mod unchanged;
 mod update;
 mod upsert;
 mod users;
@@ -101,6 +104,7 @@ pub use self::deferred::DeferredReference;
 pub use self::describe::Description;
 pub use self::draft::Plan;
 pub use self::expiry::{ExpirySearch, NextExpiry};
+pub use self::isolation::default_isolation;
 pub use self::job_steps::{JobPlan, ReadAhead, StepInput};
 pub use self::jobs::{attach_request, job_answer};
 pub use self::loaded_rows::LoadedRows;
@@ -228,6 +232,7 @@ impl Planner {
             Statement::Nack(nack) => groups::nack(context, nack),
             Statement::ResetGroup(reset) => groups::reset(context, reset),
             Statement::SetConstraints(set) => set_constraints::plan(context, set),
+            Statement::SetDefaultIsolation(level) => isolation::set_default(context, *level),
             Statement::DropGroup(drop) => groups::drop(context, drop),
             Statement::Select(_)
             | Statement::Explain(..)

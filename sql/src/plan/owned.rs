@@ -16,6 +16,7 @@ use super::changes::RowChange;
 use super::context::Context;
 use super::draft::Draft;
 use super::rows::RowWriter;
+use super::unchanged::rows_unchanged;
 use crate::catalog::{Found, unchanged, versioned};
 use crate::failure::Result;
 use crate::query::{Keep, TargetRows};
@@ -39,7 +40,11 @@ pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str
         let sends_messages = |table: &Table| table.routes.iter().any(|r| r.op == RowOp::Delete);
         // Index entries cannot be deleted as one range if the index covers all owners.
         let has_shared_index = table.record.indexes.iter().any(|index| index.all_owners);
-        if has_rows && (has_shared_index || sends_messages(&table.record)) {
+        let is_one_by_one = has_shared_index || sends_messages(&table.record);
+        if has_rows && is_one_by_one {
+            // A row that the user inserts meanwhile would remain.
+            let id = table.record.storage_id();
+            draft.expect([rows_unchanged(context.snapshot(), id, Some(owner))?]);
             let as_owner = Context {
                 planner: context.planner,
                 read: Arc::clone(&context.read),
@@ -51,7 +56,7 @@ pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str
                 in_transaction: context.in_transaction,
             };
             delete_each(&as_owner, draft, &table).await?;
-        } else if has_rows || context.in_transaction {
+        } else if has_rows || (context.in_transaction && !is_one_by_one) {
             draft.expect_unchanged(&table);
             remove_ranges(draft, &table.record, owner);
         } else {

@@ -1,38 +1,79 @@
-//! The part of the state that a SERIALIZABLE transaction has read.
+//! The part of the state that a transaction has read.
 //!
 //! [`ReadSet`] is a snapshot that records its reads. The transaction's own changes are applied on
-//! top of it and are not recorded. At COMMIT, apply checks that everything in the record is
-//! unchanged. The transaction then has the same effect as if all its statements had run at the time
-//! of COMMIT.
+//! top of it and are not recorded. If everything in the record is unchanged in a later state, the
+//! statements would have had the same results there. The transaction can then move to that state.
 //!
-//! Rows, index entries and the definitions of tables are recorded. Other records, such as users and
-//! the positions of topics, are not.
+//! At the COMMIT of a SERIALIZABLE transaction, apply checks this for rows, index entries and the
+//! definitions of tables, but not for other records, such as users and the positions of topics.
 
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use storage::keys::Kind;
+use storage::keys::{Kind, rows};
 use storage::{Direction, KeyRange, Pair, Read, Scan, Snapshot};
 use types::command::Expectation;
-use types::ids::{LogIndex, Version};
+use types::ids::{LogIndex, TableId, Version};
 use types::limits::{SERIALIZABLE_READS_MAX, SERIALIZABLE_READS_MAX_BYTES};
 use types::{Error, ErrorCode, Result};
 
 /// A snapshot that records what is read from it.
 pub(super) struct ReadSet {
     base: Arc<dyn Snapshot>,
-    reads: Mutex<Reads>,
+    /// The reads of the statements that have ended.
+    earlier: Mutex<Record>,
+    /// The reads of the current statement.
+    current: Mutex<Record>,
+}
+
+#[derive(Default)]
+struct Record {
+    /// Rows, index entries and the definitions of tables.
+    data: Reads,
+    /// Other values with a version.
+    others: Reads,
+    /// The storage ids of the tables whose rows were read, each with the state of the first read.
+    tables: BTreeMap<TableId, Arc<dyn Snapshot>>,
+    /// True after a read whose result cannot be compared, such as the time of the state.
+    is_pinned: bool,
+}
+
+impl Record {
+    /// Returns the reads to which a key has to be added, if any.
+    fn reads_of(&mut self, key: &[u8]) -> Option<&mut Reads> {
+        use Kind::*;
+        let reads = match Kind::of(key)? {
+            Table | TableName | Row | Index | UniqueIndex => &mut self.data,
+            // These never belong to the snapshot of a transaction.
+            Grant | SequencePosition => return None,
+            Counter | Job | File | RowTime => &mut self.others,
+            kind if kind.is_definition() => &mut self.others,
+            _ => {
+                self.is_pinned = true;
+                return None;
+            }
+        };
+        (!reads.is_full()).then_some(reads)
+    }
+
+    fn add_table(&mut self, key: &[u8], state: &Arc<dyn Snapshot>) {
+        if let Some(table) = rows::storage_id(key) {
+            self.tables
+                .entry(table)
+                .or_insert_with(|| Arc::clone(state));
+        }
+    }
 }
 
 #[derive(Default)]
 struct Reads {
-    /// The versions of single keys. `None` if a key had no value.
-    keys: BTreeMap<Vec<u8>, Option<Version>>,
+    /// The version and the size of single keys. There is no version if a key had no value.
+    keys: BTreeMap<Vec<u8>, (Option<Version>, usize)>,
     /// The start and the end of each range. Ranges can overlap.
     ranges: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// All keys in the ranges, each with the log index of its value.
-    found: BTreeMap<Vec<u8>, LogIndex>,
+    /// All keys in the ranges, each with the log index of its value and its size.
+    found: BTreeMap<Vec<u8>, (LogIndex, usize)>,
     /// Number of keys and ranges that apply has to read again.
     count: usize,
     /// Size of the keys and values that were read, in bytes.
@@ -51,13 +92,78 @@ impl ReadSet {
     pub fn new(base: Arc<dyn Snapshot>) -> ReadSet {
         ReadSet {
             base,
-            reads: Mutex::default(),
+            earlier: Mutex::default(),
+            current: Mutex::default(),
         }
     }
 
-    /// Returns `VALUE_TOO_LARGE` if there are more reads than apply may repeat for one transaction.
+    /// Adds the reads of the current statement to those of the earlier ones.
+    pub fn end_statement(&self) {
+        let current = std::mem::take(&mut *lock(&self.current));
+        let mut earlier = lock(&self.earlier);
+        earlier.data.absorb(current.data);
+        earlier.others.absorb(current.others);
+        earlier.is_pinned |= current.is_pinned;
+        for (table, state) in current.tables {
+            earlier.tables.entry(table).or_insert(state);
+        }
+    }
+
+    /// Returns the state in which rows of a table were first read. `with_current` is true if the
+    /// current statement counts.
+    pub fn first_read(&self, table: TableId, with_current: bool) -> Option<Arc<dyn Snapshot>> {
+        let of = |record: &Mutex<Record>| lock(record).tables.get(&table).cloned();
+        of(&self.earlier).or_else(|| of(&self.current).filter(|_| with_current))
+    }
+
+    /// Returns the expectations that the definitions which the current statement has looked up are
+    /// unchanged. An existing namespace does not count, because every new table changes it.
+    pub fn definitions(&self) -> Vec<Expectation> {
+        let current = lock(&self.current);
+        let keys = current.data.keys.iter().chain(&current.others.keys);
+        let keys = keys.filter(|(key, _)| Kind::of(key).is_some_and(Kind::is_definition));
+        keys.map(|(key, (version, _))| match (Kind::of(key), version) {
+            (Some(Kind::Namespace), Some(_)) => Expectation::exists(key.clone()),
+            _ => expect_key(key, *version),
+        })
+        .collect()
+    }
+
+    /// Returns the conditions under which the earlier statements would have the same results in
+    /// another state. Returns `None` if these are not known.
+    pub fn same_results(&self) -> Option<Vec<Expectation>> {
+        let earlier = lock(&self.earlier);
+        if earlier.is_pinned || earlier.data.is_full() || earlier.others.is_full() {
+            return None;
+        }
+        Some([earlier.data.expectations(), earlier.others.expectations()].concat())
+    }
+
+    /// Takes the reads of the earlier statements to another state. `has_same_results` is true if
+    /// [`ReadSet::same_results`] holds there.
+    pub fn moved_to(&self, base: Arc<dyn Snapshot>, has_same_results: bool) -> ReadSet {
+        let mut earlier = std::mem::take(&mut *lock(&self.earlier));
+        if has_same_results {
+            for state in earlier.tables.values_mut() {
+                *state = Arc::clone(&base);
+            }
+        } else {
+            earlier = Record {
+                tables: earlier.tables,
+                ..Record::default()
+            };
+        }
+        ReadSet {
+            earlier: Mutex::new(earlier),
+            ..ReadSet::new(base)
+        }
+    }
+
+    /// Ends the current statement. Returns `VALUE_TOO_LARGE` if there are more reads than apply may
+    /// repeat for one transaction.
     pub fn check(&self) -> Result<()> {
-        if self.reads().is_full() {
+        self.end_statement();
+        if lock(&self.earlier).data.is_full() {
             let message = format!(
                 "a SERIALIZABLE transaction that writes can read at most {SERIALIZABLE_READS_MAX} \
                  rows and index entries, and {SERIALIZABLE_READS_MAX_BYTES} bytes; read less, or \
@@ -71,31 +177,20 @@ impl ReadSet {
     /// Returns the expectations that everything that was read is unchanged.
     pub fn expectations(&self) -> Result<Vec<Expectation>> {
         self.check()?;
-        let reads = self.reads();
-        let keys = reads.keys.iter().map(|(key, version)| match version {
-            Some(version) => Expectation::version(key.clone(), *version),
-            None => Expectation::absent(key.clone()),
-        });
-        let ranges = reads.disjoint_ranges().into_iter().map(|(start, end)| {
-            let until = end.map_or(Bound::Unbounded, Bound::Excluded);
-            let found = reads
-                .found
-                .range::<[u8], _>((Bound::Included(start), until));
-            let (mut count, mut newest) = (0, 0);
-            for (_, index) in found {
-                count += 1;
-                newest = newest.max(*index);
-            }
-            let end = end.unwrap_or_default();
-            Expectation::range_unchanged(start.to_vec(), end.to_vec(), newest, count)
-        });
-        Ok(keys.chain(ranges).collect())
+        Ok(lock(&self.earlier).data.expectations())
     }
+}
 
-    /// Ignores a poisoned lock. The reads are consistent after every step, even if another thread
-    /// has panicked.
-    fn reads(&self) -> MutexGuard<'_, Reads> {
-        self.reads.lock().unwrap_or_else(PoisonError::into_inner)
+/// Ignores a poisoned lock. The reads are consistent after every step, even if another thread has
+/// panicked.
+fn lock(record: &Mutex<Record>) -> MutexGuard<'_, Record> {
+    record.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn expect_key(key: &[u8], version: Option<Version>) -> Expectation {
+    match version {
+        Some(version) => Expectation::version(key.to_vec(), version),
+        None => Expectation::absent(key.to_vec()),
     }
 }
 
@@ -110,11 +205,60 @@ impl Reads {
         are_too_many(self.count, self.bytes)
     }
 
+    fn expectations(&self) -> Vec<Expectation> {
+        let keys = self
+            .keys
+            .iter()
+            .map(|(key, (version, _))| expect_key(key, *version));
+        let ranges = self.disjoint_ranges().into_iter().map(|(start, end)| {
+            let until = end.map_or(Bound::Unbounded, Bound::Excluded);
+            let found = self.found.range::<[u8], _>((Bound::Included(start), until));
+            let (mut count, mut newest) = (0, 0);
+            for (_, (index, _)) in found {
+                count += 1;
+                newest = newest.max(*index);
+            }
+            let end = end.unwrap_or_default();
+            Expectation::range_unchanged(start.to_vec(), end.to_vec(), newest, count)
+        });
+        keys.chain(ranges).collect()
+    }
+
+    /// Adds other reads of the same state.
+    fn absorb(&mut self, other: Reads) {
+        if self.is_full() || other.is_full() {
+            return self.add(other.count, other.bytes);
+        }
+        for (key, (version, bytes)) in other.keys {
+            self.add_key(&key, version, bytes);
+        }
+        // Ranges and pairs are sorted, so each pair is added with the first range that has it.
+        let found = other.found.into_iter();
+        let found = found.map(|(key, (index, bytes))| FoundPair { key, index, bytes });
+        let mut found = found.peekable();
+        for (start, end) in other.ranges {
+            let is_inside = |pair: &FoundPair| end.as_ref().is_none_or(|end| pair.key < *end);
+            let pairs = std::iter::from_fn(|| found.next_if(is_inside)).collect();
+            self.add_range(start, end, pairs);
+        }
+    }
+
+    fn add_key(&mut self, key: &[u8], version: Option<Version>, bytes: usize) {
+        if !self.keys.contains_key(key) {
+            self.keys.insert(key.to_vec(), (version, bytes));
+            self.add(1, bytes);
+        }
+    }
+
     /// Adds a range with all pairs in it.
     fn add_range(&mut self, start: Vec<u8>, end: Option<Vec<u8>>, pairs: Vec<FoundPair>) {
         let (mut count, mut bytes) = (0_usize, 0);
         for pair in pairs {
-            if self.found.insert(pair.key, pair.index).is_none() {
+            if self
+                .found
+                .insert(pair.key, (pair.index, pair.bytes))
+                .is_none()
+            {
                 count += 1;
                 bytes += pair.bytes;
             }
@@ -150,7 +294,7 @@ impl Reads {
         disjoint
     }
 
-    /// Counts a read. If there are too many reads, the transaction can no longer write, so the
+    /// Counts a read. If there are too many reads, they are of no use any more, so the
     /// recorded reads are deleted.
     fn add(&mut self, count: usize, bytes: usize) {
         self.count += count;
@@ -171,21 +315,22 @@ fn later<'a>(a: Option<&'a [u8]>, b: Option<&'a [u8]>) -> Option<&'a [u8]> {
 impl Read for ReadSet {
     fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
         let value = self.base.get(key)?;
-        if is_recorded(key) {
-            let mut reads = self.reads();
-            if !reads.is_full() && !reads.keys.contains_key(key) {
-                let bytes = key.len() + value.as_ref().map_or(0, Vec::len);
-                let version = value.as_deref().map(version_of);
-                reads.keys.insert(key.to_vec(), version);
-                reads.add(1, bytes);
-            }
+        let mut current = lock(&self.current);
+        if value.is_some() {
+            current.add_table(key, &self.base);
+        }
+        if let Some(reads) = current.reads_of(key) {
+            let bytes = key.len() + value.as_ref().map_or(0, Vec::len);
+            reads.add_key(key, value.as_deref().map(version_of), bytes);
         }
         Ok(value)
     }
 
     fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {
         let pairs = self.base.scan(range, direction);
-        if range.is_empty() || !is_recorded(&range.start) || self.reads().is_full() {
+        let mut current = lock(&self.current);
+        current.add_table(&range.start, &self.base);
+        if range.is_empty() || current.reads_of(&range.start).is_none() {
             return pairs;
         }
         Box::new(RecordedScan {
@@ -253,10 +398,10 @@ impl Iterator for RecordedScan<'_> {
 impl Drop for RecordedScan<'_> {
     fn drop(&mut self) {
         let set = self.set;
-        let mut reads = set.reads();
-        if reads.is_full() {
+        let mut current = lock(&set.current);
+        let Some(reads) = current.reads_of(&self.range.start) else {
             return;
-        }
+        };
         if self.is_too_large {
             reads.add(SERIALIZABLE_READS_MAX + 1, 0);
             return;
@@ -274,18 +419,6 @@ impl Drop for RecordedScan<'_> {
         }
         reads.add_range(start, end, std::mem::take(&mut self.found));
     }
-}
-
-/// Returns true if a concurrent change of this key is a conflict.
-fn is_recorded(key: &[u8]) -> bool {
-    let kinds = [
-        Kind::Table,
-        Kind::TableName,
-        Kind::Row,
-        Kind::Index,
-        Kind::UniqueIndex,
-    ];
-    Kind::of(key).is_some_and(|kind| kinds.contains(&kind))
 }
 
 /// Returns the version of a value. Ignores a damaged value, because the code that reads it reports

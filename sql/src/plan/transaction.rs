@@ -1,25 +1,29 @@
 //! Combines the plans of a transaction (BEGIN … COMMIT) into one envelope. Each statement is
 //! planned on the state that the statements before it would leave.
 
+mod reads;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 use storage::keys::Kind;
-use storage::{Batch, Direction, KeyRange, Read, Snapshot};
+use storage::{Batch, KeyRange, Read, Snapshot};
 use types::command::{Command, CommandKind, DeleteRange, Expectation, ExpectationKind, Write};
 use types::ids::Version;
-use types::limits::{DEFERRED_REFERENCES_MAX, ENVELOPE_MAX_BYTES, ROWS_PER_STATEMENT_MAX};
+use types::limits::DEFERRED_REFERENCES_MAX;
 use types::schema::CheckTime;
 use types::{Error, ErrorCode};
 
 use super::deferred::{CheckTimes, DeferredReference};
 use super::draft::Plan;
 use super::read_set::ReadSet;
-use crate::catalog::{PROVISIONAL_INDEX, versioned};
+use super::reshaped::{self, Reshaped};
+use super::unchanged::{key_unchanged, prefix_unchanged};
+use crate::catalog::PROVISIONAL_INDEX;
 use crate::failure::Result;
-use crate::work;
+use crate::statement::Isolation;
 
 /// The plans of a transaction so far. A single statement is a transaction too.
 ///
@@ -37,13 +41,15 @@ use crate::work;
 /// about the same prefix would therefore be equal, and are left out. Otherwise, a client could make
 /// apply read a table thousands of times, with LOCK TABLE.
 ///
-/// A SERIALIZABLE transaction also expects that everything it has read is unchanged.
+/// [`reads`] adds the expectations about what the transaction has only read.
 pub struct Transaction {
     /// The state before the transaction.
     base: Arc<dyn Snapshot>,
     /// The rows and ranges that the statements have read in `base`. `None` unless the transaction
-    /// is SERIALIZABLE.
+    /// records them.
     reads: Option<Arc<ReadSet>>,
+    isolation: Isolation,
+    reshaped: Vec<Reshaped>,
     expectations: Vec<Expectation>,
     /// The prefixes that `expectations` are about.
     prefixes: BTreeSet<Bytes>,
@@ -66,6 +72,7 @@ pub struct Mark {
     expectations: usize,
     commands: usize,
     deferred: usize,
+    reshaped: usize,
     check_times: Arc<CheckTimes>,
 }
 
@@ -75,6 +82,8 @@ impl Transaction {
         Transaction {
             base,
             reads: None,
+            isolation: Isolation::default(),
+            reshaped: Vec::new(),
             expectations: Vec::new(),
             prefixes: BTreeSet::new(),
             commands: Vec::new(),
@@ -87,18 +96,24 @@ impl Transaction {
         }
     }
 
-    /// Creates a SERIALIZABLE transaction. Its first statement must be planned on
+    /// Creates a transaction that records its reads. Its first statement must be planned on
     /// [`Transaction::state`].
-    pub fn serializable(base: Arc<dyn Snapshot>) -> Transaction {
+    pub fn recording(base: Arc<dyn Snapshot>, isolation: Isolation) -> Transaction {
         Transaction {
             reads: Some(Arc::new(ReadSet::new(Arc::clone(&base)))),
+            isolation,
             ..Transaction::new(base)
         }
     }
 
+    /// Returns the isolation level.
+    pub fn isolation(&self) -> Isolation {
+        self.isolation
+    }
+
     /// Returns true if the transaction is SERIALIZABLE.
     pub fn is_serializable(&self) -> bool {
-        self.reads.is_some()
+        self.isolation == Isolation::Serializable
     }
 
     /// Returns the state before the transaction, on which its first statement is planned.
@@ -109,43 +124,13 @@ impl Transaction {
         }
     }
 
-    /// Returns the expectations about the data that a SERIALIZABLE transaction has read. There are
-    /// none if it changes nothing, because all its reads come from one state, so it is serializable
-    /// anyway.
-    ///
-    /// # Errors
-    /// `VALUE_TOO_LARGE` if it has read too much.
-    pub fn read_expectations(&self) -> types::Result<Vec<Expectation>> {
-        let Some(reads) = self.reads.as_ref().filter(|_| !self.commands.is_empty()) else {
-            return Ok(Vec::new());
-        };
-        let expectations = reads.expectations()?;
-        let bytes = self.encoded_len() + encoded_len(&expectations, &[]);
-        if bytes > ENVELOPE_MAX_BYTES {
-            let message = format!(
-                "the changes and reads of the SERIALIZABLE transaction have {bytes} bytes, more \
-                 than the limit of {ENVELOPE_MAX_BYTES}; split it, or use REPEATABLE READ"
-            );
-            return Err(Error::new(ErrorCode::ValueTooLarge, message));
-        }
-        Ok(expectations)
-    }
-
-    /// Returns `VALUE_TOO_LARGE` if a SERIALIZABLE transaction with changes has read more than
-    /// apply can check.
-    pub fn check_reads(&self) -> types::Result<()> {
-        match &self.reads {
-            Some(reads) if !self.commands.is_empty() => reads.check(),
-            _ => Ok(()),
-        }
-    }
-
     /// Returns a mark to which [`Transaction::rollback`] can return.
     pub fn mark(&self) -> Mark {
         Mark {
             expectations: self.expectations.len(),
             commands: self.commands.len(),
             deferred: self.deferred.len(),
+            reshaped: self.reshaped.len(),
             check_times: Arc::clone(&self.check_times),
         }
     }
@@ -169,6 +154,7 @@ impl Transaction {
         self.expectations.extend(expectations);
         self.commands.extend(commands);
         self.deferred.truncate(mark.deferred);
+        self.reshaped.truncate(mark.reshaped);
         self.examined = self.examined.min(mark.deferred);
         self.check_times = mark.check_times;
     }
@@ -204,6 +190,7 @@ impl Transaction {
     /// [`prefix_unchanged`]), or has too many deferred references. The transaction must then be
     /// rolled back, at least to an earlier [`Mark`].
     pub fn push(&mut self, plan: Plan) -> Result<()> {
+        self.reshaped.extend(self.reshaped_by(&plan)?);
         if let Some(change) = plan.check_times {
             Arc::make_mut(&mut self.check_times).change(change);
             self.examined = 0;
@@ -216,6 +203,21 @@ impl Transaction {
             );
             return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
         }
+        self.index_commands();
+        for expectation in plan.expectations {
+            if let Some(expectation) = self.about_base(expectation)? {
+                if is_about_prefix(&expectation) {
+                    self.prefixes.insert(expectation.key.clone());
+                }
+                self.expectations.push(expectation);
+            }
+        }
+        self.commands.extend(plan.commands);
+        Ok(())
+    }
+
+    /// Adds the keys of the last plan to `written` and `removed`.
+    fn index_commands(&mut self) {
         for write in writes(&self.commands[self.indexed..]) {
             self.removed
                 .extend(write.delete_ranges.iter().map(range_of));
@@ -223,27 +225,31 @@ impl Transaction {
                 .extend(write.changes.iter().map(|change| change.key.clone()));
         }
         self.indexed = self.commands.len();
-        for expectation in plan.expectations {
-            if is_about_prefix(&expectation) {
-                if self.prefixes.contains(&expectation.key) {
-                    continue;
-                }
-                let expectation = match self.has_written_with_prefix(&expectation.key) {
-                    true => prefix_unchanged(&*self.base, &expectation.key)?,
-                    false => expectation,
-                };
-                self.prefixes.insert(expectation.key.clone());
-                self.expectations.push(expectation);
-            } else if !self.has_written(&expectation.key) {
-                let expectation = match expectation.version_index == PROVISIONAL_INDEX {
-                    true => key_unchanged(&*self.base, expectation.key)?,
-                    false => expectation,
-                };
-                self.expectations.push(expectation);
+    }
+
+    /// Turns an expectation of the next plan into one about the state before the transaction.
+    /// Returns `None` if it is not needed.
+    fn about_base(&self, expectation: Expectation) -> Result<Option<Expectation>> {
+        let key = &expectation.key;
+        Ok(match is_about_prefix(&expectation) {
+            true if self.prefixes.contains(key) => None,
+            true if self.has_written_with_prefix(key) => Some(prefix_unchanged(&*self.base, key)?),
+            false if self.has_written(key) => None,
+            false if expectation.version_index == PROVISIONAL_INDEX => {
+                Some(key_unchanged(&*self.base, expectation.key)?)
+            }
+            _ => Some(expectation),
+        })
+    }
+
+    fn reshaped_by(&self, plan: &Plan) -> Result<Vec<Reshaped>> {
+        let mut all = Vec::new();
+        if self.reads.is_some() {
+            for write in writes(&plan.commands) {
+                all.extend(reshaped::of(&*self.base, write)?);
             }
         }
-        self.commands.extend(plan.commands);
-        Ok(())
+        Ok(all)
     }
 
     /// Returns the expectations and commands for the envelope.
@@ -292,43 +298,6 @@ fn is_about_prefix(expectation: &Expectation) -> bool {
     kinds
         .iter()
         .any(|kind| expectation.kind == i32::from(*kind))
-}
-
-/// Expects that the key has the same value as in `read`, or still has none.
-fn key_unchanged(read: &dyn Read, key: Bytes) -> storage::Result<Expectation> {
-    let Some(stored) = read.get(&key)? else {
-        return Ok(Expectation::absent(key));
-    };
-    let (version, _) = versioned(&key, &stored)?;
-    Ok(Expectation::version(key, version))
-}
-
-/// Expects that the keys with this prefix are the same as in `read`, and have the same values.
-///
-/// # Errors
-/// - `VALUE_TOO_LARGE` if there are more than [`ROWS_PER_STATEMENT_MAX`], because apply reads all
-///   of them again.
-/// - Those of [`work::step`].
-pub(super) fn prefix_unchanged(read: &dyn Read, prefix: &[u8]) -> Result<Expectation> {
-    let (mut newest, mut count) = (0, 0);
-    for pair in read.scan(&KeyRange::prefix(prefix), Direction::Forward) {
-        let (key, stored) = pair?;
-        if count == ROWS_PER_STATEMENT_MAX as u64 {
-            let message = format!(
-                "the statement depends on more than {ROWS_PER_STATEMENT_MAX} rows that were \
-                 removed earlier; run it in a transaction of its own"
-            );
-            return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
-        }
-        work::step(1)?;
-        newest = newest.max(versioned(&key, &stored)?.0.index);
-        count += 1;
-    }
-    Ok(Expectation::prefix_unchanged(
-        prefix.to_vec(),
-        newest,
-        count,
-    ))
 }
 
 fn range_of(range: &DeleteRange) -> KeyRange {

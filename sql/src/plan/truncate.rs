@@ -15,7 +15,7 @@ use super::context::{Context, failed};
 use super::draft::{Draft, Plan, json};
 use super::edits::remove_storage;
 use super::foreign_keys::referencing;
-use super::transaction::prefix_unchanged;
+use super::unchanged::rows_unchanged;
 use super::{column_sequences, jobs, owned};
 use crate::answer::Answer;
 use crate::catalog::Found;
@@ -59,9 +59,20 @@ pub(super) async fn plan(context: &Context<'_>, truncate: &Truncate) -> Result<P
         let table = &found.record;
         let owner = owner(table, &context.session);
         let has_rows = has_rows(context, table, owner)?;
+        // Other clients can write between this statement and the commit of its transaction.
+        let is_exposed = context.in_transaction && !table.is_temporary();
+        let id = table.storage_id();
+        let expect_same_rows = |draft: &mut Draft| -> Result<()> {
+            draft.expect([rows_unchanged(context.snapshot(), id, owner)?]);
+            Ok(())
+        };
         // Skip an empty table, unless it has foreign keys: a row that is inserted in the meantime
         // could reference a row that this statement deletes from another table.
         if !has_rows && table.foreign_keys.is_empty() {
+            if is_exposed {
+                draft.expect_unchanged(&found);
+                expect_same_rows(&mut draft)?;
+            }
             continue;
         }
         is_empty &= !has_rows;
@@ -71,20 +82,27 @@ pub(super) async fn plan(context: &Context<'_>, truncate: &Truncate) -> Result<P
         if sends_messages || has_shared_index {
             // This returns an error if there are too many rows for one log entry.
             owned::delete_each(context, &mut draft, &found).await?;
-            if !table.foreign_keys.is_empty() {
-                let rows = rows::owner_prefix(table.storage_id(), owner);
-                draft.expect([prefix_unchanged(context.snapshot(), &rows)?]);
+            if is_exposed || !table.foreign_keys.is_empty() {
+                expect_same_rows(&mut draft)?;
             }
         } else if let Some(owner) = owner {
             draft.expect_unchanged(&found);
             owned::remove_ranges(&mut draft, table, owner);
+            if is_exposed {
+                expect_same_rows(&mut draft)?;
+            }
         } else {
             draft.expect_unchanged(&found);
             remove_storage(&mut draft, table, table.storage_id());
             // Do not use new keys if a job is running, because it uses the current ones. Do not use
             // them for temporary tables either: their transactions would conflict, because all of
             // them would change the counter for storage ids.
-            if table.jobs().next().is_none() && !table.is_temporary() {
+            let is_moved = table.jobs().next().is_none() && !table.is_temporary();
+            // A transaction notices new keys itself, and needs no scan of the rows then.
+            if is_exposed && !(is_moved && has_rows) {
+                expect_same_rows(&mut draft)?;
+            }
+            if is_moved {
                 moved.push(found);
             }
         }
@@ -101,7 +119,7 @@ pub(super) async fn plan(context: &Context<'_>, truncate: &Truncate) -> Result<P
         }
     }
     match is_empty {
-        true => Ok(Plan::nothing(answer)),
+        true => Ok(draft.into_checks(answer)),
         false => Ok(draft.into_plan(answer)?),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use storage::keys::catalog as keys;
+use storage::keys::{Kind, catalog as keys};
 use types::grant::Grantee;
 use types::ids::WallTimeUs;
 use types::limits::{NAME_MAX_BYTES, PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
@@ -12,6 +12,7 @@ use types::{Error, ErrorCode};
 use super::context::{Context, failed, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::owned;
+use super::unchanged::prefix_unchanged;
 use crate::answer::Answer;
 use crate::catalog::Found;
 use crate::failure::Result;
@@ -152,6 +153,8 @@ async fn drop_one(context: &Context<'_>, draft: &mut Draft, name: &str) -> Resul
     }
     draft.expect_unchanged(&found);
     draft.delete(found.key);
+    // A privilege that is granted meanwhile would remain.
+    draft.expect([prefix_unchanged(context.snapshot(), &Kind::Grant.prefix())?]);
     for grant in context.catalog().all_grants(context.snapshot())? {
         if matches!(&grant.record.grantee, Grantee::User(grantee) if grantee == name) {
             draft.delete(grant.key);

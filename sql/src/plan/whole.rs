@@ -11,7 +11,7 @@ use types::schema::Table;
 
 use super::context::{Context, invalid};
 use super::draft::{Draft, exceeds_envelope};
-use super::transaction::prefix_unchanged;
+use super::unchanged::prefix_unchanged;
 use crate::failure::{Failure, Result};
 use crate::query::{ChunkSize, StoredRow, rows_from};
 use crate::work;

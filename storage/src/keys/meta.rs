@@ -41,6 +41,11 @@ pub fn idempotency_swept() -> Vec<u8> {
     named("idempotency_swept")
 }
 
+/// The key of the default isolation level. Its value is a version, followed by the level's name.
+pub fn default_isolation() -> Vec<u8> {
+    named("default_isolation")
+}
+
 /// The key of the last write to the rows with this storage id. Its value is a version with the log
 /// index of the write. The key is removed when all rows are removed as one range.
 pub fn last_write(table: TableId) -> Vec<u8> {

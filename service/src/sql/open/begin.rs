@@ -41,10 +41,18 @@ impl Handler for BeginTransaction {
             let latest = service.consensus.linearizable_view(call.deadline).await?;
             service.account(&latest, caller)?;
         }
+        let isolation = match call.session.isolation() {
+            Some(level) => level,
+            None => service
+                .consensus
+                .stored(sql::default_isolation(&*view.state))?,
+        };
         let now = service.consensus.raft().now().wall_time;
         let (consensus, deadline, index) = (service.consensus.clone(), call.deadline, view.index);
         let requested = tokio::spawn(async move { consensus.linearizable_view(deadline).await });
-        let begun = service.open.begin(&caller.user, view, requested, term, now);
+        let begun = service
+            .open
+            .begin(&caller.user, view, requested, term, now, isolation);
         let transaction_id = begun?;
         if let Some(in_session) = in_session {
             in_session.finish(&Ok(()));

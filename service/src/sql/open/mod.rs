@@ -1,9 +1,9 @@
 //! Transactions that stay open between requests.
 //!
 //! They live in the memory of the leader that began them, because only a leader plans writes, and
-//! they end with its term. All statements see the state at BEGIN together with the changes of their
-//! own transaction (snapshot isolation). Only privileges are read from the current state, so that a
-//! REVOKE takes effect at once.
+//! they end with its term. Statements see the state at BEGIN, or a later one ([`moves`]), together
+//! with the changes of their own transaction. Only privileges are always read from the current
+//! state, so that a REVOKE takes effect at once.
 //!
 //! COMMIT proposes all changes as one envelope. Apply rejects it if another write has changed
 //! something that the transaction changed or relied on, so the first committer wins. For a
@@ -11,6 +11,7 @@
 
 mod begin;
 mod load;
+mod moves;
 mod run;
 
 use std::collections::HashMap;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use sql::statement::Isolation;
 use sql::{CurrentGrants, Load, LoadedRows, Mark, Plan, SequenceSession};
 use storage::{Batch, Savepoint, Snapshot};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
@@ -35,7 +37,7 @@ pub use self::begin::BeginTransaction;
 pub use self::load::{BeginLoad, LoadRequest};
 use crate::consensus::{Consensus, View, too_late};
 use crate::share::{Share, Shares};
-use crate::sql::locks::{Locks, OwnedLocks};
+use crate::sql::locks::{LockMark, Locks, OwnedLocks};
 
 /// Interval at which a request checks whether a cancelled statement still reads the state.
 const CANCELLED_CHECK_INTERVAL: Duration = Duration::from_millis(1);
@@ -92,6 +94,7 @@ struct NamedSavepoint {
     namespace: Option<String>,
     state: Savepoint,
     changes: Mark,
+    locks: LockMark,
 }
 
 impl OpenTransaction {
@@ -138,27 +141,47 @@ impl OpenTransaction {
         let state = Arc::clone(&self.loaded) as Arc<dyn Snapshot>;
         self.grants = Arc::new(CurrentGrants::new(state));
         let base = Arc::clone(&self.grants) as Arc<dyn Snapshot>;
-        self.changes = match self.changes.is_serializable() {
-            true => sql::Transaction::serializable(base),
-            false => sql::Transaction::new(base),
-        };
+        self.changes = sql::Transaction::recording(base, self.changes.isolation());
         self.state = Arc::new(Batch::new(self.changes.state()));
         self.index = view.index;
     }
 
-    /// Makes the transaction SERIALIZABLE.
+    /// Puts the changes of the transaction on top of a later state, in which
+    /// [`sql::Transaction::conditions_to_move`] must hold.
+    fn move_to(&mut self, view: View) -> Result<()> {
+        let state = exclusive(&mut self.state)?;
+        // The later state contains the rows of all loads so far.
+        self.loaded = Arc::new(LoadedRows::new(view.state));
+        let loaded = Arc::clone(&self.loaded) as Arc<dyn Snapshot>;
+        self.grants = Arc::new(self.grants.moved_to(loaded));
+        self.changes
+            .move_to(Arc::clone(&self.grants) as Arc<dyn Snapshot>);
+        state.rebase(self.changes.state());
+        self.index = view.index;
+        Ok(())
+    }
+
+    /// Releases the locks since the last savepoint, after a statement has failed. Only a rollback
+    /// can follow, so others need not wait for it.
+    fn release_failed(&self) {
+        let mark = self.savepoints.last().map(|savepoint| savepoint.locks);
+        self.locks.release_after(mark.unwrap_or_default());
+    }
+
+    /// Changes the isolation level. After the first statement, a weaker level has no effect.
     ///
     /// # Errors
-    /// INVALID_SQL if a statement has already run.
-    pub fn make_serializable(&mut self) -> Result<()> {
-        if self.changes.is_serializable() {
-            return Ok(());
-        }
+    /// INVALID_SQL for a stronger level if a statement has already run.
+    pub fn set_isolation(&mut self, level: Isolation) -> Result<()> {
         if !self.is_new() {
+            if level <= self.changes.isolation() {
+                return Ok(());
+            }
             let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
             return Err(Error::new(ErrorCode::InvalidSql, message));
         }
-        self.changes = sql::Transaction::serializable(self.changes.state());
+        let base = Arc::clone(&self.grants) as Arc<dyn Snapshot>;
+        self.changes = sql::Transaction::recording(base, level);
         self.state = Arc::new(Batch::new(self.changes.state()));
         Ok(())
     }
@@ -226,6 +249,7 @@ impl OpenTransaction {
             namespace,
             state: exclusive(&mut self.state)?.savepoint(),
             changes: self.changes.mark(),
+            locks: self.locks.mark(),
         });
         Ok(())
     }
@@ -243,6 +267,7 @@ impl OpenTransaction {
         let savepoint = self.take_savepoint(name)?;
         exclusive(&mut self.state)?.rollback(savepoint.state);
         self.changes.rollback(savepoint.changes);
+        self.locks.release_after(savepoint.locks);
         self.bytes = self.changes.encoded_len();
         self.namespace.clone_from(&savepoint.namespace);
         self.set_savepoint(name, savepoint.namespace)?;
@@ -378,6 +403,7 @@ impl OpenTransactions {
         requested: JoinHandle<Result<View>>,
         term: Term,
         now: WallTimeUs,
+        isolation: Isolation,
     ) -> Result<String> {
         let requested = Task(requested);
         self.forget_before(term);
@@ -407,7 +433,7 @@ impl OpenTransactions {
             state: Arc::new(Batch::new(Arc::clone(&base))),
             requested: Some(requested),
             is_confirmed: false,
-            changes: sql::Transaction::new(base),
+            changes: sql::Transaction::recording(base, isolation),
             has_run: false,
             next_ordinal: 0,
             bytes: 0,
@@ -506,7 +532,7 @@ mod tests {
             state: MemoryEngine::new().snapshot(),
         };
         let requested = tokio::spawn(std::future::pending());
-        let begun = transactions.begin("alice", view, requested, 1, 0);
+        let begun = transactions.begin("alice", view, requested, 1, 0, Isolation::default());
         let metrics = Handle::current().metrics();
         assert_eq!(metrics.num_alive_tasks(), 2);
         transactions.remove(&begun.expect("has room"));

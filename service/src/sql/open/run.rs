@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft::apply::idempotency;
-use sql::{Answer, Plan, RowLock, RowLocks, Statement};
+use sql::{Answer, Statement};
 use storage::keys::Kind;
 use types::command::{CommandKind, Envelope, Idempotency};
 use types::ids::LogIndex;
@@ -17,7 +17,7 @@ use super::{Held, OpenTransaction, not_open};
 use crate::call::CallFailure;
 use crate::consensus::{View, too_late};
 use crate::sql::batch::StatementBatch;
-use crate::sql::evaluate::{Evaluated, Evaluation};
+use crate::sql::evaluate::Evaluated;
 use crate::sql::planning::StatementSession;
 use crate::sql::write::appended;
 use crate::sql::{Fragment, invalid, render};
@@ -33,22 +33,6 @@ fn conflict(key: &[u8]) -> CallFailure {
         _ => "could not serialize access due to concurrent update",
     };
     CallFailure::new(ErrorCode::WriteConflict, message)
-}
-
-/// Returns the keys of the rows that a plan changes.
-fn changed_rows(plan: &Plan) -> Vec<Bytes> {
-    let writes = plan
-        .commands
-        .iter()
-        .filter_map(|command| match &command.kind {
-            Some(CommandKind::Write(write)) => Some(write),
-            _ => None,
-        });
-    let keys = writes
-        .flat_map(|write| &write.changes)
-        .map(|change| &change.key);
-    let rows = keys.filter(|key| Kind::of(key) == Some(Kind::Row));
-    rows.cloned().collect()
 }
 
 /// The idempotency key under which a committed transaction is remembered for a day. A client that
@@ -126,11 +110,11 @@ impl StatementBatch<'_> {
             },
             _ if has_failed => Err(CallFailure::new(ErrorCode::SqlExecutionError, ABORTED)),
             // As in PostgreSQL, a second BEGIN has no effect, except for its isolation level.
-            Statement::Begin(modes) if modes.serializable => match open.make_serializable() {
-                Ok(()) => self.done("BEGIN", open.index),
-                Err(error) => Err(error.into()),
+            Statement::Begin(modes) => match modes.isolation.map(|level| open.set_isolation(level))
+            {
+                Some(Err(error)) => Err(error.into()),
+                _ => self.done("BEGIN", open.index),
             },
-            Statement::Begin { .. } => self.done("BEGIN", open.index),
             Statement::Savepoint(name) => {
                 let namespace = self.state.namespace.as_ref().or(open.namespace.as_ref());
                 let namespace = namespace.cloned();
@@ -148,6 +132,9 @@ impl StatementBatch<'_> {
             _ => self.evaluate_in(at, open).await,
         };
         open.failed = result.is_err();
+        if open.failed {
+            open.release_failed();
+        }
         if let (Statement::Use(namespace), Ok(_)) = (statement, &result) {
             open.namespace = Some(namespace.clone());
             self.state.namespace = Some(namespace.clone());
@@ -180,7 +167,7 @@ impl StatementBatch<'_> {
         let is_first = open.is_new();
         open.has_run |= !matches!(statement, Statement::Use(_));
         let current = service.consensus.local_view();
-        let mut session = self.session_in(open, &current)?;
+        let session = self.session_in(open, &current)?;
         open.grants.update(Arc::clone(&current.state));
         let audit = session.audit(&*current.state, statement, self.params);
         let audit = service.checked(audit)?;
@@ -188,26 +175,7 @@ impl StatementBatch<'_> {
         // The result may show rows of another user, so the audit log records the statement even if
         // the transaction is rolled back.
         self.audit(audit.into_iter().collect(), open.term).await?;
-        let evaluated = loop {
-            let locks = statement.locks_rows();
-            session.locking = locks.then(|| self.begin_locking(open, is_first));
-            let evaluation = Evaluation {
-                state: open.state(),
-                statements: self.statements,
-                at,
-                params: self.params,
-                session: &session,
-                in_transaction: true,
-                room: self.room(),
-                as_values: self.takes_values(),
-            };
-            let evaluated = service.evaluate(evaluation, self.call.deadline).await?;
-            let locking = session.locking.take();
-            let rows = locking.map(|locking| locking.take()).unwrap_or_default();
-            if rows.is_empty() || self.lock_rows(open, &rows, is_first).await? {
-                break evaluated;
-            }
-        };
+        let evaluated = self.evaluate_current(at, open, session, is_first).await?;
         let Evaluated {
             mut plan,
             json,
@@ -229,9 +197,7 @@ impl StatementBatch<'_> {
         }
         let plan = self.write_ahead(open, plan).await?;
         if plan.has_effect() {
-            let changed = changed_rows(&plan);
             service.checked(open.add(plan))?;
-            service.locks.add_changed(open.locks.owner(), changed);
             self.check_references(open, false).await?;
         }
         open.check_reads()?;
@@ -241,30 +207,6 @@ impl StatementBatch<'_> {
             receipt: None,
             index: open.index,
         })
-    }
-
-    /// Returns an empty list, to which the next statement adds the rows that it locks. Before its
-    /// first statement, the transaction moves to the latest state, so that earlier changes of these
-    /// rows are not a conflict.
-    fn begin_locking(&self, open: &mut OpenTransaction, is_first: bool) -> Arc<RowLocks> {
-        let service = self.service;
-        let current = service.consensus.local_view();
-        if is_first {
-            open.renew(current.clone());
-        }
-        service.row_locks(&self.client(Some(&*open)), &current)
-    }
-
-    /// Locks the rows that a statement has selected. Returns false if it has to be evaluated again.
-    async fn lock_rows(
-        &self,
-        open: &mut OpenTransaction,
-        rows: &[RowLock],
-        is_first: bool,
-    ) -> Result<bool> {
-        let client = self.client(Some(&*open));
-        let own = (&client, &open.locks);
-        self.service.lock_rows(own, rows, is_first, self.call).await
     }
 
     /// Checks the deferrable foreign keys that are due. At the end of the transaction, all of them
@@ -321,7 +263,7 @@ impl StatementBatch<'_> {
         let loads = open.remove_loads();
         let loads = loads.inspect_err(|_| service.open.remove(&id))?;
         let (changes, locks) = open.into_changes();
-        let reads = changes.read_expectations();
+        let reads = service.checked(changes.read_expectations());
         // End the transaction even if it has read too much to be committed.
         let reads = reads.inspect_err(|_| service.open.remove(&id))?;
         let (mut expectations, commands) = changes.into_parts();

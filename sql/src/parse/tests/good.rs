@@ -555,9 +555,9 @@ fn with_can_change_rows() {
 
 #[test]
 fn several_statements_and_comments() {
-    let begin = |serializable, read_only| {
+    let begin = |isolation, read_only| {
         Statement::Begin(TransactionModes {
-            serializable,
+            isolation,
             read_only,
             deferrable: None,
         })
@@ -567,17 +567,23 @@ fn several_statements_and_comments() {
     assert_eq!(statements.len(), 3);
     assert_eq!(
         (&statements[0], &statements[2]),
-        (&begin(false, None), &Statement::Commit)
+        (&begin(None, None), &Statement::Commit)
     );
-    assert_eq!(one("START TRANSACTION"), begin(false, None));
+    assert_eq!(one("START TRANSACTION"), begin(None, None));
     assert_eq!(one("ROLLBACK"), Statement::Rollback);
     assert_eq!(one("COMMIT AND NO CHAIN"), Statement::Commit);
     assert_eq!(one("END AND CHAIN"), Statement::Chain { commits: true });
     let modes = "BEGIN TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ WRITE";
-    assert_eq!(one(modes), begin(false, Some(false)));
+    assert_eq!(
+        one(modes),
+        begin(Some(Isolation::RepeatableRead), Some(false))
+    );
     let modes = "START TRANSACTION ISOLATION LEVEL SERIALIZABLE, READ WRITE";
-    assert_eq!(one(modes), begin(true, Some(false)));
-    assert_eq!(one("BEGIN READ ONLY"), begin(false, Some(true)));
+    assert_eq!(
+        one(modes),
+        begin(Some(Isolation::Serializable), Some(false))
+    );
+    assert_eq!(one("BEGIN READ ONLY"), begin(None, Some(true)));
     assert_eq!(one("SAVEPOINT a"), Statement::Savepoint("a".into()));
     assert_eq!(one("RELEASE a"), Statement::ReleaseSavepoint("a".into()));
     assert_eq!(

@@ -29,7 +29,7 @@ use crate::query::tests::fixture::block_on;
 use crate::query::{ClusterRow, QueryEngine, SystemFacts, TopicOffsetRow};
 use crate::sequences::SequenceSession;
 use crate::session::{Entropy, Inject, Param, PasswordHasher, Session};
-use crate::statement::Statement;
+use crate::statement::{Isolation, Statement};
 use crate::uploads::Uploads;
 
 pub const NOW: WallTimeUs = 1_776_513_600_000_000;
@@ -321,19 +321,17 @@ impl Database {
 
     /// Plans the statements of a transaction on the current state. They are not applied.
     pub fn plan_transaction(&self, who: &str, text: &str) -> (Vec<Expectation>, Vec<Command>) {
-        let mut open = Open::new(self.storage.snapshot());
-        for statement in crate::parse(text).expect(text) {
-            let state = Arc::clone(&open.state);
-            let plan = self.plan_on(state, who, &statement, &[], true);
-            open.push(plan.expect(text));
-        }
-        open.transaction.into_parts()
+        self.plan_at(Isolation::RepeatableRead, who, text)
     }
 
     /// Plans the statements of a SERIALIZABLE transaction on the current state. They are not
     /// applied.
     pub fn plan_serializable(&self, who: &str, text: &str) -> (Vec<Expectation>, Vec<Command>) {
-        let transaction = Transaction::serializable(self.storage.snapshot());
+        self.plan_at(Isolation::Serializable, who, text)
+    }
+
+    fn plan_at(&self, level: Isolation, who: &str, text: &str) -> (Vec<Expectation>, Vec<Command>) {
+        let transaction = Transaction::recording(self.storage.snapshot(), level);
         let mut open = Open {
             state: transaction.state(),
             transaction,

@@ -64,3 +64,60 @@ fn a_transaction_does_not_rewind_a_sequence_past_the_numbers_of_others() {
         assert!(commits(("root", set), ("root", "DELETE FROM t")), "{set}");
     }
 }
+
+#[test]
+fn a_migration_fails_if_it_would_lose_a_concurrent_write() {
+    for migration in [
+        "ALTER TABLE t RENAME TO old; CREATE TABLE t (LIKE old); INSERT INTO t SELECT * FROM old;
+         DROP TABLE old",
+        "CREATE TABLE new AS SELECT * FROM t; ALTER TABLE t RENAME TO old;
+         ALTER TABLE new RENAME TO t",
+        "ALTER TABLE t ADD w TEXT; UPDATE t SET w = v; ALTER TABLE t DROP v",
+        "INSERT INTO copied SELECT * FROM t; TRUNCATE t",
+        "ALTER TOPIC demo.out ADD SOURCE t ON INSERT; SELECT * FROM t",
+        "SELECT * FROM t; DROP NAMESPACE demo CASCADE",
+    ] {
+        let after = |other| commits(("root", migration), ("root", other));
+        assert!(!after("INSERT INTO t VALUES (3, 'new')"), "{migration}");
+        assert!(after("SELECT nextval('s')"), "{migration}");
+    }
+}
+
+#[test]
+fn a_harmless_migration_ignores_concurrent_writes() {
+    for migration in [
+        "ALTER TABLE t ADD w TEXT; UPDATE t SET w = v",
+        "ALTER TABLE t RENAME TO other",
+        "ALTER TABLE t DROP v",
+        "ALTER TOPIC demo.out ADD SOURCE t ON INSERT",
+    ] {
+        let insert = ("root", "INSERT INTO t VALUES (3, 'new')");
+        assert!(commits(("root", migration), insert), "{migration}");
+    }
+}
+
+#[test]
+fn truncate_conflicts_with_new_rows_of_the_same_owner() {
+    for table in ["own", "sent"] {
+        let (truncate, insert) = (
+            format!("TRUNCATE {table}"),
+            format!("INSERT INTO {table} VALUES (2)"),
+        );
+        // Ann has a row, and root has none.
+        for (who, other) in [("ann", "root"), ("root", "ann")] {
+            assert!(!commits((who, &truncate), (who, &insert)), "{who}: {table}");
+            assert!(
+                commits((who, &truncate), (other, &insert)),
+                "{who}: {table}"
+            );
+        }
+    }
+}
+
+#[test]
+fn drop_user_leaves_nothing_that_was_added_meanwhile() {
+    let drop = ("root", "DROP USER ann");
+    assert!(!commits(drop, ("ann", "INSERT INTO sent VALUES (2)")));
+    assert!(!commits(drop, ("root", "GRANT INSERT ON t TO ann")));
+    assert!(commits(drop, ("root", "INSERT INTO sent VALUES (2)")));
+}

@@ -1,0 +1,314 @@
+//! Lets the writers of the same rows wait for each other, for a limited time.
+//!
+//! A transaction locks the rows that it changes. A statement that commits at once only registers
+//! its write, which is cheaper, and takes locks only if it has to wait. Waiting never fails: a
+//! writer that cannot get its locks goes on, and apply rejects the second of two that conflict.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use sql::RowLock;
+use storage::keys::{Kind, rows};
+use tokio::sync::watch;
+use tokio::time::timeout_at;
+use types::command::{Command, CommandKind, Expectation, ExpectationKind};
+use types::ids::TableId;
+use types::limits::WRITER_WAIT_MAX_MS;
+
+use super::{Client, LockKey, Locks, OwnedLocks, Table, Waiting, Wanted};
+use crate::call::Call;
+
+const WAIT_MAX: Duration = Duration::from_millis(WRITER_WAIT_MAX_MS);
+
+/// The parts of the state that a plan needs for itself.
+#[derive(Debug, Default)]
+pub struct Written {
+    /// The keys of rows and of entries in unique indexes.
+    keys: Vec<Bytes>,
+    /// The storage ids in these keys.
+    tables: Vec<TableId>,
+    /// The storage ids of the tables to which nobody else may write.
+    pub whole_tables: Vec<TableId>,
+}
+
+/// A write that is proposed without locks.
+pub(super) struct Flight {
+    written: Written,
+    /// The channel closes when the write has an outcome. `None` until somebody waits for that.
+    ended: Option<watch::Sender<()>>,
+}
+
+/// Keeps a write registered until this is dropped.
+pub struct InFlight {
+    locks: Locks,
+    number: u64,
+}
+
+impl Written {
+    /// Returns what a plan writes. `locked` are its rows with FOR UPDATE or FOR SHARE.
+    pub fn of(expectations: &[Expectation], commands: &[Command], locked: &[RowLock]) -> Written {
+        let changes = commands.iter().flat_map(|command| match &command.kind {
+            Some(CommandKind::Write(write)) => write.changes.as_slice(),
+            _ => &[],
+        });
+        // An update that leaves a row as it is has only an expectation.
+        let locked: HashSet<&[u8]> = locked.iter().map(|row| row.key.as_slice()).collect();
+        let updated = expectations.iter().filter(|expected| {
+            expected.kind() == ExpectationKind::Version && !locked.contains(&*expected.key)
+        });
+        let keys = changes
+            .map(|change| &change.key)
+            .chain(updated.map(|expected| &expected.key));
+        let keys = keys.filter(|key| matches!(Kind::of(key), Some(Kind::Row | Kind::UniqueIndex)));
+        let keys: Vec<Bytes> = keys.cloned().collect();
+        let mut tables: Vec<_> = keys
+            .iter()
+            .filter_map(|key| rows::storage_id(key))
+            .collect();
+        tables.sort_unstable();
+        tables.dedup();
+        Written {
+            keys,
+            tables,
+            whole_tables: Vec::new(),
+        }
+    }
+
+    /// Returns true if all changed rows have this storage id, and there is one.
+    pub fn is_only_in(&self, table: TableId) -> bool {
+        self.tables == [table]
+    }
+
+    /// Returns the locks for single rows.
+    fn for_rows(&self) -> impl Iterator<Item = Wanted> {
+        let tables = self
+            .tables
+            .iter()
+            .map(|table| (LockKey::Table(*table), true));
+        let keys = self
+            .keys
+            .iter()
+            .map(|key| (LockKey::Row(key.clone()), false));
+        tables
+            .chain(keys)
+            .map(|(key, is_shared)| Wanted { key, is_shared })
+    }
+
+    /// Returns the locks for whole tables.
+    fn for_tables(&self) -> impl Iterator<Item = Wanted> {
+        self.whole_tables.iter().map(|table| Wanted {
+            key: LockKey::Table(*table),
+            is_shared: false,
+        })
+    }
+}
+
+/// Returns the time after which a statement that begins now waits for no other writer. Half of the
+/// call's time is left then.
+pub fn writer_deadline(call: &Call) -> Instant {
+    let now = Instant::now();
+    let half = call.deadline.saturating_duration_since(now) / 2;
+    now + call
+        .session
+        .lock_timeout()
+        .map_or(half, |most| most.min(half))
+}
+
+impl Locks {
+    /// Registers a write that is about to be proposed. Returns it as the error if it needs locks.
+    pub fn register(&self, client: &Client, written: Written) -> Result<InFlight, Written> {
+        let mut table = self.table.lock();
+        let is_blocked = !table.locks.is_empty() && table.first_awaited(client, &written).is_some();
+        if is_blocked || !written.whole_tables.is_empty() {
+            return Err(written);
+        }
+        table.last_number += 1;
+        let number = table.last_number;
+        table.in_flight.insert(
+            number,
+            Flight {
+                written,
+                ended: None,
+            },
+        );
+        Ok(InFlight {
+            locks: self.clone(),
+            number,
+        })
+    }
+}
+
+impl OwnedLocks {
+    /// Takes the locks for a write, after their holders and the writes in flight have ended. Takes
+    /// them nevertheless after [`WRITER_WAIT_MAX_MS`] with the same holder, at the deadline, and
+    /// instead of a deadlock. Returns true if it has waited.
+    pub async fn take_for(&self, client: &Client, written: &Written, deadline: Instant) -> bool {
+        // Lock whole tables first, so that no further writers begin meanwhile.
+        for wanted in written.for_tables() {
+            self.locks.table.lock().add(&self.owner, &wanted);
+        }
+        let mut has_waited = false;
+        while let Some((mut released, until)) = self.try_take(client, written, deadline) {
+            let _waiting = Waiting {
+                locks: &self.locks,
+                client,
+            };
+            let _timed_out = timeout_at(until.into(), released.changed()).await.is_err();
+            has_waited = true;
+        }
+        let until = deadline.min(Instant::now() + WAIT_MAX);
+        let flights = self.locks.table.lock().flights_of(&self.owner, written);
+        for mut ended in flights {
+            has_waited |= timeout_at(until.into(), ended.changed()).await.is_ok();
+        }
+        has_waited
+    }
+
+    /// Takes the locks, or returns the event and the time until which the client has to wait.
+    fn try_take(
+        &self,
+        client: &Client,
+        written: &Written,
+        deadline: Instant,
+    ) -> Option<(watch::Receiver<()>, Instant)> {
+        let mut table = self.locks.table.lock();
+        let awaited = table.first_awaited(client, written);
+        let Some((wanted, until)) = awaited.filter(|_| Instant::now() < deadline) else {
+            for wanted in written.for_rows() {
+                table.add(&self.owner, &wanted);
+            }
+            return None;
+        };
+        for owner in client.owners() {
+            table.waiting.insert(Arc::clone(owner), wanted.clone());
+        }
+        let released = &mut table.locks.entry(wanted.key).or_default().released;
+        let released = released.get_or_insert_with(|| watch::channel(()).0);
+        Some((released.subscribe(), until.min(deadline)))
+    }
+}
+
+impl Table {
+    /// Returns the first lock for which a writer has to wait, and until when.
+    fn first_awaited(&mut self, client: &Client, written: &Written) -> Option<(Wanted, Instant)> {
+        let now = Instant::now();
+        for wanted in written.for_tables().chain(written.for_rows()) {
+            let Some(lock) = self.locks.get_mut(&wanted.key) else {
+                continue;
+            };
+            // A transaction that has begun to write to a table may finish.
+            if wanted.is_shared && lock.holders.iter().any(|holder| client.is(&holder.owner)) {
+                continue;
+            }
+            let others = lock.holders.iter_mut().filter(|holder| {
+                let is_compatible = holder.is_shared && wanted.is_shared;
+                !is_compatible && !client.is(&holder.owner)
+            });
+            let ends = others.map(|holder| *holder.ignored_from.get_or_insert(now + WAIT_MAX));
+            if let Some(until) = ends.max().filter(|until| now < *until)
+                && !self.closes_cycle(client, &wanted)
+            {
+                return Some((wanted, until));
+            }
+        }
+        None
+    }
+
+    /// Returns the ends of the writes in flight that change something which the owner has locked.
+    fn flights_of(&mut self, owner: &str, written: &Written) -> Vec<watch::Receiver<()>> {
+        let Some(owned) = self.owned.get(owner) else {
+            return Vec::new();
+        };
+        let concerned = self.in_flight.values_mut().filter(|flight| {
+            let Written { keys, tables, .. } = &flight.written;
+            tables
+                .iter()
+                .any(|table| written.whole_tables.contains(table))
+                || keys
+                    .iter()
+                    .any(|key| owned.contains(&LockKey::Row(key.clone())))
+        });
+        let ends = concerned.map(|flight| flight.ended.get_or_insert_with(|| watch::channel(()).0));
+        ends.map(|ended| ended.subscribe()).collect()
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        let flight = self.locks.table.lock().in_flight.remove(&self.number);
+        // Free its keys outside of the lock.
+        drop(flight);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::{FutureExt, poll};
+
+    use super::*;
+
+    fn writer(locks: &Locks, name: &str) -> (Client, OwnedLocks) {
+        let client = Client {
+            transaction: Some(name.into()),
+            session: None,
+        };
+        (client, locks.of_owner(name))
+    }
+
+    fn row(key: &'static str) -> Written {
+        Written {
+            keys: vec![key.into()],
+            tables: vec![1],
+            whole_tables: Vec::new(),
+        }
+    }
+
+    async fn take((client, own): &(Client, OwnedLocks), written: Written) -> bool {
+        own.take_for(client, &written, Instant::now() + 100 * WAIT_MAX)
+            .await
+    }
+
+    #[tokio::test]
+    async fn a_transaction_waits_for_a_write_in_flight_and_stops_the_next() {
+        let locks = Locks::new(watch::channel(0).1);
+        let (a, single) = (writer(&locks, "a"), Client::default());
+        let in_flight = locks.register(&single, row("x")).unwrap();
+        let mut taking = pin!(take(&a, row("x")));
+        assert!(poll!(&mut taking).is_pending());
+        assert!(locks.register(&single, row("x")).is_err());
+        assert!(locks.register(&single, row("y")).is_ok());
+        drop(in_flight);
+        assert_eq!(taking.now_or_never(), Some(true));
+    }
+
+    #[tokio::test]
+    async fn a_writer_goes_on_instead_of_a_deadlock() {
+        let locks = Locks::new(watch::channel(0).1);
+        let (a, b) = (writer(&locks, "a"), writer(&locks, "b"));
+        assert!(!take(&a, row("x")).await && !take(&b, row("y")).await);
+        let mut taking = pin!(take(&a, row("y")));
+        assert!(poll!(&mut taking).is_pending());
+        assert_eq!(take(&b, row("x")).now_or_never(), Some(false));
+    }
+
+    #[tokio::test]
+    async fn a_migration_lets_writers_finish_and_stops_new_ones() {
+        let locks = Locks::new(watch::channel(0).1);
+        let (a, migration) = (writer(&locks, "a"), writer(&locks, "migration"));
+        assert!(!take(&a, row("x")).await);
+        let table = Written {
+            whole_tables: vec![1],
+            ..Written::default()
+        };
+        let mut taking = pin!(take(&migration, table));
+        assert!(poll!(&mut taking).is_pending());
+        assert!(locks.register(&Client::default(), row("z")).is_err());
+        assert_eq!(take(&a, row("y")).now_or_never(), Some(false));
+        drop(a);
+        assert_eq!(taking.now_or_never(), Some(true));
+    }
+}

@@ -278,6 +278,24 @@ async fn a_client_can_ask_for_the_outcome_of_an_unanswered_commit() {
 }
 
 #[tokio::test]
+async fn a_leader_without_a_quorum_does_not_deny_a_commit() {
+    let mut cluster = Cluster::start(3).await;
+    let admin = cluster.root().await;
+    let leader = cluster.leader().await;
+    for node in [(leader + 1) % 3, (leader + 2) % 3] {
+        cluster.nodes()[node].pause();
+    }
+    // As far as this node knows, the others may have a new leader that has committed it.
+    let id = "01ARZ3NDEKTSV4RRFFQ69G5FAV";
+    let headers = [("Duet-Transaction", id), ("Duet-Timeout-Ms", "500")];
+    let reply = admin
+        .sql_on(&cluster.nodes()[leader].url(), "COMMIT", &headers)
+        .await;
+    assert_ne!(reply.code(), "WRITE_CONFLICT");
+    assert_eq!(reply.body["error"]["maybe_applied"], true, "{reply:?}");
+}
+
+#[tokio::test]
 async fn writers_of_one_row_take_turns() {
     const CLIENTS: u64 = 16;
     const UPDATES: u64 = CLIENTS * 20;

@@ -79,9 +79,10 @@ impl<'a> StatementBatch<'a> {
     /// Runs all statements. The first error ends the batch.
     pub(super) async fn run(mut self) -> HandlerResult<SqlResponse> {
         if let Some(id) = &self.call.session.transaction {
-            self.enter(id).await?;
+            let repeated_commit = Box::pin(self.enter(id)).await?;
+            self.results.extend(repeated_commit);
         }
-        let mut next = 0;
+        let mut next = self.counted(0, self.results.len());
         while next < self.statements.len() {
             next = match self.step(next).await {
                 Ok(after) => self.counted(next, after),
@@ -134,9 +135,6 @@ impl<'a> StatementBatch<'a> {
         if self.call.session.transaction.is_some() {
             let fragment = match self.open.take() {
                 Some(open) => Box::pin(self.in_open(at, open)).await,
-                // The transaction has ended: the client has sent COMMIT before, and repeats it to
-                // learn the outcome.
-                None if at == 0 => Box::pin(self.ask_outcome()).await,
                 None => Err(invalid(
                     "the transaction has ended; send the statements after it in another request",
                 )

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft::apply::idempotency;
+use raft::apply::idempotency::{self, StoredAnswer};
 use sql::{Answer, Statement};
 use storage::keys::Kind;
 use types::command::{CommandKind, Envelope, Idempotency};
-use types::ids::LogIndex;
+use types::ids::{LogIndex, Term};
 use types::limits::DEADLINE_MAX_MS;
 use types::outcome::{AppendedRange, Outcome, Rejection};
 use types::{Error, ErrorCode, Result};
@@ -42,12 +42,15 @@ fn commit_key(id: &str) -> String {
 }
 
 impl StatementBatch<'_> {
-    /// Takes the open transaction that the call names.
+    /// Takes the open transaction that the call names. If it was committed before and the first
+    /// statement is COMMIT, returns the result of that statement instead.
     ///
     /// # Errors
-    /// WRITE_CONFLICT if it is not open any more, unless the first statement is COMMIT, which then
-    /// asks whether it was committed before.
-    pub(in crate::sql) async fn enter(&mut self, id: &str) -> Result<(), CallFailure> {
+    /// WRITE_CONFLICT in all other cases in which it is not open.
+    pub(in crate::sql) async fn enter(
+        &mut self,
+        id: &str,
+    ) -> Result<Option<Fragment>, CallFailure> {
         if self.call.idempotency_key.is_some() {
             // A client may repeat a request with such a key, but then the statement would run twice
             // in the transaction.
@@ -60,19 +63,32 @@ impl StatementBatch<'_> {
         let user = &self.caller()?.user;
         let held = service.open.hold(id, user, term, self.call.deadline).await;
         let asks = matches!(self.statements.first(), Some(Statement::Commit));
-        self.open = held.map_err(|error| match asks {
-            // The earlier request, which still holds the transaction, may be a COMMIT.
-            true => error.maybe_applied(),
-            false => error,
-        })?;
-        if self.open.is_none() && !asks {
-            return Err(not_open().into());
+        // An earlier request with COMMIT may still hold the transaction, or may have ended it.
+        let commits = self
+            .statements
+            .iter()
+            .any(|statement| matches!(statement, Statement::Commit));
+        let unknown = |failure: CallFailure| match failure {
+            CallFailure::Error(error) if commits => error.maybe_applied().into(),
+            other => other,
+        };
+        self.open = held.map_err(|error| unknown(error.into()))?;
+        if self.open.is_none() {
+            let Some(stored) = self.stored_commit(term).await.map_err(unknown)? else {
+                return Err(not_open().into());
+            };
+            if !asks {
+                let message = "the transaction is not open, because it was committed; send only \
+                               COMMIT to get its receipt";
+                return Err(unknown(CallFailure::new(ErrorCode::WriteConflict, message)));
+            }
+            return self.committed(stored.index, &stored.messages).map(Some);
         }
         if let Some(open) = self.open.as_deref().and_then(Option::as_ref) {
             open.sequences.remember(&self.call.session.numbers);
             self.state.sequences = Arc::clone(&open.sequences);
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Runs a statement in the open transaction.
@@ -360,19 +376,20 @@ impl StatementBatch<'_> {
         self.done("ROLLBACK", index)
     }
 
-    /// Handles a COMMIT for a transaction that is no longer open. An earlier COMMIT may have
-    /// committed it.
-    pub(in crate::sql) async fn ask_outcome(&self) -> Result<Fragment, CallFailure> {
+    /// Returns the record of the commit of a transaction that this node does not have in `term`.
+    /// Without a record, it was not committed and never will be.
+    async fn stored_commit(&self, term: Term) -> Result<Option<StoredAnswer>, CallFailure> {
         let service = self.service;
-        let (view, _) = service.consensus.planning_view_for(self.call).await?;
+        // A former leader knows neither the commits nor the open transactions of later ones.
+        let view = self.latest(term).await?;
         let (caller, now) = (self.caller()?, service.consensus.raft().now());
         let key = commit_key(self.transaction_id());
         let found = idempotency::lookup(&*view.state, &caller.user, &key, 0, now);
         let Some(stored) = service.consensus.stored(found)? else {
-            return Err(not_open().into());
+            return Ok(None);
         };
         service.accounts.check_own(&*view.state, caller, &stored)?;
-        self.committed(stored.index, &stored.messages)
+        Ok(Some(stored))
     }
 
     fn committed(

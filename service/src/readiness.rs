@@ -20,7 +20,7 @@ pub struct Readiness {
 struct Flags {
     recovered: tokio::sync::watch::Sender<bool>,
     caught_up: AtomicBool,
-    left_behind: AtomicBool,
+    left_behind: tokio::sync::watch::Sender<bool>,
     stopping: tokio::sync::watch::Sender<bool>,
 }
 
@@ -67,7 +67,32 @@ impl Readiness {
     /// Records whether the node still follows the leader. A node that was removed from the cluster
     /// does not.
     pub fn set_keeps_up(&self, keeps_up: bool) {
-        self.flags.left_behind.store(!keeps_up, Ordering::Release);
+        let set = |is_behind: &mut bool| std::mem::replace(is_behind, !keeps_up) == keeps_up;
+        self.flags.left_behind.send_if_modified(set);
+    }
+
+    /// Waits until the node does not follow a leader. Returns the error for the clients that wait
+    /// for changes here, and should use another node.
+    pub async fn left_behind(&self) -> Error {
+        let mut left_behind = self.flags.left_behind.subscribe();
+        // `self` owns the sender, so the wait cannot fail.
+        drop(left_behind.wait_for(|is_behind| *is_behind).await);
+        let message = "this node does not follow a leader; connect to another one";
+        Error::new(ErrorCode::ClusterUnavailable, message)
+    }
+
+    /// Waits until the node is in a later term than now, or does not follow a leader. The memory of
+    /// the current leader is then lost or out of reach.
+    pub fn leader_lost(&self) -> impl Future<Output = ()> + use<> {
+        let (readiness, mut leadership) = (self.clone(), self.raft.leadership_watch());
+        let term = leadership.borrow().term;
+        async move {
+            let replaced = async { drop(leadership.wait_for(|now| now.term > term).await) };
+            tokio::select! {
+                () = replaced => {}
+                _ = readiness.left_behind() => {}
+            }
+        }
     }
 
     /// Records that the node is stopping and accepts no new work.
@@ -98,7 +123,7 @@ impl Readiness {
         if !self.flags.caught_up.load(Ordering::Acquire) {
             return Some("the node is catching up with the cluster".into());
         }
-        if self.flags.left_behind.load(Ordering::Acquire) {
+        if *self.flags.left_behind.borrow() {
             let reason = "the node does not follow the leader: it cannot reach the leader, lags \
                           behind, or was removed from the cluster";
             return Some(reason.into());

@@ -1,10 +1,15 @@
 //! Advisory locks of PostgreSQL's clients. Migration tools take one before they change a schema.
 
-use cluster_tests::Cluster;
-use tokio_postgres::Client;
-use tokio_postgres::error::SqlState;
+use std::time::Duration;
 
-use crate::postgres_clients::root;
+use cluster_tests::{Cluster, ROOT_PASSWORD};
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, NoTls};
+
+use crate::postgres_clients::{config, root};
+
+/// Time limit until a client is disconnected.
+const CLOSE_MAX: Duration = Duration::from_secs(20);
 
 /// Returns the result of a function that returns a boolean.
 async fn ask(client: &Client, function: &str, key: i64) -> bool {
@@ -76,14 +81,14 @@ async fn a_node_that_leads_again_has_forgotten_its_earlier_locks() {
 }
 
 #[tokio::test]
-async fn a_client_cannot_write_after_it_has_lost_its_locks() {
+async fn a_client_is_disconnected_when_it_loses_its_locks() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let nodes = [(leader + 1) % 3, (leader + 2) % 3];
-    let (one, two) = (
-        root(&cluster, nodes[0]).await,
-        root(&cluster, nodes[1]).await,
-    );
+    let config = config(&cluster, nodes[0], "root", ROOT_PASSWORD);
+    let (one, connection) = config.connect(NoTls).await.unwrap();
+    let connection = tokio::spawn(connection);
+    let two = root(&cluster, nodes[1]).await;
     one.batch_execute("CREATE TABLE migrations (id INT PRIMARY KEY)")
         .await
         .unwrap();
@@ -91,14 +96,17 @@ async fn a_client_cannot_write_after_it_has_lost_its_locks() {
     one.batch_execute("INSERT INTO migrations VALUES (1)")
         .await
         .unwrap();
+    // A client that has got no lock keeps its connection.
+    assert!(!ask(&two, "pg_try_advisory_lock", 1).await);
     cluster.nodes_mut()[leader].kill9();
     lock(&two, 1).await;
-    let late = one
+    let closed = tokio::time::timeout(CLOSE_MAX, connection).await;
+    let late = closed.expect("the node closes it").unwrap().unwrap_err();
+    assert_eq!(late.code(), Some(&SqlState::ADMIN_SHUTDOWN), "{late:?}");
+    let later = one
         .batch_execute("INSERT INTO migrations VALUES (2)")
         .await
         .unwrap_err();
-    assert_eq!(late.code(), Some(&SqlState::ADMIN_SHUTDOWN), "{late:?}");
-    let later = one.batch_execute("SELECT 1").await.unwrap_err();
     assert!(later.is_closed(), "{later:?}");
     let rows = two.query("SELECT id FROM migrations", &[]).await.unwrap();
     assert_eq!(rows.len(), 1);

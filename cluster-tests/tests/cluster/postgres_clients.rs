@@ -338,6 +338,8 @@ async fn listen_notifies_a_client_of_new_messages() {
         "CREATE TABLE pg_news.t (id INT PRIMARY KEY)",
         "CREATE TOPIC pg_news.orders",
         "ALTER TOPIC pg_news.orders ADD SOURCE pg_news.t ON INSERT",
+        "CREATE TOPIC pg_news.other",
+        "ALTER TOPIC pg_news.other ADD SOURCE pg_news.t ON INSERT",
     ] {
         writer.batch_execute(statement).await.unwrap();
     }
@@ -345,6 +347,12 @@ async fn listen_notifies_a_client_of_new_messages() {
     assert_eq!(unknown.code(), Some(&SqlState::UNDEFINED_TABLE));
     let listen = "SET search_path TO pg_news; LISTEN orders";
     listener.batch_execute(listen).await.unwrap();
+    for undone in [
+        "BEGIN; UNLISTEN *; LISTEN other; ROLLBACK",
+        "BEGIN; SAVEPOINT s; UNLISTEN orders; LISTEN other; ROLLBACK TO s; COMMIT; RESET ALL",
+    ] {
+        listener.batch_execute(undone).await.unwrap();
+    }
     for id in 0..2 {
         let insert = format!("INSERT INTO pg_news.t VALUES ({id})");
         writer.batch_execute(&insert).await.unwrap();

@@ -1,7 +1,7 @@
 //! LISTEN: tells the client when a topic has new messages. The client reads them with other
 //! statements.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::sync::OnceLock;
 
@@ -72,7 +72,7 @@ impl Listeners {
         channel: &str,
         arrivals: impl Future<Output = Result<Arrivals>>,
     ) -> Result<()> {
-        if self.by_channel.lock().contains_key(channel) {
+        if self.has(channel) {
             return Ok(());
         }
         if self.by_channel.lock().len() >= PG_LISTEN_MAX {
@@ -87,13 +87,16 @@ impl Listeners {
         Ok(())
     }
 
-    /// Stops listening to a topic, or to all.
-    pub fn remove(&self, channel: Option<&str>) {
-        let mut by_channel = self.by_channel.lock();
-        match channel {
-            Some(channel) => drop(by_channel.remove(channel)),
-            None => by_channel.clear(),
-        }
+    /// Returns true if the topic is watched.
+    pub fn has(&self, channel: &str) -> bool {
+        self.by_channel.lock().contains_key(channel)
+    }
+
+    /// Stops listening to all other topics.
+    pub fn keep_only(&self, channels: &BTreeSet<String>) {
+        self.by_channel
+            .lock()
+            .retain(|channel, _| channels.contains(channel));
     }
 
     /// Waits for the next event. Never returns if the client has listened to no topic before this

@@ -1,9 +1,10 @@
 //! The session at the leader to which the advisory locks of a client belong.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use service::handler::Handler;
-use service::sql::{HoldSession, HoldSessionRequest, SessionHeld, SessionStep};
+use service::sql::{HoldSession, HoldSessionRequest, SessionHeld, SessionStep, locks_lost};
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use types::Result;
 use types::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS, LOCK_SESSION_INTERVAL_MS};
@@ -18,18 +19,26 @@ use super::words::{first_word, is_one_of, is_query, mentions};
 pub struct ClientLocks(Option<LockSession>);
 
 impl ClientLocks {
-    /// Begins a session if there is none and this statement may take or release a lock.
+    /// Begins a session if there is none and this statement may take or release a lock. Returns an
+    /// error if the locks are lost.
     pub async fn before(&mut self, text: &str, client: &Client) -> Result<()> {
+        if self
+            .0
+            .as_ref()
+            .is_some_and(|session| *session.is_lost.borrow())
+        {
+            return Err(locks_lost());
+        }
         if self.0.is_none() && (may_lock(text) || mentions(text, "advisory_unlock")) {
             self.0 = Some(LockSession::begin(client.clone()).await?);
         }
         Ok(())
     }
 
-    /// Ends the session if this statement has released the last lock.
+    /// Ends the session if this statement has released the last lock, or has not got the first.
     pub async fn after(&mut self, text: &str) {
         if let Some(session) = &self.0
-            && mentions(text, "advisory_unlock")
+            && (mentions(text, "advisory_unlock") || mentions(text, "try_advisory_lock"))
         {
             let state = session.sender.send(SessionStep::EndUnused).await;
             if state.is_ok_and(|state| !state.is_held) {
@@ -44,6 +53,19 @@ impl ClientLocks {
             && let Err(error) = session.sender.send(SessionStep::End).await
         {
             tracing::debug!(%error, "cannot end a session with advisory locks; it will time out");
+        }
+    }
+
+    /// Waits until the client has lost the locks that it holds now.
+    pub fn lost(&self) -> impl Future<Output = ()> + use<> {
+        let is_lost = self.0.as_ref().map(|session| session.is_lost.clone());
+        async move {
+            if let Some(mut is_lost) = is_lost
+                && is_lost.wait_for(|is_lost| *is_lost).await.is_ok()
+            {
+                return;
+            }
+            std::future::pending::<()>().await;
         }
     }
 
@@ -69,6 +91,7 @@ pub fn deadline_ms(text: &str) -> u64 {
 struct LockSession {
     sender: Sender,
     keeper: AbortHandle,
+    is_lost: watch::Receiver<bool>,
 }
 
 #[derive(Clone)]
@@ -84,8 +107,21 @@ impl LockSession {
             id: ulid::Ulid::generate().to_string(),
         };
         sender.send(SessionStep::Begin).await?;
-        let keeper = tokio::spawn(sender.clone().keep()).abort_handle();
-        Ok(LockSession { sender, keeper })
+        let edge = sender.client.front.opened(Instant::now()).await?;
+        let (leader_lost, kept) = (edge.readiness.leader_lost(), sender.clone().keep());
+        let (report, is_lost) = watch::channel(false);
+        let keeper = tokio::spawn(async move {
+            tokio::select! {
+                () = leader_lost => {}
+                () = kept => {}
+            }
+            report.send_replace(true);
+        });
+        Ok(LockSession {
+            sender,
+            keeper: keeper.abort_handle(),
+            is_lost,
+        })
     }
 }
 
@@ -105,8 +141,7 @@ impl Sender {
         asked.await.map(|(held, _)| held)
     }
 
-    /// Tells the leader regularly that the client is connected, until the session is lost. The next
-    /// statement of the client then fails.
+    /// Tells the leader regularly that the client is connected, until the session is lost.
     async fn keep(self) {
         let interval = Duration::from_millis(LOCK_SESSION_INTERVAL_MS);
         loop {

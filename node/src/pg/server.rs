@@ -174,6 +174,9 @@ impl Server {
                 () = stopped(&mut stopping), if is_idle => {
                     return process_error(socket, errors::stopping(), false).await;
                 }
+                error = locks_lost(session.as_deref()) => {
+                    return process_error(socket, error, false).await;
+                }
                 latest = next_event(session.as_deref()), if can_notify => {
                     listen::send(socket, latest).await?;
                     continue;
@@ -233,7 +236,15 @@ impl Server {
 /// Waits for an event of the topics that the client listens to.
 async fn next_event(session: Option<&Session>) -> TopicEvent {
     match session {
-        Some(session) => session.listeners.next().await,
+        Some(session) => session.next_event().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Waits until the client has lost its advisory locks. Another client may have them by now.
+async fn locks_lost(session: Option<&Session>) -> PgWireError {
+    match session {
+        Some(session) => session.locks_lost().await,
         None => std::future::pending().await,
     }
 }

@@ -1,6 +1,7 @@
 //! The session of one connection. It runs the client's statements through the same operations as
 //! the HTTP edge, and keeps the state between them (`session_state.rs`).
 
+mod events;
 mod fetch;
 mod read_only;
 
@@ -10,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use api::sql::OpenedTransaction;
-use bytes::Bytes;
 use pgwire::api::results::Tag;
 use pgwire::api::{ClientInfo, ConnectionHandle};
 use pgwire::error::{PgWireError, PgWireResult};
@@ -23,7 +23,6 @@ use service::share::Shares;
 use service::sql::{
     BeginLoad, BeginTransaction, BoundStatement, Describe, DescribeRequest, Described, LoadRequest,
 };
-use service::topics::{ArrivalsRequest, STREAM};
 use sql::names::QualifiedName;
 use sql::parse::{Arguments, ExecuteStatement};
 use sql::settings::shown_name;
@@ -64,7 +63,7 @@ pub struct Session {
     /// The portals of the connection.
     pub portals: Sizes,
     /// The topics that the client listens to.
-    pub listeners: Listeners,
+    listeners: Listeners,
     state: Mutex<SessionState>,
 }
 
@@ -293,33 +292,6 @@ impl Session {
             // The prepared statement can end with a comment.
             false => Ok((format!("{before} {text}\n{after}"), values)),
         }
-    }
-
-    /// Starts or stops listening to topics, if the command asks for it.
-    async fn listen(&self, state: &SessionState, command: &Command) -> Result<()> {
-        let channel = match command {
-            Command::Listen(channel) => channel,
-            Command::Unlisten(channel) => {
-                self.listeners.remove(channel.as_deref());
-                return Ok(());
-            }
-            Command::DiscardAll => {
-                self.listeners.remove(None);
-                return Ok(());
-            }
-            _ => return Ok(()),
-        };
-        let topic = match channel.contains('.') {
-            true => channel.clone(),
-            false => format!("{}.{channel}", state.chosen.namespace()),
-        };
-        let call = self.client.own(Call {
-            min_index: state.seen,
-            ..Call::new(STREAM, Bytes::new())
-        });
-        let (edge, _slot) = self.client.admit(&call).await?;
-        let arrivals = edge.dispatcher.open(call, ArrivalsRequest { topic });
-        self.listeners.add(channel, arrivals).await
     }
 
     /// Waits until the client cancels the running statement.

@@ -2,7 +2,7 @@
 //! statements, its cursors, and the transaction, advisory locks and temporary tables that it has at
 //! the leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pgwire::api::results::Tag;
@@ -81,6 +81,8 @@ pub struct Chosen {
     pub custom: BTreeMap<Arc<str>, Arc<str>>,
     /// All other settings.
     pub settings: Settings,
+    /// The topics that the client listens to. RESET ALL keeps them.
+    pub channels: Arc<BTreeSet<String>>,
 }
 
 impl Chosen {
@@ -348,7 +350,10 @@ impl SessionState {
 
     /// Restores the defaults of all settings.
     fn reset_all(&mut self) -> Result<()> {
-        self.chosen = Chosen::default();
+        self.chosen = Chosen {
+            channels: Arc::clone(&self.chosen.channels),
+            ..Chosen::default()
+        };
         // Hide the transaction, because `duet.copy_in_parts` cannot be set in one.
         let (transaction, scope) = (self.transaction.take(), self.scope.take());
         let mut defaults = self.defaults.clone().into_iter();

@@ -65,7 +65,7 @@ pub use self::hold_temporary::{HoldTemporary, HoldTemporaryRequest, TemporaryHel
 pub use self::locks::{DEADLOCK, LOCK_NOT_FREE, LOCK_TIMED_OUT};
 pub use self::open::{BeginLoad, BeginTransaction, LoadRequest};
 pub(crate) use self::planning::{Planning, RequestState};
-pub use self::sessions::LOCKS_LOST;
+pub use self::sessions::{LOCKS_LOST, locks_lost};
 pub use self::streamed::{ResultPart, ResultStream, RowsRequest};
 pub use self::temporary::{TABLES_LOST, TemporarySessions};
 

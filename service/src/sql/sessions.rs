@@ -121,7 +121,7 @@ impl LockSessions {
         let is_own = |session: &&mut Known| {
             session.user == user && session.term == term && !session.is_ending
         };
-        let session = session.filter(is_own).ok_or_else(lost)?;
+        let session = session.filter(is_own).ok_or_else(locks_lost)?;
         session.running += 1;
         session.heard = Instant::now();
         Ok(InSession {
@@ -232,7 +232,8 @@ impl LockSessions {
     }
 }
 
-fn lost() -> Error {
+/// Returns the error for a session that has lost its locks.
+pub fn locks_lost() -> Error {
     let message = format!("{LOCKS_LOST}, because the leader changed or was unreachable");
     Error::new(ErrorCode::WriteConflict, message)
 }

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use raft::apply::idempotency::StoredAnswer;
+use sql::permissions::NO_GROUPS;
 use sql::{Catalog, Permissions};
 use storage::Read;
+use topics::message::Message;
 use types::ids::LogIndex;
-use types::schema::{Role, User};
+use types::schema::{Role, Topic, User};
 use types::{Error, ErrorCode, Result};
 
 use super::call::{Call, Caller, key_reused};
@@ -20,6 +22,28 @@ use crate::auth::tokens;
 pub struct Accounts {
     consensus: Consensus,
     catalog: Catalog,
+}
+
+/// The messages of a topic that a consumer may see.
+pub enum Visible {
+    /// All messages.
+    All,
+    /// The rows of this user, and rows without an owner.
+    Own(Arc<User>),
+}
+
+impl Visible {
+    /// Returns true if the consumer may see the message.
+    pub fn includes(&self, message: &Message<'_>) -> bool {
+        match self {
+            Visible::All => true,
+            // An older message may belong to an earlier user of the same name.
+            Visible::Own(user) => {
+                message.user.is_empty()
+                    || (message.user == user.name && message.wall_time >= user.created_at)
+            }
+        }
+    }
 }
 
 impl Accounts {
@@ -38,7 +62,7 @@ impl Accounts {
             Access::Anyone => Ok(None),
             Access::RefreshToken | Access::AnyUser => call.caller().map(|_| None),
             Access::Consumer => {
-                let account = self.consumer(call.caller()?, None, call.deadline);
+                let account = self.consumer(call.caller()?, None, false, call.deadline);
                 account.await.map(Some)
             }
             Access::Role(least, to) => {
@@ -100,11 +124,13 @@ impl Accounts {
     }
 
     /// Returns the caller's account if it may consume from the topic with this name, or from some
-    /// topic if there is no name. Returns FORBIDDEN otherwise.
+    /// topic if there is no name. `in_group` is true if it uses a group. Returns FORBIDDEN
+    /// otherwise.
     pub async fn consumer(
         &self,
         caller: &Caller,
         topic: Option<&str>,
+        in_group: bool,
         deadline: Instant,
     ) -> Result<Arc<User>> {
         let check = |view: &View| -> Result<Result<Arc<User>>> {
@@ -112,8 +138,10 @@ impl Accounts {
                 Ok(user) => user,
                 refused => return Ok(refused),
             };
-            let is_allowed = self.consensus.stored(self.consumes(view, &user, topic))?;
-            Ok(is_allowed.then_some(user).ok_or_else(no_consumer))
+            let refusal = self
+                .consensus
+                .stored(self.refusal(view, &user, topic, in_group))?;
+            Ok(refusal.map_or(Ok(user), Err))
         };
         if let Ok(user) = check(&self.consensus.local_view())? {
             return Ok(user);
@@ -121,18 +149,48 @@ impl Accounts {
         check(&self.consensus.linearizable_view(deadline).await?)?
     }
 
-    fn consumes(&self, view: &View, user: &User, topic: Option<&str>) -> storage::Result<bool> {
+    /// Returns the error for a user who may not consume.
+    fn refusal(
+        &self,
+        view: &View,
+        user: &User,
+        topic: Option<&str>,
+        in_group: bool,
+    ) -> storage::Result<Option<Error>> {
         let state = &*view.state;
         let permissions = Permissions::of_user(state, &self.catalog, &user.name, user.role);
         let Some(topic) = topic else {
-            return permissions.may_consume_some();
+            return Ok((!permissions.may_consume_some()?).then(no_consumer));
         };
-        match self.catalog.topic_qualified(state, topic)? {
-            Some(topic) => permissions.may_consume(&topic.record),
+        Ok(match self.catalog.topic_qualified(state, topic)? {
+            Some(topic) if !permissions.may_consume(&topic.record)? => Some(no_consumer()),
+            Some(topic) => {
+                (in_group && !permissions.may_use_groups(&topic.record)?).then(no_groups)
+            }
             // Only roles that may know all topics learn that this one does not exist. Other users
             // get the same error as for a topic that they may not consume.
-            None => Ok(user.role >= Role::Service),
+            None => (user.role < Role::Service).then(no_consumer),
+        })
+    }
+
+    /// Returns the messages of a topic that the caller may see in this state, or FORBIDDEN or
+    /// TOKEN_EXPIRED. Use the state that has the messages, so that none is newer than a REVOKE.
+    pub fn visible(&self, view: &View, caller: &Caller, topic: &Topic) -> Result<Result<Visible>> {
+        let user = match self.account(&*view.state, caller)? {
+            Ok(user) => user,
+            Err(refused) => return Ok(Err(refused)),
+        };
+        let permissions = Permissions::of_user(&*view.state, &self.catalog, &user.name, user.role);
+        if self
+            .consensus
+            .stored(permissions.consumes_all_owners(topic))?
+        {
+            return Ok(Ok(Visible::All));
         }
+        let is_allowed = self.consensus.stored(permissions.may_consume(topic))?;
+        Ok(is_allowed
+            .then_some(Visible::Own(user))
+            .ok_or_else(no_consumer))
     }
 
     /// Returns the caller's account if its role is at least `least`, and FORBIDDEN otherwise.
@@ -152,6 +210,11 @@ impl Accounts {
         }
         check(&self.consensus.linearizable_view(deadline).await?)?
     }
+}
+
+/// Returns FORBIDDEN for a consumer who may not use the groups of a topic.
+pub fn no_groups() -> Error {
+    Error::new(ErrorCode::Forbidden, NO_GROUPS)
 }
 
 fn no_consumer() -> Error {

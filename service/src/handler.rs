@@ -16,7 +16,7 @@ use utoipa::openapi::{RefOr, Schema};
 
 use crate::access::Accounts;
 use crate::call::{Call, CallFailure, Reply};
-use crate::operation::Operation;
+use crate::operation::{Operation, ServedBy};
 
 /// An operation: its description, the types of its request and response, and the code that runs it.
 ///
@@ -114,9 +114,13 @@ impl<'a> CallContext<'a> {
     /// # Errors
     /// Those of [`Accounts::consumer`].
     pub async fn check_topics(&self, topics: Vec<&str>) -> Result<()> {
+        // Only the operations of groups need the leader.
+        let in_group = matches!(self.call.operation.served_by, ServedBy::Leader);
         for topic in topics {
             let (caller, deadline) = (self.call.caller()?, self.call.deadline);
-            let account = self.accounts.consumer(caller, Some(topic), deadline);
+            let account = self
+                .accounts
+                .consumer(caller, Some(topic), in_group, deadline);
             account.await?;
         }
         Ok(())

@@ -26,6 +26,10 @@ pub const UPDATE: &[Privilege] = &[Privilege::Select, Privilege::Update];
 /// The privileges that DELETE needs. It always reads the rows that it deletes.
 pub const DELETE: &[Privilege] = &[Privilege::Select, Privilege::Delete];
 
+/// The error message for a user who may consume from a topic, but not with a group.
+pub const NO_GROUPS: &str = "permission denied: the topic has rows of other users, so its groups \
+    require role service or a grant to the user by name; consume without a group to get your own";
+
 /// The permissions of a user, in one snapshot.
 #[derive(Clone, Copy)]
 pub struct Permissions<'a> {
@@ -216,6 +220,42 @@ impl<'a> Permissions<'a> {
             || self.is_granted(object, topic.namespace_id, Privilege::Consume)?)
     }
 
+    /// Returns true if a consumer of the topic may see the rows of all owners. A grant to a role
+    /// does not allow that, because all users have it.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn consumes_all_owners(&self, topic: &Topic) -> storage::Result<bool> {
+        let objects = [
+            GrantObject::Topic(topic.id),
+            GrantObject::Namespace(topic.namespace_id),
+        ];
+        Ok(self.role >= Role::Service
+            || self.has_grant(
+                &Grantee::User(self.user.to_owned()),
+                objects,
+                Privilege::Consume,
+            )?)
+    }
+
+    /// Returns true if a consumer of the topic may use its groups. A group leases and acknowledges
+    /// the messages of all owners.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn may_use_groups(&self, topic: &Topic) -> storage::Result<bool> {
+        if self.consumes_all_owners(topic)? {
+            return Ok(true);
+        }
+        for source in &topic.sources {
+            let table = self.catalog.table_by_id(self.read, *source)?;
+            if table.is_some_and(|table| table.record.kind.has_owner()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Returns true if the user may consume from some topics. These topics may not exist yet.
     ///
     /// # Errors
@@ -274,11 +314,28 @@ impl<'a> Permissions<'a> {
         let roles = roles.into_iter().filter(|role| *role <= self.role);
         let user = Grantee::User(self.user.to_owned());
         for grantee in roles.map(Grantee::Role).chain([user]) {
-            for object in [object, GrantObject::Namespace(namespace)] {
-                let grant = self.catalog.grant(self.read, object, &grantee)?;
-                if grant.is_some_and(|grant| grant.record.privileges.contains(&privilege)) {
-                    return Ok(true);
-                }
+            if self.has_grant(
+                &grantee,
+                [object, GrantObject::Namespace(namespace)],
+                privilege,
+            )? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns true if the grantee was given the privilege on one of the objects.
+    fn has_grant(
+        &self,
+        grantee: &Grantee,
+        objects: [GrantObject; 2],
+        privilege: Privilege,
+    ) -> storage::Result<bool> {
+        for object in objects {
+            let grant = self.catalog.grant(self.read, object, grantee)?;
+            if grant.is_some_and(|grant| grant.record.privileges.contains(&privilege)) {
+                return Ok(true);
             }
         }
         Ok(false)

@@ -77,6 +77,7 @@ mod steady;
 mod streamed_results;
 mod temporary_tables;
 mod tls;
+mod topic_rights;
 mod topic_streams;
 mod topics;
 mod upgrade;

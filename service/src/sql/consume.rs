@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use api::headers::Consistency;
+use sql::permissions::NO_GROUPS;
 use sql::query::params;
 use sql::statement::Consume;
 use sql::{Answer, Param, Permissions, ResultColumn, Rows, Statement};
@@ -80,13 +81,19 @@ impl StatementBatch<'_> {
         let topic = topic?;
         params::check_count(statement.highest_given(), self.params)?;
         let wanted = Wanted::new(consume, self.params)?;
-        if found.is_none() {
+        let Some(found) = found else {
             let message = format!("topic \"{topic}\" does not exist");
             return Err(CallFailure::new(ErrorCode::TableNotFound, message));
-        }
+        };
         match &consume.group {
             None => self.consume_alone(wanted, topic, &user.name).await,
             Some(group) => {
+                let catalog = &self.service.catalog;
+                let may_use = Permissions::of_user(&*view.state, catalog, &user.name, user.role)
+                    .may_use_groups(&found.record);
+                if !self.service.consensus.stored(may_use)? {
+                    return Err(CallFailure::new(ErrorCode::PermissionDenied, NO_GROUPS));
+                }
                 let group = group.get(self.params, "group name")?;
                 self.consume_as(wanted, topic, group, &user.name).await
             }
@@ -132,11 +139,7 @@ impl StatementBatch<'_> {
             wait_until: Instant::now(),
             local: self.call.consistency == Consistency::Local,
         };
-        let reading = self
-            .service
-            .topics
-            .read(&request, self.call.deadline)
-            .await?;
+        let reading = self.service.topics.read(&request, self.call).await?;
         let rows = self.rows(
             &reading.topic,
             reading.partition,
@@ -171,7 +174,7 @@ impl StatementBatch<'_> {
         let Claimed { reply, held } = self
             .service
             .topics
-            .claim_at_leader(&request, user, Instant::now(), deadline)
+            .claim_at_leader(&request, self.caller()?, Instant::now(), deadline)
             .await?;
         let view = self
             .service

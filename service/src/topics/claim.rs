@@ -16,7 +16,8 @@ use types::{Error, ErrorCode, limits};
 use super::release::Held;
 use super::wire::{ClaimReply, ClaimRequest, GrantWire, ReleaseRequest, Start};
 use super::{TopicService, check_partition};
-use crate::call::{CallFailure, Reply};
+use crate::access::{Visible, no_groups};
+use crate::call::{CallFailure, Caller, Reply};
 use crate::consensus::{stopping, too_late};
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::operation::{Access, Operation, Retry, ServedBy};
@@ -50,7 +51,7 @@ impl Handler for Claim {
         let call = context.call;
         let wait_until = call.wait_until.unwrap_or_else(Instant::now);
         let claimed = topics
-            .claim_at_leader(&request, &call.caller()?.user, wait_until, call.deadline)
+            .claim_at_leader(&request, call.caller()?, wait_until, call.deadline)
             .await?;
         let reply = Reply::json(&claimed.reply, claimed.reply.index)?;
         Ok(match claimed.held {
@@ -108,7 +109,7 @@ impl TopicService {
     pub async fn claim_at_leader(
         &self,
         request: &ClaimRequest,
-        actor: &str,
+        caller: &Caller,
         wait_until: Instant,
         deadline: Instant,
     ) -> Result<Claimed, CallFailure> {
@@ -125,7 +126,7 @@ impl TopicService {
             leadership.borrow_and_update();
             // Each consumer first looks for messages once. Only consumers that have to wait join
             // the queue.
-            let (not_before, nothing) = match self.look(request, actor, deadline).await? {
+            let (not_before, nothing) = match self.look(request, caller, deadline).await? {
                 ClaimAttempt::Granted(claimed) => return Ok(claimed),
                 ClaimAttempt::Nothing {
                     not_before,
@@ -183,7 +184,7 @@ impl TopicService {
     async fn look(
         &self,
         request: &ClaimRequest,
-        actor: &str,
+        caller: &Caller,
         deadline: Instant,
     ) -> Result<ClaimAttempt, CallFailure> {
         loop {
@@ -200,11 +201,13 @@ impl TopicService {
             ))?;
             let not_before = match demand {
                 Demand::NoPosition | Demand::Ready => {
-                    let envelope = claim_envelope(request, &topic, term, actor);
+                    let envelope = claim_envelope(request, &topic, term, &caller.user);
                     let won = self.propose_claim(envelope, request, topic.id, deadline);
                     let Some(won) = won.await? else {
                         continue;
                     };
+                    // After an error, the lease is dropped, which releases it.
+                    self.check_granted(caller, &topic, &won.grant)?;
                     let lease_now = self.consensus.raft().now().lease_time;
                     let reply = ClaimReply {
                         index: won.index,
@@ -234,6 +237,25 @@ impl TopicService {
                 nothing,
             });
         }
+    }
+
+    /// Checks that the caller may see the messages of a grant. The rights may have changed during
+    /// the wait, and the topic may have messages of sources that were dropped.
+    fn check_granted(&self, caller: &Caller, topic: &Topic, grant: &Grant) -> Result<(), Error> {
+        let view = self.consensus.local_view();
+        let visible = self.accounts.visible(&view, caller, topic)??;
+        if matches!(visible, Visible::All) {
+            return Ok(());
+        }
+        // No response has more than these messages.
+        let granted =
+            topics::fetch::fetch_granted(&*view.state, topic.id, grant, limits::CONSUME_MAX_BYTES);
+        for fetched in self.consensus.stored(granted)?.0 {
+            if !visible.includes(&self.consensus.stored(fetched.message())?) {
+                return Err(no_groups());
+            }
+        }
+        Ok(())
     }
 
     /// Proposes a claim in a separate task, which waits for the outcome longer than any client. If

@@ -176,7 +176,7 @@ impl TopicService {
             wait_until: call.wait_until.unwrap_or_else(Instant::now),
             topic: request.topic_id,
         };
-        let reading = self.read(&read, call.deadline).await?;
+        let reading = self.read(&read, call).await?;
         let messages = self.render(&reading)?;
         self.metrics.delivered(messages.len());
         let body = ConsumeResponse {
@@ -259,7 +259,7 @@ impl TopicService {
     }
 
     /// Returns a message in the form for consumers.
-    pub(super) fn rendered(
+    fn rendered(
         &self,
         renderer: &mut Renderer<'_>,
         topic_id: &str,

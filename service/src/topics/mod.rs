@@ -109,7 +109,9 @@ impl TopicService {
     /// Returns FORBIDDEN if the caller may not consume from the topic with this name.
     async fn check_consumer(&self, call: &Call, topic: &str) -> Result<()> {
         let caller = call.caller()?;
-        let account = self.accounts.consumer(caller, Some(topic), call.deadline);
+        let account = self
+            .accounts
+            .consumer(caller, Some(topic), false, call.deadline);
         account.await.map(|_| ())
     }
 

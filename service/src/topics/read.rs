@@ -11,7 +11,12 @@ use types::schema::Topic;
 use super::claim::wait_for_change;
 use super::wire::Start;
 use super::{TopicService, check_partition, no_topic};
+use crate::access::Visible;
+use crate::call::{Call, Caller};
 use crate::consensus::View;
+
+/// Smallest number of messages that are searched at once for those of one user.
+const SEARCHED_MIN: u32 = 1_000;
 
 /// A validated read without a group, with all defaults filled in.
 pub struct ReadRequest {
@@ -50,7 +55,7 @@ pub struct Reading {
 /// The result of looking for messages in one snapshot.
 enum ReadAttempt {
     Found(Reading),
-    /// There are no messages yet.
+    /// There are no messages yet, or all that were searched belong to other users.
     Empty(Reading),
     /// An error. It is certain only if the snapshot is as fresh as the request requires.
     Refused(types::Error),
@@ -61,12 +66,16 @@ enum ReadAttempt {
 struct Place {
     topic: Option<TopicId>,
     from: Option<u64>,
+    /// The messages before this offset belong to other users.
+    searched: u64,
 }
 
 impl TopicService {
     /// Waits for messages and returns them. An empty result, an offset out of range or a missing
     /// topic is reported only from a snapshot that is as fresh as the request requires.
-    pub async fn read(&self, request: &ReadRequest, deadline: Instant) -> Result<Reading> {
+    pub async fn read(&self, request: &ReadRequest, call: &Call) -> Result<Reading> {
+        let (caller, deadline) = (call.caller()?, call.deadline);
+        let search_until = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
         let wait_until = deadline.min(request.wait_until);
         let mut changes = None;
         let by_time = matches!(request.start, Start::Latest | Start::Timestamp(_));
@@ -77,10 +86,19 @@ impl TopicService {
         };
         let mut place = Place::default();
         loop {
-            match self.look_at(request, &mut place, view)? {
+            match self.look_at(request, caller, &mut place, view)? {
                 ReadAttempt::Found(reading) => return Ok(reading),
                 ReadAttempt::Refused(error) if fresh => return Err(error),
+                ReadAttempt::Empty(reading) if reading.has_more => {
+                    if Instant::now() >= search_until.max(wait_until) {
+                        return Ok(reading);
+                    }
+                    (place.searched, view) = (reading.next_offset, reading.view);
+                    tokio::task::yield_now().await;
+                    continue;
+                }
                 ReadAttempt::Empty(reading) if Instant::now() < wait_until => {
+                    place.searched = reading.next_offset;
                     let topic = reading.topic.id;
                     // Also drop the snapshot, which would keep deleted data on disk during the
                     // wait.
@@ -105,10 +123,20 @@ impl TopicService {
 
     /// Looks for messages in a snapshot. Looks the topic up in each snapshot, because it may be
     /// dropped and created again during the wait.
-    fn look_at(&self, request: &ReadRequest, place: &mut Place, view: View) -> Result<ReadAttempt> {
+    fn look_at(
+        &self,
+        request: &ReadRequest,
+        caller: &Caller,
+        place: &mut Place,
+        view: View,
+    ) -> Result<ReadAttempt> {
         let partition = request.partition;
         let Some(topic) = self.find(&*view.state, &request.topic)? else {
             return Ok(ReadAttempt::Refused(no_topic(&request.topic)));
+        };
+        let visible = match self.accounts.visible(&view, caller, &topic)? {
+            Ok(visible) => visible,
+            Err(error) => return Ok(ReadAttempt::Refused(error)),
         };
         if let Err(error) = check_partition(&topic, partition) {
             return Ok(ReadAttempt::Refused(error));
@@ -116,6 +144,7 @@ impl TopicService {
         if place.topic.is_some_and(|known| known != topic.id) {
             // The topic was created during the wait, so all of its messages are new.
             place.from = (request.start == Start::Latest).then_some(0);
+            place.searched = 0;
         }
         place.topic = Some(topic.id);
         let tail = self
@@ -127,10 +156,11 @@ impl TopicService {
         };
         // The earliest offset can change during the wait. Other start positions cannot.
         place.from = Some(from).filter(|_| request.start != Start::Earliest);
+        let from = from.max(place.searched);
         if let Err(error) = fetch::check_start(tail, from) {
             return Ok(ReadAttempt::Refused(error));
         }
-        let reading = self.take(request, topic, from, tail, view)?;
+        let reading = self.take(request, &visible, topic, from, tail, view)?;
         Ok(match reading.messages.is_empty() {
             true => ReadAttempt::Empty(reading),
             false => ReadAttempt::Found(reading),
@@ -157,23 +187,35 @@ impl TopicService {
         })
     }
 
-    fn take(
+    /// Reads the visible messages among the next ones, starting at `from`.
+    pub(super) fn take(
         &self,
         request: &ReadRequest,
+        visible: &Visible,
         topic: Arc<Topic>,
         from: u64,
         tail: Tail,
         view: View,
     ) -> Result<Reading> {
-        let messages = self.consensus.stored(fetch::fetch(
+        let is_all = matches!(visible, Visible::All);
+        let searched = self.consensus.stored(fetch::fetch(
             &*view.state,
             topic.id,
             request.partition,
             from,
-            request.limit,
+            request.limit.max(if is_all { 0 } else { SEARCHED_MIN }),
             request.max_bytes,
         ))?;
-        let next_offset = messages.last().map_or(from, |m| m.offset + 1);
+        let (mut messages, mut next_offset) = (Vec::new(), from);
+        for fetched in searched {
+            if messages.len() >= request.limit as usize {
+                break;
+            }
+            next_offset = fetched.offset + 1;
+            if is_all || visible.includes(&self.consensus.stored(fetched.message())?) {
+                messages.push(fetched);
+            }
+        }
         let has_more = next_offset < tail.next;
         let partition = request.partition;
         Ok(Reading {

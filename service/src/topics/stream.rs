@@ -8,7 +8,7 @@ use api::topics::Message;
 use tokio::sync::watch;
 use topics::fetch;
 use types::ids::{LogIndex, Offset, PartitionId, TopicId};
-use types::limits::{DEADLINE_DEFAULT_MS, STREAM_PAUSE_MS, STREAM_READ_MAX, STREAM_READ_MAX_BYTES};
+use types::limits::{STREAM_PAUSE_MS, STREAM_READ_MAX, STREAM_READ_MAX_BYTES};
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
@@ -81,12 +81,11 @@ pub struct MessageStream {
     /// The call that opened the stream. Its caller's rights are checked again whenever there are
     /// new messages.
     call: Call,
-    /// The topic's name, for messages and errors.
-    name: String,
+    /// The first read. Later ones differ only in their start.
+    first: ReadRequest,
     topic: TopicId,
     /// The topic's id in the ids of events.
     topic_in_ids: Option<TopicId>,
-    partition: PartitionId,
     next: Offset,
     opened_at: LogIndex,
     /// Messages that have been read and not returned yet.
@@ -119,7 +118,7 @@ impl TopicService {
             if let Some(last) = request.last_event {
                 first.start = last.next(in_ids);
             }
-            let reading = self.read(&first, call.deadline).await?;
+            let reading = self.read(&first, &call).await?;
             // If the ids differ, the topic was dropped and created again in between.
             if reading.topic.id == topic.id {
                 break (reading, in_ids);
@@ -127,10 +126,9 @@ impl TopicService {
         };
         Ok(MessageStream {
             service: self.clone(),
-            name: reading.topic.qualified_name(),
+            first,
             topic: reading.topic.id,
             topic_in_ids,
-            partition: request.partition,
             next: reading.next_offset,
             opened_at: reading.view.index,
             ready: self.render(&reading)?.into(),
@@ -185,8 +183,8 @@ impl MessageStream {
     }
 
     /// Waits for the next message. Returns NOT_FOUND if the topic was dropped, OFFSET_OUT_OF_RANGE
-    /// if retention deleted the next message, and FORBIDDEN or TOKEN_EXPIRED if the user has
-    /// lost access.
+    /// if retention deleted the next message, FORBIDDEN or TOKEN_EXPIRED if the user has lost
+    /// access, and CLUSTER_UNAVAILABLE if this node receives no more messages.
     pub async fn next(&mut self) -> Result<Message> {
         loop {
             if let Some(message) = self.ready.pop_front() {
@@ -194,43 +192,39 @@ impl MessageStream {
                 return Ok(message);
             }
             self.changes.borrow_and_update();
-            self.read()?;
-            if self.ready.is_empty() {
-                self.changes.changed().await.map_err(|_| stopping())?;
+            let has_more = self.read()?;
+            if has_more {
+                tokio::task::yield_now().await;
+            } else if self.ready.is_empty() {
+                tokio::select! {
+                    biased;
+                    changed = self.changes.changed() => changed.map_err(|_| stopping())?,
+                    error = self.service.readiness.left_behind(), if !self.first.local => {
+                        return Err(error);
+                    }
+                }
                 tokio::time::sleep(Duration::from_millis(STREAM_PAUSE_MS)).await;
-            } else {
-                // The deadline of the request that opened the stream has passed, so set a new one.
-                let timeout = Duration::from_millis(DEADLINE_DEFAULT_MS);
-                self.call.deadline = Instant::now() + timeout;
-                self.service.check_consumer(&self.call, &self.name).await?;
             }
         }
     }
 
-    fn read(&mut self) -> Result<()> {
-        let (service, topic, partition) = (&self.service, self.topic, self.partition);
+    /// Reads the next messages. Returns true if the partition has more.
+    fn read(&mut self) -> Result<bool> {
+        let (service, first) = (&self.service, &self.first);
         let view = service.consensus.local_view();
-        service.topic_by_id(&view, topic, &self.name)?;
-        let stored = |result| service.consensus.stored(result);
-        let tail = stored(fetch::tail(&*view.state, topic, partition))?;
+        let topic = service.topic_by_id(&view, self.topic, &first.topic)?;
+        let tail = fetch::tail(&*view.state, topic.id, first.partition);
+        let tail = service.consensus.stored(tail)?;
         fetch::check_start(tail, self.next)?;
         if self.next == tail.next {
-            return Ok(());
+            return Ok(false);
         }
-        let messages = service.consensus.stored(fetch::fetch(
-            &*view.state,
-            topic,
-            partition,
-            self.next,
-            STREAM_READ_MAX,
-            STREAM_READ_MAX_BYTES,
-        ))?;
-        let mut renderer = service.renderer(&view);
-        for fetched in &messages {
-            let message = service.rendered(&mut renderer, &self.name, partition, fetched)?;
-            self.ready.push_back(message);
-            self.next = fetched.offset + 1;
-        }
-        Ok(())
+        let visible = service
+            .accounts
+            .visible(&view, self.call.caller()?, &topic)??;
+        let reading = service.take(first, &visible, topic, self.next, tail, view)?;
+        self.ready.extend(service.render(&reading)?);
+        self.next = reading.next_offset;
+        Ok(reading.has_more)
     }
 }

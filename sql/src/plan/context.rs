@@ -14,7 +14,7 @@ use crate::catalog::{Catalog, Found};
 use crate::erased::Erased;
 use crate::failure::{Failure, Result};
 use crate::names::{QualifiedName, SYSTEM_NAMESPACE, check_new};
-use crate::permissions::Permissions;
+use crate::permissions::{NO_GROUPS, Permissions};
 use crate::query::{QueryEngine, WithTables, is_pg_schema, is_pg_table};
 use crate::sequences::SequenceCounters;
 use crate::session::{Inject, Param, Session};
@@ -226,7 +226,7 @@ impl Context<'_> {
         }
     }
 
-    /// Returns the topic with this name, from which the caller must be allowed to consume. `what`
+    /// Returns the topic with this name, whose groups the caller must be allowed to use. `what`
     /// names the action in the error.
     pub fn consumed_topic(&self, name: &QualifiedName, what: &str) -> Result<Found<Topic>> {
         let topic = self.topic(name);
@@ -238,7 +238,11 @@ impl Context<'_> {
             Err(Failure::Storage(_)) => true,
         };
         if is_allowed {
-            return topic;
+            let topic = topic?;
+            return match self.permissions().may_use_groups(&topic.record)? {
+                true => Ok(topic),
+                false => Err(Error::new(ErrorCode::PermissionDenied, NO_GROUPS).into()),
+            };
         }
         let message = format!(
             "permission denied: {what} requires role {} or the privilege CONSUME on the topic",

@@ -111,6 +111,7 @@ fn found_cluster(store: &StateStore, cluster: &NewCluster) -> Result<LogId, Star
         index: end.index + cluster.skipped_indexes,
     };
     let at = ApplyContext {
+        apply_version: types::command::APPLY_VERSION,
         version: Version {
             index: last.index,
             ordinal: 0,

@@ -47,4 +47,6 @@ pub struct ApplyContext {
     pub lease_time: LeaseTimeMs,
     /// Wall time of the entry, in µs since 1970.
     pub wall_time: WallTimeUs,
+    /// The version of apply of the entry.
+    pub apply_version: u32,
 }

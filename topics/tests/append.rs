@@ -14,6 +14,7 @@ const AFTER: &[u8] = b"after";
 
 fn at() -> ApplyContext {
     ApplyContext {
+        apply_version: types::command::APPLY_VERSION,
         version: Version {
             index: 8,
             ordinal: 2,

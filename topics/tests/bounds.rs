@@ -60,6 +60,7 @@ impl World {
         };
         let mut batch = Batch::new(self.engine.snapshot());
         let at = ApplyContext {
+            apply_version: types::command::APPLY_VERSION,
             version,
             lease_time: self.now,
             wall_time: 0,

@@ -49,6 +49,7 @@ impl World {
         self.index += 1;
         self.now += STEP_MS;
         let at = ApplyContext {
+            apply_version: types::command::APPLY_VERSION,
             version: Version {
                 index: self.index,
                 ordinal: 0,

@@ -39,7 +39,8 @@ use crate::schema::{PayloadMode, RowOp};
 ///   types, arrays of enum types, WITH CHECK OPTION, TIME WITH TIME ZONE, and NUMERIC with a scale
 ///   below 0 or above its precision. They keep comments when they change a definition, and
 ///   support CHECK constraints that depend on the time.
-/// - 11 lets `Write` store the log index of the last write to each table.
+/// - 11 lets `Write` store the log index of the last write to each table. A cumulative `Ack`
+///   skips the messages that another consumer has released.
 pub const APPLY_VERSION: u32 = 11;
 
 /// The version of apply since which the state has the log index of the last write to each table.

@@ -52,6 +52,7 @@ impl EntryContext {
         self.ordinal += 1;
         ApplyContext {
             version,
+            apply_version: self.apply_version,
             lease_time: self.lease_time,
             wall_time: self.wall_time,
         }

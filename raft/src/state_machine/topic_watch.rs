@@ -131,6 +131,7 @@ mod tests {
         ) -> (Vec<&'static str>, T) {
             self.index += 1;
             let at = ApplyContext {
+                apply_version: types::command::APPLY_VERSION,
                 version: Version {
                     index: self.index,
                     ordinal: 0,

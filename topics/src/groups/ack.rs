@@ -20,8 +20,9 @@ use crate::{ApplyContext, Tail};
 /// Marks messages as done, either cumulatively up to an offset, or by lease.
 ///
 /// **Cumulative**: marks all messages that were delivered up to and including the offset. It skips
-/// messages in a live lease of another consumer, and messages that were granted but never reached a
-/// consumer. If the group has never claimed messages of the partition, the acknowledgement sets its
+/// messages in a live lease of another consumer, messages that another consumer has released, and
+/// messages that were granted but never reached a consumer.
+/// If the group has never claimed messages of the partition, the acknowledgement sets its
 /// position there instead, but never moves it back. If the group does not exist, it is created.
 /// With `strict`, which transactions set, the offset itself must still be open, and no other
 /// consumer may hold it.
@@ -169,7 +170,7 @@ enum Effect {
     Done,
     /// The segment becomes done, and this expired lease of another consumer loses it.
     TakenFrom(LeaseId),
-    /// The segment stays as it is: another consumer holds it, or it was never delivered.
+    /// The segment stays as it is: another consumer holds or released it, or it was not delivered.
     Unchanged,
 }
 
@@ -193,7 +194,10 @@ fn mark_delivered(
     let effect = |state| match state {
         SegmentState::Done => Effect::Done,
         SegmentState::Ready { deliveries: 0, .. } => Effect::Unchanged,
-        SegmentState::Ready { .. } => Effect::Done,
+        SegmentState::Ready { releaser, .. } if releaser.allows(&command.consumer_id) => {
+            Effect::Done
+        }
+        SegmentState::Ready { .. } => Effect::Unchanged,
         SegmentState::Leased { lease, expires, .. } => match is_own.get(&lease) {
             Some(true) => Effect::Done,
             Some(false) | None if expires <= now => Effect::TakenFrom(lease),

@@ -57,6 +57,7 @@ mod partition;
 mod position;
 mod record;
 mod release;
+mod releaser;
 mod reset;
 mod restore;
 mod segment;

@@ -7,6 +7,7 @@ use types::outcome::CommandResult;
 
 use super::failure::{CommandFailure, into_result, invalid};
 use super::lease::{self, Lease, Selection};
+use super::releaser::Releaser;
 use super::segment::SegmentState;
 use crate::ApplyContext;
 
@@ -49,6 +50,7 @@ fn run(
     work.rewrite(&held, |piece| SegmentState::Ready {
         not_before,
         deliveries: piece.state.deliveries(),
+        releaser: Releaser::of(at, Some(&lease.record.consumer_id)),
     })?;
     work.finish()?;
     Ok(CommandResult::Done)

@@ -68,6 +68,9 @@ pub struct SegmentRecord {
     /// For leased offsets, the ordinal in the lease id.
     #[prost(uint32, tag = "6")]
     pub lease_ordinal: u32,
+    /// For ready offsets, who has released them; see `Releaser`.
+    #[prost(fixed64, tag = "7")]
+    pub releaser: u64,
 }
 
 /// The kinds of [`SegmentRecord`].
@@ -179,6 +182,7 @@ mod tests {
         };
         assert_eq!(hex(&cursor), "080110ac02180220012804");
         let segment = SegmentRecord {
+            releaser: 0,
             end: 9,
             kind: SegmentKind::Ready.into(),
             deliveries: 2,

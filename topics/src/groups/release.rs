@@ -11,6 +11,7 @@ use types::outcome::CommandResult;
 use super::failure::{CommandFailure, into_result};
 use super::lease::{self, Lease, Selection};
 use super::record::{self, LeaseRecord, RangeRecord};
+use super::releaser::Releaser;
 use super::segment::SegmentState;
 use crate::ApplyContext;
 
@@ -56,6 +57,7 @@ fn run(
     work.rewrite(&released, |piece| SegmentState::Ready {
         not_before: at.lease_time,
         deliveries: piece.state.deliveries().saturating_sub(1),
+        releaser: Releaser::of(at, None),
     })?;
     work.shrink()?;
     work.finish()?;

@@ -8,6 +8,7 @@ use types::ids::{Offset, PartitionId, TopicId};
 
 use super::partition::GroupPartition;
 use super::record::{self, Group};
+use super::releaser::Releaser;
 use super::segment::SegmentState;
 use crate::ApplyContext;
 
@@ -34,6 +35,7 @@ pub fn restore(
         work.rewrite(&leased, |piece| SegmentState::Ready {
             not_before: at.lease_time,
             deliveries: piece.state.deliveries(),
+            releaser: Releaser::ANYBODY,
         })?;
         work.finish()?;
     }

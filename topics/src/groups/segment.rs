@@ -7,6 +7,7 @@ use types::ids::{LeaseTimeMs, Offset};
 
 use super::lease_id::LeaseId;
 use super::record::{self, SegmentKind, SegmentRecord};
+use super::releaser::Releaser;
 
 /// The state of the offsets in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub enum SegmentState {
         not_before: LeaseTimeMs,
         /// Number of deliveries; 0 if every grant was released.
         deliveries: u32,
+        /// Who has released them.
+        releaser: Releaser,
     },
     /// Acknowledged.
     Done,
@@ -112,6 +115,7 @@ impl Segment {
             SegmentKind::Ready => SegmentState::Ready {
                 not_before: stored.claimable_at,
                 deliveries,
+                releaser: Releaser(stored.releaser),
             },
             SegmentKind::Done => SegmentState::Done,
         };
@@ -136,6 +140,10 @@ impl Segment {
             claimable_at: self.state.claimable_at().unwrap_or(0),
             lease_index: lease.index,
             lease_ordinal: lease.ordinal,
+            releaser: match self.state {
+                SegmentState::Ready { releaser, .. } => releaser.0,
+                _ => 0,
+            },
         }
     }
 }
@@ -218,6 +226,7 @@ mod tests {
             state: SegmentState::Ready {
                 not_before,
                 deliveries: 1,
+                releaser: Releaser::ANYBODY,
             },
         }
     }

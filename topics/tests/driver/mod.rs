@@ -214,6 +214,7 @@ impl Driver {
     ) -> types::Result<T> {
         self.index += 1;
         let at = ApplyContext {
+            apply_version: types::command::APPLY_VERSION,
             version: Version {
                 index: self.index,
                 ordinal: 0,

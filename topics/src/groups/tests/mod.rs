@@ -43,6 +43,7 @@ impl World {
     ) -> types::Result<T> {
         self.index += 1;
         let at = ApplyContext {
+            apply_version: types::command::APPLY_VERSION,
             version: Version {
                 index: self.index,
                 ordinal: 0,

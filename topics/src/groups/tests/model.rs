@@ -11,8 +11,15 @@ use super::super::demand::Demand;
 /// The state of an offset between `committed` and `next`.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Offset {
-    Leased { lease: String, deliveries: u32 },
-    Ready { not_before: u64, deliveries: u32 },
+    Leased {
+        lease: String,
+        deliveries: u32,
+    },
+    Ready {
+        not_before: u64,
+        deliveries: u32,
+        releaser: Option<String>,
+    },
     Done,
 }
 
@@ -330,7 +337,11 @@ impl Model {
         for (offset, state) in work.offsets.clone().range(..=upto) {
             match state {
                 Offset::Done | Offset::Ready { deliveries: 0, .. } => {}
-                Offset::Ready { .. } => marked.push((*offset, None)),
+                Offset::Ready { releaser, .. } => {
+                    if releaser.as_deref() == Some(by) {
+                        marked.push((*offset, None));
+                    }
+                }
                 Offset::Leased { lease, .. } => {
                     let holder = &self.leases[lease];
                     if holder.consumer == by {
@@ -385,6 +396,7 @@ impl Model {
     }
 
     fn give_back(&mut self, lease: &str, offsets: &[u64], not_before: u64, not_delivered: u32) {
+        let releaser = (not_delivered == 0).then(|| self.leases[lease].consumer.clone());
         let partition = self.leases[lease].partition;
         for offset in offsets {
             let state = self
@@ -396,6 +408,7 @@ impl Model {
                 *state = Offset::Ready {
                     not_before,
                     deliveries: deliveries - not_delivered,
+                    releaser: releaser.clone(),
                 };
             }
         }

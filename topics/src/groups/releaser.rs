@@ -1,0 +1,59 @@
+//! Remembers who has released offsets. Only that consumer's cumulative acknowledgement covers them,
+//! because they still wait for an attempt that succeeds.
+
+use storage::chain;
+
+use crate::ApplyContext;
+
+/// The version of apply since which segments have a releaser.
+const KEPT_SINCE: u32 = 11;
+
+/// The consumer that has released offsets, as an odd hash of its name, or one of two constants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Releaser(pub u64);
+
+impl Releaser {
+    /// Every consumer can acknowledge the offsets, as those of an expired lease.
+    pub const ANYBODY: Releaser = Releaser(0);
+    /// The server has released the offsets. They must be delivered again.
+    const SERVER: Releaser = Releaser(2);
+
+    /// Returns the releaser to store for a consumer, or for the server if there is none.
+    pub fn of(at: ApplyContext, consumer: Option<&str>) -> Releaser {
+        match at.apply_version {
+            KEPT_SINCE.. => consumer.map_or(Releaser::SERVER, Releaser::named),
+            _ => Releaser::ANYBODY,
+        }
+    }
+
+    /// Returns true if a cumulative acknowledgement of this consumer covers the offsets.
+    pub fn allows(self, consumer: &str) -> bool {
+        self == Releaser::ANYBODY || self == Releaser::named(consumer)
+    }
+
+    fn named(consumer: &str) -> Releaser {
+        Releaser(chain::link(0, &[consumer.as_bytes()]) | 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::ids::Version;
+
+    use super::*;
+
+    #[test]
+    fn older_entries_store_no_releaser() {
+        let at = |apply_version| ApplyContext {
+            version: Version::default(),
+            lease_time: 0,
+            wall_time: 0,
+            apply_version,
+        };
+        for consumer in [None, Some(""), Some("a")] {
+            assert_eq!(Releaser::of(at(10), consumer), Releaser(0));
+            assert!(Releaser::of(at(10), consumer).allows("b"));
+            assert!(!Releaser::of(at(11), consumer).allows("b"));
+        }
+    }
+}

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use serde::Serialize;
-use storage::keys::{catalog as keys, rows};
+use storage::keys::{Kind, catalog as keys, rows};
 use storage::{KeyRange, Read};
 use types::command::{
     Audit, BuiltEntry, Change, Command, CommandKind, DeleteRange, Expectation, JobStep,
@@ -134,6 +134,12 @@ impl Draft {
 
     pub fn push(&mut self, change: Change) {
         self.write.changes.push(change);
+    }
+
+    /// Returns the changes that put a row, in order.
+    pub fn new_rows(&mut self) -> impl Iterator<Item = &mut Change> {
+        let changes = self.write.changes.iter_mut();
+        changes.filter(|change| change.after.is_some() && Kind::of(&change.key) == Some(Kind::Row))
     }
 
     /// Deletes all keys with this prefix. Apply does this before the changes.

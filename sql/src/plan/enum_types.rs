@@ -15,6 +15,7 @@ use types::value::Value;
 
 use super::columns::literal_default;
 use super::context::{Context, failed, invalid, skipping};
+use super::conversions::routes_of_copies;
 use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::jobs;
 use super::type_texts::{part_with, search};
@@ -113,6 +114,7 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterType) -> Result<Plan> {
             let at = position(label)?;
             check_label(before, to)?;
             check_not_named(context, &found.record, label)?;
+            check_not_in_keys(context, &found.record)?;
             if let Some(renamed) = definition.labels.get_mut(at) {
                 Arc::make_mut(renamed).label.clone_from(to);
             }
@@ -198,6 +200,27 @@ fn check_new_name(
                 described(&found.record)
             ))
             .into());
+        }
+    }
+    Ok(())
+}
+
+/// Checks that no consumer keeps a copy of rows whose message keys contain labels of the type.
+fn check_not_in_keys(context: &Context<'_>, of: &TypeRecord) -> Result<()> {
+    for id in &of.used_by {
+        let Some(found) = context.catalog().table_by_id(context.snapshot(), *id)? else {
+            continue;
+        };
+        let table = &found.record;
+        let key = table.primary_key.iter().filter_map(|id| table.column(*id));
+        let mut types = key.filter_map(|column| column.enum_type.as_ref());
+        if types.any(|used| used.id == of.definition.id()) && !routes_of_copies(table).is_empty() {
+            let message = format!(
+                "cannot rename a label that is part of the message keys of table {}; add the new \
+                 label and UPDATE the rows",
+                table.qualified_name()
+            );
+            return Err(failed(message).into());
         }
     }
     Ok(())

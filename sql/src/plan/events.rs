@@ -78,16 +78,22 @@ impl RowWriter<'_> {
     pub fn events_after_new_key(
         &self,
         values: &[Value],
-        before: &StoredRow,
+        before: Option<&StoredRow>,
         key: &[u8],
     ) -> types::Result<(Option<RowEvent>, Option<RowEvent>)> {
         let insert = self.event(RowOp::Insert, values, None, key)?;
-        let mut update = self.event(RowOp::Update, values, Some(before), key)?;
+        let mut update = self.event(RowOp::Update, values, before, key)?;
         if let (Some(insert), Some(update)) = (&insert, &mut update) {
             let has_insert = |topic_id| insert.targets.iter().any(|t| t.topic_id == topic_id);
             update.targets.retain(|target| !has_insert(target.topic_id));
         }
         Ok((insert, update.filter(|update| !update.targets.is_empty())))
+    }
+
+    /// Returns true if a row keeps its message key. Equal values can have different texts, such as
+    /// 1.0 and 1.00.
+    pub fn keeps_message_key(&self, before: &[Value], after: &[Value]) -> bool {
+        self.prepared.table.routes.is_empty() || self.message_key(before) == self.message_key(after)
     }
 
     /// Encodes a stored row for a message, with the current columns.
@@ -112,7 +118,7 @@ impl RowWriter<'_> {
     /// Returns the primary key as text, or an empty text if the table has none. The values of
     /// several columns are joined with commas. Commas and backslashes within a value are escaped
     /// with a backslash, so that different keys have different texts.
-    fn message_key(&self, values: &[Value]) -> String {
+    pub fn message_key(&self, values: &[Value]) -> String {
         match &self.prepared.primary_key[..] {
             [only] => to_text(&values[*only]),
             several => {

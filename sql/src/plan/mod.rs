@@ -19,6 +19,7 @@ mod comments;
 mod composite_types;
 mod constraints;
 mod context;
+mod conversions;
 mod create_as;
 mod current_grants;
 mod deferred;

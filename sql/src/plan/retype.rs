@@ -11,7 +11,7 @@ use storage::keys::catalog as keys;
 use types::ids::ColumnId;
 use types::job::{AddedKey, JobWork, RETYPED_KEY_VERSION, Rewrite};
 use types::limits::JOB_STATEMENT_MAX_BYTES;
-use types::schema::{Column, ENUM_VERSION, Index, Table, TableRewrite};
+use types::schema::{Column, ENUM_VERSION, Index, Table, TableRewrite, TextLength};
 use types::value::DataType;
 use types::{Error, ErrorCode};
 
@@ -22,7 +22,7 @@ use super::draft::{Draft, json};
 use super::edits::remove_storage;
 use super::expressions::prepared;
 use super::type_users::{set_type, with_namespaces};
-use super::{column_sequences, foreign_keys, jobs, rewrite};
+use super::{column_sequences, conversions, foreign_keys, jobs, rewrite};
 use crate::answer::Answer;
 use crate::failure::Result;
 use crate::names::fold;
@@ -39,6 +39,8 @@ const JOB_VERSION: u32 = 5;
 /// A change of a table's definition that copies all rows.
 pub(super) struct Retyping {
     rewrite: Rewrite,
+    /// True if values or message keys may change that consumers have in their copies.
+    pub may_send: bool,
 }
 
 impl Retyping {
@@ -58,7 +60,7 @@ impl Retyping {
             (built_in, column.is_jsonb, column.second_digits, of)
         };
         let mut columns: Vec<(ColumnId, Column)> = Vec::new();
-        let mut set = Vec::new();
+        let (mut set, mut converts) = (Vec::new(), false);
         for (change, id) in changes.iter().zip(table.next_column_id..) {
             let column = table.column_named(&change.column);
             let column = column.ok_or_else(|| no_column(table, &change.column))?;
@@ -85,6 +87,10 @@ impl Retyping {
             }
             check(context, table, (column, &after), change)?;
             check_column(context, &after)?;
+            if !keeps_values(context, table, (column, &after), change)? {
+                check_filters(table, column)?;
+                converts = true;
+            }
             let itself = Expr::Identifier(Ident::with_quote('"', name));
             let value = change.using.as_ref().unwrap_or(&itself);
             let value = expression_text(&with_namespaces(context, value, None)?)?;
@@ -98,7 +104,8 @@ impl Retyping {
             retyped: columns,
             ..rewrite::work(context, Some(set), None)
         };
-        Ok(Some(Retyping { rewrite }))
+        let may_send = converts && !conversions::routes_of_copies(table).is_empty();
+        Ok(Some(Retyping { rewrite, may_send }))
     }
 
     /// Returns the change that replaces the primary key of a table. If `key` has no columns, the
@@ -116,7 +123,8 @@ impl Retyping {
             added_key: Some(key),
             ..rewrite::work(context, Some(set?), None)
         };
-        Ok(Retyping { rewrite })
+        let may_send = table.has_primary_key() && !conversions::routes_of_copies(table).is_empty();
+        Ok(Retyping { rewrite, may_send })
     }
 
     /// Returns the definition of the table after the change.
@@ -206,6 +214,53 @@ impl Retyping {
         table.rewrite = Some(TableRewrite { job, storage_id });
         Ok(table)
     }
+}
+
+/// Returns true if all values keep their text and their meaning in conditions, or the change fails.
+fn keeps_values(
+    context: &Context<'_>,
+    table: &Table,
+    (column, after): (&Column, &Column),
+    change: &TypeChange,
+) -> Result<bool> {
+    let are_whole = column.data_type.is_whole() && after.data_type.is_whole();
+    let is_itself =
+        |expr: &Expr| matches!(expr, Expr::Identifier(name) if fold(name) == column.name);
+    let is_text = |column: &Column| {
+        column.data_type == DataType::Text
+            && matches!(column.length, None | Some(TextLength::Varchar(_)))
+    };
+    Ok(match &change.using {
+        // Migration tools write the cast to the new type after USING.
+        Some(using @ Expr::Cast { expr, .. }) if are_whole && is_itself(expr) => {
+            let compiled = context
+                .planner
+                .engine
+                .compile(table, using, &context.session, &[])?;
+            compiled.data_type().is_whole()
+        }
+        Some(using) if !is_itself(using) => false,
+        _ => are_whole || (is_text(column) && is_text(after)),
+    })
+}
+
+/// Returns `SQL_EXECUTION_ERROR` if the WHERE of a source uses a column whose values change. It
+/// would select other rows afterwards.
+fn check_filters(table: &Table, column: &Column) -> Result<()> {
+    for filter in table
+        .routes
+        .iter()
+        .filter_map(|route| route.filter.as_ref())
+    {
+        if columns_in(table, filter)?.contains(&column.id) {
+            let message = format!(
+                "cannot alter type of a column used in a topic source's WHERE ({filter}); run \
+                 ALTER TOPIC … DROP SOURCE first, and ADD SOURCE in the same transaction"
+            );
+            return Err(failed(message).into());
+        }
+    }
+    Ok(())
 }
 
 fn check(

@@ -28,7 +28,7 @@ use super::draft::{Draft, Plan, json};
 use super::jobs::{self, StepResult};
 use super::rows::RowWriter;
 use super::type_users::with_namespaces;
-use super::{column_sequences, foreign_keys};
+use super::{column_sequences, conversions, foreign_keys};
 use crate::answer::Answer;
 use crate::catalog::{Found, PROVISIONAL_INDEX};
 use crate::failure::Result;
@@ -402,7 +402,8 @@ pub(super) struct Copied {
 }
 
 /// Executes the statement on some rows, and copies the resulting rows to `target`. Sets `is_full`
-/// if there are too many for one log entry.
+/// if there are too many for one log entry. Only a statement that needs no job can send messages,
+/// because a job may fail after its first steps.
 pub(super) fn copy(
     context: &Context<'_>,
     table: &Table,
@@ -425,6 +426,7 @@ pub(super) fn copy(
         draft: Draft::default(),
         changed: 0,
     };
+    let sends = table.rewrite.is_none() && !conversions::routes_of_copies(table).is_empty();
     for (owner, rows) in owned {
         let as_owner = Context {
             planner: context.planner,
@@ -438,10 +440,14 @@ pub(super) fn copy(
         };
         let mut writer = RowWriter::unchecked(&as_owner, target)?;
         writer.copies_rows = true;
+        let originals = sends.then(|| rows.clone());
         let (changes, changed) = rewritten(&as_owner, &writer, table, rewrite, rows)?;
         let written = writer.write(&changes);
         *is_full |= writer.is_full;
         written?;
+        if let Some(rows) = originals {
+            conversions::add_messages(&mut writer, (table, target), &rows, &changes)?;
+        }
         copied.changed += changed;
         copied.draft.append(writer.draft);
     }

@@ -533,7 +533,10 @@ impl<'a> RowWriter<'a> {
                 continue;
             };
             let before = old_row.row;
-            let stays = new_row.as_ref().is_some_and(|new| new.key == before.key);
+            let stays = new_row.as_ref().is_some_and(|new| new.key == before.key)
+                && change
+                    .after()
+                    .is_some_and(|after| self.keeps_message_key(&before.values, after));
             let is_silent = stays || matches!(change, RowChange::Expire { .. });
             let event = match is_silent {
                 true => None,
@@ -566,14 +569,14 @@ impl<'a> RowWriter<'a> {
         let before = old_row.map(|old| old.row);
         let stayed = old_row.filter(|old| old.row.key == new_row.key);
         let event = match (before, stayed) {
-            (_, Some(old)) => {
+            (_, Some(old)) if self.keeps_message_key(&old.row.values, values) => {
                 // Send no message if only the time of the last write changes.
                 match new_row.written_at.is_some() && self.is_unchanged(old.row, values)? {
                     true => None,
                     false => self.event(RowOp::Update, values, before, &new_row.key)?,
                 }
             }
-            (Some(before), None) => {
+            (Some(_), _) => {
                 let (arrival, update) = self.events_after_new_key(values, before, &new_row.key)?;
                 if update.is_some() {
                     // A change can contain only one event, so write the row twice.
@@ -581,7 +584,7 @@ impl<'a> RowWriter<'a> {
                 }
                 arrival
             }
-            (None, None) => self.event(RowOp::Insert, values, None, &new_row.key)?,
+            (None, _) => self.event(RowOp::Insert, values, None, &new_row.key)?,
         };
         let row_key = new_row.key.clone();
         self.push(new_row.key, Some(new_row.row), event)?;

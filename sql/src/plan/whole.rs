@@ -143,7 +143,8 @@ fn too_large(problem: &str) -> Failure {
     let message = format!(
         "{problem}, so a background job is needed: run the statement outside a transaction block, \
          with one change at a time; add a column before its constraints and computed values, and \
-         drop a primary key before its columns"
+         drop a primary key before its columns. A job cannot convert values or keys while the \
+         table has sources ON UPDATE or ON DELETE"
     );
     invalid(message).into()
 }

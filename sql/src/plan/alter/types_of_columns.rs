@@ -63,6 +63,9 @@ impl Edit<'_> {
                  ALTER TOPIC … DROP SOURCE first"
             )
         })?;
+        if retyping.may_send {
+            self.large = Large::AtOnce;
+        }
         let rows = match self.rows.take() {
             Some(rows) => Some(rows),
             None => whole::all_rows(self.context, &mut self.draft, &before, self.large)?,

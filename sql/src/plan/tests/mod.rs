@@ -6,6 +6,7 @@ mod changes;
 mod comments;
 mod conflicts;
 mod constraints;
+mod conversions;
 mod describe;
 mod domains;
 mod enum_types;

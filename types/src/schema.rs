@@ -23,6 +23,9 @@ use crate::temporary::{OnCommit, TemporarySession, is_temporary};
 use crate::user_type::{DOMAIN_VERSION, Domain};
 use crate::value::{DataType, INTERVAL_VERSION};
 
+/// The namespace that every new cluster has.
+pub const PUBLIC_NAMESPACE: &str = "public";
+
 /// A namespace of tables and topics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Namespace {

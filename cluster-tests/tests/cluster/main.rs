@@ -25,6 +25,7 @@ mod digests;
 mod disk;
 mod disk_failures;
 mod drivers;
+mod execute_as;
 mod failover;
 mod far_behind;
 mod few_files;

@@ -16,7 +16,7 @@ use super::set_config::SetConfig;
 use super::words::{first_word, identifier, is_one_of, mentions, unquoted, without_comments};
 
 /// The namespace of a session that has not chosen another one.
-pub const PUBLIC: &str = "public";
+pub const PUBLIC: &str = types::schema::PUBLIC_NAMESPACE;
 
 /// Isolation levels that are accepted without an effect outside of a transaction.
 const LEVELS: &[&str] = &["read committed", "read uncommitted"];

@@ -47,6 +47,7 @@ pub fn is_one_of(word: &str, words: &[&str]) -> bool {
 pub fn command(text: &str) -> String {
     match first_word(text).to_ascii_uppercase() {
         word if word == "WITH" => with_command(text).word.to_owned(),
+        word if word == "EXECUTE" => sql::parse::executed_command(text).unwrap_or(word),
         word => word,
     }
 }

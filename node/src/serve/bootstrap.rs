@@ -1,5 +1,5 @@
-//! Writes the first entry of a new cluster: its id, the key that signs tokens, the user `root` and
-//! the first node.
+//! Writes the first entry of a new cluster: its id, the key that signs tokens, the user `root`,
+//! the namespace `public` and the first node.
 
 use std::time::{Duration, Instant};
 
@@ -9,9 +9,9 @@ use service::auth::{change, write};
 use service::call::CallFailure;
 use service::consensus::Consensus;
 use storage::keys;
-use types::command::{CommandKind, Envelope, Expectation, RegisterNode};
+use types::command::{Change, CommandKind, Envelope, Expectation, RegisterNode};
 use types::outcome::{Outcome, Rejection};
-use types::schema::{ClusterRecord, Role, User};
+use types::schema::{ClusterRecord, Namespace, PUBLIC_NAMESPACE, Role, User};
 use types::{Error, ErrorCode, Result};
 
 use super::root_password::RootPassword;
@@ -105,10 +105,23 @@ async fn propose(
         nonce: identity.cluster_id.clone().into_bytes().into(),
         requested_id: identity.node_id,
     };
+    let public = Namespace {
+        id: 1,
+        name: PUBLIC_NAMESPACE.into(),
+        created_at: now,
+        session: None,
+        comment: None,
+    };
     let cluster_key = keys::meta::cluster();
     let changes = vec![
         change(cluster_key.clone(), &record)?,
         change(keys::catalog::user(ROOT), &root)?,
+        change(keys::catalog::namespace(PUBLIC_NAMESPACE), &public)?,
+        Change {
+            key: keys::catalog::counter(keys::catalog::COUNTER_NAMESPACE).into(),
+            after: Some(u64::from(public.id).to_be_bytes().to_vec().into()),
+            event: None,
+        },
     ];
     let envelope = Envelope {
         term,

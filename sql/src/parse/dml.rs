@@ -1,4 +1,4 @@
-//! Parses SELECT, INSERT, UPDATE, DELETE and EXECUTE AS USER.
+//! Parses SELECT, INSERT, UPDATE and DELETE.
 
 use std::ops::ControlFlow;
 
@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{
     Expr, Fetch, Query, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableWithJoins,
     Visitor, WildcardAdditionalOptions,
 };
-use datafusion::sql::sqlparser::tokenizer::{Location, Token};
+use datafusion::sql::sqlparser::tokenizer::Location;
 use types::Result;
 
 use super::assignments::assignments;
@@ -19,8 +19,8 @@ use super::tokens::{Tokens, invalid};
 use super::{advisory, select_into};
 use crate::query::{has_set_function, result_item};
 use crate::statement::{
-    ConflictAction, Delete, ExecuteAs, Insert, InsertSource, InsertValue, OnConflict, Overriding,
-    Statement, Update,
+    ConflictAction, Delete, Insert, InsertSource, InsertValue, OnConflict, Overriding, Statement,
+    Update,
 };
 use crate::visitors::{has_locks, visit};
 
@@ -349,29 +349,4 @@ fn unnested_wildcard(item: SelectItem) -> SelectItem {
         return SelectItem::QualifiedWildcard(table, WildcardAdditionalOptions::default());
     }
     item
-}
-
-// ---- EXECUTE AS USER -------------------------------------------------------------------------
-
-pub(super) fn execute_as(tokens: &mut Tokens<'_>) -> Result<Statement> {
-    tokens.expect_words(&["AS", "USER"])?;
-    let user = tokens.given_string("a user's id")?;
-    tokens.expect(&Token::LParen)?;
-    let statement = if tokens.at_query() {
-        select(tokens)?
-    } else if tokens.take_words(&["INSERT"]) {
-        insert(tokens)?
-    } else if tokens.take_words(&["UPDATE"]) {
-        update(tokens)?
-    } else if tokens.take_words(&["DELETE"]) {
-        delete(tokens)?
-    } else {
-        return Err(tokens.expected("SELECT, INSERT, UPDATE or DELETE"));
-    };
-    let _optional = tokens.take_semicolon();
-    tokens.expect(&Token::RParen)?;
-    Ok(Statement::ExecuteAs(ExecuteAs {
-        user,
-        statement: Box::new(statement),
-    }))
 }

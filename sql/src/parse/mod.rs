@@ -27,6 +27,7 @@ mod domains;
 mod edits;
 mod empty_lists;
 mod enum_types;
+mod execute_as;
 mod explain;
 mod expressions;
 mod fetch;
@@ -80,6 +81,7 @@ use datafusion::sql::sqlparser::tokenizer::{Location, Token};
 pub use declared_types::{DeclaredType, with_declared_types, with_typed_nulls};
 pub(crate) use default_sequences::{default_sequences, rename_sequences};
 use dialect::BoundedDialect;
+pub use execute_as::executed_command;
 pub use expressions::{columns_in, columns_in_order, expression, expression_text, unqualified};
 pub use files::file_names;
 pub use param_places::{ParamUse, param_uses};
@@ -185,7 +187,7 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
         "LOCK" => lock_table::lock_table(tokens),
         "DO" => do_block::do_block(tokens, statement),
         "EXPLAIN" => explain::explain(tokens),
-        "EXECUTE" => dml::execute_as(tokens),
+        "EXECUTE" => execute_as::execute_as(tokens),
         "CREATE" => create(tokens),
         "DROP" => drop_object(tokens),
         "ALTER" => alter(tokens),

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{ObjectName, ObjectNamePart, Query, Visit, Visitor};
+use datafusion::sql::sqlparser::ast::{ObjectNamePart, Query, TableFactor, Visit, Visitor};
 use types::command::Command;
 use types::{Error, ErrorCode};
 
 use super::context::{Context, may_act_as};
 use super::draft::{AuditEntry, Draft, Plan};
-use super::{delete, insert, merge, update};
+use super::{delete, insert, locking, merge, update};
 use crate::answer::Answer;
 use crate::failure::Result;
 use crate::names::{QualifiedName, fold};
@@ -43,7 +43,7 @@ pub(super) async fn plan(context: &Context<'_>, execute: &ExecuteAs) -> Result<P
         check_table(&inner, table)?;
     }
     let mut plan = match &*execute.statement {
-        Statement::Select(query) | Statement::LeaderSelect(query) => {
+        Statement::Select(query) => {
             let engine = &context.planner.engine;
             let rows = engine
                 .select(
@@ -55,14 +55,20 @@ pub(super) async fn plan(context: &Context<'_>, execute: &ExecuteAs) -> Result<P
                 .await?;
             Plan::nothing(Answer::Rows(rows))
         }
-        Statement::Insert(statement) => insert::plan(&inner, statement).await?,
-        Statement::Update(statement) => update::plan(&inner, statement).await?,
-        Statement::Delete(statement) => delete::plan(&inner, statement).await?,
+        statement @ (Statement::LeaderSelect(_)
+        | Statement::Insert(_)
+        | Statement::Update(_)
+        | Statement::Delete(_)
+        | Statement::With(_)) => Box::pin(locking::plan_part(&inner, statement)).await?,
         other => {
             let message = format!("EXECUTE AS USER cannot run {}", other.kind());
             return Err(Error::new(ErrorCode::InvalidSql, message).into());
         }
     };
+    if plan.job.is_some() && !plan.writes {
+        // The statement has not run. It waits for a background job, and is planned again.
+        return Ok(plan);
+    }
     plan.commands.push(audit(&context.session, execute, &user)?);
     plan.writes = true;
     Ok(plan)
@@ -76,6 +82,9 @@ pub(super) fn highest_param(statement: &Statement) -> types::Result<usize> {
         Statement::Update(update) => update::highest_param(update),
         Statement::Delete(delete) => delete::highest_param(delete),
         Statement::Merge(merge) => merge::highest_param(merge),
+        Statement::With(with) => with
+            .statements()
+            .try_fold(0, |highest, part| Ok(highest_param(part)?.max(highest))),
         _ => Ok(0),
     }
 }
@@ -178,6 +187,13 @@ pub(super) fn mentions_of(statement: &Statement) -> Vec<QualifiedName> {
                 }
             }
         }
+        Statement::With(with) => {
+            let is_part = |table: &QualifiedName| {
+                table.namespace.is_none() && with.parts.iter().any(|part| part.name == table.name)
+            };
+            let all = with.statements().flat_map(mentions_of);
+            relations.found.extend(all.filter(|table| !is_part(table)));
+        }
         _ => {}
     }
     relations.found
@@ -216,7 +232,16 @@ impl Visitor for Relations {
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_relation(&mut self, relation: &ObjectName) -> ControlFlow<Self::Break> {
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Self::Break> {
+        // With arguments, the name is that of a function.
+        let TableFactor::Table {
+            name: relation,
+            args: None,
+            ..
+        } = factor
+        else {
+            return ControlFlow::Continue(());
+        };
         let mut parts: Vec<String> = relation
             .0
             .iter()

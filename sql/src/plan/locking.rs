@@ -110,8 +110,8 @@ async fn plan_with_subqueries(
         Statement::Insert(insert) => insert::highest_param(insert)?,
         Statement::Update(update) => update::highest_param(update)?,
         Statement::Delete(delete) => delete::highest_param(delete)?,
-        // Each part of the WITH statement is planned on its own, and then locks its rows.
-        Statement::With(_) | Statement::LockTable(_) => {
+        // Each inner statement is planned on its own, and then locks its rows.
+        Statement::With(_) | Statement::ExecuteAs(_) | Statement::LockTable(_) => {
             return context.planner.plan_in(context, statement).await;
         }
         _ if !statement.locks_rows() => return context.planner.plan_in(context, statement).await,

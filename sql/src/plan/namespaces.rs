@@ -5,7 +5,7 @@ use std::sync::Arc;
 use storage::Snapshot;
 use storage::keys::catalog as keys;
 use types::grant::GrantObject;
-use types::schema::{Namespace, Role, Table};
+use types::schema::{Namespace, PUBLIC_NAMESPACE, Role, Table};
 
 use super::context::{Context, failed, invalid, no_namespace, refuse_system, skipping};
 use super::dependents::drop_with_dependents;
@@ -78,7 +78,8 @@ fn create_empty(context: &Context<'_>, create: &CreateNamespace) -> Result<Plan>
         .is_some()
     {
         let message = format!("namespace \"{}\" already exists", create.name);
-        if create.if_not_exists {
+        // Programs for earlier releases create `public` themselves.
+        if create.if_not_exists || create.name == PUBLIC_NAMESPACE {
             return Ok(Plan::nothing(Answer::done(skipping(&message))));
         }
         return Err(failed(message).into());

@@ -5,13 +5,15 @@
 //! file's record, in the same commit. Later rows expect that the record has not changed. The record
 //! also says whether the file is about to be removed.
 
+use std::sync::Arc;
+
 use prost::Message;
-use storage::Read;
 use storage::keys::catalog as keys;
+use storage::{Direction, KeyRange, Read};
 use types::file::{FileId, FileRecord, FileReference};
 use types::grant::Privilege;
-use types::ids::Version;
-use types::schema::Table;
+use types::ids::{TableId, Version};
+use types::schema::{Role, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
@@ -96,6 +98,7 @@ fn refer_to(
         let is_usable = record.table_id == table.id
             && record.owner.as_deref() == owner
             && !record.unused
+            && !is_of_dropped_user(context.snapshot(), version, &record)?
             && record.reference(id) == reference;
         if !is_usable {
             return Err(no_file(&reference).into());
@@ -136,11 +139,26 @@ impl Planner {
         id: FileId,
     ) -> Result<FileRecord> {
         let not_found = |message: String| Error::new(ErrorCode::NotFound, message);
+        let key = keys::file(id);
+        let file = read
+            .get(&key)?
+            .map(|stored| decode(&key, &stored))
+            .transpose()?;
         let found = self.engine.catalog().table(read, namespace, table)?;
-        let Some(found) = found else {
+        let mut found = found.map(|found| found.record);
+        if let Some((_, record)) = &file
+            && found
+                .as_ref()
+                .is_none_or(|found| found.id != record.table_id)
+        {
+            let name = (namespace, table);
+            found = self
+                .once_named(read, session, record.table_id, name)?
+                .or(found);
+        }
+        let Some(table) = &found else {
             return Err(not_found(format!("table {namespace}.{table} does not exist")).into());
         };
-        let table = &found.record;
         if session.effective_user != session.user && !table.kind.has_owner() {
             let message = format!(
                 "user_id is only for USER and STREAM tables; {} is {}",
@@ -163,16 +181,63 @@ impl Planner {
             Err(Failure::Refused(error)) => return Err(forbidden(error).into()),
             may_read => may_read?,
         }
-        let key = keys::file(id);
-        if let Some(stored) = read.get(&key)? {
-            let record = decode(&key, &stored)?.1;
-            if record.table_id == table.id && record.owner.as_deref() == owner(table, session) {
+        if let Some((version, record)) = file
+            && record.table_id == table.id
+            && record.owner.as_deref() == owner(table, session)
+        {
+            // Workers can read the files in a dropped user's messages until the name is used again.
+            let is_hidden = is_of_dropped_user(read, version, &record)?
+                && self.engine.catalog().user(read, target)?.is_some();
+            if !is_hidden {
                 return Ok(record);
             }
         }
         let (name, sub, id) = (table.qualified_name(), id.sub(), id.id());
         Err(not_found(format!("table {name} has no file {sub}/{id}")).into())
     }
+
+    /// Returns a table if it has ever had this name, which older messages still contain. Only
+    /// services find a dropped table, because it has no grants any more.
+    fn once_named(
+        &self,
+        read: &dyn Read,
+        session: &Session<'_>,
+        id: TableId,
+        name: (&str, &str),
+    ) -> storage::Result<Option<Arc<Table>>> {
+        let (mut had_name, mut last) = (false, None);
+        for pair in read.scan(
+            &KeyRange::prefix(&keys::table_versions(id)),
+            Direction::Forward,
+        ) {
+            let (key, stored) = pair?;
+            let table: Table = serde_json::from_slice(versioned(&key, &stored)?.1)
+                .map_err(|e| corrupt(&key, &e.to_string()))?;
+            had_name |= (table.namespace.as_str(), table.name.as_str()) == name;
+            last = Some(table);
+        }
+        let table = match self.engine.catalog().table_by_id(read, id)? {
+            Some(current) => Some(current.record),
+            None => last.filter(|_| session.role >= Role::Service).map(Arc::new),
+        };
+        Ok(table.filter(|_| had_name))
+    }
+}
+
+/// Returns true if the owner of a file was dropped after its upload.
+fn is_of_dropped_user(
+    read: &dyn Read,
+    version: Version,
+    file: &FileRecord,
+) -> storage::Result<bool> {
+    let Some(key) = file.owner.as_deref().map(keys::dropped_user) else {
+        return Ok(false);
+    };
+    Ok(match read.get(&key)? {
+        // The mark of an unused file has replaced the version of its upload.
+        Some(dropped) => file.unused || version < versioned(&key, &dropped)?.0,
+        None => false,
+    })
 }
 
 /// Decodes the record of a file.

@@ -11,8 +11,8 @@ use types::{Error, ErrorCode};
 
 use super::context::{Context, failed, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json};
-use super::owned;
 use super::unchanged::prefix_unchanged;
+use super::{jobs, owned};
 use crate::answer::Answer;
 use crate::catalog::Found;
 use crate::failure::Result;
@@ -126,6 +126,14 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterUser) -> Result<Plan> {
 /// would otherwise have them.
 pub(super) async fn drop(context: &Context<'_>, drop: &DropUsers) -> Result<Plan> {
     context.require(Role::Dba, "DROP USER")?;
+    // A job that rewrites a table would bring back the rows that it has already copied.
+    for table in context.catalog().all_tables(context.snapshot())? {
+        if table.record.kind.has_owner()
+            && let Some(plan) = jobs::wait_for_rewrite(&table.record)
+        {
+            return Ok(plan);
+        }
+    }
     let mut draft = Draft::default();
     let (mut messages, mut is_changed) = (Vec::new(), false);
     let names: BTreeSet<&String> = drop.names.iter().collect();
@@ -153,6 +161,10 @@ async fn drop_one(context: &Context<'_>, draft: &mut Draft, name: &str) -> Resul
     }
     draft.expect_unchanged(&found);
     draft.delete(found.key);
+    draft.put(
+        keys::dropped_user(name),
+        found.record.created_at.to_be_bytes().to_vec(),
+    );
     // A privilege that is granted meanwhile would remain.
     draft.expect([prefix_unchanged(context.snapshot(), &Kind::Grant.prefix())?]);
     for grant in context.catalog().all_grants(context.snapshot())? {

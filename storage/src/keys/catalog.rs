@@ -42,6 +42,12 @@ pub fn dropped_topic(qualified_name: &str) -> Vec<u8> {
     counter(&format!("dropped topic {qualified_name}"))
 }
 
+/// The key that DROP USER writes. Data with an older version belongs to an earlier user of this
+/// name. It is stored like [`dropped_topic`].
+pub fn dropped_user(name: &str) -> Vec<u8> {
+    counter(&format!("dropped user {name}"))
+}
+
 /// The key that exists as long as a temporary namespace has this id, so that no other namespace
 /// gets the same id. It is stored as a counter, like that of a [dropped topic](dropped_topic).
 pub fn temporary_namespace(id: NamespaceId) -> Vec<u8> {

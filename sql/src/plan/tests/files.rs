@@ -200,3 +200,44 @@ fn an_upload_is_refused_after_its_period() {
     let error = database.refused("alice", INSERT);
     assert_error(&error, ErrorCode::DeadlineExceeded, "took too long");
 }
+
+/// Returns true if `who` can download Alice's file under the name of this table.
+fn can_read(database: &Database, who: &str, table: &str) -> bool {
+    let mut session = database.session(who, None);
+    session.effective_user = "alice";
+    let state = database.storage.snapshot();
+    database
+        .planner
+        .readable_file(&*state, &session, ("demo", table), ID)
+        .is_ok()
+}
+
+#[test]
+fn a_new_user_does_not_get_the_files_of_a_dropped_one() {
+    let database = with_upload();
+    let create = "CREATE USER IF NOT EXISTS alice WITH PASSWORD 'long enough'";
+    database.ok("root", &format!("{create}; DROP USER alice; {create}"));
+    database.ok("alice", INSERT);
+    assert!(can_read(&database, "alice", "messages"));
+    database.ok("root", "DROP USER alice");
+    assert!(can_read(&database, "root", "messages"));
+    database.ok("root", create);
+    assert!(!can_read(&database, "alice", "messages"));
+    let error = database.refused("alice", &again("2"));
+    assert_error(&error, ErrorCode::InvalidInput, "does not exist");
+}
+
+#[test]
+fn a_file_can_be_read_under_the_name_in_its_message() {
+    let database = with_upload();
+    database.ok("alice", INSERT);
+    for change in [
+        "ALTER TABLE messages RENAME TO old",
+        "CREATE TABLE messages (id INT)",
+        "DROP TABLE old CASCADE",
+    ] {
+        database.ok("root", change);
+        assert!(can_read(&database, "root", "messages"), "{change}");
+        assert!(!can_read(&database, "root", "other") && !can_read(&database, "bob", "messages"));
+    }
+}

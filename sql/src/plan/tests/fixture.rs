@@ -377,7 +377,7 @@ impl Database {
         })
     }
 
-    fn session<'a>(
+    pub fn session<'a>(
         &'a self,
         who: &'a str,
         temporary: Option<&'a Arc<Found<Namespace>>>,

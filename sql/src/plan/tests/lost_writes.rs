@@ -1,6 +1,8 @@
 //! Tests of transactions that must fail after a concurrent write, because one of both would be
 //! lost.
 
+use types::limits::ROWS_AT_ONCE_MAX;
+
 use super::fixture::Database;
 
 const SCHEMA: &str = "CREATE NAMESPACE demo; CREATE TOPIC demo.out;
@@ -120,4 +122,25 @@ fn drop_user_leaves_nothing_that_was_added_meanwhile() {
     assert!(!commits(drop, ("ann", "INSERT INTO sent VALUES (2)")));
     assert!(!commits(drop, ("root", "GRANT INSERT ON t TO ann")));
     assert!(commits(drop, ("root", "INSERT INTO sent VALUES (2)")));
+}
+
+#[test]
+fn a_job_does_not_bring_back_the_rows_of_a_dropped_user() {
+    let database = Database::new();
+    database.ok("root", SCHEMA);
+    database.ok(
+        "ann",
+        &format!("INSERT INTO own SELECT generate_series(0, {ROWS_AT_ONCE_MAX})"),
+    );
+    let start = database
+        .plan("root", "ALTER TABLE own ALTER id TYPE BIGINT")
+        .unwrap();
+    database
+        .apply(&start.expectations, &start.commands)
+        .unwrap();
+    let step = database.plan_job(start.job.unwrap()).unwrap().plan;
+    database.apply(&step.expectations, &step.commands).unwrap();
+    database.ok("root", "DROP USER ann");
+    database.end_job(start.job.unwrap()).unwrap();
+    assert_eq!(database.texts("ann", "SELECT count(*) FROM own"), ["0"]);
 }

@@ -341,10 +341,13 @@ fn with_rows() -> Database {
     database
 }
 
+/// Counts the keys with the name of a user, except for the one that marks the user as dropped.
 fn keys_with(database: &Database, name: &str) -> usize {
     let has_name = |key: &[u8]| key.windows(name.len()).any(|part| part == name.as_bytes());
     let keys = database.everything().into_iter();
-    keys.filter(|(key, _)| has_name(key)).count()
+    let mark = storage::keys::catalog::dropped_user(name);
+    keys.filter(|(key, _)| has_name(key) && *key != mark)
+        .count()
 }
 
 #[test]

@@ -422,7 +422,9 @@ impl Raft {
 
     /// This node's consensus metrics. Returns almost at once.
     pub fn observe(&self) -> Observed {
-        observe::observe(&self.replica)
+        let mut seen = observe::observe(&self.replica);
+        seen.is_leader &= self.quorum_answers();
+        seen
     }
 
     /// Memory and files of the storage engines.

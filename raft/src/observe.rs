@@ -20,7 +20,7 @@ pub struct Observed {
     pub term: Term,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// True if the node is the leader.
+    /// True if the node is the leader, and a quorum has answered it recently.
     pub is_leader: bool,
     /// Number of voters, this node included.
     pub voters: u64,

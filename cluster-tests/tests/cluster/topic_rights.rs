@@ -57,7 +57,7 @@ async fn a_grant_to_all_users_shows_no_rows_of_others() {
         user.ok(&own.sql("INSERT INTO {ns}.t VALUES (0)")).await;
     }
     for offset in [1_200, 1_201, 1_203] {
-        assert_eq!(events.message().await["offset"], offset);
+        assert_eq!(events.next().await.unwrap().data["offset"], offset);
     }
 
     own.given(&["DROP USER {ns}_alice"]).await;

@@ -226,3 +226,23 @@ async fn a_stream_of_a_recreated_topic_starts_at_its_first_message() {
         last = events[2].id.clone();
     }
 }
+
+#[tokio::test]
+async fn a_leader_without_a_quorum_ends_its_streams() {
+    let mut cluster = Cluster::start(3).await;
+    let root = cluster.root().await;
+    root.ok("CREATE NAMESPACE t; CREATE TOPIC t.events").await;
+    let leader = cluster.leader().await;
+    let url = cluster.nodes()[leader].url();
+    let mut stream = open(&root, &url, "/v1/api/topics/t.events/stream", None).await;
+    for node in [(leader + 1) % 3, (leader + 2) % 3] {
+        cluster.nodes_mut()[node].kill9();
+    }
+    let last = stream.next().await.unwrap().data.to_string();
+    assert!(last.contains("CLUSTER_UNAVAILABLE"), "{last}");
+    assert!(stream.next().await.is_none());
+    assert_eq!(
+        cluster.metrics(leader).await.get("duet_raft_is_leader"),
+        0.0
+    );
+}

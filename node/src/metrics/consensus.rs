@@ -13,7 +13,10 @@ const BUILD_INFO: Family = Family::gauge(
     "Always 1; the labels name the version, the node and the cluster.",
 );
 const TERM: Family = Family::gauge("duet_raft_term", "Current term.");
-const IS_LEADER: Family = Family::gauge("duet_raft_is_leader", "1 if the node is the leader.");
+const IS_LEADER: Family = Family::gauge(
+    "duet_raft_is_leader",
+    "1 if the node is the leader and reaches a quorum.",
+);
 const LEADER_ID: Family = Family::gauge(
     "duet_raft_leader_id",
     "Node id of the leader, as this node sees it; 0 if there is none.",

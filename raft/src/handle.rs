@@ -265,6 +265,11 @@ impl Raft {
         self.replica.leadership.clone()
     }
 
+    /// Waits until the leader needs this node to have all files.
+    pub async fn files_wanted(&self) {
+        self.replica.own.files_wanted.notified().await;
+    }
+
     /// Returns true if this node leads and a majority of the voters has answered it recently.
     pub fn quorum_answers(&self) -> bool {
         self.replica.members.has_quorum()

@@ -22,6 +22,7 @@ use crate::consensus::{Core, Metrics, read_metrics, replication_lag, wait_for};
 use crate::error::{MembershipError, Stopped};
 use crate::members::Members;
 use crate::network::peers::Peers;
+use crate::own_status::OwnStatus;
 use crate::rpc::messages::StatusRequest;
 use crate::status;
 use crate::transfer::LeaderTransfers;
@@ -31,6 +32,10 @@ use crate::type_config::{LogId, Member, StoredMembership, TypeConfig};
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest time until a change is committed and applied.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest time for which the removal of a voter waits until the others have its files.
+const FILES_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time between two questions whether a node has all files.
+const FILES_PAUSE: Duration = Duration::from_millis(100);
 
 type Result<T, E = MembershipError> = std::result::Result<T, E>;
 
@@ -39,14 +44,17 @@ pub(crate) struct MembershipChanges {
     members: Members,
     transfers: Arc<LeaderTransfers>,
     peers: Peers,
+    own: Arc<OwnStatus>,
 }
 
 impl MembershipChanges {
-    pub(crate) fn new(transfers: Arc<LeaderTransfers>, peers: Peers) -> MembershipChanges {
+    pub(crate) fn new(own: Arc<OwnStatus>, peers: Peers) -> MembershipChanges {
+        let transfers = own.transfers.clone();
         MembershipChanges {
             members: transfers.members().clone(),
             transfers,
             peers,
+            own,
         }
     }
 
@@ -135,14 +143,13 @@ impl MembershipChanges {
 
     /// Waits until a learner has all files of the state at an entry, for at most a second.
     async fn wait_for_files(&self, node_id: NodeId, rpc: &str, index: LogIndex) -> Result<()> {
-        const PAUSE: Duration = Duration::from_millis(100);
         for _ in 0..10 {
             let status = status::ask(&self.peers, node_id, rpc, StatusRequest::default()).await;
             let status = status.ok_or_else(|| no_response(node_id))?;
             if status.files_complete_at.is_none_or(|at| at >= index) {
                 return Ok(());
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(FILES_PAUSE).await;
         }
         Err(MembershipError::CopyingFiles(node_id))
     }
@@ -177,9 +184,53 @@ impl MembershipChanges {
                 leader: Some(successor),
             });
         }
+        // Nobody can copy the files of a lost node, and its removal must stay possible.
+        if self.members.is_reachable(node_id) {
+            self.wait_for_files_without(&stored, node_id).await?;
+        }
         self.change(ChangeMembers::RemoveVoters(nodes), &stored)
             .await?;
         Ok(member)
+    }
+
+    /// Waits until a majority of the other voters has all files. A file is only certain to be on a
+    /// majority of the current voters, so two removals in a row could remove all its copies.
+    async fn wait_for_files_without(
+        &self,
+        stored: &StoredMembership,
+        node_id: NodeId,
+    ) -> Result<()> {
+        let index = read_metrics(self.core(), |metrics| metrics.last_log_index.unwrap_or(0));
+        let mut lacking: Vec<NodeId> = stored.voter_ids().filter(|id| *id != node_id).collect();
+        let minority = lacking.len().saturating_sub(1) / 2;
+        let request = StatusRequest {
+            digest_at: None,
+            wants_files: true,
+        };
+        let deadline = tokio::time::Instant::now() + FILES_TIMEOUT;
+        while tokio::time::Instant::now() < deadline {
+            for voter in lacking.clone() {
+                let rpc = &known(stored, voter)?.rpc;
+                let status = match voter == *self.core().node_id() {
+                    true => Some(self.own.read(request)),
+                    false => status::ask(&self.peers, voter, rpc, request).await,
+                };
+                if status
+                    .is_some_and(|status| status.files_complete_at.is_none_or(|at| at >= index))
+                {
+                    lacking.retain(|id| *id != voter);
+                }
+            }
+            if lacking.len() <= minority {
+                return Ok(());
+            }
+            tokio::time::sleep(FILES_PAUSE).await;
+            self.members.as_leader()?;
+        }
+        Err(MembershipError::Refused(format!(
+            "the nodes {lacking:?} are still copying files that may be lost without node \
+             {node_id}; try again later"
+        )))
     }
 
     /// Waits until a membership that was read from the metrics is committed.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use types::ids::LogIndex;
 
 use crate::clock::Clock;
@@ -24,6 +24,8 @@ pub(crate) struct OwnStatus {
     pub log: LogHandle,
     pub certificates: watch::Receiver<Certificates>,
     pub files_complete_at: Option<watch::Receiver<LogIndex>>,
+    /// Tells that the leader waits for `files_complete_at` to advance.
+    pub files_wanted: Notify,
     pub clock: Arc<Clock>,
     pub transfers: Arc<LeaderTransfers>,
 }
@@ -31,6 +33,9 @@ pub(crate) struct OwnStatus {
 impl OwnStatus {
     /// Reads the current status.
     pub fn read(&self, request: StatusRequest) -> StatusResponse {
+        if request.wants_files {
+            self.files_wanted.notify_one();
+        }
         let applied = self.store.applied().index();
         let disk = *self.disk.borrow();
         let certificates = *self.certificates.borrow();

@@ -117,7 +117,6 @@ impl Replica {
         let members = Members::new(core.clone(), 2 * timing.election_max);
         let transfers = LeaderTransfers::new(members.clone(), batcher.clone(), peers.clone());
         let transfers = Arc::new(transfers);
-        let changes = Arc::new(MembershipChanges::new(transfers.clone(), peers.clone()));
         let own = Arc::new(OwnStatus {
             core: core.clone(),
             store: store.clone(),
@@ -126,9 +125,11 @@ impl Replica {
             log: log.clone(),
             certificates,
             files_complete_at,
+            files_wanted: tokio::sync::Notify::new(),
             clock: clock.clone(),
             transfers: transfers.clone(),
         });
+        let changes = Arc::new(MembershipChanges::new(own.clone(), peers.clone()));
         let monitor = Monitor::new(&own, &peers, &batcher, &changes, &findings);
         let clock_check = ClockCheck {
             core: core.clone(),

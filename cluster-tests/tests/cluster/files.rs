@@ -425,3 +425,36 @@ async fn a_file_is_removed_when_no_row_and_no_message_refers_to_it() {
     assert_eq!(status(kept).await, 200, "a row still refers to it");
     wait_for_parts(&cluster, 1).await;
 }
+
+#[tokio::test]
+async fn removing_voters_keeps_the_files_that_only_they_have() {
+    let mut cluster = Cluster::start(3).await;
+    let (root, ids, leader) = (
+        cluster.root().await,
+        cluster.ids().await,
+        cluster.leader().await,
+    );
+    root.ok("CREATE TABLE public.t (id INT PRIMARY KEY, attachment FILE)")
+        .await;
+    let (other, last) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.nodes_mut()[last].kill9();
+    let (url, bytes) = (cluster.nodes()[leader].url(), content(1_000));
+    for id in 0..12 {
+        let insert = format!("INSERT INTO public.t VALUES ({id}, FILE('f'))");
+        let reply = upload(&root, &url, form(&insert, &[("f", &bytes)]), &[]).await;
+        assert_eq!(reply.status, 200, "{reply:?}");
+    }
+    let all = parts(&cluster, leader);
+    assert_eq!(all.len(), 12);
+    cluster.restart(&[last]).await;
+    cluster.expect_errors("removed");
+    let client = cluster.client().pinned_to(last);
+    for node in [other, leader] {
+        client.remove_member(ids[node]).await.unwrap();
+    }
+    assert_eq!(parts(&cluster, last), all);
+    assert_eq!(
+        cluster.metrics(last).await.get("duet_files_missing_chunks"),
+        0.0
+    );
+}

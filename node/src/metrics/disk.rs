@@ -9,6 +9,10 @@ use rustix::fs::statvfs;
 
 use super::text::{Family, Text};
 
+const MISSING_CHUNKS: Family = Family::gauge(
+    "duet_files_missing_chunks",
+    "Parts of files that this node lacks.",
+);
 const DISK: Family = Family::gauge(
     "duet_storage_disk_bytes",
     "Size of the files of the log, the state and the snapshots. A file that two of them share \
@@ -44,6 +48,11 @@ const STOPPED: Family = Family::gauge(
 const AREAS: [&str; 3] = ["log", "state", "snapshots"];
 /// Number of directory levels that are measured.
 const DEPTH_MAX: usize = 3;
+
+/// Writes the number of chunks that files need and this node lacks.
+pub fn render_missing_chunks(text: &mut Text, count: usize) {
+    text.one(&MISSING_CHUNKS, count as u64);
+}
 
 /// Writes the metrics about storage. Reads the disk. Omits values that the system does not provide.
 pub fn render(text: &mut Text, seen: &StorageObserved) {

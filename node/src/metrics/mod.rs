@@ -24,7 +24,7 @@ use service::counters::Metrics;
 use service::dispatch::Dispatcher;
 use service::readiness::Readiness;
 use sql::Catalog;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use types::limits::METRICS_KEEP_MS;
 use types::{Error, ErrorCode};
 
@@ -62,6 +62,8 @@ pub struct Sources {
     pub requests: Slots,
     /// The schedule of backups, and their failures.
     pub backups: Arc<Scheduled>,
+    /// Number of chunks that files need and this node lacks.
+    pub missing_chunks: watch::Receiver<usize>,
 }
 
 impl Scrape {
@@ -119,6 +121,7 @@ impl Sources {
     fn text(&self) -> Result<String, Error> {
         let raft = self.consensus.raft();
         let mut text = Text::default();
+        disk::render_missing_chunks(&mut text, *self.missing_chunks.borrow());
         let about = consensus::About {
             ready: self.readiness.missing().is_none(),
             cluster_id: raft.cluster_id(),

@@ -130,6 +130,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
 
     let settings = settings(&config, &dir)?;
     let (tls, files) = (tls.certificates, &settings.files);
+    let missing_chunks = files.missing.subscribe();
     let raft = start_raft(&config, &dir, &identity, member, tls, files, handle).await?;
     let (fatal, mut failures) = FatalReporter::new();
     let consensus = Consensus::new(raft.clone(), fatal);
@@ -153,6 +154,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     let scrape = Scrape::new(Sources {
         metrics,
         backups,
+        missing_chunks,
         readiness: readiness.clone(),
         consensus: consensus.clone(),
         catalog,

@@ -27,7 +27,10 @@ impl Survey {
     pub async fn take(own: &OwnStatus, peers: &Peers, digest_at: Option<LogIndex>) -> Survey {
         let membership = read_metrics(&own.core, |metrics| metrics.membership_config.clone());
         let leader = *own.core.node_id();
-        let request = StatusRequest { digest_at };
+        let request = StatusRequest {
+            digest_at,
+            wants_files: false,
+        };
         let nodes = membership.membership().nodes();
         let asked = nodes.map(|(id, member)| async move {
             let answer = if *id == leader {

@@ -195,6 +195,9 @@ pub struct StatusRequest {
     /// If set, the response includes the digest of the state after this entry.
     #[prost(uint64, optional, tag = "20")]
     pub digest_at: Option<u64>,
+    /// True if the node should look for missing files now, because the leader waits for them.
+    #[prost(bool, tag = "21")]
+    pub wants_files: bool,
 }
 
 /// The response to [`StatusRequest`].

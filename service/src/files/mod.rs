@@ -50,6 +50,8 @@ pub struct FileSettings {
     pub sweep_interval: Duration,
     /// Receives the index of the last entry at which this node had all files of its state.
     pub complete_at: watch::Sender<LogIndex>,
+    /// Receives the number of chunks that files need and this node lacks.
+    pub missing: watch::Sender<usize>,
 }
 
 impl FileSettings {
@@ -60,6 +62,7 @@ impl FileSettings {
             max_bytes: limits::FILE_MAX_BYTES,
             sweep_interval: Duration::from_millis(limits::FILE_SWEEP_INTERVAL_MS),
             complete_at: watch::Sender::new(0),
+            missing: watch::Sender::new(0),
         }
     }
 }

@@ -48,8 +48,10 @@ impl FileService {
             let pause = pause.max(compared * limits::FILE_REPAIR_PAUSE_FACTOR);
             let mut leadership = self.consensus.leadership_watch();
             let stopped = async { while leadership.changed().await.is_ok() {} };
-            if tokio::time::timeout(pause, stopped).await.is_ok() {
-                return;
+            tokio::select! {
+                () = stopped => return,
+                () = self.consensus.raft().files_wanted() => {}
+                () = tokio::time::sleep(pause) => {}
             }
         }
     }
@@ -91,6 +93,7 @@ impl FileService {
                 return Ok(search);
             }
         };
+        self.settings.missing.send_replace(missing.len());
         let (mut is_complete, mut lost) = (true, 0);
         for name in &missing {
             if self.consensus.raft().disk().full {
@@ -100,6 +103,9 @@ impl FileService {
             match self.fetch(NODE, *name).await? {
                 Fetched::Chunk { bytes, is_stored } => {
                     is_complete &= is_stored;
+                    self.settings
+                        .missing
+                        .send_modify(|count| *count -= usize::from(is_stored));
                     let pause_ms =
                         bytes.len() as u64 * 1_000 / limits::FILE_REPAIR_BYTES_PER_SECOND;
                     tokio::time::sleep(Duration::from_millis(pause_ms)).await;

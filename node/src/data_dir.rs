@@ -24,6 +24,8 @@ use types::limits::{PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
 pub const DEFAULT: &str = "./duet-data";
 /// Name of the file that a process locks.
 pub const LOCK: &str = "LOCK";
+/// The directory of the Raft log and the state.
+const RAFT: &str = "raft";
 /// Mode of files that every local user may read.
 const READABLE: u32 = 0o644;
 /// Mode of files that only the node's user may read.
@@ -114,9 +116,14 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Creates the directory if it is missing, and locks it.
+    /// Creates the directory if it is missing, locks it, and makes its contents private.
     pub fn open(path: &Path) -> Result<DataDir, DataDirError> {
+        crate::private::new_files();
         std::fs::create_dir_all(path).map_err(io_error("create", path))?;
+        let [files, new_files] = storage::chunks::ChunkStore::directories(path);
+        for directory in [path.join(RAFT), files, new_files] {
+            crate::private::directory(&directory);
+        }
         let lock_path = path.join(LOCK);
         let lock = File::create(&lock_path).map_err(io_error("open", &lock_path))?;
         match lock.try_lock() {
@@ -131,7 +138,7 @@ impl DataDir {
 
     /// Returns the directory of the Raft log and the state.
     pub fn raft(&self) -> PathBuf {
-        self.path.join("raft")
+        self.path.join(RAFT)
     }
 
     /// Returns the directory to which queries write what does not fit into memory. Deletes the

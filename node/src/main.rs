@@ -15,6 +15,7 @@ mod http;
 mod logging;
 mod metrics;
 mod pg;
+mod private;
 mod serve;
 mod tls;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use types::ids::LogIndex;
-use types::limits::SNAPSHOT_MAX_AGE_MS;
+use types::limits::{ARCHIVER_LOG_MAX_BYTES, ARCHIVER_SILENCE_MAX_MS, SNAPSHOT_MAX_AGE_MS};
 
 use crate::consensus::{Core, read_metrics, wait_for};
 use crate::disk::Disk;
@@ -17,6 +17,9 @@ use crate::options::Retention;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which [`take_snapshot`] repeats its request.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The last entry that an archiver has stored, and the time at which it said so.
+pub(crate) type Archived = Option<(LogIndex, Instant)>;
 
 /// Takes a snapshot when the log has grown enough since the last one, or when the last one is old.
 /// Then purges log entries that the snapshot contains, down to the limits of `retention`. While the
@@ -30,6 +33,7 @@ pub(crate) async fn run(
     core: Core,
     log: LogHandle,
     disk: watch::Receiver<Disk>,
+    archived: watch::Receiver<Archived>,
     retention: Retention,
 ) {
     let mut interval = tokio::time::interval(CHECK_INTERVAL);
@@ -52,7 +56,13 @@ pub(crate) async fn run(
         }
         let purged = log.purged().map(|log_id| log_id.index);
         let beyond_bytes = log.last_before(retention.keep_bytes);
-        let last = purge_to(snapshot, beyond_bytes, retention.keep_entries);
+        let mut last = purge_to(snapshot, beyond_bytes, retention.keep_entries);
+        if let Some((archived, at)) = *archived.borrow()
+            && at.elapsed() < Duration::from_millis(ARCHIVER_SILENCE_MAX_MS)
+            && !disk.borrow().full
+        {
+            last = last.min(log.last_before(ARCHIVER_LOG_MAX_BYTES).max(Some(archived)));
+        }
         if let Some(index) = last.filter(|_| last > purged)
             && core.trigger().purge_log(index).await.is_err()
         {

@@ -241,6 +241,13 @@ impl Raft {
     ) -> storage::Result<Vec<ArchivedEntry>> {
         archive::read(&self.replica.log, after, upto)
     }
+
+    /// Keeps the log entries after this index for a while, because an archiver still needs them.
+    pub fn keep_log_after(&self, index: LogIndex) {
+        self.replica
+            .archived
+            .send_replace(Some((index, tokio::time::Instant::now())));
+    }
 }
 
 /// The cluster and its members.

@@ -55,6 +55,7 @@ pub(crate) struct Replica {
     pub transfers: Arc<LeaderTransfers>,
     pub changes: Arc<MembershipChanges>,
     pub own: Arc<OwnStatus>,
+    pub archived: watch::Sender<compaction::Archived>,
     pub findings: Arc<Findings>,
     pub events: Arc<EventCounters>,
     /// Index of the last entry that was applied.
@@ -93,8 +94,7 @@ impl Replica {
         let log = log_store.handle();
         let state_machine = StateMachine::start(store.clone(), log.durable_end())
             .map_err(|error| Fatal::Core(error.to_string()))?;
-        let machine = state_machine.handle();
-        let last_at_start = log.last().map(|log_id| log_id.index);
+        let (machine, last_at_start) = (state_machine.handle(), log.last().map(|id| id.index));
 
         let identity = Identity {
             cluster_id: cluster_id.clone(),
@@ -125,10 +125,12 @@ impl Replica {
             log: log.clone(),
             certificates,
             files_complete_at,
-            files_wanted: tokio::sync::Notify::new(),
+            files_wanted: Notify::new(),
             clock: clock.clone(),
             transfers: transfers.clone(),
         });
+        let (archived, kept) = watch::channel(None);
+        let compaction = compaction::run(core.clone(), log.clone(), disk, kept, retention);
         let changes = Arc::new(MembershipChanges::new(own.clone(), peers.clone()));
         let monitor = Monitor::new(&own, &peers, &batcher, &changes, &findings);
         let clock_check = ClockCheck {
@@ -142,7 +144,7 @@ impl Replica {
             reads_task,
             tokio::spawn(clock_check.run()),
             tokio::spawn(maintain_membership(changes.clone())),
-            tokio::spawn(compaction::run(core.clone(), log.clone(), disk, retention)),
+            tokio::spawn(compaction),
             tokio::spawn(monitor.run(leadership.clone())),
         ];
         Ok(Replica {
@@ -163,6 +165,7 @@ impl Replica {
             transfers,
             changes,
             own,
+            archived,
             findings,
             events,
             leadership,

@@ -135,6 +135,7 @@ impl BackupService {
         };
         if let Some(after) = after {
             log::check(self, &view, after)?;
+            self.consensus.raft().keep_log_after(after);
         }
         let log_index = view.index;
         let view = match planted::has(Bug::BackupTooNew) {

@@ -633,6 +633,11 @@ pub const LOG_KEEP_ENTRIES_MIN: u64 = 100;
 pub const LOG_KEEP_BYTES: u64 = 256 * MIB as u64;
 /// Lowest value that can be configured for [`LOG_KEEP_BYTES`]. Below: the node does not start.
 pub const LOG_KEEP_BYTES_MIN: u64 = 64 * KIB as u64;
+/// Time after an archiver's last request for which a node keeps the entries that it still needs.
+/// Beyond: they can be purged, and the archive gets a gap.
+pub const ARCHIVER_SILENCE_MAX_MS: u64 = 600_000;
+/// Maximum size of the log that a node keeps for an archiver. Beyond: as after its silence.
+pub const ARCHIVER_LOG_MAX_BYTES: u64 = 4_096 * MIB as u64;
 /// A node records the size of the log each time it has grown by this many bytes. Sizes of parts of
 /// the log are therefore wrong by at most about this much.
 pub const LOG_BYTES_STEP: u64 = 64 * KIB as u64;

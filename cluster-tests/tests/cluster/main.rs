@@ -9,6 +9,7 @@ mod ack_repeats;
 mod addresses;
 mod advisory_locks;
 mod backup;
+mod backup_faults;
 mod bad_input;
 mod chaos;
 mod client_commands;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use service::auth::founding;
 use service::backup::BackupService;
 use service::consensus::Consensus;
 use tokio::runtime::Handle;
@@ -54,6 +55,13 @@ async fn while_leading(
     service: &BackupService,
     consensus: &Consensus,
 ) {
+    // A new cluster has a leader before its first entry. A backup would be empty then.
+    let mut applied = consensus.applied_watch();
+    while matches!(founding::cluster(&*consensus.local_view().state), Ok(None)) {
+        if applied.changed().await.is_err() {
+            return;
+        }
+    }
     let mut leadership = consensus.leadership_watch();
     let mut later = leadership.clone();
     // An error means that the node has stopped.

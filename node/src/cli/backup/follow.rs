@@ -76,6 +76,7 @@ async fn known_end(target: &Target, cluster_id: &str) -> Result<Option<u64>, Cli
         return Ok(Some(end));
     }
     let backups = Backups::load(target).await?.intact.into_iter();
+    let backups = backups.filter(|backup| !backup.manifest.is_empty());
     let states = backups.map(|backup| backup.manifest.state);
     let own = states.filter(|state| state.cluster_id == cluster_id);
     Ok(own.map(|state| state.log_index).max())

@@ -49,9 +49,16 @@ fn row(Backup { id, manifest }: &Backup) -> Vec<Cell> {
 /// Reads all parts of all backups and compares them with the manifests. Reads the archived log too.
 pub async fn verify(target: &Target) -> Result<(), CliError> {
     let Backups {
-        intact,
+        mut intact,
         damaged: mut errors,
     } = Backups::load(target).await?;
+    intact.retain(|backup| !backup.manifest.is_empty());
+    if intact.is_empty() && errors.is_empty() {
+        return Err(CliError::Backup(format!(
+            "{} has no backup with data",
+            target.url()
+        )));
+    }
     let mut users: HashMap<&PartRecord, Vec<&str>> = HashMap::new();
     for backup in &intact {
         for part in &backup.manifest.parts {

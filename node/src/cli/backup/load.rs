@@ -42,6 +42,13 @@ pub async fn choose(
         },
         None => newest(target, at).await?,
     };
+    if backup.manifest.is_empty() {
+        let message = format!(
+            "backup {} is empty: it is older than the cluster's first entry",
+            backup.id
+        );
+        return Err(CliError::Backup(message));
+    }
     let state = &backup.manifest.state;
     if state.apply_version > APPLY_VERSION {
         let (id, version) = (&backup.id, &state.version);

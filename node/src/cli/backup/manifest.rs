@@ -67,6 +67,12 @@ pub struct Backups {
 }
 
 impl Manifest {
+    /// Returns true for a backup from before the first entry of its cluster, as c976224d has made
+    /// them. Each kind of keys has parts of its own, and such a state has only its position.
+    pub fn is_empty(&self) -> bool {
+        self.parts.len() <= 1
+    }
+
     /// Describes a copied state.
     pub fn new(state: BackupStart, parts: Vec<PartRecord>) -> Manifest {
         Manifest {

@@ -12,8 +12,8 @@ use crate::cli::error::CliError;
 /// Level of compression. Higher levels take much more time and save little space.
 const LEVEL: i32 = 3;
 
-/// Compresses and stores a part, unless its name is among the `known` ones. Returns its record, and
-/// the number of bytes that were stored.
+/// Compresses and stores a part, unless its name is among the `known` ones and the stored copy is
+/// intact. Returns its record, and the number of bytes that were stored.
 pub async fn store(
     target: &Target,
     known: &HashSet<String>,
@@ -27,17 +27,24 @@ pub async fn store(
     })
     .await?;
     let mut stored = 0;
-    if !known.contains(&sha256) {
-        let compressed = blocking(move || compress(&bytes)).await?;
-        let compressed = compressed.map_err(|error| CliError::Backup(error.to_string()))?;
-        stored = compressed.len() as u64;
-        target.put(Directory::Parts, &sha256, compressed).await?;
-    }
     let record = PartRecord {
         content: about.content,
         sha256,
         bytes: about.bytes,
     };
+    let mut is_stored = known.contains(&record.sha256);
+    if is_stored && let Err(error) = load(target, &record).await {
+        target.warn(format_args!("{error}; storing it again"));
+        is_stored = false;
+    }
+    if !is_stored {
+        let compressed = blocking(move || compress(&bytes)).await?;
+        let compressed = compressed.map_err(|error| CliError::Backup(error.to_string()))?;
+        stored = compressed.len() as u64;
+        target
+            .put(Directory::Parts, &record.sha256, compressed)
+            .await?;
+    }
     Ok((record, stored))
 }
 

@@ -93,7 +93,10 @@ fn check_end(
         )));
     }
     match at {
-        PointInTime::Latest => Ok(()),
+        PointInTime::Latest => {
+            target.note(format_args!("the last restored entry is {end}, of {time}"));
+            Ok(())
+        }
         PointInTime::Time(_) => Err(CliError::Backup(format!(
             "{url}: the log is archived up to entry {end}, of {time}. Choose a time before that, \
              or `--at latest`"

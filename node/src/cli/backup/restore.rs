@@ -58,6 +58,9 @@ pub struct RestoreArgs {
     /// New name of the table or the namespace, such as shop.orders_old. It must not exist
     #[arg(long = "as", value_name = "NAME", conflicts_with = "data_dir")]
     new_name: Option<String>,
+    /// Also copy the rows of users who were dropped since. New users with their names can read them
+    #[arg(long, conflicts_with = "data_dir")]
+    dropped_users: bool,
     /// Id of the backup, as shown by `duet backup list` [default: the newest one]
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
@@ -117,7 +120,15 @@ pub async fn run(args: RestoreArgs) -> Result<(), CliError> {
     match (selection, &args.data_dir) {
         (Some(selection), _) => {
             let client = args.connection.client()?;
-            tables::run(&client, &target, &selection, args.backup, args.at).await
+            tables::run(
+                &client,
+                &target,
+                &selection,
+                args.backup,
+                args.at,
+                args.dropped_users,
+            )
+            .await
         }
         (None, Some(directory)) => {
             let backup = choose(&target, args.backup, args.at).await?;
@@ -216,8 +227,9 @@ fn check_empty(directory: &Path) -> Result<(), CliError> {
         Err(error) => return Err(failed(error)),
     };
     for entry in entries {
-        // A failed restore leaves only this file.
-        if entry.map_err(failed)?.file_name() != data_dir::LOCK {
+        // A failed restore leaves only the lock, and a new file system has `lost+found`.
+        let name = entry.map_err(failed)?.file_name();
+        if name != data_dir::LOCK && name != "lost+found" {
             let directory = directory.display();
             let message = format!("{directory} is not empty; restore into a new directory");
             return Err(CliError::Files(message));

@@ -1,5 +1,6 @@
 //! Inserts the rows of a loaded backup into new tables of a running cluster.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +52,10 @@ pub struct Writer<'a> {
     id: Ulid,
     requests: u64,
     inserted: usize,
+    /// The users whose rows are left out.
+    dropped: BTreeSet<String>,
+    /// Number of these rows.
+    left_out: usize,
     clock: ProgressBar,
 }
 
@@ -86,8 +91,13 @@ struct RowBatch {
 }
 
 impl<'a> Writer<'a> {
-    /// Creates a writer that copies rows from `state`.
-    pub fn new(client: &'a Client, state: Arc<dyn Snapshot>, chunks: ChunkStore) -> Writer<'a> {
+    /// Creates a writer that copies rows from `state`, except those of the `dropped` users.
+    pub fn new(
+        client: &'a Client,
+        state: Arc<dyn Snapshot>,
+        chunks: ChunkStore,
+        dropped: BTreeSet<String>,
+    ) -> Writer<'a> {
         Writer {
             client,
             state,
@@ -95,6 +105,8 @@ impl<'a> Writer<'a> {
             id: Ulid::generate(),
             requests: 0,
             inserted: 0,
+            dropped,
+            left_out: 0,
             clock: progress::clock(),
         }
     }
@@ -102,6 +114,10 @@ impl<'a> Writer<'a> {
     /// Ends the progress bar. Returns the number of inserted rows.
     pub fn finish(self) -> usize {
         self.clock.finish_and_clear();
+        if self.left_out > 0 {
+            let count = self.left_out;
+            eprintln!("duet: not restored: {count} rows of dropped users; see --dropped-users");
+        }
         self.inserted
     }
 
@@ -115,6 +131,14 @@ impl<'a> Writer<'a> {
             let chunk = block_in_place(read).map_err(failed)?;
             for stored in chunk.rows {
                 let row = self.row(&columns, stored)?;
+                if row
+                    .owner
+                    .as_ref()
+                    .is_some_and(|owner| self.dropped.contains(owner))
+                {
+                    self.left_out += 1;
+                    continue;
+                }
                 if !batch.has_room(&row) {
                     self.insert(table, std::mem::take(&mut batch)).await?;
                 }

@@ -81,6 +81,7 @@ impl Work<'_> {
         let target = target.of_node();
         let cluster = self.source.cluster_id().await?;
         let backups = Backups::load(&target).await?.intact.into_iter();
+        let backups = backups.filter(|backup| !backup.manifest.is_empty());
         let states = backups.map(|backup| backup.manifest.state);
         let own = states.filter(|state| state.cluster_id == cluster);
         let due = own.map(|state| state.taken_at).max().map(|taken_at| {

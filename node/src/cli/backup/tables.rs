@@ -5,6 +5,7 @@
 //! create them in the cluster and insert their rows. The new tables become sources of the new
 //! topics only after that, so the restored rows send no messages.
 
+use std::collections::BTreeSet;
 use std::fs::Permissions;
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -13,9 +14,12 @@ use client::api::SqlRequest;
 use client::{Client, RequestOptions};
 use raft::restore::Restore;
 use serde_json::Value;
+use service::auth::founding::ROOT;
+use sql::Catalog;
 use sql::recreate::{NewForeignKey, Recreation, Selection, identifier};
 use storage::chunks::ChunkStore;
 use tokio::task::block_in_place;
+use types::cell::timestamp_text;
 
 use super::load::{choose, failed, load, load_tables, selected};
 use super::replay::PointInTime;
@@ -43,6 +47,7 @@ pub async fn run(
     selection: &Selection,
     backup: Option<String>,
     at: Option<PointInTime>,
+    with_dropped_users: bool,
 ) -> Result<(), CliError> {
     // Check this first, because loading a backup takes time.
     check_free(client, selection).await?;
@@ -63,7 +68,11 @@ pub async fn run(
             selected(&restore, selection)?
         }
     };
-    let writer = Writer::new(client, restore.state(), chunks);
+    let dropped = match with_dropped_users {
+        true => BTreeSet::new(),
+        false => dropped_users(client, &restore).await?,
+    };
+    let writer = Writer::new(client, restore.state(), chunks, dropped);
     let (rows, refused) = write(writer, client, selection, &new).await?;
     let (id, name) = (&backup.id, new_name(selection));
     writeln!(
@@ -74,6 +83,32 @@ pub async fn run(
         eprintln!("duet: not restored: {left_out}");
     }
     Ok(())
+}
+
+/// Returns the users in a backup whose accounts the cluster has dropped since.
+async fn dropped_users(client: &Client, restore: &Restore) -> Result<BTreeSet<String>, CliError> {
+    let rows = select(
+        client,
+        "SELECT user_id, created_at FROM system.users",
+        Vec::new(),
+    )
+    .await?;
+    let current: BTreeSet<_> = rows
+        .iter()
+        .map(|row| (row[0].as_str(), row[1].as_str()))
+        .collect();
+    let mut dropped = BTreeSet::new();
+    for found in block_in_place(|| Catalog::new().all_users(&*restore.state())).map_err(failed)? {
+        let (name, created_at) = (&found.record.name, timestamp_text(found.record.created_at));
+        if !current.contains(&(Some(name.as_str()), Some(created_at.as_str()))) {
+            dropped.insert(name.clone());
+        }
+    }
+    // Root is never dropped, so this is an unrelated cluster, in which only the names count.
+    if dropped.contains(ROOT) {
+        dropped.clear();
+    }
+    Ok(dropped)
 }
 
 /// Checks that the new name is free.

@@ -13,6 +13,7 @@
 use std::fmt::Display;
 use std::path::Path as FilePath;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
@@ -24,6 +25,7 @@ use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{
     ClientConfigKey, Error, GetOptions, ObjectStore, ObjectStoreExt, PutOptions, PutPayload,
+    RetryConfig,
 };
 use sha2::{Digest, Sha256};
 use tokio::task::spawn_blocking;
@@ -32,9 +34,10 @@ use url::Url;
 use super::progress;
 use super::seal::{Seal, is_sealed};
 use crate::cli::error::CliError;
+use crate::private;
 
 /// Timeout of a request to an S3-compatible store. A slow connection needs this for a large part.
-const REQUEST_TIMEOUT: &str = "5 minutes";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// Largest file that is read into memory. The manifest of a backup of many TiB is smaller.
 const FILE_MAX_BYTES: u64 = 1 << 30;
 
@@ -97,6 +100,15 @@ impl Target {
     pub fn create(url: &str) -> Result<Target, CliError> {
         let parsed = parse(url)?;
         if let Some(directory) = directory(&parsed) {
+            private::new_files();
+            for own in [
+                Directory::Backups,
+                Directory::Parts,
+                Directory::Log,
+                Directory::LogFiles,
+            ] {
+                private::directory(&directory.join(own.name()));
+            }
             std::fs::create_dir_all(&directory).map_err(|source| CliError::File {
                 path: directory,
                 source,
@@ -345,7 +357,9 @@ fn bucket(url: &Url) -> Result<Arc<dyn ObjectStore>, Error> {
     let option = AmazonS3ConfigKey::Client;
     let mut builder = AmazonS3Builder::from_env()
         .with_url(url.as_str())
-        .with_config(option(ClientConfigKey::Timeout), REQUEST_TIMEOUT);
+        .with_config(option(ClientConfigKey::Timeout), format!("{}s", REQUEST_TIMEOUT.as_secs()))
+ // A request that has timed out must still be repeated.
+.with_retry(RetryConfig { retry_timeout: 2 * REQUEST_TIMEOUT, ..RetryConfig::default() });
     let endpoint = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint]
         .iter()
         .find_map(|key| builder.get_config_value(key));

@@ -1,0 +1,125 @@
+//! A backup that looks good can be restored, and shows its data to nobody else.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use cluster_tests::{Cluster, wait};
+use serde_json::json;
+
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+fn url(directory: &Path) -> String {
+    format!("file://{}", directory.display())
+}
+
+fn assert_private(directory: &Path) {
+    for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
+        assert_eq!(
+            entry.metadata().unwrap().permissions().mode() & 0o077,
+            0,
+            "{entry:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_new_cluster_archives_every_entry_although_it_keeps_few() {
+    let directory = tempfile::tempdir().unwrap();
+    let target = url(directory.path());
+    let env = [
+        ("DUET_BACKUP_TO", target.as_str()),
+        ("DUET_BACKUP_LOG", "true"),
+        ("DUET_LOG_KEEP_ENTRIES", "100"),
+    ];
+    let cluster = Cluster::start_with(1, &env).await;
+    let archived = async |index: u64| {
+        wait::until("the log is archived", WAIT_MAX, async || {
+            assert_eq!(
+                cluster.metrics(0).await.get("duet_backup_failures_total"),
+                0.0
+            );
+            let list = cluster.duet_ok(&["backup", "list", &target]).await;
+            let last: u64 = list.rsplit_once(" to ")?.1.trim().parse().unwrap();
+            (last >= index).then_some(())
+        })
+        .await;
+    };
+    archived(0).await;
+    let root = cluster.root().await;
+    root.ok("CREATE TABLE public.t (n INT)").await;
+    let index = root
+        .sql(&"INSERT INTO public.t VALUES (1);".repeat(300))
+        .await
+        .index();
+    cluster.duet_ok(&["cluster", "snapshot"]).await;
+    archived(index).await;
+    cluster
+        .duet_ok(&[
+            "restore", "--from", &target, "--at", "latest", "--table", "public.t", "--as",
+            "public.u",
+        ])
+        .await;
+    assert_eq!(
+        root.cells("SELECT count(*) FROM public.u").await,
+        json!([["300"]])
+    );
+}
+
+#[tokio::test]
+async fn a_backup_is_private_and_uses_no_damaged_part() {
+    let cluster = Cluster::start(1).await;
+    let (directory, restored) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let target = url(directory.path());
+    assert_eq!(
+        cluster
+            .duet(&["backup", "verify", &target])
+            .await
+            .status
+            .code(),
+        Some(1)
+    );
+
+    cluster.duet_ok(&["backup", "--to", &target]).await;
+    let parts = directory.path().join("parts");
+    for part in fs::read_dir(&parts).unwrap() {
+        fs::write(part.unwrap().path(), "damaged").unwrap();
+    }
+    fs::set_permissions(&parts, fs::Permissions::from_mode(0o755)).unwrap();
+    cluster.duet_ok(&["backup", "--to", &target]).await;
+    assert_private(directory.path());
+    assert_private(&cluster.nodes()[0].data_dir());
+
+    fs::create_dir(restored.path().join("lost+found")).unwrap();
+    let data = restored.path().to_str().unwrap();
+    cluster
+        .duet_ok(&["restore", "--from", &target, "--data-dir", data])
+        .await;
+}
+
+#[tokio::test]
+async fn a_restored_table_shows_no_rows_of_a_dropped_user() {
+    let cluster = Cluster::start(1).await;
+    let (root, directory) = (cluster.root().await, tempfile::tempdir().unwrap());
+    let target = url(directory.path());
+    root.ok("CREATE USER TABLE public.t (n INT); INSERT INTO public.t VALUES (1)")
+        .await;
+    root.create("ann", "user")
+        .await
+        .ok("INSERT INTO public.t VALUES (2)")
+        .await;
+    cluster.duet_ok(&["backup", "--to", &target]).await;
+    root.ok("DROP USER ann").await;
+    let namesake = root.create("ann", "user").await;
+    let restore = ["restore", "--from", &target, "--table", "public.t", "--as"];
+    for (rest, rows) in [
+        (&["public.u"][..], json!([])),
+        (&["public.v", "--dropped-users"], json!([[2]])),
+    ] {
+        cluster.duet_ok(&[&restore, rest].concat()).await;
+        let all = format!("SELECT n FROM {}", rest[0]);
+        assert_eq!(namesake.cells(&all).await, rows);
+        assert_eq!(root.cells(&all).await, json!([[1]]));
+    }
+}

@@ -139,7 +139,7 @@ struct Behind {
 }
 
 impl Behind {
-    /// A single voter writes the entries, because that is much faster than replicating each. The
+    /// A single voter writes the entries, so that only one process takes CPU time for each. The
     /// stopped node is therefore a learner, to which the leader replicates as to a voter. A second
     /// voter joins afterwards, so that the measured writes need the network.
     async fn new() -> Behind {

@@ -17,6 +17,8 @@ type GroupPartition = (u32, String, u32);
 #[derive(Clone, Debug, Default)]
 struct Delivery {
     lease: Option<String>,
+    /// The consumer that last released the offset. `None` if the server did.
+    releaser: Option<String>,
     ready_at: u64,
     deliveries: u32,
     done: bool,
@@ -282,7 +284,7 @@ impl Groups {
         }
         let upto = progress.granted.range(..=upto);
         let allowed = upto.filter(|(_, delivery)| match &delivery.lease {
-            None => delivery.deliveries > 0,
+            None => delivery.releaser.as_ref() == Some(&ack.consumer_id),
             Some(lease) => leases[lease].consumer == ack.consumer_id || delivery.ready_at <= now,
         });
         let offsets: Vec<u64> = allowed.map(|(offset, _)| *offset).collect();
@@ -291,7 +293,7 @@ impl Groups {
     }
 
     fn give_back(&mut self, lease: &str, offsets: &[u64], ready_at: u64, undone: u32) {
-        let key = self.leases[lease].key.clone();
+        let Lease { key, consumer } = self.leases[lease].clone();
         let progress = self.progress_of(&key);
         for offset in offsets {
             let delivery = progress
@@ -299,6 +301,7 @@ impl Groups {
                 .get_mut(offset)
                 .expect("the lease holds it");
             delivery.lease = None;
+            delivery.releaser = (undone == 0).then(|| consumer.clone());
             delivery.ready_at = ready_at;
             delivery.deliveries -= undone;
         }

@@ -136,7 +136,7 @@ async fn read(client: &Client) -> Result<Rows, Error> {
     Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 
-/// What a client has done in its transaction.
+/// The steps, reads and writes of a client's current transaction.
 #[derive(Default)]
 struct Progress {
     steps: VecDeque<Step>,

@@ -27,7 +27,7 @@ pub enum SegmentState {
         not_before: LeaseTimeMs,
         /// Number of deliveries; 0 if every grant was released.
         deliveries: u32,
-        /// Who has released them.
+        /// The consumer that has released the offsets.
         releaser: Releaser,
     },
     /// Acknowledged.

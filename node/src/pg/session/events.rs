@@ -1,4 +1,4 @@
-//! What a session tells its client between statements: new messages after LISTEN, and lost locks.
+//! Notifies a client between statements of new messages after LISTEN, and of lost locks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a transaction expects because of its reads, and when it can move to a later state.
+//! Turns a transaction's reads into conditions for its commit and for a move to a later state.
 //! `docs/adr/0033-concurrent-writers.md` has the reasons.
 
 use std::collections::BTreeMap;

@@ -146,7 +146,10 @@ impl Load {
         let (acks, acked) = watch::channel(0);
         let acks = Arc::new(acks);
         let mut writers = JoinSet::new();
+        let (began, count) = (Instant::now(), clients.len());
         for (writer, (client, moves)) in (0..).zip(clients) {
+            // Spread the writers over the interval. Otherwise their writes would arrive in bursts.
+            let due = began + every.mul_f64(f64::from(writer) / count as f64);
             let writer = Writer {
                 client,
                 moves,
@@ -161,7 +164,7 @@ impl Load {
                 notes: Arc::clone(&notes),
                 acks: Arc::clone(&acks),
             };
-            writers.spawn(writer.run(stopped.clone()));
+            writers.spawn(writer.run(due, stopped.clone()));
         }
         Load {
             notes,
@@ -291,8 +294,8 @@ struct Writer {
 }
 
 impl Writer {
-    async fn run(mut self, stopped: watch::Receiver<bool>) {
-        let mut due = Instant::now();
+    /// Writes until it is stopped. The first write is due one interval after `due`.
+    async fn run(mut self, mut due: Instant, stopped: watch::Receiver<bool>) {
         while !*stopped.borrow() {
             let started = self.turn(&mut due).await;
             let (sql, ids, if_acked) = self.next_write();

@@ -44,7 +44,8 @@ pub struct Options {
     /// Index of the last entry at which the node had all files that its state mentions. A learner
     /// that lacks some does not become a voter. None if the node stores no files.
     pub files_complete_at: Option<watch::Receiver<LogIndex>>,
-    /// The runtime for consensus and replication. Nothing else should run on it.
+    /// The runtime for consensus and replication. It must have one thread, and nothing else should
+    /// run on it.
     pub runtime: tokio::runtime::Handle,
 }
 
@@ -81,6 +82,14 @@ impl Options {
         if self.node_id == 0 || self.cluster_id.is_empty() {
             return Err(StartError::Options(
                 "the node's id and its cluster must be set".into(),
+            ));
+        }
+        // A replication task checks that its leader still leads, and then reads the commit index.
+        // If the core ran in between, a follower could commit an entry that a later leader has
+        // replaced (openraft #2245).
+        if self.runtime.metrics().num_workers() > 1 {
+            return Err(StartError::Options(
+                "the runtime for consensus must have a single thread".into(),
             ));
         }
         config(&self.cluster_id, self.timing, self.retention)
@@ -263,6 +272,17 @@ mod tests {
             super::config("c", contradictory, Retention::default()),
             Err(StartError::Options(_))
         ));
+    }
+
+    #[test]
+    fn consensus_runs_on_a_single_thread() {
+        for (threads, is_accepted) in [(1, true), (2, false)] {
+            let mut builder = tokio::runtime::Builder::new_multi_thread();
+            let runtime = builder.worker_threads(threads).build().unwrap();
+            let (member, handle) = (Member::default(), runtime.handle().clone());
+            let options = Options::new(1, "c", "data", member, Secret::default(), handle);
+            assert_eq!(options.config().is_ok(), is_accepted, "{threads} threads");
+        }
     }
 
     #[test]

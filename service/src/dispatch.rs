@@ -467,7 +467,7 @@ mod tests {
         }
     }
 
-    #[tokio::test(flavor = "multi_thread")]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn the_rights_for_a_stream_are_those_of_its_operation() {
         let node = Node::start().await;
         node.lead().await;
@@ -482,7 +482,7 @@ mod tests {
         node.raft.shutdown().await;
     }
 
-    #[tokio::test(flavor = "multi_thread")]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn a_lost_response_is_reported_even_without_a_leader() {
         let node = Node::start().await;
         let calls = || {
@@ -514,7 +514,7 @@ mod tests {
         }
     }
 
-    #[tokio::test(flavor = "multi_thread")]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn a_lost_response_fails_soon_if_the_leader_does_not_change() {
         let node = Node::start().await;
         node.lead().await;
@@ -530,7 +530,7 @@ mod tests {
         node.raft.shutdown().await;
     }
 
-    #[tokio::test(flavor = "multi_thread")]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn a_later_error_is_definite_if_the_first_attempt_was_not_applied() {
         let node = Node::start().await;
         node.lead().await;

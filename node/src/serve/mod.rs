@@ -67,9 +67,10 @@ fn end_at_once() -> ! {
 
 fn start_runtimes(config: Config) -> Result<(), ServeError> {
     let threads = |e: io::Error| ServeError::new(format!("cannot start threads: {e}"));
-    // Consensus must not wait for queries, because heartbeats are due every 150 ms.
+    // Consensus must not wait for queries, because heartbeats are due every 150 ms. It has one
+    // thread (docs/adr/0001); the log writer and apply have threads of their own.
     let raft = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(raft_threads())
+        .worker_threads(1)
         .thread_name("raft")
         .enable_all()
         .build()
@@ -84,16 +85,6 @@ fn start_runtimes(config: Config) -> Result<(), ServeError> {
     serve.shutdown_timeout(Duration::from_secs(1));
     raft.shutdown_timeout(Duration::from_secs(1));
     outcome
-}
-
-/// Number of threads for consensus, replication and RPC. The log writer and apply have threads of
-/// their own.
-///
-/// One thread is enough for all writes that a few cores can process. A second one would wake each
-/// time the first one gets work, and mostly find nothing to do.
-fn raft_threads() -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    if cores > 4 { 2 } else { 1 }
 }
 
 async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeError> {

@@ -68,6 +68,7 @@ async fn a_diverged_follower_stops_and_refuses_to_start_again() {
 
     let (id, address, dir) = third.kill();
     let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
         .enable_all()
         .build()
         .unwrap();

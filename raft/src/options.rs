@@ -204,8 +204,8 @@ fn config(
         heartbeat_min_interval: Some(0),
         election_timeout_min: ms(timing.election_min),
         election_timeout_max: ms(timing.election_max),
-        // Timeout for sending and installing a whole snapshot. The sender detects stalls earlier.
-        install_snapshot_timeout: ms(SNAPSHOT_TIMEOUT),
+        // This only appears in errors. The sender of a snapshot has its own timeouts.
+        install_snapshot_timeout: limits::SNAPSHOT_STALL_MAX_MS,
         send_snapshot_timeout: 0,
         snapshot_max_chunk_size: limits::SNAPSHOT_CHUNK_BYTES as u64,
         // The log reader also limits the bytes of a message.
@@ -247,9 +247,6 @@ fn config(
         .validate()
         .map_err(|error| StartError::Options(error.to_string()))
 }
-
-/// Timeout for sending and installing one snapshot.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 #[cfg(test)]
 mod tests {

@@ -163,7 +163,8 @@ async fn an_interrupted_transfer_continues_with_the_files_that_are_missing() {
         .new_snapshot_client(2, &member(second.address))
         .await;
     let never_cancelled = std::future::pending();
-    let option = RPCOption::new(TEST_TIMEOUT);
+    // A transfer that makes progress has no deadline, however short the core's timeout is.
+    let option = RPCOption::new(std::time::Duration::ZERO);
     let sent = client.full_snapshot(
         vote,
         Snapshot {

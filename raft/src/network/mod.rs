@@ -265,14 +265,12 @@ impl NetSnapshot<TypeConfig> for Connection {
         self.peers
             .report_committed(snapshot.meta.last_log_id.as_ref());
         let signature = snapshot.meta.signature();
-        let send = tokio::time::timeout(option.soft_ttl(), snapshot::send(&peer, vote, snapshot));
+        // The transfer has no deadline, because a snapshot can have any size. It ends if it stalls.
         let answer = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            answer = send => answer,
+            answer = snapshot::send(&peer, vote, snapshot) => answer,
         };
         let timeout = option.soft_ttl();
-        let timed_out = || Err(Status::deadline_exceeded("the snapshot transfer timed out").into());
-        let answer = answer.unwrap_or_else(|_| timed_out());
         match &answer {
             Ok(_) => self.events.snapshots_sent.increment(),
             Err(_) => self.events.snapshots_not_sent.increment(),

@@ -17,6 +17,10 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && cp target/dist/duet /usr/local/bin/duet
 
 FROM debian:bookworm-slim
+# Backups to S3 and client commands check the certificates of servers.
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends ca-certificates \
+    && rm -rf /var/lib/apt/lists/*
 RUN useradd --system --uid 10001 --home-dir /var/lib/duet --shell /usr/sbin/nologin duet \
     && install --directory --owner=duet --group=duet --mode=0700 /var/lib/duet
 COPY --from=build /usr/local/bin/duet /usr/local/bin/duet

@@ -162,6 +162,8 @@ spec:
               valueFrom: {secretKeyRef: {name: duet, key: cluster-secret}}
             - {name: DUET_RPC, value: "0.0.0.0:9188"}
             - {name: DUET_PG, value: "0.0.0.0:5433"}
+            # Remove this when the nodes have certificates.
+            - {name: DUET_PG_WITHOUT_TLS, value: "true"}
             - {name: DUET_DATA_DIR, value: /var/lib/duet/data}
             - {name: DUET_LOG_FORMAT, value: json}
           ports:

@@ -47,6 +47,9 @@ pub struct ServeArgs {
     /// Store no SCRAM verifiers; PostgreSQL clients then send the password itself to log in
     #[arg(long, env = "DUET_NO_SCRAM", num_args = 0..=1, default_missing_value = "true")]
     pub no_scram: Option<bool>,
+    /// Let PostgreSQL clients on other machines log in with SCRAM without TLS
+    #[arg(long, env = "DUET_PG_WITHOUT_TLS", num_args = 0..=1, default_missing_value = "true")]
+    pub pg_without_tls: Option<bool>,
     /// URL at which clients reach this node [default: http://<http>]
     #[arg(long, env = "DUET_ADVERTISE_HTTP", value_name = "URL")]
     pub advertise_http: Option<String>,
@@ -181,6 +184,8 @@ pub struct Config {
     pub pg_requested: bool,
     /// True if PostgreSQL clients log in with SCRAM.
     pub has_scram: bool,
+    /// True if PostgreSQL clients on other machines may log in with SCRAM without TLS.
+    pub pg_without_tls: bool,
     /// URL for clients. None means the address of the HTTP listener, whose port may not be known
     /// yet.
     pub advertise_http: Option<String>,
@@ -369,6 +374,7 @@ impl Config {
             pg,
             pg_requested,
             has_scram: !args.no_scram.or(file.no_scram).unwrap_or(false),
+            pg_without_tls: args.pg_without_tls.or(file.pg_without_tls) == Some(true),
             advertise_http,
             advertise_rpc,
             http_tls,

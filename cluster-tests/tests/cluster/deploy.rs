@@ -5,6 +5,10 @@ use std::process::{Command, Stdio};
 
 use cluster_tests::Cluster;
 use cluster_tests::cluster::Ask;
+use cluster_tests::user::ROOT_PASSWORD;
+use tokio_postgres::NoTls;
+
+use crate::postgres_clients::config;
 
 fn repository() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -84,6 +88,54 @@ fn kubernetes_accepts_the_manifests() {
     let mut validate = Command::new("kubernetes-validate");
     validate.args(["--kubernetes-version", "1.29", "--strict"]);
     agrees(validate.arg(deploy("kubernetes/duet.yml")));
+}
+
+fn text(file: &str) -> String {
+    std::fs::read_to_string(deploy(file)).unwrap()
+}
+
+/// Returns the rest of the first line that begins with `start`.
+fn setting(text: &str, start: &str) -> String {
+    let rest = text.lines().find_map(|line| line.strip_prefix(start));
+    rest.unwrap_or_else(|| panic!("no {start}")).to_owned()
+}
+
+#[test]
+fn the_unit_can_write_to_the_target_of_its_backups() {
+    let target = setting(&text("duet.env"), "#DUET_BACKUP_TO=file:///var/lib/");
+    let writable = setting(&text("duet.service"), "StateDirectory=");
+    assert!(writable.split(' ').any(|name| name == target), "{writable}");
+}
+
+#[test]
+fn the_image_has_certificate_authorities() {
+    let file = text("Dockerfile");
+    let (_, last_stage) = file.rsplit_once("\nFROM ").unwrap();
+    let installed = setting(last_stage, "    && apt-get install ");
+    assert!(installed.contains(" ca-certificates"), "{installed}");
+}
+
+/// In the lab, the address of a client is not a loopback address, as with a published port.
+#[tokio::test]
+async fn published_ports_admit_postgres_clients_in_the_lab() {
+    const VARIABLE: &str = "DUET_PG_WITHOUT_TLS";
+    for file in ["compose.yml", "kubernetes/duet.yml"] {
+        let sets = |line: &str| line.contains(VARIABLE) && line.contains("\"true\"");
+        assert!(text(file).lines().any(sets), "{file}");
+    }
+    let without_tls = (VARIABLE, "true");
+    for (env, is_admitted) in [
+        (&[][..], false),
+        (&[without_tls], true),
+        // The client would have to send the password itself.
+        (&[without_tls, ("DUET_NO_SCRAM", "true")], false),
+    ] {
+        let cluster = Cluster::start_in_lab(1, 256, env).await;
+        let config = config(&cluster, 0, "root", ROOT_PASSWORD);
+        let refusal = config.connect(NoTls).await.err();
+        assert_eq!(refusal.is_none(), is_admitted, "{env:?}: {refusal:?}");
+        assert!(refusal.is_none_or(|error| format!("{error:?}").contains("sslmode=require")));
+    }
 }
 
 /// Returns the code block of the runbook that begins with this text.

@@ -62,6 +62,8 @@ const PARAM_BYTES: usize = 64;
 /// Answers the messages of all connections.
 pub struct Handler {
     front: Front,
+    /// True if clients on other machines need no TLS for SCRAM.
+    without_tls: bool,
     /// Limits the memory of all connections together, with one slot for each byte.
     memory: Shares<String>,
     startup: AuthDriver<Parameters, Session>,
@@ -71,9 +73,10 @@ pub struct Handler {
 
 impl Handler {
     /// Returns a handler whose statements can be cancelled through `connections`.
-    pub fn new(front: Front, connections: Arc<ConnectionManager>) -> Handler {
+    pub fn new(front: Front, without_tls: bool, connections: Arc<ConnectionManager>) -> Handler {
         Handler {
             front,
+            without_tls,
             memory: Shares::new(PG_MEMORY_MAX_BYTES),
             startup: AuthDriver::new(Parameters).with_connection_manager(connections),
             public: OnceCell::new(),
@@ -117,7 +120,7 @@ impl StartupHandler for Handler {
             PgWireFrontendMessage::Startup(startup) => {
                 protocol_negotiation(client, &startup).await?;
                 save_startup_parameters_to_metadata(client, &startup);
-                let login = Login::new(self.front.clone(), self.memory.clone());
+                let login = Login::new(self.front.clone(), self.without_tls, self.memory.clone());
                 let begun = self.startup.begin_authentication(client, Box::new(login));
                 begun.await.map(drop)
             }

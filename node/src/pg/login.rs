@@ -32,6 +32,8 @@ use crate::http::Front;
 /// The login of one connection.
 pub struct Login {
     front: Front,
+    /// True if clients on other machines need no TLS for SCRAM.
+    without_tls: bool,
     /// The limit for the memory of all connections.
     memory: Shares<String>,
     next: Option<Step>,
@@ -54,12 +56,22 @@ impl AuthMechanism<Session> for Login {
         client: &(dyn ClientInfo + Send + Sync),
     ) -> PgWireResult<AuthState<Session>> {
         let ip = client.socket_addr().ip();
-        if !client.is_secure() && !ip.to_canonical().is_loopback() {
-            let message = "a password can only be sent over TLS: connect with sslmode=require";
-            return Err(fatal(Error::new(ErrorCode::InvalidCredentials, message)));
+        let is_private = client.is_secure() || ip.to_canonical().is_loopback();
+        let refused = |message| Err(fatal(Error::new(ErrorCode::InvalidCredentials, message)));
+        if !is_private && !self.without_tls {
+            return refused(
+                "clients on other machines need TLS: connect with sslmode=require, or start the \
+                 node with --pg-without-tls",
+            );
         }
         let challenge = self.challenge(user(client), ip).await.map_err(fatal)?;
         let (step, request) = match challenge {
+            None if !is_private => {
+                return refused(
+                    "this user cannot log in with SCRAM, and a password can only be sent over TLS: \
+                     connect with sslmode=require",
+                );
+            }
             None => (Step::Password, Authentication::CleartextPassword),
             Some(challenge) => {
                 let scram = scram(client);
@@ -116,9 +128,10 @@ impl AuthMechanism<Session> for Login {
 
 impl Login {
     /// Returns a login that has not begun. `memory` is the limit for all connections.
-    pub fn new(front: Front, memory: Shares<String>) -> Login {
+    pub fn new(front: Front, without_tls: bool, memory: Shares<String>) -> Login {
         Login {
             front,
+            without_tls,
             memory,
             next: None,
         }

@@ -49,11 +49,11 @@ impl PgListener {
     }
 
     /// Serves connections until `stopping` becomes true. Connections without an open transaction
-    /// are closed then.
-    pub async fn serve(self, front: Front, mut stopping: watch::Receiver<bool>) {
+    /// are closed then. With `without_tls`, clients on other machines need no TLS for SCRAM.
+    pub async fn serve(self, front: Front, without_tls: bool, mut stopping: watch::Receiver<bool>) {
         let connections = Arc::new(ConnectionManager::new());
         let server = Arc::new(Server {
-            handler: Arc::new(Handler::new(front, Arc::clone(&connections))),
+            handler: Arc::new(Handler::new(front, without_tls, Arc::clone(&connections))),
             cancel: Arc::new(DefaultCancelHandler::new(connections)),
             tls: self.tls,
         });

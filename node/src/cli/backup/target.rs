@@ -349,17 +349,26 @@ fn directory(url: &Url) -> Option<std::path::PathBuf> {
         .flatten()
 }
 
+/// Returns the rules for repeating requests to a bucket.
+fn retries() -> RetryConfig {
+    RetryConfig {
+        // The time counts from the first attempt, which may have timed out.
+        retry_timeout: 2 * REQUEST_TIMEOUT,
+        ..RetryConfig::default()
+    }
+}
+
 /// Opens a bucket. Credentials, region and endpoint come from the environment variables that other
 /// clients of S3 use.
 fn bucket(url: &Url) -> Result<Arc<dyn ObjectStore>, Error> {
     // Select the cryptography for TLS. An error means that the program has already selected one.
     drop(rustls::crypto::ring::default_provider().install_default());
     let option = AmazonS3ConfigKey::Client;
+    let timeout = format!("{}s", REQUEST_TIMEOUT.as_secs());
     let mut builder = AmazonS3Builder::from_env()
         .with_url(url.as_str())
-        .with_config(option(ClientConfigKey::Timeout), format!("{}s", REQUEST_TIMEOUT.as_secs()))
- // A request that has timed out must still be repeated.
-.with_retry(RetryConfig { retry_timeout: 2 * REQUEST_TIMEOUT, ..RetryConfig::default() });
+        .with_config(option(ClientConfigKey::Timeout), timeout)
+        .with_retry(retries());
     let endpoint = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint]
         .iter()
         .find_map(|key| builder.get_config_value(key));
@@ -391,6 +400,12 @@ mod tests {
             let refused = parse(url).unwrap_err();
             assert_eq!(refused.exit_code(), 2, "{url}");
         }
+    }
+
+    #[test]
+    fn a_request_that_has_timed_out_is_repeated() {
+        let retries = retries();
+        assert!(retries.max_retries > 0 && retries.retry_timeout > REQUEST_TIMEOUT);
     }
 
     #[tokio::test]

@@ -32,6 +32,7 @@ use crate::rpc::messages::StatusRequest;
 use crate::state_machine::{ApplyCounters, RequestId};
 use crate::status::{self, Status};
 use crate::tls::Certificates;
+use crate::transfer::TransferDelay;
 
 /// A handle of this node's replica. Cheap to clone.
 #[derive(Clone)]
@@ -324,6 +325,12 @@ impl Raft {
     /// each step of the transfer.
     pub async fn transfer_leader(&self, node_id: NodeId) -> Result<(), MembershipError> {
         self.replica.transfers.transfer(node_id).await
+    }
+
+    /// Waits until no transfer of the leadership is running. The next planned one waits for the
+    /// returned value to be dropped, for at most [`types::limits::TRANSFER_DELAY_MAX_MS`].
+    pub async fn delay_transfers(&self) -> TransferDelay {
+        self.replica.transfers.delays().take().await
     }
 
     /// Stops this node from leading until it is restarted: it transfers its leadership now and

@@ -88,4 +88,5 @@ pub use server::{Invitation, RpcService};
 pub use state_machine::RequestId;
 pub use status::{MemberStatus, Role, Status};
 pub use tls::{Certificate, Certificates, SharedTls, Tls};
+pub use transfer::{TransferDelay, TransferDelays};
 pub use type_config::Member;

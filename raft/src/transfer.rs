@@ -2,10 +2,13 @@
 //!
 //! 1. Wait until the successor's log is nearly complete. A voter that does not keep up is refused
 //!    before anything is paused.
-//! 2. Pause the batcher, and wait until no entry is in flight.
-//! 3. Wait until the successor has the whole log, and transfer the leadership to it.
-//! 4. Wait until it leads. The envelopes that were queued meanwhile are refused as `NotLeader`, and
+//! 2. Let short transactions finish, and make new ones wait ([`delays`]).
+//! 3. Pause the batcher, and wait until no entry is in flight.
+//! 4. Wait until the successor has the whole log, and transfer the leadership to it.
+//! 5. Wait until it leads. The envelopes that were queued meanwhile are refused as `NotLeader`, and
 //!    the new leader plans them again.
+
+mod delays;
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +16,9 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard};
 use types::ids::{LogIndex, NodeId};
+use types::limits::TRANSFER_DELAY_MAX_MS;
 
+pub use self::delays::{TransferDelay, TransferDelays};
 use crate::batcher::Batcher;
 use crate::consensus::{Metrics, read_metrics, replication_lag};
 use crate::error::{MembershipError, Stopped};
@@ -55,6 +60,7 @@ pub(crate) struct LeaderTransfers {
     turn: Mutex<()>,
     /// True once this node was told not to lead any more.
     draining: AtomicBool,
+    delays: TransferDelays,
 }
 
 impl LeaderTransfers {
@@ -65,7 +71,12 @@ impl LeaderTransfers {
             peers,
             turn: Mutex::new(()),
             draining: AtomicBool::new(false),
+            delays: TransferDelays::default(),
         }
+    }
+
+    pub(crate) fn delays(&self) -> &TransferDelays {
+        &self.delays
     }
 
     pub(crate) fn members(&self) -> &Members {
@@ -126,12 +137,16 @@ impl LeaderTransfers {
             let why = format!("the log of node {node_id} is too far behind, so it cannot lead");
             return Err(MembershipError::Refused(why));
         }
+        let (delay, timeout) = match in_flight {
+            InFlight::Wait => (
+                Duration::from_millis(TRANSFER_DELAY_MAX_MS),
+                IN_FLIGHT_TIMEOUT,
+            ),
+            InFlight::Leave => (Duration::ZERO, Duration::ZERO),
+        };
+        let _closed = self.delays.close(delay).await;
         // The batcher proposes nothing from the first poll on, even if the wait ends early.
         let mut paused = pin!(self.batcher.pause());
-        let timeout = match in_flight {
-            InFlight::Wait => IN_FLIGHT_TIMEOUT,
-            InFlight::Leave => Duration::ZERO,
-        };
         let finished = tokio::time::timeout(timeout, &mut paused).await;
         if finished.is_err() && in_flight == InFlight::Wait {
             return Err(refused("timed out waiting for the writes in flight"));

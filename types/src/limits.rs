@@ -601,6 +601,9 @@ pub const LOG_TAIL_MAX_ENTRIES: usize = 8_192;
 pub const LOG_MARKER_INTERVAL_MS: u64 = 200;
 /// Largest gRPC message between nodes: an entry with one full Envelope, framed.
 pub const RPC_MESSAGE_MAX_BYTES: usize = 16 * MIB;
+/// Longest time that a planned transfer of the leadership waits for open transactions. Beyond: they
+/// are rolled back, and their next statement gets 409 `WRITE_CONFLICT`.
+pub const TRANSFER_DELAY_MAX_MS: u64 = 3_000;
 /// Maximum size of the chunks in which a snapshot is sent to another node.
 pub const SNAPSHOT_CHUNK_BYTES: usize = MIB;
 /// Bytes of a received file after which it is synced. Syncing more at once would delay other users

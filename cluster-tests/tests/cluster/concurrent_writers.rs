@@ -230,3 +230,36 @@ async fn the_cluster_and_each_session_have_a_default_level() {
         .await;
     has_level(&root(&cluster, 1).await, "repeatable read").await;
 }
+
+#[tokio::test]
+async fn short_transactions_survive_planned_transfers_of_leadership() {
+    let mut cluster = Cluster::start(3).await;
+    let (ids, leader) = (cluster.ids().await, cluster.leader().await);
+    let clients = clients(&cluster).await;
+    let is_over = AtomicBool::new(false);
+    let writers = join_all(clients[..3].iter().map(async |client| {
+        let mut commits = 0;
+        while !is_over.load(Ordering::Relaxed) {
+            let insert = "INSERT INTO tags DEFAULT VALUES";
+            run(client, &["BEGIN", insert, insert, "COMMIT"]).await;
+            commits += 1;
+        }
+        commits
+    }));
+    let transfers = async {
+        for step in 1..=4 {
+            let next = ids[(leader + step) % 3];
+            cluster.client().transfer_leader(next).await.unwrap();
+        }
+        is_over.store(true, Ordering::Relaxed);
+    };
+    let (commits, ()) = tokio::join!(writers, transfers);
+    let rows = number(&clients[0], "SELECT count(*) FROM tags").await;
+    assert_eq!(rows, 2 * commits.iter().sum::<i64>());
+
+    // A transaction that stays open delays the transfer, but does not prevent it.
+    let root = cluster.root().await;
+    let idle = Open::begin(&root).await;
+    cluster.client().transfer_leader(ids[leader]).await.unwrap();
+    idle.sql("COMMIT").await.refused(409, "WRITE_CONFLICT");
+}

@@ -5,6 +5,7 @@ use types::cell::timestamp_text;
 use types::limits::TRANSACTION_IDLE_MAX_MS;
 
 use crate::call::Reply;
+use crate::consensus::too_late;
 use crate::handler::{CallContext, Handler, HandlerResult, NoBody};
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 use crate::sql::SqlService;
@@ -33,6 +34,11 @@ impl Handler for BeginTransaction {
         context: CallContext<'_>,
     ) -> HandlerResult<OpenedTransaction> {
         let call = context.call;
+        // Wait for a transfer of the leadership, after which the next leader gets this call.
+        let delay = service.consensus.raft().delay_transfers();
+        let delay = tokio::time::timeout_at(call.deadline.into(), delay).await;
+        let delay =
+            delay.map_err(|_| too_late("timed out while the leadership was transferred"))?;
         let in_session = service.enter_session(call).await?;
         let (view, term) = service.consensus.planning_view_for(call).await?;
         let caller = call.caller()?;
@@ -50,9 +56,10 @@ impl Handler for BeginTransaction {
         let now = service.consensus.raft().now().wall_time;
         let (consensus, deadline, index) = (service.consensus.clone(), call.deadline, view.index);
         let requested = tokio::spawn(async move { consensus.linearizable_view(deadline).await });
-        let begun = service
-            .open
-            .begin(&caller.user, view, requested, term, now, isolation);
+        let begun =
+            service
+                .open
+                .begin(&caller.user, (view, term), requested, now, isolation, delay);
         let transaction_id = begun?;
         if let Some(in_session) = in_session {
             in_session.finish(&Ok(()));

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raft::TransferDelay;
 use sql::statement::Isolation;
 use sql::{CurrentGrants, Load, LoadedRows, Mark, Plan, SequenceSession};
 use storage::{Batch, Savepoint, Snapshot};
@@ -363,6 +364,8 @@ struct Entry {
     transaction: Slot,
     /// Rolls the transaction back after a timeout.
     _expiry: Task<()>,
+    /// Makes a planned transfer of the leadership wait for the transaction.
+    _delay: TransferDelay,
 }
 
 /// A task that ends when this is dropped. Otherwise a client that begins many transactions could
@@ -399,11 +402,11 @@ impl OpenTransactions {
     pub fn begin(
         &self,
         user: &str,
-        view: View,
+        (view, term): (View, Term),
         requested: JoinHandle<Result<View>>,
-        term: Term,
         now: WallTimeUs,
         isolation: Isolation,
+        delay: TransferDelay,
     ) -> Result<String> {
         let requested = Task(requested);
         self.forget_before(term);
@@ -446,6 +449,7 @@ impl OpenTransactions {
             term,
             transaction: Arc::new(AsyncMutex::new(Some(transaction))),
             _expiry: Task(tokio::spawn(self.clone().expire(id.clone()))),
+            _delay: delay,
         };
         self.by_id.lock().insert(id.clone(), entry);
         Ok(id)
@@ -532,7 +536,11 @@ mod tests {
             state: MemoryEngine::new().snapshot(),
         };
         let requested = tokio::spawn(std::future::pending());
-        let begun = transactions.begin("alice", view, requested, 1, 0, Isolation::default());
+        let (level, delay) = (
+            Isolation::default(),
+            raft::TransferDelays::default().take().await,
+        );
+        let begun = transactions.begin("alice", (view, 1), requested, 0, level, delay);
         let metrics = Handle::current().metrics();
         assert_eq!(metrics.num_alive_tasks(), 2);
         transactions.remove(&begun.expect("has room"));

@@ -17,7 +17,7 @@ use crate::{Client, Error};
 impl Client {
     /// Returns the members, the leader and the term.
     pub async fn cluster_status(&self) -> Result<Answer<ClusterStatus>, Error> {
-        self.get(paths::CLUSTER, true, &RequestOptions::read())
+        self.get(paths::CLUSTER, true, &self.inner.status_options())
             .await
     }
 

@@ -35,6 +35,7 @@ pub struct Builder {
     connect_timeout: Duration,
     request_timeout: Duration,
     rounds: u32,
+    without_quorum: bool,
 }
 
 impl Default for Builder {
@@ -47,6 +48,7 @@ impl Default for Builder {
             connect_timeout: CONNECT_TIMEOUT,
             request_timeout: REQUEST_TIMEOUT,
             rounds: ROUNDS,
+            without_quorum: false,
         }
     }
 }
@@ -115,6 +117,14 @@ impl Builder {
         self
     }
 
+    /// Lets the client log in and get the cluster's status at a node that cannot reach a quorum.
+    /// Other requests keep their consistency.
+    #[must_use]
+    pub fn without_quorum(mut self) -> Builder {
+        self.without_quorum = true;
+        self
+    }
+
     /// Returns true if all nodes have loopback addresses, so that requests never leave this
     /// machine. `localhost` is the only host name that counts as loopback.
     ///
@@ -161,6 +171,7 @@ impl Builder {
         let settings = Settings {
             request_timeout: self.request_timeout,
             rounds: self.rounds,
+            without_quorum: self.without_quorum,
         };
         let sender = Sender::new(http, urls, self.credentials, self.token, settings);
         Ok(Client {

@@ -46,6 +46,8 @@ impl std::fmt::Debug for Credentials {
 pub(crate) struct Settings {
     pub request_timeout: Duration,
     pub rounds: u32,
+    /// See [`crate::Builder::without_quorum`].
+    pub without_quorum: bool,
 }
 
 #[derive(Default)]
@@ -314,6 +316,15 @@ impl Sender {
         Ok(answer.body.access_token)
     }
 
+    /// Returns the options of a login and of a request for the cluster's status.
+    pub fn status_options(&self) -> RequestOptions {
+        let local = headers::Consistency::Local;
+        RequestOptions {
+            consistency: self.settings.without_quorum.then_some(local),
+            ..RequestOptions::read()
+        }
+    }
+
     /// Logs in and keeps the tokens. When they expire, the client logs in again with the same
     /// credentials.
     pub async fn login(&self, user: &str, password: &str) -> Result<Answer<LoginResponse>, Error> {
@@ -321,7 +332,7 @@ impl Sender {
             user: user.to_owned(),
             password: password.to_owned(),
         };
-        let options = RequestOptions::read();
+        let options = self.status_options();
         let call = Call {
             method: Method::POST,
             path: paths::AUTH_LOGIN,

@@ -10,7 +10,7 @@ pub mod tokens;
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::auth as wire;
 use api::headers::Consistency;
@@ -34,6 +34,9 @@ use super::consensus::{Consensus, View};
 use super::handler::HandlerResult;
 
 pub use self::operations::{AuthStatus, Login, Logout, Me, Refresh, Setup};
+
+/// Time for which a login that accepts the local state first tries to reach a quorum.
+const QUORUM_WAIT: Duration = Duration::from_secs(1);
 
 /// Issues and checks tokens, and serves the operations under `/v1/api/auth`.
 pub struct AuthService {
@@ -119,15 +122,31 @@ impl AuthService {
 
     /// Checks the password and issues tokens. Reads the account from a linearizable snapshot,
     /// because a lagging node could accept a password that has been changed.
+    ///
+    /// With local consistency, a node without a quorum uses its own state. The tokens name the
+    /// password that was checked, so they are not valid in any state in which it has changed.
     async fn login(
         &self,
         request: &wire::LoginRequest,
         call: &Call,
     ) -> Result<Reply<wire::LoginResponse>> {
         let began = self.unix_seconds();
-        let view = self.consensus.linearizable_view(call.deadline).await?;
-        let user = self.verified(&view, request, call).await?;
-        let user = user.ok_or_else(|| invalid("wrong user or password"))?;
+        let is_local = call.consistency == Consistency::Local;
+        let deadline = match is_local {
+            true => call.deadline.min(Instant::now() + QUORUM_WAIT),
+            false => call.deadline,
+        };
+        let (view, refusal) = match self.consensus.linearizable_view(deadline).await {
+            Ok(view) => (view, invalid("wrong user or password")),
+            Err(_) if is_local => {
+                let message = "wrong user or password as far as this node knows; it cannot reach \
+                               a quorum to confirm that";
+                let refusal = Error::new(ErrorCode::ClusterUnavailable, message);
+                (self.consensus.local_view(), refusal)
+            }
+            Err(error) => return Err(error),
+        };
+        let user = self.verified(&view, request, call).await?.ok_or(refusal)?;
         self.signed_in(&user, began, view.index, call.deadline)
             .await
     }

@@ -25,6 +25,7 @@ mod difficult_clients;
 mod digests;
 mod disk;
 mod disk_failures;
+mod doctor;
 mod drivers;
 mod execute_as;
 mod failover;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use client::Client;
+use client::{Builder, Client};
 
 use super::error::CliError;
 use super::local;
@@ -59,6 +59,11 @@ impl ConnectionArgs {
 
     /// Creates the client.
     pub fn client(&self) -> Result<Client, CliError> {
+        Ok(self.builder()?.build()?)
+    }
+
+    /// Returns the settings of the client.
+    pub fn builder(&self) -> Result<Builder, CliError> {
         // A user is waiting, so try each node at most twice.
         let mut builder = Client::builder().urls(&self.urls).rounds(2);
         if let Some(pem) = self.authorities()? {
@@ -75,6 +80,6 @@ impl ConnectionArgs {
                 builder = builder.credentials(DEFAULT_USER, password);
             }
         }
-        Ok(builder.build()?)
+        Ok(builder)
     }
 }

@@ -86,14 +86,19 @@ impl Incoming {
         announced.to_str().ok()?.parse().ok()
     }
 
-    /// Returns the call without its caller, or INVALID_INPUT if a header is malformed.
-    pub fn call(&self, body: Bytes, deadline: Instant) -> Result<Call> {
-        let consistency = match self.text(headers::CONSISTENCY)? {
+    /// Returns the requested consistency, or INVALID_INPUT if its header is malformed.
+    pub fn consistency(&self) -> Result<headers::Consistency> {
+        match self.text(headers::CONSISTENCY)? {
             Some(text) => text
                 .parse()
-                .map_err(|e: headers::UnknownConsistency| input(headers::CONSISTENCY, e))?,
-            None => headers::Consistency::default(),
-        };
+                .map_err(|e: headers::UnknownConsistency| input(headers::CONSISTENCY, e)),
+            None => Ok(headers::Consistency::default()),
+        }
+    }
+
+    /// Returns the call without its caller, or INVALID_INPUT if a header is malformed.
+    pub fn call(&self, body: Bytes, deadline: Instant) -> Result<Call> {
+        let consistency = self.consistency()?;
         let idempotency_key = self.text(headers::IDEMPOTENCY_KEY)?.map(str::to_owned);
         if let Some(key) = &idempotency_key
             && !(1..=limits::IDEMPOTENCY_KEY_MAX_BYTES).contains(&key.len())

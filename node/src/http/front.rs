@@ -5,12 +5,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::headers::Consistency;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::response::Response;
+use service::auth::Login;
 use service::auth::tokens::TokenType;
 use service::call::{Call, Caller, Reply};
-use service::cluster::{self, ClusterHealth};
+use service::cluster::{self, ClusterHealth, ClusterStatus};
 use service::counters::Metrics;
 use service::dispatch::Dispatcher;
 use service::files::Submitted;
@@ -174,7 +176,10 @@ impl Front {
             of_address = Some(self.0.slots.of_address(incoming.peer.ip())?);
         }
         let edge = self.opened(deadline).await?;
-        if !at_once {
+        // Recovery needs a leader, and operators need the status most when there is none.
+        let is_for_status = [Login::OPERATION, ClusterStatus::OPERATION].contains(&operation)
+            && incoming.consistency()? == Consistency::Local;
+        if !at_once && !is_for_status {
             edge.readiness.recovered(deadline).await?;
         }
         let (caller, mut slot) = match of_address {

@@ -100,7 +100,7 @@ pub async fn run(args: ClusterArgs) -> Result<(), CliError> {
     if let ClusterCommand::Recover(args) = &args.command {
         return recover::run(args, yes).await;
     }
-    let client = args.connection.client()?;
+    let client = args.connection.builder()?.without_quorum().build()?;
     match args.command {
         ClusterCommand::Status { watch: true } => screen::watch(&client).await,
         ClusterCommand::Status { watch: false } => {

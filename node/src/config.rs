@@ -92,6 +92,10 @@ pub struct ServeArgs {
     /// Bootstrap without a password for `root`; the first caller of POST /v1/api/auth/setup sets it
     #[arg(long, env = "DUET_SETUP_OVER_HTTP", num_args = 0..=1, default_missing_value = "true")]
     pub setup_over_http: Option<bool>,
+    /// Give `root` a new password at this start: DUET_ROOT_PASSWORD, or else a generated one
+    #[arg(long)]
+    #[serde(skip)]
+    pub reset_root_password: bool,
     /// Secret shared by all nodes of the cluster
     #[arg(long, env = "DUET_CLUSTER_SECRET", hide_env_values = true, hide = true)]
     pub cluster_secret: Option<String>,
@@ -208,6 +212,8 @@ pub struct Config {
     pub root_password: Option<String>,
     /// True if `root` gets its password over HTTP.
     pub setup_over_http: bool,
+    /// True if `root` gets a new password at this start.
+    pub reset_root_password: bool,
     /// Secret shared by all nodes of the cluster.
     pub cluster_secret: String,
     /// Web pages that can call this node from a browser.
@@ -384,6 +390,7 @@ impl Config {
             begin,
             learner,
             root_password,
+            reset_root_password: args.reset_root_password,
             setup_over_http: setup_over_http.unwrap_or(false),
             cluster_secret: cluster_secret.unwrap_or_default(),
             cors_origins,

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use cluster_tests::{Api, binary, ports, wait};
+use cluster_tests::{Api, Cluster, User, binary, ports, wait};
 use serde_json::json;
 
 /// Time limit for the node to print the next command, and for a command to end.
@@ -64,6 +64,10 @@ impl Newcomer {
     }
 
     fn serve(&mut self) {
+        self.serve_with(&[]);
+    }
+
+    fn serve_with(&mut self, flags: &[&str]) {
         let log = File::options()
             .create(true)
             .append(true)
@@ -71,6 +75,7 @@ impl Newcomer {
         let node = self
             .command(&self.bin.path().join("duet"))
             .arg("serve")
+            .args(flags)
             .stderr(log.unwrap())
             .spawn();
         self.node = Some(node.unwrap());
@@ -209,6 +214,47 @@ async fn a_changed_password_is_reported() {
     assert_eq!(newcomer.succeeds(SELECT), ONE);
     newcomer.succeeds("echo > duet-data/root-password");
     newcomer.fails(SELECT, 2, &["./duet-data/root-password"]);
+}
+
+#[tokio::test]
+async fn a_lost_password_is_reset() {
+    let mut newcomer = Newcomer::new();
+    newcomer.serve();
+    newcomer.next_command(1).await;
+    newcomer
+        .succeeds("duet sql -c 'CREATE TABLE public.t (one INT); INSERT INTO public.t VALUES (1)'");
+    newcomer.succeeds("mv duet-data/root-password lost");
+    newcomer.fails(SELECT, 2, &["--reset-root-password"]);
+    let select = SELECT.replace("1 AS one", "one FROM public.t");
+    let with_lost = format!("{select} --password \"$(cat lost)\"");
+
+    newcomer.kill();
+    newcomer.serve_with(&["--reset-root-password"]);
+    newcomer.next_command(2).await;
+    assert_eq!(newcomer.succeeds(&select), ONE);
+    newcomer.fails(&with_lost, 1, &["wrong user or password"]);
+}
+
+#[tokio::test]
+async fn a_follower_resets_the_password_to_the_configured_one() {
+    const NEW: &str = "it's a \\ new one";
+    let mut cluster = Cluster::start(3).await;
+    let (root, leader) = (cluster.root().await, cluster.leader().await);
+    let node = &mut cluster.nodes_mut()[(leader + 1) % 3];
+    node.terminate().await;
+    node.set_variable("DUET_ROOT_PASSWORD", Some(NEW));
+    node.spawn(&["--reset-root-password".into()]);
+    node.ready().await;
+    root.refused("SELECT 1", 401, "TOKEN_EXPIRED").await;
+    let root = User::login(cluster.api(), "root", NEW).await;
+    let audit = root
+        .cells("SELECT * FROM system.audit_log")
+        .await
+        .to_string();
+    assert!(
+        audit.contains("ALTER USER") && !audit.contains("new one"),
+        "{audit}"
+    );
 }
 
 #[tokio::test]

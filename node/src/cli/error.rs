@@ -31,7 +31,8 @@ pub enum CliError {
     /// The password that a node on this machine generated for `root` is no longer valid.
     #[error(
         "the password in {} is not valid for root: it was changed, or the file belongs to another \
-         node; pass --password, or write the correct password into the file", .0.display()
+         node; pass --password, write the correct password into the file, or restart the node \
+         with --reset-root-password", .0.display()
     )]
     StalePassword(PathBuf),
     /// No node responds on this machine.

@@ -41,7 +41,8 @@ pub fn password(builder: &Builder, user: Option<&str>, file: &Path) -> Result<St
     data_dir::read_root_password(file).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => CliError::Usage(format!(
             "{NO_CREDENTIALS} (a node started with `duet serve` stores the password of root in \
-             {shown}, but that file does not exist)"
+             {shown}, but that file does not exist; `duet serve --reset-root-password` writes a \
+             new one)"
         )),
         _ => CliError::Usage(format!("{NO_CREDENTIALS} (cannot read {shown}: {error})")),
     })

@@ -44,8 +44,12 @@ pub fn render() -> String {
 fn options() -> impl Iterator<Item = Arg> {
     let command = ServeArgs::augment_args(Command::new("serve"));
     let args: Vec<Arg> = command.get_arguments().cloned().collect();
-    args.into_iter()
-        .filter(|arg| !matches!(arg.get_id().as_str(), "config" | "print_config"))
+    args.into_iter().filter(|arg| {
+        !matches!(
+            arg.get_id().as_str(),
+            "config" | "print_config" | "reset_root_password"
+        )
+    })
 }
 
 fn environment(arg: &Arg) -> Option<String> {

@@ -21,7 +21,12 @@ use crate::http::{Edge, Front, Slot};
 
 /// Creates the namespace `public`, which PostgreSQL clients expect, unless it exists.
 pub async fn create_public(front: &Front) -> Result<()> {
-    let request = SqlRequest::new(format!("CREATE NAMESPACE IF NOT EXISTS {PUBLIC}"));
+    run_as_root(front, format!("CREATE NAMESPACE IF NOT EXISTS {PUBLIC}")).await
+}
+
+/// Runs a statement of the server itself, with the rights of `root`.
+pub async fn run_as_root(front: &Front, statement: String) -> Result<()> {
+    let request = SqlRequest::new(statement);
     let call = Call {
         // The server acts for itself, so there is no token with credentials.
         caller: Some(Caller {

@@ -36,5 +36,6 @@ mod values;
 mod violations;
 mod words;
 
+pub use self::calls::run_as_root;
 pub use self::copy::{Reader as CopyReader, Table as CopyTable};
 pub use self::server::PgListener;

@@ -168,10 +168,18 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         Arc::clone(&dir),
     ));
     let next = NextCommand::new(&config, url);
-    tokio::spawn(become_ready(consensus.clone(), readiness.clone(), next));
+    let ready = async {
+        catch_up(&consensus, &readiness).await;
+        if config.reset_root_password {
+            root_password::reset(&config, &dir, &front).await?;
+        }
+        tokio::spawn(stay_ready(consensus.clone(), readiness.clone(), next));
+        std::future::pending().await
+    };
 
     let seeds = config.begin.nodes().to_vec();
     let ended = tokio::select! {
+        failed = ready => failed,
         removed = stay_member(&raft, &seeds) => removed,
         signal = stop::signalled() => signal.map_err(|e| signals(&e)),
         fatal = raft.fatal() => Err(ServeError::new(fatal::stopped(&fatal, raft.node_id()))),
@@ -380,10 +388,10 @@ async fn bootstrap_failed(
     }
 }
 
-/// Waits until this node has applied the current commit index, then reports it ready.
-async fn become_ready(consensus: Consensus, readiness: Readiness, next: NextCommand) {
+/// Waits until this node has applied the current commit index. Never returns if consensus ends.
+async fn catch_up(consensus: &Consensus, readiness: &Readiness) {
     if consensus.raft().recovered().await.is_err() {
-        return;
+        return std::future::pending().await;
     }
     readiness.set_recovered();
     loop {
@@ -403,16 +411,15 @@ async fn become_ready(consensus: Consensus, readiness: Readiness, next: NextComm
         let mut applied = consensus.applied_watch();
         drop(tokio::time::timeout(Duration::from_millis(50), applied.changed()).await);
     }
+}
+
+/// Reports this node ready, and checks regularly whether it still applies what the cluster commits.
+async fn stay_ready(consensus: Consensus, readiness: Readiness, next: NextCommand) {
+    const EVERY: Duration = Duration::from_secs(1);
+    const LAG_MAX: Duration = Duration::from_secs(5);
     readiness.set_caught_up();
     tracing::info!(http = %next.url(), "ready to serve requests");
     next.print();
-    stay_ready(&consensus, &readiness).await;
-}
-
-/// Checks regularly whether this node still applies what the cluster commits.
-async fn stay_ready(consensus: &Consensus, readiness: &Readiness) {
-    const EVERY: Duration = Duration::from_secs(1);
-    const LAG_MAX: Duration = Duration::from_secs(5);
     loop {
         tokio::time::sleep(EVERY).await;
         readiness.set_keeps_up(consensus.raft().keeps_up(LAG_MAX).await);

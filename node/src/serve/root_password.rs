@@ -1,15 +1,22 @@
-//! The password of the user `root` in a new cluster.
+//! The password of the user `root`: in a new cluster, and after it was lost.
+
+use std::time::Duration;
 
 use rand::distr::{Alphanumeric, SampleString};
+use service::auth::founding::ROOT;
 use service::auth::passwords::Hashes;
 use types::{Error, ErrorCode, Result};
 
 use super::ServeError;
 use crate::config::Config;
-use crate::data_dir::{DataDir, DataDirError};
+use crate::data_dir::{self, DataDir, DataDirError};
+use crate::http::Front;
+use crate::pg::run_as_root;
 
 /// Length of a generated password, in characters. It has 142 random bits.
 const GENERATED_CHARS: usize = 24;
+/// Pause before a reset is tried again.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Source of the password of `root`. Used only until the cluster is bootstrapped.
 #[derive(Clone)]
@@ -75,6 +82,36 @@ impl RootPassword {
             .await
             .map_err(|error| failed(error.to_string()))?
     }
+}
+
+/// Gives `root` the configured password, or a new one that it stores in the data directory. Waits
+/// for a leader. Access to the data directory is the proof that the operator may do this.
+pub async fn reset(
+    config: &Config,
+    dir: &DataDir,
+    front: &Front,
+) -> std::result::Result<(), ServeError> {
+    dir.remove_root_password()?;
+    let password = match &config.root_password {
+        Some(password) => password.clone(),
+        None => dir.root_password(generate)?,
+    };
+    let quoted = password.replace('\'', "''");
+    let statement = format!("ALTER USER {ROOT} SET PASSWORD '{quoted}'");
+    while let Err(error) = run_as_root(front, statement.clone()).await {
+        if !error.retryable() && !error.maybe_applied {
+            let message = format!("cannot reset the password of root: {error}");
+            return Err(ServeError::new(message));
+        }
+        tracing::warn!(%error, "cannot reset the password of root yet; trying again");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    let file = data_dir::root_password_file(&config.data_dir);
+    match config.root_password {
+        Some(_) => tracing::warn!("set the password of root to DUET_ROOT_PASSWORD"),
+        None => tracing::warn!(file = %file.display(), "generated a new password for root"),
+    }
+    Ok(())
 }
 
 fn generate() -> String {

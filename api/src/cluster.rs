@@ -37,6 +37,10 @@ pub struct ClusterStatus {
     pub term: u64,
     /// All members, ordered by node id.
     pub members: Vec<Member>,
+    /// Seconds since an archiver of the log last reported its progress, which it does every five
+    /// minutes. Left out if the log was never archived.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived_seconds_ago: Option<u64>,
 }
 
 impl ClusterStatus {
@@ -103,6 +107,15 @@ pub struct Member {
     /// if the member did not respond.
     #[serde(default)]
     pub certificate_refused: Option<bool>,
+    /// Number of parts of files that the member lacks. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_file_parts: Option<u64>,
+    /// Error of the member's last attempt to make a scheduled backup, if it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_failure: Option<String>,
+    /// Error of the member's last attempt to archive the log, if it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_failure: Option<String>,
 }
 
 /// Role of a member.
@@ -297,6 +310,9 @@ mod tests {
             clock_ahead_ms: Some(-3),
             certificate_expires_in_seconds: Some(86_400),
             certificate_refused: Some(false),
+            missing_file_parts: None,
+            backup_failure: None,
+            archive_failure: None,
         }
     }
 
@@ -320,6 +336,7 @@ mod tests {
             leader_id: Some(1),
             term: 3,
             members: vec![member(1, MemberRole::Leader), gone],
+            archived_seconds_ago: None,
         };
         let text = concat!(
             r#"{"cluster_id":"c","leader_id":1,"term":3,"members":[{"node_id":1,"#,

@@ -14,6 +14,7 @@ use crate::clock::{SystemTimeSource, TimeSource};
 use crate::disk::Disk;
 use crate::engines::Engines;
 use crate::error::StartError;
+use crate::report::Report;
 use crate::tls::{Certificates, SharedTls, Tls};
 use crate::type_config::Member;
 
@@ -44,6 +45,8 @@ pub struct Options {
     /// Index of the last entry at which the node had all files that its state mentions. A learner
     /// that lacks some does not become a voter. None if the node stores no files.
     pub files_complete_at: Option<watch::Receiver<LogIndex>>,
+    /// The node's report for operators. The node updates it.
+    pub report: watch::Receiver<Report>,
     /// The runtime for consensus and replication. It must have one thread, and nothing else should
     /// run on it.
     pub runtime: tokio::runtime::Handle,
@@ -73,6 +76,7 @@ impl Options {
             disk: watch::channel(Disk::UNKNOWN).1,
             certificates: watch::channel(Certificates::default()).1,
             files_complete_at: None,
+            report: watch::channel(Report::default()).1,
             runtime,
         }
     }

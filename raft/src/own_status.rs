@@ -9,6 +9,7 @@ use crate::clock::Clock;
 use crate::consensus::{Core, committed_index, read_metrics};
 use crate::disk::Disk;
 use crate::log_store::LogHandle;
+use crate::report::Report;
 use crate::rpc::messages::{StatusRequest, StatusResponse};
 use crate::state_machine::StateStore;
 use crate::tls::Certificates;
@@ -26,6 +27,7 @@ pub(crate) struct OwnStatus {
     pub files_complete_at: Option<watch::Receiver<LogIndex>>,
     /// Tells that the leader waits for `files_complete_at` to advance.
     pub files_wanted: Notify,
+    pub report: watch::Receiver<Report>,
     pub clock: Arc<Clock>,
     pub transfers: Arc<LeaderTransfers>,
 }
@@ -63,6 +65,7 @@ impl OwnStatus {
             certificate_refused: certificates.refused(),
             log_write_ms: log_write_ms.try_into().unwrap_or(u64::MAX),
             files_complete_at: files_complete_at.map(|index| *index.borrow()),
+            report: Some(self.report.borrow().clone()),
         })
     }
 }

@@ -131,6 +131,8 @@ fn found_cluster(store: &StateStore, cluster: &NewCluster) -> Result<LogId, Star
     batch.put(meta::applied(), applied.encode());
     let record = [&at.version.to_bytes()[..], &cluster.record].concat();
     batch.put(meta::cluster(), record);
+    // The archived log is that of the old cluster.
+    batch.delete(meta::archive());
     // Remove the nodes of the old cluster, which entries of the archive may have registered.
     for kind in [Kind::Node, Kind::NodeNonce] {
         batch.delete_range(KeyRange::prefix(&kind.prefix()));

@@ -8,6 +8,7 @@ use types::ids::{LogIndex, NodeId, Term, WallTimeUs};
 use crate::consensus::{Core, Metrics, committed_index, read_metrics};
 use crate::disk::Disk;
 use crate::network::peers::{Lane, Peers};
+use crate::report::Report;
 use crate::rpc::messages::{StatusRequest, StatusResponse};
 use crate::rpc::path;
 
@@ -66,6 +67,8 @@ pub struct MemberStatus {
     /// Milliseconds by which the member's clock is ahead of the clock of the node that collected
     /// this status, accurate to within the round trip. None if not known.
     pub clock_ahead_ms: Option<i64>,
+    /// The member's report for operators. Empty if it did not answer.
+    pub report: Report,
 }
 
 /// The role of a member.
@@ -189,6 +192,7 @@ fn fill_in(
     member.certificate_expires_in_s = answer.certificate_expires_in_s;
     member.certificate_refused = answer.certificate_refused;
     member.clock_ahead_ms = clock_ahead_ms;
+    member.report = answer.report.unwrap_or_default();
 }
 
 /// The status as this node's metrics show it, with all members as unreachable.
@@ -212,6 +216,7 @@ fn without_answers(metrics: &Metrics, cluster_id: &str) -> Status {
         certificate_expires_in_s: None,
         certificate_refused: false,
         clock_ahead_ms: None,
+        report: Report::default(),
     });
     Status {
         cluster_id: cluster_id.to_owned(),

@@ -342,11 +342,19 @@ impl ClusterService {
             Role::User | Role::Service => client_member,
             Role::Dba | Role::System => member,
         };
+        let archive = crate::backup::archive(&*self.consensus.local_view().state);
+        let archive = self
+            .consensus
+            .checked(archive)?
+            .filter(|_| role >= Role::Dba);
+        let now = self.raft().now().wall_time;
+        let age_s = |at: i64| u64::try_from(now.saturating_sub(at) / 1_000_000).unwrap_or(0);
         let body = wire::ClusterStatus {
             cluster_id: status.cluster_id,
             leader_id: status.leader,
             term: status.term,
             members: status.members.iter().map(shown).collect(),
+            archived_seconds_ago: archive.map(|record| age_s(record.finished_at)),
         };
         Reply::json(&body, self.raft().applied())
     }
@@ -421,6 +429,9 @@ fn member(m: &MemberStatus) -> wire::Member {
         clock_ahead_ms: m.clock_ahead_ms,
         certificate_expires_in_seconds: m.certificate_expires_in_s.filter(|_| there),
         certificate_refused: there.then_some(m.certificate_refused),
+        missing_file_parts: Some(m.report.missing_chunks).filter(|count| *count > 0),
+        backup_failure: m.report.backup_failure.clone(),
+        archive_failure: m.report.archive_failure.clone(),
     }
 }
 
@@ -436,6 +447,9 @@ fn client_member(m: &MemberStatus) -> wire::Member {
         clock_ahead_ms: None,
         certificate_expires_in_seconds: None,
         certificate_refused: None,
+        missing_file_parts: None,
+        backup_failure: None,
+        archive_failure: None,
         ..member(m)
     }
 }

@@ -1,8 +1,11 @@
 //! `duet cluster status` and `doctor` report what is wrong, also when the cluster is broken.
 
+use std::fs;
 use std::time::Duration;
 
 use cluster_tests::{Cluster, wait};
+
+use crate::files::{form, upload};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -40,4 +43,53 @@ async fn the_status_needs_no_quorum() {
         !refused.status.success() && refused.stdout.is_empty(),
         "{refused:?}"
     );
+}
+
+/// Waits until the doctor reports a problem with this text.
+async fn until_reported(cluster: &Cluster, text: &str) {
+    wait::until(text, WAIT_MAX, async || {
+        problems(cluster).await.filter(|found| found.contains(text))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_lost_file_and_a_stuck_archive_are_reported() {
+    let directory = tempfile::tempdir().unwrap();
+    let target = format!("file://{}", directory.path().display());
+    let env = [
+        ("DUET_BACKUP_TO", target.as_str()),
+        ("DUET_BACKUP_LOG", "true"),
+    ];
+    let cluster = Cluster::start_with(1, &env).await;
+    let root = cluster.root().await;
+    let created = root.sql("CREATE TABLE public.t (attachment FILE)").await;
+    let insert = form(
+        "INSERT INTO public.t VALUES (FILE('a'))",
+        &[("a", b"hello")],
+    );
+    let inserted = upload(&root, &cluster.urls()[0], insert, &[]).await;
+    assert!(inserted.index() > created.index(), "{inserted:?}");
+    wait::until_archived(directory.path(), inserted.index()).await;
+    assert_eq!(problems(&cluster).await, None);
+
+    // A file in the place of the directory makes every write to it fail.
+    let (log, moved) = (directory.path().join("log"), directory.path().join("moved"));
+    fs::rename(&log, &moved).unwrap();
+    fs::write(&log, "").unwrap();
+    root.ok("INSERT INTO public.t VALUES (NULL)").await;
+    for part in fs::read_dir(cluster.nodes()[0].data_dir().join("files")).unwrap() {
+        fs::remove_file(part.unwrap().path()).unwrap();
+    }
+    until_reported(&cluster, "node 1 cannot archive the log").await;
+    until_reported(&cluster, "node 1 lacks 1 parts of files").await;
+
+    fs::remove_file(&log).unwrap();
+    fs::rename(&moved, &log).unwrap();
+    wait::until("the archive continues", WAIT_MAX, async || {
+        problems(&cluster)
+            .await
+            .filter(|found| !found.contains("archive"))
+    })
+    .await;
 }

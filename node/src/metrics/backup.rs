@@ -1,7 +1,5 @@
 //! Metrics about backups.
 
-use std::sync::atomic::Ordering;
-
 use types::schema::BackupRecord;
 
 use super::text::{Family, Text};
@@ -52,5 +50,5 @@ pub fn render(
     text.one(&ARCHIVED, archive.map_or(0, seconds));
     let schedule = scheduled.schedule.as_ref();
     text.one(&INTERVAL, schedule.map_or(0, |of| of.interval.as_secs()));
-    text.one(&FAILURES, scheduled.failures.load(Ordering::Relaxed));
+    text.one(&FAILURES, scheduled.failures.count());
 }

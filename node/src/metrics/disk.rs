@@ -50,8 +50,8 @@ const AREAS: [&str; 3] = ["log", "state", "snapshots"];
 const DEPTH_MAX: usize = 3;
 
 /// Writes the number of chunks that files need and this node lacks.
-pub fn render_missing_chunks(text: &mut Text, count: usize) {
-    text.one(&MISSING_CHUNKS, count as u64);
+pub fn render_missing_chunks(text: &mut Text, count: u64) {
+    text.one(&MISSING_CHUNKS, count);
 }
 
 /// Writes the metrics about storage. Reads the disk. Omits values that the system does not provide.

@@ -62,8 +62,8 @@ pub struct Sources {
     pub requests: Slots,
     /// The schedule of backups, and their failures.
     pub backups: Arc<Scheduled>,
-    /// Number of chunks that files need and this node lacks.
-    pub missing_chunks: watch::Receiver<usize>,
+    /// Contains the number of chunks that files need and this node lacks.
+    pub report: watch::Receiver<raft::Report>,
 }
 
 impl Scrape {
@@ -121,7 +121,7 @@ impl Sources {
     fn text(&self) -> Result<String, Error> {
         let raft = self.consensus.raft();
         let mut text = Text::default();
-        disk::render_missing_chunks(&mut text, *self.missing_chunks.borrow());
+        disk::render_missing_chunks(&mut text, self.report.borrow().missing_chunks);
         let about = consensus::About {
             ready: self.readiness.missing().is_none(),
             cluster_id: raft.cluster_id(),

@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::error::ServeError;
+use crate::cli::backup::failures::{Failures, Task};
 use crate::cli::backup::schedule::{self, Schedule, Scheduled};
 use crate::config::Config;
 
@@ -17,11 +18,12 @@ pub fn start(
     config: &Config,
     service: &BackupService,
     consensus: &Consensus,
+    report: watch::Sender<raft::Report>,
     mut stopping: watch::Receiver<bool>,
 ) -> Result<Arc<Scheduled>, ServeError> {
     let scheduled = Arc::new(Scheduled {
         schedule: config.backups.clone(),
-        ..Scheduled::default()
+        failures: Failures::new(report),
     });
     if scheduled.schedule.is_none() {
         return Ok(scheduled);
@@ -70,5 +72,7 @@ async fn while_leading(
             () = schedule::run(schedule, service.clone(), &own.failures) => {}
             _ = later.wait_for(|now| !now.ready_to_plan) => {}
         }
+        own.failures.clear(Task::Backup);
+        own.failures.clear(Task::Archive);
     }
 }

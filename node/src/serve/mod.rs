@@ -121,7 +121,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
 
     let settings = settings(&config, &dir)?;
     let (tls, files) = (tls.certificates, &settings.files);
-    let missing_chunks = files.missing.subscribe();
+    let report = files.report.clone();
     let raft = start_raft(&config, &dir, &identity, member, tls, files, handle).await?;
     let (fatal, mut failures) = FatalReporter::new();
     let consensus = Consensus::new(raft.clone(), fatal);
@@ -141,11 +141,11 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     rpc_service.attach(&raft);
 
     let (service, stop) = (background.backups(), stopping.subscribe());
-    let backups = backups::start(&config, service, &consensus, stop)?;
+    let backups = backups::start(&config, service, &consensus, report.clone(), stop)?;
     let scrape = Scrape::new(Sources {
         metrics,
         backups,
-        missing_chunks,
+        report: report.subscribe(),
         readiness: readiness.clone(),
         consensus: consensus.clone(),
         catalog,
@@ -168,18 +168,11 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         Arc::clone(&dir),
     ));
     let next = NextCommand::new(&config, url);
-    let ready = async {
-        catch_up(&consensus, &readiness).await;
-        if config.reset_root_password {
-            root_password::reset(&config, &dir, &front).await?;
-        }
-        tokio::spawn(stay_ready(consensus.clone(), readiness.clone(), next));
-        std::future::pending().await
-    };
+    let ready = become_ready(&config, &dir, &front, &consensus, &readiness, next);
 
     let seeds = config.begin.nodes().to_vec();
     let ended = tokio::select! {
-        failed = ready => failed,
+        error = ready => Err(error),
         removed = stay_member(&raft, &seeds) => removed,
         signal = stop::signalled() => signal.map_err(|e| signals(&e)),
         fatal = raft.fatal() => Err(ServeError::new(fatal::stopped(&fatal, raft.node_id()))),
@@ -188,17 +181,13 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         }
         error = bootstrap_failed(founded) => Err(error),
     };
-    match ended {
-        Ok(()) => {
-            stopping.send_replace(true);
-            stop::drain(&raft, &readiness, http).await;
-            raft.shutdown().await;
-            drop(stop_rpc);
-            tracing::info!("stopped");
-            Ok(())
-        }
-        Err(error) => Err(error),
-    }
+    ended?;
+    stopping.send_replace(true);
+    stop::drain(&raft, &readiness, http).await;
+    raft.shutdown().await;
+    drop(stop_rpc);
+    tracing::info!("stopped");
+    Ok(())
 }
 
 /// Returns the settings of the services, and opens the directories that they use.
@@ -318,6 +307,7 @@ async fn start_raft(
     options.disk = disk::measure(&config.data_dir, config.disk_reserve_bytes);
     options.certificates = certificates;
     options.files_complete_at = Some(files.complete_at.subscribe());
+    options.report = files.report.subscribe();
     Raft::start(options)
         .await
         .map_err(|e| ServeError::new(fatal::not_started(&e, identity.node_id)))
@@ -386,6 +376,26 @@ async fn bootstrap_failed(
         Ok(Err(error)) => ServeError::new(format!("cannot bootstrap the cluster: {error}")),
         Err(error) => ServeError::new(format!("cannot bootstrap the cluster: {error}")),
     }
+}
+
+/// Catches up, resets the password of `root` if that is requested, and reports this node ready.
+/// Returns only if the reset failed.
+async fn become_ready(
+    config: &Config,
+    dir: &DataDir,
+    front: &Front,
+    consensus: &Consensus,
+    readiness: &Readiness,
+    next: NextCommand,
+) -> ServeError {
+    catch_up(consensus, readiness).await;
+    if config.reset_root_password
+        && let Err(error) = root_password::reset(config, dir, front).await
+    {
+        return error;
+    }
+    tokio::spawn(stay_ready(consensus.clone(), readiness.clone(), next));
+    std::future::pending().await
 }
 
 /// Waits until this node has applied the current commit index. Never returns if consensus ends.

@@ -262,6 +262,9 @@ pub struct StatusResponse {
     /// nodes that store no files.
     #[prost(uint64, optional, tag = "28")]
     pub files_complete_at: Option<u64>,
+    /// The node's report for operators. None from older builds.
+    #[prost(message, optional, tag = "29")]
+    pub report: Option<crate::report::Report>,
 }
 
 impl From<&StatusResponse> for Disk {

@@ -22,6 +22,7 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft::Report;
 use sql::Catalog;
 use storage::chunks::{ChunkStore, Hold};
 use tokio::sync::watch;
@@ -51,7 +52,7 @@ pub struct FileSettings {
     /// Receives the index of the last entry at which this node had all files of its state.
     pub complete_at: watch::Sender<LogIndex>,
     /// Receives the number of chunks that files need and this node lacks.
-    pub missing: watch::Sender<usize>,
+    pub report: watch::Sender<Report>,
 }
 
 impl FileSettings {
@@ -62,7 +63,7 @@ impl FileSettings {
             max_bytes: limits::FILE_MAX_BYTES,
             sweep_interval: Duration::from_millis(limits::FILE_SWEEP_INTERVAL_MS),
             complete_at: watch::Sender::new(0),
-            missing: watch::Sender::new(0),
+            report: watch::Sender::default(),
         }
     }
 }

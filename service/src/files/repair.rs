@@ -93,7 +93,8 @@ impl FileService {
                 return Ok(search);
             }
         };
-        self.settings.missing.send_replace(missing.len());
+        let report = &self.settings.report;
+        report.send_modify(|report| report.missing_chunks = missing.len() as u64);
         let (mut is_complete, mut lost) = (true, 0);
         for name in &missing {
             if self.consensus.raft().disk().full {
@@ -103,9 +104,7 @@ impl FileService {
             match self.fetch(NODE, *name).await? {
                 Fetched::Chunk { bytes, is_stored } => {
                     is_complete &= is_stored;
-                    self.settings
-                        .missing
-                        .send_modify(|count| *count -= usize::from(is_stored));
+                    report.send_modify(|report| report.missing_chunks -= u64::from(is_stored));
                     let pause_ms =
                         bytes.len() as u64 * 1_000 / limits::FILE_REPAIR_BYTES_PER_SECOND;
                     tokio::time::sleep(Duration::from_millis(pause_ms)).await;

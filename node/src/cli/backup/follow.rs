@@ -2,7 +2,6 @@
 //! between two backups can be restored.
 
 use std::fmt::Display;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use client::api::backup::{FinishedBackup, PartContent};
@@ -11,6 +10,7 @@ use types::ErrorCode;
 
 use super::archive::{self, Archive, Segment};
 use super::create;
+use super::failures::{Failures, Task};
 use super::manifest::Backups;
 use super::source::Source;
 use super::target::Target;
@@ -31,14 +31,14 @@ struct Follower<'a> {
     /// Log index up to which the log is archived, or contained in a backup.
     end: u64,
     reported_at: Option<Instant>,
-    /// Number of failures after which archiving continued.
-    failures: &'a AtomicU64,
+    /// The failures after which archiving continued.
+    failures: &'a Failures,
 }
 
 /// Continues the archive, or begins one after the newest backup. Makes a backup if there is none.
 /// Returns only errors after which the next attempt cannot succeed, and counts all others in
 /// `failures`.
-pub async fn run(source: &Source, target: Target, failures: &AtomicU64) -> Result<(), CliError> {
+pub async fn run(source: &Source, target: Target, failures: &Failures) -> Result<(), CliError> {
     target.check_key().await?;
     let cluster_id = source.cluster_id().await?;
     let end = match known_end(&target, &cluster_id).await? {
@@ -110,7 +110,7 @@ impl Follower<'_> {
 
     /// Counts and reports a failure that does not end the work.
     fn failed(&self, text: impl Display) {
-        self.failures.fetch_add(1, Ordering::Relaxed);
+        self.failures.add(Task::Archive, &text);
         self.target.warn(text);
     }
 
@@ -138,6 +138,7 @@ impl Follower<'_> {
             self.source.record(&archived).await?;
             self.reported_at = Some(Instant::now());
         }
+        self.failures.clear(Task::Archive);
         Ok(())
     }
 
@@ -208,7 +209,7 @@ mod tests {
         let source = Source::Remote(Box::new(client));
         let dir = tempfile::tempdir().unwrap();
         let target = url::Url::from_file_path(dir.path()).unwrap();
-        let failures = AtomicU64::default();
+        let failures = Failures::default();
         let mut follower = Follower {
             source: &source,
             target: Target::open(target.as_str()).unwrap(),
@@ -219,7 +220,7 @@ mod tests {
         };
         for count in 1..3 {
             follower.attempt().await.unwrap();
-            assert_eq!(failures.load(Ordering::Relaxed), count);
+            assert_eq!(failures.count(), count);
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod archive;
 mod create;
+pub mod failures;
 mod follow;
 mod inspect;
 mod load;
@@ -21,10 +22,10 @@ mod target;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::atomic::AtomicU64;
 
 use clap::{Args, Subcommand};
 
+use self::failures::Failures;
 pub use self::seal::check as check_key;
 use self::source::Source;
 use self::target::Target;
@@ -98,7 +99,7 @@ pub async fn run(args: BackupArgs) -> Result<(), CliError> {
             let source = Source::Remote(Box::new(args.connection.client()?));
             let target = Target::create(&to)?.with_key(key)?;
             if args.follow {
-                return follow::run(&source, target, &AtomicU64::default()).await;
+                return follow::run(&source, target, &Failures::default()).await;
             }
             let backup = create::run(&source, &target).await?;
             writeln!(io::stdout(), "{backup}")?;

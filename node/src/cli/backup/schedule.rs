@@ -1,13 +1,13 @@
 //! Scheduled backups. The leader makes them with the code of the `duet backup` commands.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use chrono::Utc;
 use service::backup::BackupService;
 use tokio::time::Instant;
 
+use super::failures::{Failures, Task};
 use super::manifest::Backups;
 use super::source::Source;
 use super::target::Target;
@@ -37,13 +37,13 @@ pub struct Schedule {
 pub struct Scheduled {
     /// None if this node makes no backups.
     pub schedule: Option<Schedule>,
-    /// Number of failed attempts since the node started.
-    pub failures: AtomicU64,
+    /// The failed attempts since the node started.
+    pub failures: Failures,
 }
 
 /// Makes backups while this node leads the cluster. Drop the future when it no longer does. The
 /// next leader finds the last backup in the target and continues.
-pub async fn run(schedule: &Schedule, service: BackupService, failures: &AtomicU64) {
+pub async fn run(schedule: &Schedule, service: BackupService, failures: &Failures) {
     let work = Work {
         schedule,
         source: Source::Own(Box::new(service)),
@@ -52,9 +52,10 @@ pub async fn run(schedule: &Schedule, service: BackupService, failures: &AtomicU
     let (target, cluster, due) = loop {
         match work.begin().await {
             Ok(found) => break found,
-            Err(error) => work.failed(&error).await,
+            Err(error) => work.failed(Task::Backup, &error).await,
         }
     };
+    failures.clear(Task::Backup);
     // The archived log continues a backup, so make the first backup now if there is none.
     let due = match due {
         Some(due) => due,
@@ -69,7 +70,7 @@ pub async fn run(schedule: &Schedule, service: BackupService, failures: &AtomicU
 struct Work<'a> {
     schedule: &'a Schedule,
     source: Source,
-    failures: &'a AtomicU64,
+    failures: &'a Failures,
 }
 
 impl Work<'_> {
@@ -107,13 +108,14 @@ impl Work<'_> {
             match create::run(&self.source, target).await {
                 Ok(backup) => {
                     target.note(&backup);
+                    self.failures.clear(Task::Backup);
                     let pruned = prune::prune_cluster(target, self.schedule.keep, cluster);
                     if let Err(error) = pruned.await {
                         tracing::warn!(%error, "cannot delete old backups");
                     }
                     return began + self.schedule.interval;
                 }
-                Err(error) => self.failed(&error).await,
+                Err(error) => self.failed(Task::Backup, &error).await,
             }
         }
     }
@@ -126,14 +128,14 @@ impl Work<'_> {
         loop {
             let archive = follow::run(&self.source, target.clone(), self.failures);
             if let Err(error) = archive.await {
-                self.failed(&error).await;
+                self.failed(Task::Archive, &error).await;
             }
         }
     }
 
     /// Counts and logs a failure, and waits until the next attempt.
-    async fn failed(&self, error: &CliError) {
-        self.failures.fetch_add(1, Ordering::Relaxed);
+    async fn failed(&self, task: Task, error: &CliError) {
+        self.failures.add(task, error);
         tracing::warn!(%error, "a scheduled backup has failed; trying again");
         tokio::time::sleep(RETRY_MAX.min(self.schedule.interval)).await;
     }

@@ -27,7 +27,8 @@ pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), Cl
     if found.is_empty() {
         writeln!(
             out,
-            "votes, reachability, lag, disks, certificates, versions and clocks are fine"
+            "votes, reachability, lag, disks, files, backups, certificates, versions and clocks \
+             are fine"
         )?;
         return Ok(());
     }

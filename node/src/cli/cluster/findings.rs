@@ -1,5 +1,7 @@
 //! Problems of a cluster, each with the steps that solve it.
 
+use std::ops::Range;
+
 use client::api::cluster::{ClusterStatus, Member, MemberRole};
 
 use crate::cli::output::in_units;
@@ -14,6 +16,9 @@ const CLOCKS_APART_MAX_MS: i64 = 2_000;
 const NEARLY_FULL_RESERVES: u64 = 2;
 /// Remaining validity below which a certificate is reported, in s. It leaves time to get a new one.
 const CERTIFICATE_LEFT_MIN_S: i64 = 14 * 86_400;
+/// Silence of the log's archiver for which it is reported, in s. It reports every five minutes.
+/// After a week, it was probably stopped on purpose.
+const ARCHIVER_SILENT_S: Range<u64> = 15 * 60..7 * 86_400;
 const DAY_S: f64 = 86_400.0;
 /// Steps that free disk space.
 const MAKE_ROOM: &str = "delete rows, set retention, clear topics or enlarge the disk \
@@ -72,6 +77,9 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     found.extend(silent(status));
     found.extend(growth(status));
     found.extend(status.members.iter().filter_map(disk));
+    found.extend(status.members.iter().filter_map(missing_files));
+    found.extend(status.members.iter().flat_map(failed_backups));
+    found.extend(silent_archiver(status));
     found.extend(even(status));
     found.extend(status.members.iter().flat_map(lagging_or_draining));
     found.extend(status.members.iter().flat_map(certificates));
@@ -168,6 +176,39 @@ fn disk(member: &Member) -> Option<Finding> {
         finding(
             format!("the disk of node {id} is nearly full: {room}"),
             MAKE_ROOM,
+        )
+    })
+}
+
+fn missing_files(member: &Member) -> Option<Finding> {
+    let (id, count) = (member.node_id, member.missing_file_parts?);
+    Some(finding(
+        format!("node {id} lacks {count} parts of files"),
+        "remove no node while it copies them; if the number does not fall, start all nodes and \
+         check their disks (docs/operations.md, \"Backup\")",
+    ))
+}
+
+fn failed_backups(member: &Member) -> impl Iterator<Item = Finding> {
+    let failures = [
+        ("make the scheduled backup", &member.backup_failure),
+        ("archive the log", &member.archive_failure),
+    ];
+    failures.into_iter().filter_map(|(task, error)| {
+        Some(finding(
+            format!("node {} cannot {task}: {}", member.node_id, error.as_ref()?),
+            "correct the cause; the node tries again within a minute",
+        ))
+    })
+}
+
+fn silent_archiver(status: &ClusterStatus) -> Option<Finding> {
+    let seconds = status.archived_seconds_ago?;
+    ARCHIVER_SILENT_S.contains(&seconds).then(|| {
+        finding(
+            format!("the log was last archived {} minutes ago", seconds / 60),
+            "check `duet backup --follow`, or the leader's log; if you have stopped archiving, \
+             this finding ends after a week",
         )
     })
 }
@@ -383,6 +424,16 @@ mod tests {
                 "a certificate of node 3 has expired",
             ]
         );
+    }
+
+    #[test]
+    fn a_silent_archiver_is_reported_for_a_week() {
+        let mut status = cluster(vec![voter(1)]);
+        let silent = ["the log was last archived 60 minutes ago"];
+        for (seconds, found) in [(300, &[][..]), (3_600, &silent), (8 * 86_400, &[])] {
+            status.archived_seconds_ago = Some(seconds);
+            assert_eq!(texts(&status), found);
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub fn cluster(members: Vec<Member>) -> ClusterStatus {
         leader_id: Some(1),
         term: 4,
         members,
+        archived_seconds_ago: None,
     }
 }
 
@@ -33,6 +34,9 @@ pub fn voter(node_id: u64) -> Member {
         clock_ahead_ms: Some(0),
         certificate_expires_in_seconds: None,
         certificate_refused: Some(false),
+        missing_file_parts: None,
+        backup_failure: None,
+        archive_failure: None,
     }
 }
 

@@ -1,6 +1,8 @@
 //! Archived log entries. A node reads its committed entries for an archive. A restore applies them
 //! to the state of a backup, to reach a later point in time.
 
+mod needs;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,6 +12,7 @@ use types::command::{CommandKind, CompareDigest, Entry};
 use types::ids::{LogIndex, WallTimeUs};
 use types::limits::APPLY_RUN_MAX_BYTES;
 
+pub(crate) use self::needs::ArchiverNeeds;
 use crate::applied::AppliedState;
 use crate::apply::{self, ApplyFailure};
 use crate::codec;

@@ -1,12 +1,14 @@
 //! Decides when to take a snapshot, and which log entries to purge after it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
 use types::ids::LogIndex;
-use types::limits::{ARCHIVER_LOG_MAX_BYTES, ARCHIVER_SILENCE_MAX_MS, SNAPSHOT_MAX_AGE_MS};
+use types::limits::{ARCHIVER_LOG_MAX_BYTES, SNAPSHOT_MAX_AGE_MS};
 
+use crate::archive::ArchiverNeeds;
 use crate::consensus::{Core, read_metrics, wait_for};
 use crate::disk::Disk;
 use crate::error::Stopped;
@@ -17,9 +19,6 @@ use crate::options::Retention;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which [`take_snapshot`] repeats its request.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The last entry that an archiver has stored, and the time at which it said so.
-pub(crate) type Archived = Option<(LogIndex, Instant)>;
 
 /// Takes a snapshot when the log has grown enough since the last one, or when the last one is old.
 /// Then purges log entries that the snapshot contains, down to the limits of `retention`. While the
@@ -33,7 +32,7 @@ pub(crate) async fn run(
     core: Core,
     log: LogHandle,
     disk: watch::Receiver<Disk>,
-    archived: watch::Receiver<Archived>,
+    archiver: Arc<ArchiverNeeds>,
     retention: Retention,
 ) {
     let mut interval = tokio::time::interval(CHECK_INTERVAL);
@@ -57,8 +56,8 @@ pub(crate) async fn run(
         let purged = log.purged().map(|log_id| log_id.index);
         let beyond_bytes = log.last_before(retention.keep_bytes);
         let mut last = purge_to(snapshot, beyond_bytes, retention.keep_entries);
-        if let Some((archived, at)) = *archived.borrow()
-            && at.elapsed() < Duration::from_millis(ARCHIVER_SILENCE_MAX_MS)
+        if last > purged
+            && let Some(archived) = archiver.archived()
             && !disk.borrow().full
         {
             last = last.min(log.last_before(ARCHIVER_LOG_MAX_BYTES).max(Some(archived)));

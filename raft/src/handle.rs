@@ -245,9 +245,12 @@ impl Raft {
 
     /// Keeps the log entries after this index for a while, because an archiver still needs them.
     pub fn keep_log_after(&self, index: LogIndex) {
-        self.replica
-            .archived
-            .send_replace(Some((index, tokio::time::Instant::now())));
+        self.replica.archiver.request(index);
+    }
+
+    /// Returns the last log entry that is known to be archived, or none if no archiver is active.
+    pub fn archived(&self) -> Option<LogIndex> {
+        self.replica.archiver.archived()
     }
 }
 

@@ -11,6 +11,7 @@ use types::command::Envelope;
 use types::ids::{LogIndex, NodeId};
 use types::limits::APPLY_LAG_MAX_ENTRIES;
 
+use crate::archive::ArchiverNeeds;
 use crate::batcher::Batcher;
 use crate::clock::Clock;
 use crate::clock_check::ClockCheck;
@@ -55,7 +56,7 @@ pub(crate) struct Replica {
     pub transfers: Arc<LeaderTransfers>,
     pub changes: Arc<MembershipChanges>,
     pub own: Arc<OwnStatus>,
-    pub archived: watch::Sender<compaction::Archived>,
+    pub archiver: Arc<ArchiverNeeds>,
     pub findings: Arc<Findings>,
     pub events: Arc<EventCounters>,
     /// Index of the last entry that was applied.
@@ -131,8 +132,9 @@ impl Replica {
             clock: clock.clone(),
             transfers: transfers.clone(),
         });
-        let (archived, kept) = watch::channel(None);
-        let compaction = compaction::run(core.clone(), log.clone(), disk, kept, retention);
+        let archiver = Arc::new(ArchiverNeeds::new(store.clone(), clock.clone()));
+        let compaction =
+            compaction::run(core.clone(), log.clone(), disk, archiver.clone(), retention);
         let changes = Arc::new(MembershipChanges::new(own.clone(), peers.clone()));
         let monitor = Monitor::new(&own, &peers, &batcher, &changes, &findings);
         let clock_check = ClockCheck {
@@ -167,7 +169,7 @@ impl Replica {
             transfers,
             changes,
             own,
-            archived,
+            archiver,
             findings,
             events,
             leadership,

@@ -131,7 +131,9 @@ impl AuthService {
         call: &Call,
     ) -> Result<Reply<wire::LoginResponse>> {
         let began = self.unix_seconds();
-        let is_local = call.consistency == Consistency::Local;
+        // A node that has no accounts yet can only wait.
+        let local = self.consensus.local_view();
+        let is_local = call.consistency == Consistency::Local && self.root(&local)?.is_some();
         let deadline = match is_local {
             true => call.deadline.min(Instant::now() + QUORUM_WAIT),
             false => call.deadline,
@@ -142,7 +144,7 @@ impl AuthService {
                 let message = "wrong user or password as far as this node knows; it cannot reach \
                                a quorum to confirm that";
                 let refusal = Error::new(ErrorCode::ClusterUnavailable, message);
-                (self.consensus.local_view(), refusal)
+                (local, refusal)
             }
             Err(error) => return Err(error),
         };

@@ -636,7 +636,7 @@ pub const LOG_KEEP_ENTRIES_MIN: u64 = 100;
 pub const LOG_KEEP_BYTES: u64 = 256 * MIB as u64;
 /// Lowest value that can be configured for [`LOG_KEEP_BYTES`]. Below: the node does not start.
 pub const LOG_KEEP_BYTES_MIN: u64 = 64 * KIB as u64;
-/// Time after an archiver's last request for which a node keeps the entries that it still needs.
+/// Time after an archiver's last request or report for which a node keeps the entries that it still needs.
 /// Beyond: they can be purged, and the archive gets a gap.
 pub const ARCHIVER_SILENCE_MAX_MS: u64 = 600_000;
 /// Maximum size of the log that a node keeps for an archiver. Beyond: as after its silence.

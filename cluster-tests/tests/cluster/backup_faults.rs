@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cluster_tests::{Cluster, wait};
 use serde_json::json;
+use tokio::process::Child;
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -122,4 +123,48 @@ async fn a_restored_table_shows_no_rows_of_a_dropped_user() {
         assert_eq!(namesake.cells(&all).await, rows);
         assert_eq!(root.cells(&all).await, json!([[1]]));
     }
+}
+
+/// Makes a backup, and returns a running archiver that has reported to all nodes.
+async fn archiver(cluster: &Cluster, target: &str) -> Child {
+    let mut command = cluster.duet_command(&["backup", "--to", target, "--follow"]);
+    let archiver = command.kill_on_drop(true).spawn().unwrap();
+    for node in 0..cluster.nodes().len() {
+        wait::until("the node knows the archiver", WAIT_MAX, async || {
+            let metrics = cluster.metrics(node).await;
+            (metrics.get("duet_backup_archived_seconds") > 0.0).then_some(())
+        })
+        .await;
+    }
+    archiver
+}
+
+#[tokio::test]
+async fn every_node_keeps_the_log_for_the_archiver() {
+    let mut cluster = Cluster::start_with(3, &[("DUET_LOG_KEEP_ENTRIES", "100")]).await;
+    let (root, directory) = (cluster.root().await, tempfile::tempdir().unwrap());
+    let target = url(directory.path());
+    root.ok("CREATE TABLE public.t (n INT)").await;
+    archiver(&cluster, &target).await.kill().await.unwrap();
+    let inserts = "INSERT INTO public.t VALUES (1);".repeat(300);
+    let index = root.sql(&inserts).await.index();
+    for node in [1, 2] {
+        let url = cluster.nodes()[node].url();
+        root.sql_on(&url, "SELECT 1", &[]).await;
+        cluster
+            .duet_ok(&["cluster", "snapshot", "--url", &url])
+            .await;
+        wait::until("the node has purged its log", WAIT_MAX, async || {
+            let metrics = cluster.metrics(node).await;
+            (metrics.get("duet_raft_purged_index") > 0.0).then_some(())
+        })
+        .await;
+    }
+    // The archiver has only asked the first node.
+    cluster.nodes_mut()[0].kill9();
+    let mut command = cluster.duet_command(&["backup", "--to", &target, "--follow"]);
+    let _archiver = command.kill_on_drop(true).spawn().unwrap();
+    wait::until_archived(directory.path(), index).await;
+    let backups = fs::read_dir(directory.path().join("backups")).unwrap();
+    assert_eq!(backups.count(), 1, "a gap has caused another backup");
 }

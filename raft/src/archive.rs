@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::keys::{Kind, meta};
 use storage::{Batch, Durability, Engine, Error, parts};
-use types::command::{CommandKind, CompareDigest, Entry};
+use types::command::{Change, CommandKind, CompareDigest, Entry};
 use types::ids::{LogIndex, WallTimeUs};
 use types::limits::APPLY_RUN_MAX_BYTES;
 
@@ -51,7 +51,9 @@ fn archived(entry: &LogEntry) -> storage::Result<ArchivedEntry> {
     let files = match &entry.payload {
         Payload::Normal(proposal) => {
             let decoded = proposal.decode();
-            written_files(&decoded.map_err(|error| corrupt(index, &error))?)
+            let decoded = decoded.map_err(|error| corrupt(index, &error))?;
+            let written = file_changes(&decoded).filter(|change| change.after.is_some());
+            written.map(|change| change.key.clone()).collect()
         }
         Payload::Blank | Payload::Membership(_) => Vec::new(),
     };
@@ -62,15 +64,35 @@ fn archived(entry: &LogEntry) -> storage::Result<ArchivedEntry> {
     })
 }
 
-fn written_files(entry: &Entry) -> Vec<Bytes> {
-    let prefix = Kind::File.prefix();
+/// Returns the keys of the files that the entries of an archived part remove.
+pub fn removed_files(part: &[u8]) -> storage::Result<Vec<Bytes>> {
+    let mut keys = Vec::new();
+    for pair in parts::split(part) {
+        let LogEntry { log_id, payload } = decode(pair?.1)?;
+        if let Payload::Normal(proposal) = payload {
+            let entry = proposal.decode();
+            let entry = entry.map_err(|error| corrupt(log_id.index, &error))?;
+            let removed = file_changes(&entry).filter(|change| change.after.is_none());
+            keys.extend(removed.map(|change| change.key.clone()));
+        }
+    }
+    Ok(keys)
+}
+
+/// Decodes an [`ArchivedEntry::record`].
+fn decode(record: &[u8]) -> storage::Result<LogEntry> {
+    codec::decode(&Bytes::copy_from_slice(record)).map_err(|error| Error::Corrupt {
+        what: format!("the archived log: {error}"),
+    })
+}
+
+fn file_changes(entry: &Entry) -> impl Iterator<Item = &Change> {
     let writes = commands(entry).filter_map(|command| match command {
         CommandKind::Write(write) => Some(&write.changes),
         _ => None,
     });
-    let changes = writes.flatten().filter(|change| change.after.is_some());
-    let files = changes.filter(|change| change.key.starts_with(&prefix));
-    files.map(|change| change.key.clone()).collect()
+    let changes = writes.flatten();
+    changes.filter(|change| Kind::of(&change.key) == Some(Kind::File))
 }
 
 fn commands(entry: &Entry) -> impl Iterator<Item = &CommandKind> {
@@ -123,11 +145,7 @@ impl Replay {
         let mut batch = Batch::with_digest(self.engine.snapshot(), self.applied.digest);
         let mut is_complete = false;
         for pair in parts::split(part) {
-            let (_, record) = pair?;
-            let entry = codec::decode(&Bytes::copy_from_slice(record));
-            let entry = entry.map_err(|error| Error::Corrupt {
-                what: format!("the archived log: {error}"),
-            })?;
+            let entry = decode(pair?.1)?;
             let (index, last) = (entry.log_id.index, self.position());
             if index <= last {
                 continue;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use openraft::storage::RaftLogStorage;
 use storage::keys::{self, Kind, meta};
-use storage::{Batch, Direction, Durability, Engine, Error, KeyRange, Snapshot, parts};
+use storage::{Batch, Direction, Durability, Engine, Error, KeyRange, Op, Snapshot, parts};
 use topics::ApplyContext;
 use types::ids::{LogIndex, NodeId, Version, WallTimeUs};
 
@@ -61,6 +61,12 @@ impl Restore {
     /// Writes a part that [`parts::copy`] has created. Blocks on the disk.
     pub fn write(&self, part: &[u8]) -> storage::Result<()> {
         let ops = parts::decode(part)?;
+        self.store.engine().write(&ops, Durability::Flushed)
+    }
+
+    /// Deletes a key. Call this only after the replay. Blocks on the disk.
+    pub fn delete(&self, key: Vec<u8>) -> storage::Result<()> {
+        let ops = [Op::Delete { key }];
         self.store.engine().write(&ops, Durability::Flushed)
     }
 

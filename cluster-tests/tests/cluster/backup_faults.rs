@@ -5,9 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use cluster_tests::{Cluster, wait};
+use cluster_tests::{Cluster, User, wait};
 use serde_json::json;
 use tokio::process::Child;
+
+use crate::files::{cell, download, form, path, upload};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -167,4 +169,59 @@ async fn every_node_keeps_the_log_for_the_archiver() {
     wait::until_archived(directory.path(), index).await;
     let backups = fs::read_dir(directory.path().join("backups")).unwrap();
     assert_eq!(backups.count(), 1, "a gap has caused another backup");
+}
+
+/// Writes a row with a file and deletes it. Returns a time at which the row existed, and a log index
+/// after the removal of the file's record.
+async fn short_lived_file(cluster: &Cluster, root: &User) -> (String, u64) {
+    let (url, insert) = (
+        &cluster.urls()[0],
+        "INSERT INTO public.t VALUES (1, FILE('a'))",
+    );
+    let reply = upload(root, url, form(insert, &[("a", b"hello")]), &[]).await;
+    assert_eq!(reply.status, 200, "{reply:?}");
+    let file = path("public.t", &cell(root, "public.t", 1).await);
+    let time = root.cells("SELECT now()").await[0][0].clone();
+    root.ok("DELETE FROM public.t").await;
+    wait::until("the file is removed", WAIT_MAX, async || {
+        (download(root, url, &file, &[]).await.status == 404).then_some(())
+    })
+    .await;
+    let index = root.sql("SELECT 1").await.index();
+    (time.as_str().unwrap().to_owned(), index)
+}
+
+#[tokio::test]
+async fn a_removed_file_does_not_prevent_a_restore() {
+    let cluster = Cluster::start_with(1, &[("DUET_FILE_SWEEP_SECONDS", "2")]).await;
+    let (root, directory) = (cluster.root().await, tempfile::tempdir().unwrap());
+    let target = url(directory.path());
+    root.ok("CREATE TABLE public.t (id INT, attachment FILE)")
+        .await;
+    cluster.duet_ok(&["backup", "--to", &target]).await;
+    let (unarchived, _) = short_lived_file(&cluster, &root).await;
+    let _archiver = archiver(&cluster, &target).await;
+    let (archived, index) = short_lived_file(&cluster, &root).await;
+    wait::until_archived(directory.path(), index).await;
+
+    let restore = async |at: &str, name: &str| {
+        let from = ["restore", "--from", &target, "--at", at];
+        let table = ["--table", "public.t", "--as", name];
+        let output = cluster.duet(&[&from[..], &table].concat()).await;
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    let warnings = restore(&unarchived, "public.lost").await;
+    assert!(
+        warnings.contains("removed before it was archived"),
+        "{warnings}"
+    );
+    assert_eq!(
+        root.cells("SELECT * FROM public.lost").await,
+        json!([[1, null]])
+    );
+    restore(&archived, "public.kept").await;
+    let file = path("public.kept", &cell(&root, "public.kept", 1).await);
+    let file = download(&root, &cluster.urls()[0], &file, &[]).await;
+    assert_eq!(file.content, b"hello");
 }

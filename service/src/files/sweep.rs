@@ -3,7 +3,8 @@
 //! The leader searches all rows and messages at regular intervals. A file without a reference is
 //! marked as unused, and from then on no new row can refer to it. If the next search does not find
 //! a reference either, the file is removed. A row that was planned before the mark may still be
-//! written after it. The next search then finds this row and removes the mark.
+//! written after it. The next search then finds this row and removes the mark. While the log is
+//! archived, a file stays until its mark is in the archive, and with it the file's content.
 //!
 //! Each search also begins the next upload period, see [`sql::uploads`].
 
@@ -18,7 +19,7 @@ use storage::{Direction, KeyRange, Snapshot};
 use topics::message;
 use types::command::{Change, Command, CommandKind, Envelope, Expectation, Write};
 use types::file::{FileId, FileRecord, id_in};
-use types::ids::{ColumnId, TableId, Term, Version};
+use types::ids::{ColumnId, LogIndex, TableId, Term, Version};
 use types::limits::{FILE_REPAIR_PAUSE_FACTOR, FILE_SWEEP_RECORDS, FILE_SWEEP_STEP_BYTES};
 use types::outcome::Outcome;
 use types::row::{self, MalformedRow};
@@ -87,6 +88,7 @@ impl FileService {
             // Leave at least half of the time to requests.
             tokio::time::sleep(began.elapsed()).await;
         }
+        search.archived = self.consensus.raft().archived();
         let mut changed = 0;
         while changed < search.files.len() {
             let batch = move || search.changes(changed).map(|batch| (search, batch));
@@ -171,6 +173,8 @@ struct Search {
     tables: BTreeSet<TableId>,
     /// The ranges that remain to be searched. The last one is searched next.
     rest: Vec<Rest>,
+    /// The last log entry that is archived, if an archiver is active.
+    archived: Option<LogIndex>,
 }
 
 /// Changes for one log entry.
@@ -218,6 +222,7 @@ impl Search {
             files,
             tables: tables.iter().map(|table| table.record.id).collect(),
             rest,
+            archived: None,
         })
     }
 
@@ -293,6 +298,10 @@ impl Search {
             };
             // Used: remove the mark. Unused and not marked: mark it. Unused and marked: remove it.
             let is_removed = file.is_marked && !file.is_used;
+            // The archiver may not have copied the file yet.
+            if is_removed && self.archived.is_some_and(|index| index < version.index) {
+                continue;
+            }
             let after = (!is_removed).then(|| marked.encode_to_vec());
             bytes += after.as_ref().map_or(0, Vec::len);
             batch

@@ -116,7 +116,15 @@ pub async fn load(
         Some(at) => replay::run(target, &state.cluster_id, at, restore, chunks).await?,
         None => state.log_index,
     };
-    let needed = block_in_place(|| needed_chunks(&*restore.state())).map_err(failed)?;
+    let mut needed = block_in_place(|| needed_chunks(&*restore.state())).map_err(failed)?;
+    if at.is_some() {
+        // `check_files` reports the errors.
+        block_in_place(|| needed.retain(|(name, _)| !chunks.has(name).unwrap_or(false)));
+        let missing = needed.iter().map(|(_, file)| *file).collect();
+        let end = (state.cluster_id.as_str(), log_index);
+        let lost = replay::forget_removed_files(target, end, missing, restore).await?;
+        needed.retain(|(_, file)| !lost.contains(file));
+    }
     block_in_place(|| check_files(&needed, chunks))?;
     Ok(log_index)
 }

@@ -1,13 +1,17 @@
 //! Continues a restored backup to a point in time, with the archived log.
 
-use raft::archive::Replay;
+use std::collections::BTreeSet;
+
+use raft::archive::{Replay, removed_files};
 use raft::restore::Restore;
 use storage::chunks::ChunkStore;
+use storage::keys::catalog;
 use tokio::task::block_in_place;
 use types::cell::timestamp_text;
+use types::file::FileId;
 
 use super::archive::Archive;
-use super::load::put_chunks;
+use super::load::{failed, put_chunks};
 use super::target::Target;
 use crate::cli::error::CliError;
 
@@ -54,9 +58,8 @@ pub async fn run(
     restore: &Restore,
     chunks: &ChunkStore,
 ) -> Result<u64, CliError> {
-    let failed = |error: &dyn std::fmt::Display| CliError::Files(error.to_string());
     let archive = Archive::load(target).await?.of_cluster(cluster_id);
-    let mut replay = block_in_place(|| restore.replay(at.until())).map_err(|e| failed(&e))?;
+    let mut replay = block_in_place(|| restore.replay(at.until())).map_err(failed)?;
     if replay.wall_time() > at.until() {
         let message = "the backup contains changes from after that time; choose an older one with \
                        --backup ID";
@@ -66,13 +69,43 @@ pub async fn run(
         let take = |part: &[u8]| block_in_place(|| put_chunks(chunks, part, |_name| true));
         archive.load_files(target, segment, take).await?;
         let entries = segment.load(target).await?;
-        let is_complete = block_in_place(|| replay.apply(&entries)).map_err(|e| failed(&e))?;
+        let is_complete = block_in_place(|| replay.apply(&entries)).map_err(failed)?;
         if is_complete {
             return Ok(replay.position());
         }
     }
     check_end(target, &archive, &replay, at)?;
     Ok(replay.position())
+}
+
+/// Removes those of the `missing` files from the restored state that the cluster removed after the
+/// entry `end`. It did so before the archiver could copy them, so they are lost, but the rest of
+/// the state is intact. Returns these files.
+pub async fn forget_removed_files(
+    target: &Target,
+    (cluster_id, end): (&str, u64),
+    mut missing: BTreeSet<FileId>,
+    restore: &Restore,
+) -> Result<BTreeSet<FileId>, CliError> {
+    let mut lost = BTreeSet::new();
+    let archive = Archive::load(target).await?.of_cluster(cluster_id);
+    for segment in archive.segments.iter().filter(|segment| segment.last > end) {
+        if missing.is_empty() {
+            break;
+        }
+        let entries = segment.load(target).await?;
+        for key in removed_files(&entries).map_err(failed)? {
+            let file = catalog::split_file(&key).map_err(failed)?;
+            if missing.remove(&file) {
+                block_in_place(|| restore.delete(key.into())).map_err(failed)?;
+                target.warn(format_args!(
+                    "not restored: file {file}, which the cluster removed before it was archived"
+                ));
+                lost.insert(file);
+            }
+        }
+    }
+    Ok(lost)
 }
 
 /// Checks that the restore may stop where the archived log ends or has a gap.

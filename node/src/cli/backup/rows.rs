@@ -154,7 +154,7 @@ impl<'a> Writer<'a> {
     fn row(&self, columns: &[usize], stored: StoredRow) -> Result<Row, CliError> {
         let (_, owner, _) = rows::split_row(&stored.key).map_err(failed)?;
         let cells = columns.iter().map(|at| match &stored.values[*at] {
-            Value::File(cell) => self.file(cell).map(Cell::File),
+            Value::File(cell) => self.file(cell),
             Value::Null => Ok(Cell::Param(Param::from(Json::Null))),
             Value::Bytes(bytes) => Ok(Cell::Param(Param::from(Json::from(hex(bytes))))),
             Value::Array(elements) => {
@@ -170,16 +170,20 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Returns the file that a cell refers to.
-    fn file(&self, cell: &str) -> Result<File, CliError> {
+    /// Returns the file that a cell refers to, or NULL if the archive has lost it.
+    fn file(&self, cell: &str) -> Result<Cell, CliError> {
         let wrong = || failed(format!("the backup has an invalid file: {cell}"));
         let reference = FileReference::parse(cell).ok_or_else(wrong)?;
         let key = catalog::file(reference.file_id().ok_or_else(wrong)?);
+        if self.state.get(&key).map_err(failed)?.is_none() {
+            eprintln!("duet: restored as NULL, because the file is lost: {cell}");
+            return Ok(Cell::Param(Param::from(Json::Null)));
+        }
         let chunks = chunks_of(&*self.state, &key).map_err(failed)?;
-        Ok(File {
+        Ok(Cell::File(File {
             reference,
             chunks: chunks.into_iter().map(|(name, _file)| name).collect(),
-        })
+        }))
     }
 
     async fn insert(&mut self, table: &NewTable, batch: RowBatch) -> Result<(), CliError> {

@@ -40,7 +40,8 @@ use crate::schema::{PayloadMode, RowOp};
 ///   below 0 or above its precision. They keep comments when they change a definition, and
 ///   support CHECK constraints that depend on the time.
 /// - 11 lets `Write` store the log index of the last write to each table. A cumulative `Ack`
-///   skips the messages that another consumer has released.
+///   skips the messages that another consumer has released. Builds that support it can read
+///   files that belong to several tables.
 pub const APPLY_VERSION: u32 = 11;
 
 /// The version of apply since which the state has the log index of the last write to each table.

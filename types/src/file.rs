@@ -100,7 +100,7 @@ pub fn id_in(cell: &str) -> Option<FileId> {
 /// A file, as the state describes it.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct FileRecord {
-    /// The table whose rows can refer to the file.
+    /// The table in which the file was uploaded.
     #[prost(uint32, tag = "1")]
     pub table_id: TableId,
     /// Owner of the rows that can refer to the file. None in a SHARED table.
@@ -126,9 +126,17 @@ pub struct FileRecord {
     /// refer to it, and the next search decides whether it is removed.
     #[prost(bool, tag = "8")]
     pub unused: bool,
+    /// The other tables to which a row with this file was copied.
+    #[prost(uint32, repeated, tag = "9")]
+    pub copied_to: Vec<TableId>,
 }
 
 impl FileRecord {
+    /// Returns the tables whose rows can refer to this file.
+    pub fn tables(&self) -> impl Iterator<Item = TableId> {
+        std::iter::once(self.table_id).chain(self.copied_to.iter().copied())
+    }
+
     /// Returns the cell of a row that refers to this file.
     pub fn reference(&self, id: FileId) -> FileReference {
         FileReference {
@@ -178,6 +186,7 @@ mod tests {
             sha256: Bytes::from_static(&[1; 2]),
             chunks: Bytes::from_static(&[2; 64]),
             unused: false,
+            copied_to: Vec::new(),
         }
     }
 

@@ -425,6 +425,8 @@ pub const FILES_PER_REQUEST_MAX: usize = 20;
 /// most half of it, and less while others use it. Beyond: 429 `RATE_LIMIT_EXCEEDED`, or 503
 /// `OVERLOADED` if none is free.
 pub const FILES_IN_FLIGHT_MAX_BYTES: usize = 256 * MIB;
+/// Other tables to which rows with one file can be copied. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const FILE_COPIES_MAX: usize = 1_000;
 /// Chunks of one upload that are in memory at the same time: one is being received, one is being
 /// stored, and others are being sent to voters that are slower than the majority.
 pub const FILE_UPLOAD_CHUNKS: usize = 2 + FILE_LATE_CHUNKS;

@@ -171,8 +171,8 @@ async fn every_node_keeps_the_log_for_the_archiver() {
     assert_eq!(backups.count(), 1, "a gap has caused another backup");
 }
 
-/// Writes a row with a file and deletes it. Returns a time at which the row existed, and a log index
-/// after the removal of the file's record.
+/// Writes a row with a file and deletes it. Returns a time at which the row existed, and a log
+/// index after the removal of the file's record.
 async fn short_lived_file(cluster: &Cluster, root: &User) -> (String, u64) {
     let (url, insert) = (
         &cluster.urls()[0],
@@ -224,4 +224,40 @@ async fn a_removed_file_does_not_prevent_a_restore() {
     let file = path("public.kept", &cell(&root, "public.kept", 1).await);
     let file = download(&root, &cluster.urls()[0], &file, &[]).await;
     assert_eq!(file.content, b"hello");
+}
+
+#[tokio::test]
+async fn restored_rows_are_copied_back_with_their_files() {
+    let cluster = Cluster::start_with(1, &[("DUET_FILE_SWEEP_SECONDS", "2")]).await;
+    let (root, directory) = (cluster.root().await, tempfile::tempdir().unwrap());
+    let (target, node) = (url(directory.path()), &cluster.urls()[0]);
+    root.ok("CREATE USER TABLE public.t (id INT, attachment FILE)")
+        .await;
+    let ann = root.create("ann", "user").await;
+    let insert = "INSERT INTO public.t VALUES (1, FILE('a')), (2, FILE('b'))";
+    upload(
+        &ann,
+        node,
+        form(insert, &[("a", b"hello"), ("b", b"")]),
+        &[],
+    )
+    .await;
+    cluster.duet_ok(&["backup", "--to", &target]).await;
+    ann.ok("DELETE FROM public.t").await;
+    let table = ["--table", "public.t", "--as", "public.old"];
+    cluster
+        .duet_ok(&[&["restore", "--from", &target][..], &table].concat())
+        .await;
+    let left = path("public.old", &cell(&ann, "public.old", 2).await);
+    root.ok("EXECUTE AS USER 'ann' (INSERT INTO public.t SELECT * FROM public.old WHERE id = 1)")
+        .await;
+    root.ok("DROP TABLE public.old").await;
+    wait::until("the other file is removed", WAIT_MAX, async || {
+        let path = format!("{left}?user_id=ann");
+        (download(&root, node, &path, &[]).await.status == 404).then_some(())
+    })
+    .await;
+    let file = path("public.t", &cell(&ann, "public.t", 1).await);
+    assert_eq!(download(&ann, node, &file, &[]).await.content, b"hello");
+    assert_eq!(download(&root, node, &file, &[]).await.status, 404);
 }

@@ -154,7 +154,9 @@ pub fn chunks_of_tables(
     state: &dyn Read,
     tables: &BTreeSet<TableId>,
 ) -> storage::Result<Vec<(ChunkName, FileId)>> {
-    chunks_where(state, |file| tables.contains(&file.table_id))
+    chunks_where(state, |file| {
+        file.tables().any(|table| tables.contains(&table))
+    })
 }
 
 fn chunks_where(

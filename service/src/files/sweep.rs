@@ -142,7 +142,8 @@ impl FileService {
 #[derive(Debug)]
 struct Searched {
     id: FileId,
-    table_id: TableId,
+    /// True if one of the file's tables exists.
+    has_table: bool,
     /// See [`FileRecord::unused`].
     is_marked: bool,
     /// True if a row or message that refers to the file was found.
@@ -188,6 +189,8 @@ struct SweepChanges {
 
 impl Search {
     fn begin(catalog: &Catalog, state: Arc<dyn Snapshot>) -> storage::Result<Search> {
+        let tables = catalog.all_tables(&*state)?;
+        let ids: BTreeSet<TableId> = tables.iter().map(|table| table.record.id).collect();
         let mut files = Vec::new();
         let records = KeyRange::prefix(&Kind::File.prefix());
         for pair in state.scan(&records, Direction::Forward) {
@@ -196,7 +199,7 @@ impl Search {
             let id = keys::split_file(&key).map_err(|_| corrupt(&key))?;
             files.push(Searched {
                 id,
-                table_id: record.table_id,
+                has_table: record.tables().any(|table| ids.contains(&table)),
                 is_marked: record.unused,
                 is_used: false,
             });
@@ -205,7 +208,6 @@ impl Search {
             range: KeyRange::prefix(&Kind::Message.prefix()),
             place: Place::Messages,
         }];
-        let tables = catalog.all_tables(&*state)?;
         for table in &tables {
             let columns = table.record.columns.iter();
             let columns = columns.filter(|column| column.data_type == DataType::File);
@@ -220,7 +222,7 @@ impl Search {
         Ok(Search {
             state,
             files,
-            tables: tables.iter().map(|table| table.record.id).collect(),
+            tables: ids,
             rest,
             archived: None,
         })
@@ -228,7 +230,7 @@ impl Search {
 
     /// Returns true if another step can find references to files that seem unused.
     fn has_more(&self) -> bool {
-        let can_be_used = |file: &Searched| !file.is_used && self.tables.contains(&file.table_id);
+        let can_be_used = |file: &Searched| !file.is_used && file.has_table;
         !self.rest.is_empty() && self.files.iter().any(can_be_used)
     }
 

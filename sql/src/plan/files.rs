@@ -1,9 +1,10 @@
 //! References from rows to files.
 //!
-//! A file belongs to one table and, in USER and STREAM tables, to one owner. A user who can read
-//! the rows can therefore also read their files. The first row that refers to an upload creates the
-//! file's record, in the same commit. Later rows expect that the record has not changed. The record
-//! also says whether the file is about to be removed.
+//! A file belongs to a table and, in USER and STREAM tables, to one owner. A user who can read the
+//! rows can therefore also read their files. Such a user can copy a row to another table, to which
+//! the file then belongs too. The first row that refers to an upload creates the file's record, in
+//! the same commit. Later rows expect that the record has not changed. The record also says whether
+//! the file is about to be removed.
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use storage::{Direction, KeyRange, Read};
 use types::file::{FileId, FileRecord, FileReference};
 use types::grant::Privilege;
 use types::ids::{TableId, Version};
+use types::limits::FILE_COPIES_MAX;
 use types::schema::{Role, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
@@ -29,6 +31,8 @@ use crate::uploads;
 
 /// The first version of apply whose builds know the keys of files.
 const SUPPORTED_SINCE: u32 = 5;
+/// The first version of apply whose builds know [`FileRecord::copied_to`].
+const COPIES_SINCE: u32 = 11;
 
 /// Checks the files that changed rows of `owner` refer to, and adds the records of new files.
 ///
@@ -94,8 +98,9 @@ fn refer_to(
         return Ok(());
     }
     if let Some(stored) = context.snapshot().get(&key)? {
-        let (version, record) = decode(&key, &stored)?;
-        let is_usable = record.table_id == table.id
+        let (version, mut record) = decode(&key, &stored)?;
+        let belongs = record.tables().any(|id| id == table.id);
+        let is_usable = (belongs || may_read(context, &record)?)
             && record.owner.as_deref() == owner
             && !record.unused
             && !is_of_dropped_user(context.snapshot(), version, &record)?
@@ -104,6 +109,17 @@ fn refer_to(
             return Err(no_file(&reference).into());
         }
         draft.expect(unchanged(&key, version));
+        if !belongs {
+            if record.copied_to.len() >= FILE_COPIES_MAX {
+                let message = format!(
+                    "file {id} was copied to {FILE_COPIES_MAX} tables already; upload it again"
+                );
+                return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
+            }
+            record.copied_to.push(table.id);
+            draft.put(key, record.encode_to_vec());
+            draft.require_version(COPIES_SINCE);
+        }
         return Ok(());
     }
     let uploaded = context.session.uploads.and_then(|files| files.record(id));
@@ -121,6 +137,19 @@ fn refer_to(
     draft.put_new(key, record.encode_to_vec());
     draft.require_version(SUPPORTED_SINCE);
     Ok(())
+}
+
+/// Returns true if the caller may read one of the tables that a file belongs to.
+fn may_read(context: &Context<'_>, file: &FileRecord) -> Result<bool> {
+    let permissions = context.permissions();
+    for id in file.tables() {
+        if let Some(table) = context.catalog().table_by_id(context.snapshot(), id)?
+            && permissions.has_on_tables(&table.record, &[Privilege::Select])?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl Planner {
@@ -146,15 +175,16 @@ impl Planner {
             .transpose()?;
         let found = self.engine.catalog().table(read, namespace, table)?;
         let mut found = found.map(|found| found.record);
-        if let Some((_, record)) = &file
-            && found
-                .as_ref()
-                .is_none_or(|found| found.id != record.table_id)
+        let tables: Vec<TableId> = file.iter().flat_map(|(_, file)| file.tables()).collect();
+        if found
+            .as_ref()
+            .is_none_or(|found| !tables.contains(&found.id))
         {
-            let name = (namespace, table);
-            found = self
-                .once_named(read, session, record.table_id, name)?
-                .or(found);
+            for id in &tables {
+                if let Some(renamed) = self.once_named(read, session, *id, (namespace, table))? {
+                    found = Some(renamed);
+                }
+            }
         }
         let Some(table) = &found else {
             return Err(not_found(format!("table {namespace}.{table} does not exist")).into());
@@ -182,7 +212,7 @@ impl Planner {
             may_read => may_read?,
         }
         if let Some((version, record)) = file
-            && record.table_id == table.id
+            && tables.contains(&table.id)
             && record.owner.as_deref() == owner(table, session)
         {
             // Workers can read the files in a dropped user's messages until the name is used again.

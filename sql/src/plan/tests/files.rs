@@ -241,3 +241,34 @@ fn a_file_can_be_read_under_the_name_in_its_message() {
         assert!(!can_read(&database, "root", "other") && !can_read(&database, "bob", "messages"));
     }
 }
+
+#[test]
+fn a_file_is_copied_to_another_table_only_by_users_who_can_read_it() {
+    let mut database = with_upload();
+    database.ok(
+        "root",
+        "CREATE TABLE demo.secret (f FILE) WITH (ACCESS_LEVEL = 'PRIVATE');
+         CREATE TABLE demo.open (f FILE); GRANT INSERT ON demo.open TO PUBLIC;
+         CREATE USER TABLE demo.own (f FILE)",
+    );
+    database.ok("root", "INSERT INTO demo.secret VALUES (FILE('photo'))");
+    database.uploads = None;
+    let is_readable = |table| {
+        let (state, session) = (database.storage.snapshot(), database.session("bob", None));
+        let file = database
+            .planner
+            .readable_file(&*state, &session, ("demo", table), ID);
+        file.is_ok()
+    };
+    for (who, table) in [("bob", "open"), ("root", "own")] {
+        let insert = format!("INSERT INTO demo.{table} VALUES ('{}')", cell());
+        let error = database.refused(who, &insert);
+        assert_error(&error, ErrorCode::InvalidInput, "does not exist");
+    }
+    assert!(!is_readable("open"));
+    for _ in 0..2 {
+        database.ok("root", "INSERT INTO demo.open SELECT * FROM demo.secret");
+    }
+    assert!(is_readable("open") && !is_readable("secret"));
+    assert_eq!(records(&database)[0].copied_to.len(), 1);
+}

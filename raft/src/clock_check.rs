@@ -19,6 +19,7 @@ use types::limits::{
 use crate::clock::{Clock, Reading};
 use crate::consensus::{Core, Metrics, read_metrics, wait_for};
 use crate::network::peers::Peers;
+use crate::own_status::OwnStatus;
 use crate::rpc::messages::StatusRequest;
 use crate::state_machine::StateStore;
 use crate::status;
@@ -30,13 +31,22 @@ const ROUND_TRIP_MAX: Duration = Duration::from_millis(CLOCK_ROUND_TRIP_MAX_MS);
 
 /// The task that compares clocks.
 pub(crate) struct ClockCheck {
-    pub core: Core,
-    pub peers: Peers,
-    pub store: Arc<StateStore>,
-    pub clock: Arc<Clock>,
+    core: Core,
+    peers: Peers,
+    store: Arc<StateStore>,
+    clock: Arc<Clock>,
 }
 
 impl ClockCheck {
+    pub(crate) fn new(own: &OwnStatus, peers: &Peers) -> ClockCheck {
+        ClockCheck {
+            core: own.core.clone(),
+            peers: peers.clone(),
+            store: own.store.clone(),
+            clock: own.clock.clone(),
+        }
+    }
+
     /// Compares clocks until the core ends or the task is aborted.
     pub(crate) async fn run(self) {
         // Before it has joined a cluster, a node knows no voters and cannot lead.

@@ -10,8 +10,8 @@
 //! 3. **Network**: [`rpc`] defines the calls between nodes, and [`network`] makes them.
 //! 4. **Consensus**: `consensus` is openraft's core with the parts above.
 //! 5. **Tasks around the core**: `leadership`, `batcher` (writes), `confirmation` and `read_index`
-//!    (reads), `transfer`, `membership`, `compaction`, `clock_check`, and `monitor` with the
-//!    leader's checks.
+//!    (reads), `transfer`, `membership`, `compaction`, `reclaim`, `clock_check`, and `monitor`
+//!    with the leader's checks.
 //! 6. **Replica**: `replica` connects all of these.
 //! 7. **Members**: [`join`], `admission`, `add`, `announce` and `removal` let nodes come and go.
 //! 8. **Edges**: `handle` serves this node, and `server` serves the other nodes.
@@ -52,6 +52,7 @@ mod own_status;
 #[cfg(feature = "planted")]
 mod planted;
 mod read_index;
+mod reclaim;
 pub mod recover;
 mod removal;
 mod replica;

@@ -15,7 +15,6 @@ use crate::archive::ArchiverNeeds;
 use crate::batcher::Batcher;
 use crate::clock::Clock;
 use crate::clock_check::ClockCheck;
-use crate::compaction;
 use crate::confirmation::OwnVote;
 use crate::consensus::{Core, committed_index, read_metrics};
 use crate::data_dir;
@@ -37,6 +36,7 @@ use crate::rpc::auth::Identity;
 use crate::state_machine::{StateHandle, StateMachine, StateStore};
 use crate::transfer::LeaderTransfers;
 use crate::type_config::TypeConfig;
+use crate::{compaction, reclaim};
 
 /// This node's replica of the log and the state, with everything that keeps it up to date.
 pub(crate) struct Replica {
@@ -132,23 +132,19 @@ impl Replica {
             clock: clock.clone(),
             transfers: transfers.clone(),
         });
+        let reclaim = reclaim::run(core.clone(), log.clone(), store.clone(), disk.clone());
         let archiver = Arc::new(ArchiverNeeds::new(store.clone(), clock.clone()));
         let compaction =
             compaction::run(core.clone(), log.clone(), disk, archiver.clone(), retention);
         let changes = Arc::new(MembershipChanges::new(own.clone(), peers.clone()));
         let monitor = Monitor::new(&own, &peers, &batcher, &changes, &findings);
-        let clock_check = ClockCheck {
-            core: core.clone(),
-            peers: peers.clone(),
-            store: store.clone(),
-            clock: clock.clone(),
-        };
         let tasks = vec![
             leadership_task,
             reads_task,
-            tokio::spawn(clock_check.run()),
+            tokio::spawn(ClockCheck::new(&own, &peers).run()),
             tokio::spawn(maintain_membership(changes.clone())),
             tokio::spawn(compaction),
+            tokio::spawn(reclaim),
             tokio::spawn(monitor.run(leadership.clone())),
         ];
         Ok(Replica {

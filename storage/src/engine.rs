@@ -211,6 +211,12 @@ pub trait Engine: Send + Sync {
     /// be opened as another engine. It shares files with this one where possible.
     fn checkpoint(&self, dir: &Path) -> Result<()>;
 
+    /// Frees the disk space of ranges that were deleted since the engine was opened, without
+    /// waiting for the next compaction. It rewrites little other data. Blocks on the disk.
+    fn reclaim(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns the engine's memory and the size of its files. This is fast, and reads no files.
     fn usage(&self) -> Result<Usage> {
         Ok(Usage::default())

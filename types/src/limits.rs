@@ -603,6 +603,11 @@ pub const LOG_TAIL_MAX_ENTRIES: usize = 8_192;
 pub const LOG_MARKER_INTERVAL_MS: u64 = 200;
 /// Largest gRPC message between nodes: an entry with one full Envelope, framed.
 pub const RPC_MESSAGE_MAX_BYTES: usize = 16 * MIB;
+/// Deleted ranges that a database remembers, so that a node with a full disk can free their space
+/// at once. Beyond: the space of the oldest one is freed by a later compaction.
+pub const DELETED_RANGES_MAX: usize = 256;
+/// Least space for which a node with a full disk compacts a deleted range or replaces its snapshot.
+pub const RECLAIM_MIN_BYTES: u64 = MIB as u64;
 /// Longest time that a planned transfer of the leadership waits for open transactions. Beyond: they
 /// are rolled back, and their next statement gets 409 `WRITE_CONFLICT`.
 pub const TRANSFER_DELAY_MAX_MS: u64 = 3_000;
@@ -638,8 +643,8 @@ pub const LOG_KEEP_ENTRIES_MIN: u64 = 100;
 pub const LOG_KEEP_BYTES: u64 = 256 * MIB as u64;
 /// Lowest value that can be configured for [`LOG_KEEP_BYTES`]. Below: the node does not start.
 pub const LOG_KEEP_BYTES_MIN: u64 = 64 * KIB as u64;
-/// Time after an archiver's last request or report for which a node keeps the entries that it still needs.
-/// Beyond: they can be purged, and the archive gets a gap.
+/// Time after an archiver's last request or report for which a node keeps the entries that it still
+/// needs. Beyond: they can be purged, and the archive gets a gap.
 pub const ARCHIVER_SILENCE_MAX_MS: u64 = 600_000;
 /// Maximum size of the log that a node keeps for an archiver. Beyond: as after its silence.
 pub const ARCHIVER_LOG_MAX_BYTES: u64 = 4_096 * MIB as u64;

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use cluster_tests::{Cluster, Reply, User, logs, wait};
 use serde_json::json;
 
@@ -149,6 +151,47 @@ async fn only_writes_that_grow_are_refused_on_full_disks() {
 
     restart_with_reserve(&mut cluster, 2, None).await;
     until_taken(&root, &insert(30)).await;
+}
+
+#[tokio::test]
+async fn dropped_and_cleared_data_is_freed_on_a_full_disk() {
+    const MB: f64 = 1e6;
+    let mut cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    tables(&root).await;
+    let mut random = vec![0; 96 * 1024];
+    for id in 100..164 {
+        rand::fill(&mut random[..]);
+        let params = json!([id, STANDARD.encode(&random)]);
+        let reply = root
+            .sql_params("INSERT INTO d.rows VALUES ($1, $2)", params)
+            .await;
+        assert_eq!(reply.status, 200, "{reply:?}");
+    }
+    cluster.duet_ok(&["cluster", "snapshot"]).await;
+    restart_with_reserve(&mut cluster, 0, Some(HUGE)).await;
+    is_disk_full(&until_refused(&root, insert).await);
+    // `du` counts the files that the state shares with the snapshot once.
+    let used = || -> Option<f64> {
+        let mut du = Command::new("du");
+        du.args(["-sbc", "state", "snapshots"]);
+        let output = du
+            .current_dir(cluster.nodes()[0].data_dir().join("raft"))
+            .output()
+            .unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        let total = text.lines().last()?.split_whitespace().next()?.parse().ok();
+        total.filter(|_| output.status.success())
+    };
+    let mut before = used().unwrap();
+    for sql in ["CLEAR TOPIC d.events", "DROP TABLE d.rows CASCADE"] {
+        root.ok(sql).await;
+        before = wait::until(sql, NOTICE_MAX, async || {
+            used().filter(|now| *now < before - 6.0 * MB)
+        })
+        .await;
+    }
+    assert_eq!(count(&root, "d.other").await, 1);
 }
 
 /// A small in-memory file system. Dropping it unmounts it.

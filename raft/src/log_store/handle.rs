@@ -67,6 +67,11 @@ impl LogHandle {
         self.shared.engine.usage()
     }
 
+    /// Frees the disk space of purged entries. Blocks on the disk.
+    pub(crate) fn reclaim(&self) -> storage::Result<()> {
+        self.shared.engine.reclaim()
+    }
+
     /// Bytes of the entries after `index`, or of all entries without an index. Overestimated by up
     /// to 64 KiB.
     pub fn bytes_after(&self, index: Option<LogIndex>) -> u64 {

@@ -1,7 +1,7 @@
 //! Reads a finished snapshot.
 
 use std::fs::File;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -104,6 +104,18 @@ impl SnapshotDir {
     /// [`SnapshotError::Damaged`] with the name of the file.
     pub fn verify_again(&self) -> Result<()> {
         self.inner.manifest.verify(&self.inner.path)
+    }
+
+    /// Returns the size of the table files that the state has deleted, and that only this snapshot
+    /// keeps on the disk. Blocks on the disk.
+    pub(crate) fn unshared_table_bytes(&self) -> u64 {
+        let files = self.inner.manifest.files.iter();
+        let tables = files.filter(|file| file.name.ends_with(".sst"));
+        let found = tables.filter_map(|file| self.inner.path.join(&file.name).metadata().ok());
+        found
+            .filter(|file| file.nlink() == 1)
+            .map(|file| file.len())
+            .sum()
     }
 
     /// Returns true if the directory will be deleted when its last handle is dropped.

@@ -6,6 +6,7 @@
 //! applied again.
 
 mod copies;
+mod deleted;
 mod format;
 mod options;
 mod snapshot;
@@ -22,6 +23,7 @@ use rocksdb::{
 };
 
 use self::copies::Copies;
+use self::deleted::DeletedRanges;
 pub use self::steps::count_deleted_keys_read;
 use crate::engine::{Direction, Durability, Engine, KeyRange, Op, Snapshot, Usage};
 use crate::error::{Error, Result};
@@ -50,6 +52,7 @@ struct Database {
     db: DB,
     /// Copies in memory of some keys, for the state only.
     copies: Option<Copies>,
+    deleted: DeletedRanges,
     role: Role,
     dir: PathBuf,
 }
@@ -81,6 +84,7 @@ impl RocksEngine {
         let mut database = Database {
             db,
             copies: None,
+            deleted: DeletedRanges::default(),
             role,
             dir: dir.to_owned(),
         };
@@ -123,6 +127,10 @@ impl Engine for RocksEngine {
 
     fn checkpoint(&self, dir: &Path) -> Result<()> {
         self.unless_failed(|database| database.checkpoint(dir))
+    }
+
+    fn reclaim(&self) -> Result<()> {
+        self.unless_failed(Database::reclaim)
     }
 
     fn usage(&self) -> Result<Usage> {
@@ -171,9 +179,28 @@ impl Database {
             written.map_err(|e| database_error("write", &e))
         };
         match &self.copies {
-            Some(copies) => copies.write(ops, commit),
-            None => commit(),
+            Some(copies) => copies.write(ops, commit)?,
+            None => commit()?,
         }
+        for op in ops {
+            if let Op::DeleteRange { range } = op
+                && let Some(end) = range.end.as_ref().filter(|_| !range.is_empty())
+            {
+                self.deleted.add(&range.start, end);
+            }
+        }
+        Ok(())
+    }
+
+    fn reclaim(&self) -> Result<()> {
+        let ranges = self.deleted.take();
+        if !ranges.is_empty() {
+            self.flush_memtables()?;
+        }
+        for range in &ranges {
+            deleted::compact(&self.db, self.family_of(&range.0)?, range);
+        }
+        Ok(())
     }
 
     fn load_copies(&self) -> Result<Copies> {

@@ -42,6 +42,7 @@ mod interleavings;
 mod isolation;
 mod large_state;
 mod large_tables;
+mod lost_writes;
 mod members;
 mod metrics;
 mod open_transactions;

@@ -51,21 +51,21 @@ async fn a_new_cluster_archives_every_entry_although_it_keeps_few() {
     };
     archived(0).await;
     let root = cluster.root().await;
-    root.ok("CREATE TABLE public.t (n INT)").await;
+    root.ok("CREATE NAMESPACE d").await;
+    root.ok("CREATE TABLE d.t (n INT)").await;
     let index = root
-        .sql(&"INSERT INTO public.t VALUES (1);".repeat(300))
+        .sql(&"INSERT INTO d.t VALUES (1);".repeat(300))
         .await
         .index();
     cluster.duet_ok(&["cluster", "snapshot"]).await;
     archived(index).await;
     cluster
         .duet_ok(&[
-            "restore", "--from", &target, "--at", "latest", "--table", "public.t", "--as",
-            "public.u",
+            "restore", "--from", &target, "--at", "latest", "--table", "d.t", "--as", "d.u",
         ])
         .await;
     assert_eq!(
-        root.cells("SELECT count(*) FROM public.u").await,
+        root.cells("SELECT count(*) FROM d.u").await,
         json!([["300"]])
     );
 }
@@ -106,19 +106,20 @@ async fn a_restored_table_shows_no_rows_of_a_dropped_user() {
     let cluster = Cluster::start(1).await;
     let (root, directory) = (cluster.root().await, tempfile::tempdir().unwrap());
     let target = url(directory.path());
-    root.ok("CREATE USER TABLE public.t (n INT); INSERT INTO public.t VALUES (1)")
+    root.ok("CREATE NAMESPACE d").await;
+    root.ok("CREATE USER TABLE d.t (n INT); INSERT INTO d.t VALUES (1)")
         .await;
     root.create("ann", "user")
         .await
-        .ok("INSERT INTO public.t VALUES (2)")
+        .ok("INSERT INTO d.t VALUES (2)")
         .await;
     cluster.duet_ok(&["backup", "--to", &target]).await;
     root.ok("DROP USER ann").await;
     let namesake = root.create("ann", "user").await;
-    let restore = ["restore", "--from", &target, "--table", "public.t", "--as"];
+    let restore = ["restore", "--from", &target, "--table", "d.t", "--as"];
     for (rest, rows) in [
-        (&["public.u"][..], json!([])),
-        (&["public.v", "--dropped-users"], json!([[2]])),
+        (&["d.u"][..], json!([])),
+        (&["d.v", "--dropped-users"], json!([[2]])),
     ] {
         cluster.duet_ok(&[&restore, rest].concat()).await;
         let all = format!("SELECT n FROM {}", rest[0]);
@@ -146,9 +147,10 @@ async fn every_node_keeps_the_log_for_the_archiver() {
     let mut cluster = Cluster::start_with(3, &[("DUET_LOG_KEEP_ENTRIES", "100")]).await;
     let (root, directory) = (cluster.root().await, tempfile::tempdir().unwrap());
     let target = url(directory.path());
-    root.ok("CREATE TABLE public.t (n INT)").await;
+    root.ok("CREATE NAMESPACE d").await;
+    root.ok("CREATE TABLE d.t (n INT)").await;
     archiver(&cluster, &target).await.kill().await.unwrap();
-    let inserts = "INSERT INTO public.t VALUES (1);".repeat(300);
+    let inserts = "INSERT INTO d.t VALUES (1);".repeat(300);
     let index = root.sql(&inserts).await.index();
     for node in [1, 2] {
         let url = cluster.nodes()[node].url();
@@ -174,15 +176,12 @@ async fn every_node_keeps_the_log_for_the_archiver() {
 /// Writes a row with a file and deletes it. Returns a time at which the row existed, and a log
 /// index after the removal of the file's record.
 async fn short_lived_file(cluster: &Cluster, root: &User) -> (String, u64) {
-    let (url, insert) = (
-        &cluster.urls()[0],
-        "INSERT INTO public.t VALUES (1, FILE('a'))",
-    );
+    let (url, insert) = (&cluster.urls()[0], "INSERT INTO d.t VALUES (1, FILE('a'))");
     let reply = upload(root, url, form(insert, &[("a", b"hello")]), &[]).await;
     assert_eq!(reply.status, 200, "{reply:?}");
-    let file = path("public.t", &cell(root, "public.t", 1).await);
+    let file = path("d.t", &cell(root, "d.t", 1).await);
     let time = root.cells("SELECT now()").await[0][0].clone();
-    root.ok("DELETE FROM public.t").await;
+    root.ok("DELETE FROM d.t").await;
     wait::until("the file is removed", WAIT_MAX, async || {
         (download(root, url, &file, &[]).await.status == 404).then_some(())
     })
@@ -196,8 +195,8 @@ async fn a_removed_file_does_not_prevent_a_restore() {
     let cluster = Cluster::start_with(1, &[("DUET_FILE_SWEEP_SECONDS", "2")]).await;
     let (root, directory) = (cluster.root().await, tempfile::tempdir().unwrap());
     let target = url(directory.path());
-    root.ok("CREATE TABLE public.t (id INT, attachment FILE)")
-        .await;
+    root.ok("CREATE NAMESPACE d").await;
+    root.ok("CREATE TABLE d.t (id INT, attachment FILE)").await;
     cluster.duet_ok(&["backup", "--to", &target]).await;
     let (unarchived, _) = short_lived_file(&cluster, &root).await;
     let _archiver = archiver(&cluster, &target).await;
@@ -206,22 +205,19 @@ async fn a_removed_file_does_not_prevent_a_restore() {
 
     let restore = async |at: &str, name: &str| {
         let from = ["restore", "--from", &target, "--at", at];
-        let table = ["--table", "public.t", "--as", name];
+        let table = ["--table", "d.t", "--as", name];
         let output = cluster.duet(&[&from[..], &table].concat()).await;
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stderr).unwrap()
     };
-    let warnings = restore(&unarchived, "public.lost").await;
+    let warnings = restore(&unarchived, "d.lost").await;
     assert!(
         warnings.contains("removed before it was archived"),
         "{warnings}"
     );
-    assert_eq!(
-        root.cells("SELECT * FROM public.lost").await,
-        json!([[1, null]])
-    );
-    restore(&archived, "public.kept").await;
-    let file = path("public.kept", &cell(&root, "public.kept", 1).await);
+    assert_eq!(root.cells("SELECT * FROM d.lost").await, json!([[1, null]]));
+    restore(&archived, "d.kept").await;
+    let file = path("d.kept", &cell(&root, "d.kept", 1).await);
     let file = download(&root, &cluster.urls()[0], &file, &[]).await;
     assert_eq!(file.content, b"hello");
 }
@@ -231,10 +227,11 @@ async fn restored_rows_are_copied_back_with_their_files() {
     let cluster = Cluster::start_with(1, &[("DUET_FILE_SWEEP_SECONDS", "2")]).await;
     let (root, directory) = (cluster.root().await, tempfile::tempdir().unwrap());
     let (target, node) = (url(directory.path()), &cluster.urls()[0]);
-    root.ok("CREATE USER TABLE public.t (id INT, attachment FILE)")
+    root.ok("CREATE NAMESPACE d").await;
+    root.ok("CREATE USER TABLE d.t (id INT, attachment FILE)")
         .await;
     let ann = root.create("ann", "user").await;
-    let insert = "INSERT INTO public.t VALUES (1, FILE('a')), (2, FILE('b'))";
+    let insert = "INSERT INTO d.t VALUES (1, FILE('a')), (2, FILE('b'))";
     upload(
         &ann,
         node,
@@ -243,21 +240,21 @@ async fn restored_rows_are_copied_back_with_their_files() {
     )
     .await;
     cluster.duet_ok(&["backup", "--to", &target]).await;
-    ann.ok("DELETE FROM public.t").await;
-    let table = ["--table", "public.t", "--as", "public.old"];
+    ann.ok("DELETE FROM d.t").await;
+    let table = ["--table", "d.t", "--as", "d.old"];
     cluster
         .duet_ok(&[&["restore", "--from", &target][..], &table].concat())
         .await;
-    let left = path("public.old", &cell(&ann, "public.old", 2).await);
-    root.ok("EXECUTE AS USER 'ann' (INSERT INTO public.t SELECT * FROM public.old WHERE id = 1)")
+    let left = path("d.old", &cell(&ann, "d.old", 2).await);
+    root.ok("EXECUTE AS USER 'ann' (INSERT INTO d.t SELECT * FROM d.old WHERE id = 1)")
         .await;
-    root.ok("DROP TABLE public.old").await;
+    root.ok("DROP TABLE d.old").await;
     wait::until("the other file is removed", WAIT_MAX, async || {
         let path = format!("{left}?user_id=ann");
         (download(&root, node, &path, &[]).await.status == 404).then_some(())
     })
     .await;
-    let file = path("public.t", &cell(&ann, "public.t", 1).await);
+    let file = path("d.t", &cell(&ann, "d.t", 1).await);
     assert_eq!(download(&ann, node, &file, &[]).await.content, b"hello");
     assert_eq!(download(&root, node, &file, &[]).await.status, 404);
 }

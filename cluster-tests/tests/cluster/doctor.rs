@@ -63,11 +63,9 @@ async fn a_lost_file_and_a_stuck_archive_are_reported() {
     ];
     let cluster = Cluster::start_with(1, &env).await;
     let root = cluster.root().await;
-    let created = root.sql("CREATE TABLE public.t (attachment FILE)").await;
-    let insert = form(
-        "INSERT INTO public.t VALUES (FILE('a'))",
-        &[("a", b"hello")],
-    );
+    root.ok("CREATE NAMESPACE d").await;
+    let created = root.sql("CREATE TABLE d.t (attachment FILE)").await;
+    let insert = form("INSERT INTO d.t VALUES (FILE('a'))", &[("a", b"hello")]);
     let inserted = upload(&root, &cluster.urls()[0], insert, &[]).await;
     assert!(inserted.index() > created.index(), "{inserted:?}");
     wait::until_archived(directory.path(), inserted.index()).await;
@@ -77,7 +75,7 @@ async fn a_lost_file_and_a_stuck_archive_are_reported() {
     let (log, moved) = (directory.path().join("log"), directory.path().join("moved"));
     fs::rename(&log, &moved).unwrap();
     fs::write(&log, "").unwrap();
-    root.ok("INSERT INTO public.t VALUES (NULL)").await;
+    root.ok("INSERT INTO d.t VALUES (NULL)").await;
     for part in fs::read_dir(cluster.nodes()[0].data_dir().join("files")).unwrap() {
         fs::remove_file(part.unwrap().path()).unwrap();
     }

@@ -434,13 +434,14 @@ async fn removing_voters_keeps_the_files_that_only_they_have() {
         cluster.ids().await,
         cluster.leader().await,
     );
-    root.ok("CREATE TABLE public.t (id INT PRIMARY KEY, attachment FILE)")
+    root.ok("CREATE NAMESPACE d").await;
+    root.ok("CREATE TABLE d.t (id INT PRIMARY KEY, attachment FILE)")
         .await;
     let (other, last) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes_mut()[last].kill9();
     let (url, bytes) = (cluster.nodes()[leader].url(), content(1_000));
     for id in 0..12 {
-        let insert = format!("INSERT INTO public.t VALUES ({id}, FILE('f'))");
+        let insert = format!("INSERT INTO d.t VALUES ({id}, FILE('f'))");
         let reply = upload(&root, &url, form(&insert, &[("f", &bytes)]), &[]).await;
         assert_eq!(reply.status, 200, "{reply:?}");
     }

@@ -195,11 +195,11 @@ async fn dropped_and_cleared_data_is_freed_on_a_full_disk() {
 }
 
 /// A small in-memory file system. Dropping it unmounts it.
-struct Small(PathBuf);
+pub struct Small(PathBuf);
 
 impl Small {
     /// Mounts the file system, which needs root.
-    fn mount(at: &Path, megabytes: u32) -> Small {
+    pub fn mount(at: &Path, megabytes: u32) -> Small {
         std::fs::create_dir_all(at).unwrap();
         let mut command = Command::new("mount");
         command.args(["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"]);

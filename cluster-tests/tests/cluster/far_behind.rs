@@ -2,6 +2,7 @@
 //! become much slower.
 
 use std::ops::RangeInclusive;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +17,7 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 
 use crate::history::assert_history;
-use crate::steady::{self, APPLIED, INSTALLED, Slowdown, shows, watch};
+use crate::steady::{self, APPLIED, INSTALLED, OwnMachine, Slowdown, shows, watch};
 
 /// Number of log entries that the node lacks.
 const BEHIND: u64 = 1_000_000;
@@ -124,6 +125,11 @@ async fn fill(client: Client, id: u64, stop: Arc<AtomicBool>) -> RangeInclusive<
     sure..=sure + unknown
 }
 
+fn copy(directory: &Path, to: &Path) {
+    let status = Command::new("cp").arg("-R").args([directory, to]).status();
+    assert!(status.unwrap().success(), "{directory:?}");
+}
+
 /// A cluster with a stopped node that lacks a million entries.
 struct Behind {
     cluster: Cluster,
@@ -187,15 +193,7 @@ impl Behind {
             assert!(ended.success(), "{ended}");
         }
         for node in self.cluster.nodes() {
-            let paths = [node.data_dir(), node.data_dir().with_extension("saved")];
-            assert!(
-                Command::new("cp")
-                    .arg("-R")
-                    .args(paths)
-                    .status()
-                    .unwrap()
-                    .success()
-            );
+            copy(&node.data_dir(), &node.data_dir().with_extension("saved"));
         }
         // Otherwise the copies would be written to the disk during the measurement.
         rustix::fs::sync();
@@ -232,6 +230,9 @@ impl Behind {
     /// Restarts the node under load. Returns the number of snapshots that it installed.
     async fn catch_up(&mut self, limit: Duration) -> (f64, Slowdown) {
         let (cluster, away) = (&mut self.cluster, self.away);
+        let machine = OwnMachine::new();
+        copy(&cluster.nodes()[away].data_dir(), &machine.data_dir());
+        cluster.nodes_mut()[away].set_server(Some(machine.server()));
         let load = steady::load(cluster, &self.table, &self.others).await;
         let before = watch(&load).await;
         println!("with one node stopped: {before}");

@@ -16,7 +16,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::history::assert_history;
-use crate::steady::{self, INSTALLED, LOOK, Slowdown, shows, watch};
+use crate::steady::{self, INSTALLED, LOOK, OwnMachine, Slowdown, shows, watch};
 
 /// Number of rows.
 const ROWS: usize = 300_000;
@@ -94,6 +94,7 @@ impl Most {
 #[tokio::test]
 #[ignore = "slow: writes a state of 2 GB"]
 async fn a_fresh_node_joins_over_a_state_of_two_gigabytes() {
+    let machine = OwnMachine::new();
     let mut cluster = steady::cluster(3, &[]).await;
     let root = cluster.root().await;
     let table = Table::create(&root, "shop").await;
@@ -121,6 +122,7 @@ async fn a_fresh_node_joins_over_a_state_of_two_gigabytes() {
     println!("before:    {before}");
 
     let (since, mut most) = (Instant::now(), Most::default());
+    cluster.set_server(machine.server());
     let new = cluster.invite(leader, &[]);
     let (api, urls) = (cluster.api(), cluster.urls());
     let joined = wait::until("the node has joined", JOIN_MAX, async || {

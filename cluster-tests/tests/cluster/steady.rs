@@ -1,9 +1,15 @@
 //! Clients that write at a constant rate, to measure how much an event slows down writes.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use cluster_tests::load::{Load, Table};
 use cluster_tests::{Cluster, Metrics, Times, binary, wait};
+use tempfile::TempDir;
+
+use crate::disk::Small;
 
 /// Number of clients.
 const WRITERS: usize = 32;
@@ -21,6 +27,10 @@ const SLOWER_MAX: u32 = 2;
 /// Duration that no user notices. A 99th percentile below it may increase to [`SLOWER_MAX`] times
 /// this value.
 const UNNOTICED_MAX: Duration = Duration::from_millis(25);
+/// Size of the disk of an [`OwnMachine`], in MB.
+const OWN_DISK_MB: u32 = 6_000;
+/// Environment variable with the path of the optimised server.
+const SERVER: &str = "DUET_OPTIMISED_BIN";
 
 pub const APPLIED: &str = "duet_raft_applied_index";
 pub const INSTALLED: &str = "duet_raft_snapshots_installed_total";
@@ -28,9 +38,45 @@ pub const INSTALLED: &str = "duet_raft_snapshots_installed_total";
 /// Starts nodes of the optimised server, which the full tier builds.
 pub async fn cluster(nodes: usize, env: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::describe(nodes, env);
-    cluster.set_server(binary::of_full_tier("DUET_OPTIMISED_BIN"));
+    cluster.set_server(binary::of_full_tier(SERVER));
     cluster.bootstrap().await;
     cluster
+}
+
+/// Stands in for the machine of a node that catches up. That node's own work would otherwise delay
+/// the others, because all nodes share one disk and a few cores. So its data is in memory, and it
+/// gets only CPU time that the others leave.
+pub struct OwnMachine {
+    _disk: Small,
+    directory: TempDir,
+}
+
+impl OwnMachine {
+    /// Creates the machine, which needs root.
+    pub fn new() -> OwnMachine {
+        let directory = tempfile::tempdir().unwrap();
+        let machine = OwnMachine {
+            _disk: Small::mount(&directory.path().join("disk"), OWN_DISK_MB),
+            directory,
+        };
+        let (server, data) = (binary::of_full_tier(SERVER), machine.data_dir());
+        // The first three arguments are `serve --data-dir DIR`.
+        let serve = format!("nice -n 19 {server:?} serve --data-dir {data:?}");
+        let script = format!("#!/bin/sh\nshift 3\nexec {serve} \"$@\"\n");
+        fs::write(machine.server(), script).unwrap();
+        fs::set_permissions(machine.server(), fs::Permissions::from_mode(0o700)).unwrap();
+        machine
+    }
+
+    /// Returns the program that runs a node on this machine.
+    pub fn server(&self) -> PathBuf {
+        self.directory.path().join("duet")
+    }
+
+    /// Returns the data directory of that node.
+    pub fn data_dir(&self) -> PathBuf {
+        self.directory.path().join("disk/data")
+    }
 }
 
 /// Starts a load on the nodes `on`. Returns when every client has connected and logged in.

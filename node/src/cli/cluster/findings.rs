@@ -102,7 +102,8 @@ fn quorum(status: &ClusterStatus) -> Option<Finding> {
     match votes.spare() {
         None => Some(finding(
             format!("only {answer} of {voters} voters respond, but every write needs {quorum}"),
-            "start the nodes that do not respond",
+            "start the nodes that do not respond; if their data is lost, only `duet cluster \
+             recover` helps (docs/operations.md, \"The quorum is lost\")",
         )),
         Some(_) if status.leader_id.is_none() => Some(finding(
             "there is no leader: writes wait until one is elected",

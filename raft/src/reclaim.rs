@@ -18,7 +18,7 @@ use crate::state_machine::StateStore;
 /// Time between two attempts to free space.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Frees space whenever the disk is full. Returns when the core ends.
+/// Frees space whenever the disk is full. The task is aborted when the node stops.
 pub(crate) async fn run(
     core: Core,
     log: LogHandle,

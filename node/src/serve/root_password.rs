@@ -91,10 +91,12 @@ pub async fn reset(
     dir: &DataDir,
     front: &Front,
 ) -> std::result::Result<(), ServeError> {
-    dir.remove_root_password()?;
     let password = match &config.root_password {
         Some(password) => password.clone(),
-        None => dir.root_password(generate)?,
+        None => {
+            dir.remove_root_password()?;
+            dir.root_password(generate)?
+        }
     };
     let quoted = password.replace('\'', "''");
     let statement = format!("ALTER USER {ROOT} SET PASSWORD '{quoted}'");
@@ -108,7 +110,11 @@ pub async fn reset(
     }
     let file = data_dir::root_password_file(&config.data_dir);
     match config.root_password {
-        Some(_) => tracing::warn!("set the password of root to DUET_ROOT_PASSWORD"),
+        Some(_) => {
+            // Not earlier: if the new password is refused, the stored one is still valid.
+            dir.remove_root_password()?;
+            tracing::warn!("set the password of root to DUET_ROOT_PASSWORD");
+        }
         None => tracing::warn!(file = %file.display(), "generated a new password for root"),
     }
     Ok(())

@@ -272,3 +272,20 @@ fn a_file_is_copied_to_another_table_only_by_users_who_can_read_it() {
     assert!(is_readable("open") && !is_readable("secret"));
     assert_eq!(records(&database)[0].copied_to.len(), 1);
 }
+
+#[test]
+fn a_file_belongs_to_every_table_to_which_one_statement_copies_it() {
+    let mut database = with_upload();
+    database.ok(
+        "root",
+        "CREATE TABLE demo.a (f FILE); CREATE TABLE demo.b (f FILE); CREATE TABLE demo.c (f FILE)",
+    );
+    database.ok("root", "INSERT INTO demo.a VALUES (FILE('photo'))");
+    database.uploads = None;
+    database.ok(
+        "root",
+        "WITH copied AS (INSERT INTO demo.b SELECT * FROM demo.a RETURNING f)
+         INSERT INTO demo.c SELECT * FROM copied",
+    );
+    assert_eq!(records(&database)[0].copied_to.len(), 2);
+}

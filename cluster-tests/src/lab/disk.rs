@@ -96,10 +96,16 @@ impl Disk {
 
     /// Fills the disk so that `leave` bytes are free, until [`Disk::make_room`] is called.
     pub fn fill(&self, leave: u64) {
-        let take = self.free_bytes().saturating_sub(leave.max(SLACK_BYTES));
         let balloon = self.balloon();
         let path = balloon.to_str().expect("temporary paths are UTF-8");
-        run("fallocate", &["-l", &take.max(1).to_string(), path]);
+        let take = self.free_bytes().saturating_sub(leave.max(SLACK_BYTES));
+        let taken = try_run("fallocate", &["-l", &take.max(1).to_string(), path]);
+        // The node may have written since the measurement. The file then gets all that is left.
+        assert!(
+            taken.status.success() || self.free_bytes() < take / 2,
+            "fallocate: {}",
+            String::from_utf8_lossy(&taken.stderr)
+        );
         if leave < SLACK_BYTES {
             let file = File::options().append(true).open(&balloon);
             let mut file = file.expect("the file was just created");

@@ -14,6 +14,7 @@ pub mod headers;
 pub mod paths;
 pub mod sql;
 pub mod topics;
+pub mod workers;
 
 pub use error::{AuthErrorBody, ReceivedError, SqlError, TopicErrorBody};
 pub use sql::{Param, Receipt, ResultSet, SqlRequest, SqlResponse};

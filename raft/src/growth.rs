@@ -8,7 +8,7 @@ use types::command::{Change, Command, CommandKind, Envelope, ExpectationKind, Wr
 
 /// Returns true if applying the envelope makes the state larger.
 ///
-/// Rows, index entries and the messages that come with them count as growth, and so do new
+/// Rows, index entries, and new and redriven messages count as growth, and so do new
 /// namespaces, tables, indexes, sequences, topics, users and grants. These do not count, because
 /// they free space or keep the cluster running: deletes with their messages, range deletes, updates
 /// of catalog records, claims and acks, and the registration of a node.
@@ -26,6 +26,7 @@ pub(crate) fn grows(envelope: &Envelope) -> bool {
     kinds().any(|kind| match kind {
         CommandKind::Write(write) => write_grows(write, &absent),
         CommandKind::JobStep(step) => !step.entries.is_empty(),
+        CommandKind::Publish(_) | CommandKind::Redrive(_) => true,
         _ => false,
     })
 }

@@ -39,8 +39,8 @@ impl Visible {
             Visible::All => true,
             // An older message may belong to an earlier user of the same name.
             Visible::Own(user) => {
-                message.user.is_empty()
-                    || (message.user == user.name && message.wall_time >= user.created_at)
+                let is_later = || message.written_at().is_ok_and(|at| at >= user.created_at);
+                message.user.is_empty() || (message.user == user.name && is_later())
             }
         }
     }

@@ -32,6 +32,8 @@ impl Background {
         tokio::spawn(topics.clone().keep_lease_time());
         tokio::spawn(topics.clone().keep_retention());
         tokio::spawn(topics.clone().remove_unused_groups());
+        tokio::spawn(topics.clone().tend_groups());
+        tokio::spawn(sql.jobs().clone().send_due_messages());
         tokio::spawn(audit::keep_retention(self.consensus.clone()));
         tokio::spawn(sql.jobs().clone().remove_expired_rows());
         tokio::spawn(sql.jobs().clone().run());

@@ -6,9 +6,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use rand::RngExt;
-use sql::query::{ClusterRow, SystemFacts, TopicOffsetRow};
+use sql::query::{ClusterRow, GroupRow, SystemFacts, TopicOffsetRow};
 use sql::{Catalog, Entropy};
 use storage::Read;
+use topics::groups::GroupPosition;
 use types::ids::{NodeId, WallTimeUs};
 
 /// Generates unique ids. A process must have only one generator, because two could create the same
@@ -106,6 +107,13 @@ impl ClusterFacts {
 }
 
 impl SystemFacts for ClusterFacts {
+    fn consumer_groups(&self, read: &dyn Read, now: WallTimeUs) -> storage::Result<Vec<GroupRow>> {
+        let positions = topics::groups::positions(read, None);
+        positions
+            .map(|position| group_row(read, position?, now))
+            .collect()
+    }
+
     fn started_at(&self) -> WallTimeUs {
         self.started_at
     }
@@ -132,6 +140,26 @@ impl SystemFacts for ClusterFacts {
         }
         Ok(rows)
     }
+}
+
+/// Returns the row of `system.consumer_groups` for a position. Metrics show the same numbers.
+pub fn group_row(
+    read: &dyn Read,
+    position: GroupPosition,
+    now: WallTimeUs,
+) -> storage::Result<GroupRow> {
+    let tail = topics::fetch::tail(read, position.topic_id, position.partition)?;
+    Ok(GroupRow {
+        topic_id: position.topic_id,
+        partition_id: position.partition,
+        lag: position.lag(tail),
+        in_flight: position.report.leased,
+        oldest_waiting_ms: position.oldest_waiting_ms(read, tail, now)?.unwrap_or(0),
+        redelivered: position.report.redelivered,
+        dead_lettered: position.report.dead_lettered,
+        dropped: position.report.dropped,
+        group_id: position.group,
+    })
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@
 //! [`expiry`] removes the rows of tables with a TTL.
 
 mod expiry;
+mod schedules;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -301,9 +302,10 @@ fn idempotency(job: &Job) -> Result<Option<Idempotency>> {
 
 fn still_running(job: &Job) -> Error {
     let what_next = match job.work {
-        JobWork::BuildIndex | JobWork::CheckNotNull | JobWork::CheckConstraint => {
-            "continues in the background"
-        }
+        JobWork::BuildIndex
+        | JobWork::CheckNotNull
+        | JobWork::CheckConstraint
+        | JobWork::Backfill => "continues in the background",
         JobWork::Rewrite(_) | JobWork::Load { .. } => "is being cancelled",
     };
     let message = format!(

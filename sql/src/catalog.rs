@@ -6,13 +6,15 @@
 
 use std::sync::Arc;
 
+use prost::Message;
 use serde::de::DeserializeOwned;
-use storage::keys::{Kind, catalog as keys};
+use storage::keys::{Kind, catalog as keys, queues, topics};
 use storage::{Direction, KeyRange, Read};
 use types::command::Expectation;
 use types::grant::{Grant, GrantObject, Grantee};
 use types::ids::{JobId, LogIndex, NamespaceId, TableId, TopicId, Version};
 use types::job::Job;
+use types::queue::GroupOptions;
 use types::schema::{Namespace, Table, Topic, User};
 use types::sequence::Sequence;
 use types::user_type::TypeRecord;
@@ -327,6 +329,60 @@ impl Catalog {
             .map(|id| required(self.topic_by_id(read, id)?, "topic", id))
             .collect()
     }
+}
+
+/// Returns the options of a consumer group, if it has some.
+pub fn group_options(
+    read: &dyn Read,
+    topic: &Topic,
+    group: &str,
+) -> storage::Result<Option<Found<GroupOptions>>> {
+    // A read can become an expectation, and older members do not know this kind of key.
+    if !topic.has_queue_keys {
+        return Ok(None);
+    }
+    let key = queues::options(topic.id, group);
+    let stored = read.get(&key)?;
+    stored.map(|stored| options_in(key, &stored)).transpose()
+}
+
+/// A consumer group with options.
+pub struct Queue {
+    /// Its topic.
+    pub topic_id: TopicId,
+    /// Its name.
+    pub group: String,
+    /// Its options.
+    pub options: Arc<GroupOptions>,
+}
+
+/// Returns the consumer groups with options of one topic, or of all topics.
+pub fn queues(read: &dyn Read, topic: Option<TopicId>) -> storage::Result<Vec<Queue>> {
+    let of_topic = topic.map(|topic| topics::topic_prefix(Kind::Queue, topic));
+    let prefix = of_topic.unwrap_or_else(|| Kind::Queue.prefix());
+    let pairs = read.scan(&KeyRange::prefix(&prefix), Direction::Forward);
+    pairs
+        .map(|pair| {
+            let (key, stored) = pair?;
+            let (topic_id, group) =
+                queues::split_options(&key).map_err(|e| corrupt(&key, &e.to_string()))?;
+            Ok(Queue {
+                topic_id,
+                group,
+                options: options_in(key, &stored)?.record,
+            })
+        })
+        .collect()
+}
+
+fn options_in(key: Vec<u8>, stored: &[u8]) -> storage::Result<Found<GroupOptions>> {
+    let (version, options) = versioned(&key, stored)?;
+    let options = GroupOptions::decode(options).map_err(|e| corrupt(&key, &e.to_string()))?;
+    Ok(Found {
+        key,
+        version,
+        record: Arc::new(options),
+    })
 }
 
 /// Returns the last position of a sequence that a committed statement has taken, or 0.

@@ -44,9 +44,9 @@ pub use locks::{IfLocked, OtherLocks, RowLock, RowLocks};
 pub use parse::{Parsed, ParsedText, StatementCache, file_names, parse, split};
 pub use permissions::Permissions;
 pub use plan::{
-    Ahead, CurrentGrants, DeferredReference, Description, ExpirySearch, JobPlan, Load, LoadedRows,
-    Mark, NextExpiry, Plan, Planner, ReadAhead, StepInput, Transaction, after_rollback,
-    attach_request, default_isolation, job_answer, overlay, runs_query,
+    Ahead, CurrentGrants, DeferredReference, Description, DueMessages, DueSearch, ExpirySearch,
+    JobPlan, Load, LoadedRows, Mark, NextExpiry, Plan, Planner, ReadAhead, StepInput, Transaction,
+    after_rollback, attach_request, default_isolation, job_answer, overlay, runs_query,
 };
 pub use query::{ArrowWriter, Portion, QueryDisk, QueryEngine, RowStream, forget_regexes, number};
 pub use sequences::SequenceSession;

@@ -17,7 +17,7 @@ use types::sequence::Sequence;
 use types::temporary::is_temporary;
 use types::{Error, ErrorCode};
 
-use crate::catalog::{Catalog, Found};
+use crate::catalog::{Catalog, Found, queues};
 use crate::failure::Result;
 use crate::session::Session;
 
@@ -246,6 +246,13 @@ impl<'a> Permissions<'a> {
     pub fn may_use_groups(&self, topic: &Topic) -> storage::Result<bool> {
         if self.consumes_all_owners(topic)? {
             return Ok(true);
+        }
+        // Dead letters keep their owners.
+        if topic.has_queue_keys {
+            let queues = queues(self.read, None)?;
+            if queues.iter().any(|queue| queue.options.sends_to(topic.id)) {
+                return Ok(false);
+            }
         }
         for source in &topic.sources {
             let table = self.catalog.table_by_id(self.read, *source)?;

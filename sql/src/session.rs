@@ -61,6 +61,26 @@ pub struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
+    /// Returns the session in which the server does its own work on rows.
+    pub(crate) fn of_server(now: WallTimeUs, types: &'a UserTypes) -> Session<'a> {
+        Session {
+            user: "",
+            role: Role::System,
+            effective_user: "",
+            namespace: None,
+            search_path: &[],
+            now,
+            ip: None,
+            sequences: None,
+            uploads: None,
+            backend_pid: 0,
+            settings: None,
+            locking: None,
+            types: Some(types),
+            temporary: None,
+        }
+    }
+
     /// Returns the namespaces in which unqualified names of existing objects are looked up, in
     /// order, without the one with the session's temporary tables.
     pub fn namespaces(&self) -> impl Iterator<Item = &'a str> + use<'a> {

@@ -13,6 +13,7 @@ mod lock_table;
 mod merge;
 mod no_effect;
 mod owner;
+mod queues;
 mod tables;
 mod transactions;
 mod views;
@@ -37,6 +38,7 @@ pub use self::lock_table::*;
 pub use self::merge::*;
 pub use self::no_effect::*;
 pub use self::owner::*;
+pub use self::queues::*;
 pub use self::tables::*;
 pub use self::transactions::*;
 pub use self::views::*;
@@ -157,6 +159,14 @@ pub enum Statement {
     Ack(Ack),
     /// NACK.
     Nack(Nack),
+    /// EXTEND.
+    Extend(Extend),
+    /// PUBLISH.
+    Publish(Box<Publish>),
+    /// REDRIVE.
+    Redrive(Redrive),
+    /// CREATE CONSUMER GROUP or ALTER CONSUMER GROUP.
+    DefineGroup(Box<DefineGroup>),
     /// RESET CONSUMER GROUP.
     ResetGroup(ResetGroup),
     /// DROP CONSUMER GROUP.
@@ -223,6 +233,9 @@ impl Statement {
                 | Statement::ExecuteAs(_)
                 | Statement::Ack(_)
                 | Statement::Nack(_)
+                | Statement::Extend(_)
+                | Statement::Publish(_)
+                | Statement::Redrive(_)
                 | Statement::SetConstraints(_)
         );
         !is_about_data && !self.is_read()
@@ -281,6 +294,11 @@ impl Statement {
             Statement::Consume(_) => "CONSUME",
             Statement::Ack(_) => "ACK",
             Statement::Nack(_) => "NACK",
+            Statement::Extend(_) => "EXTEND",
+            Statement::Publish(_) => "PUBLISH",
+            Statement::Redrive(_) => "REDRIVE",
+            Statement::DefineGroup(define) if define.creation.is_some() => "CREATE CONSUMER GROUP",
+            Statement::DefineGroup(_) => "ALTER CONSUMER GROUP",
             Statement::ResetGroup(_) => "RESET CONSUMER GROUP",
             Statement::DropGroup(_) => "DROP CONSUMER GROUP",
             Statement::ChangeOwner(_) => "ALTER OWNER",
@@ -525,7 +543,7 @@ pub struct DropUsers {
 pub struct ExecuteAs {
     /// The user whose rows the statement reads and writes. There may be no account with this name.
     pub user: Given<String>,
-    /// The SELECT, INSERT, UPDATE or DELETE to run.
+    /// The SELECT, INSERT, UPDATE, DELETE or PUBLISH to run.
     pub statement: Box<Statement>,
 }
 
@@ -565,6 +583,12 @@ pub struct AddSource {
     pub filter: Option<ast::Expr>,
     /// WITH (payload = …). The default is `full`.
     pub payload: PayloadMode,
+    /// KEY: the values of the message key. Empty for the primary key.
+    pub key: Vec<ast::Expr>,
+    /// DELIVER AT: the time at which the message is appended.
+    pub deliver_at: Option<ast::Expr>,
+    /// WITH (backfill = true): the existing rows produce messages too.
+    pub backfills: bool,
 }
 
 /// An ALTER TOPIC … DROP SOURCE statement.
@@ -602,6 +626,8 @@ pub struct Consume {
     pub from: Given<Position>,
     /// LIMIT: the maximum number of messages.
     pub limit: Given<u32>,
+    /// The options of WITH. With them, the result has more columns.
+    pub options: Option<ConsumeOptions>,
 }
 
 /// An ACK statement.
@@ -646,6 +672,8 @@ pub struct Nack {
     pub offsets: Vec<Given<Offset>>,
     /// DELAY before the messages are delivered again, in ms.
     pub delay_ms: Given<u64>,
+    /// The options of WITH.
+    pub options: NackOptions,
 }
 
 /// A RESET CONSUMER GROUP statement.

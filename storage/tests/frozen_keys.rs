@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use storage::keys::encoding::{put_ordered, put_value, take_value};
+use storage::keys::queues::{self, Part};
+use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, catalog, log, meta, rows, topics};
 use types::enum_type::EnumLabel;
 use types::file::FileId;
@@ -15,6 +17,7 @@ use types::opaque::{OpaqueType, OpaqueValue};
 use types::schema::{KeyOrder, Role};
 use types::value::Value;
 
+const SCHEDULE: ScheduleKeys = ScheduleKeys { table: 2, topic: 4 };
 const FILE: FileId = FileId {
     period: 0x0102,
     number: [0xab; 16],
@@ -90,6 +93,16 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (topics::lease(4, "g", "l1"), "00012b000000046700016c310001"),
         (topics::deadline(4, "g", 5, 0x0708, 6), "00012c000000046700010000000500000000000007080000000000000006"),
         (topics::lease_end(4, "g", 0x0708, "l1"), "00012d0000000467000100000000000007086c310001"),
+        (queues::options(4, "g"), "00012e00000004670001"),
+        (queues::numbered(&queues::part_prefix(4, "g", 5, Part::Item), 6), "00012f0000000467000100000005000000000000000006"),
+        (queues::part_prefix(4, "g", 5, Part::Chain), "00012f000000046700010000000501"),
+        (queues::part_prefix(4, "g", 5, Part::Lane), "00012f000000046700010000000502"),
+        (queues::delay(4, "g", 5, 0x0708, 6), "00012f00000004670001000000050300000000000007080000000000000006"),
+        (queues::dead_letter(4, 5, 6), "00012000000004000000050000000000000006"),
+        (queues::redriven(4, "g", 5, 6), "00012100000004670001000000050000000000000006"),
+        (SCHEDULE.pending(b"pk"), "000118000000020000000400706b"),
+        (SCHEDULE.due(0x0102, b"pk"), "0001180000000200000004018000000000000102706b"),
+        (SCHEDULE.sent(b"pk"), "000118000000020000000402706b"),
         (topics::idempotency("ann", "k", 1), "000132616e6e00016b000100000001"),
         (topics::idempotency_age(0x0a0b, "ann", "k", 1), "0001330000000000000a0b616e6e00016b000100000001"),
     ]

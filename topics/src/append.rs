@@ -1,12 +1,15 @@
 //! Appends the messages of row changes, in the same batch as the rows.
 
+use prost::Message as _;
 use storage::keys;
 use storage::{Batch, Error};
 use types::command::{RouteTarget, RowEvent};
+use types::ids::{Offset, PartitionId, TopicId};
 use types::outcome::AppendedRange;
 use types::schema::{PayloadMode, RowOp};
 
-use crate::message::Message;
+use crate::groups::queue::arrival;
+use crate::message::{Message, Notes};
 use crate::render::RENDERER_VERSION;
 use crate::{ApplyContext, Tail};
 
@@ -31,6 +34,11 @@ pub fn append(
         let payload = PayloadMode::try_from(target.payload)
             .map_err(|_| unknown("payload mode", target.payload))?;
         let (before, after) = images(op, payload, event.before.as_deref(), after)?;
+        let notes = Notes {
+            has_no_key: target.key.as_deref() == Some(""),
+            origin: None,
+        };
+        let notes = notes.encode_to_vec();
         let mut message = Message {
             renderer: RENDERER_VERSION,
             op,
@@ -39,28 +47,27 @@ pub fn append(
             wall_time: at.wall_time,
             table_id: event.table_id,
             user: &event.user,
-            key: &event.message_key,
+            key: target.key.as_deref().unwrap_or(&event.message_key),
             before,
             after,
+            notes: &notes,
             chain: 0,
         };
-        append_one(batch, target, &mut message, appended)?;
+        let offset = append_one(batch, at, target.topic_id, target.partition, &mut message)?;
+        record_offset(appended, target, offset);
     }
     Ok(())
 }
 
-/// Writes the message and the new tail to the same batch, so that offsets have no gaps.
-fn append_one(
+/// Writes the message and the new tail to the same batch, so that offsets have no gaps. Returns the
+/// offset.
+pub(crate) fn append_one(
     batch: &mut Batch,
-    target: &RouteTarget,
+    at: ApplyContext,
+    topic_id: TopicId,
+    partition: PartitionId,
     message: &mut Message<'_>,
-    appended: &mut Vec<AppendedRange>,
-) -> storage::Result<()> {
-    let RouteTarget {
-        topic_id,
-        partition,
-        ..
-    } = *target;
+) -> storage::Result<Offset> {
     let mut tail = Tail::load(batch, topic_id, partition)?;
     let offset = tail.next;
     let key = keys::topics::message(topic_id, partition, offset);
@@ -70,8 +77,8 @@ fn append_one(
     tail.chain = message.chain;
     batch.put(key, stored);
     tail.store(batch, topic_id, partition);
-    record_offset(appended, target, offset);
-    Ok(())
+    arrival::index(batch, at, (topic_id, partition), offset, message)?;
+    Ok(offset)
 }
 
 /// Adds an offset to `appended`. Extends the range that ends just before the offset, or starts a

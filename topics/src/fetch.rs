@@ -88,10 +88,10 @@ pub fn fetch(
 /// Reads the messages of a grant in offset order. Returns at most `max_bytes` stored bytes, but
 /// always the first message. If some messages did not fit, the second value is the offset of the
 /// first of them. The caller then has to release the lease's offsets from this one on. Skips
-/// messages that retention has removed since the grant.
+/// messages that retention has removed since the grant, unless REDRIVE has left the group a copy.
 pub fn fetch_granted(
     read: &dyn Read,
-    topic: TopicId,
+    (topic, group): (TopicId, &str),
     grant: &Grant,
     max_bytes: usize,
 ) -> storage::Result<(Vec<Fetched>, Option<Offset>)> {
@@ -104,6 +104,22 @@ pub fn fetch_granted(
     for granted in &grant.ranges {
         let range = granted.start.max(tail.earliest)..granted.end.min(tail.next);
         let (partition, deliveries) = (grant.partition, granted.deliveries);
+        for offset in granted.start..granted.end.min(tail.earliest) {
+            let key = keys::queues::redriven(topic, group, partition, offset);
+            let Some(stored) = read.get(&key)? else {
+                continue;
+            };
+            if stored.len() > remaining.bytes && !out.is_empty() {
+                return Ok((out, Some(offset)));
+            }
+            remaining.bytes = remaining.bytes.saturating_sub(stored.len());
+            out.push(Fetched {
+                offset,
+                deliveries,
+                key,
+                stored,
+            });
+        }
         let left = read_range(
             read,
             topic,
@@ -118,6 +134,27 @@ pub fn fetch_granted(
         }
     }
     Ok((out, None))
+}
+
+/// Reads one message of a group: that in the topic, or else the copy that REDRIVE has left it.
+pub(crate) fn fetch_one(
+    read: &dyn Read,
+    (topic, group): (TopicId, &str),
+    partition: PartitionId,
+    offset: Offset,
+) -> storage::Result<Option<Fetched>> {
+    let copy = keys::queues::redriven(topic, group, partition, offset);
+    for key in [keys::topics::message(topic, partition, offset), copy] {
+        if let Some(stored) = read.get(&key)? {
+            return Ok(Some(Fetched {
+                offset,
+                deliveries: 0,
+                key,
+                stored,
+            }));
+        }
+    }
+    Ok(None)
 }
 
 /// The remaining space in a response.

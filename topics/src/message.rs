@@ -1,10 +1,11 @@
 //! The stored form of a message.
 //!
 //! ```text
-//! message := form (u8, 1) renderer (u8) op (u8) payload mode (u8)
+//! message := form (u8, 1 or 2) renderer (u8) op (u8) payload mode (u8)
 //!            log index (u64) ordinal (u32) wall time (i64, µs) table id (u32)
 //!            user (length, bytes) message key (length, bytes)
 //!            before (image) after (image)
+//!            in form 2: notes (length, [`Notes`])
 //!            chain (u64)
 //!            crc32 (u32) over the key in the state and all of the above
 //! image   := 0, or length + 1 and the row as in `types::row`
@@ -12,18 +13,21 @@
 //! ```
 //! The images are those that the payload mode needs: the row after the change, for DELETE the row
 //! before it, and for the diff of an UPDATE both. The checksum also covers the key, so it detects a
-//! message that is stored under a wrong offset. It is checked each time a message is decoded.
+//! message that is stored under a wrong offset. It is checked each time a message is decoded. A
+//! published message has no table, and its payload in the place of the row after the change.
 //!
 //! The chain is a hash over the chain of the previous message and all bytes of this one before it.
 //! See [`crate::chain`].
 
 use prost::encoding::{decode_varint, encode_varint};
 use storage::{Error, chain};
-use types::ids::{TableId, Version, WallTimeUs};
+use types::ids::{Offset, PartitionId, TableId, TopicId, Version, WallTimeUs};
 use types::schema::{PayloadMode, RowOp};
 
-/// The version of the stored form.
+/// The stored form of a message without notes.
 const FORM: u8 = 1;
+/// The stored form of a message with notes.
+const FORM_WITH_NOTES: u8 = 2;
 /// Length of the fields before the user, in bytes.
 const FIXED_LEN: usize = 4 + Version::LEN + 8 + 4;
 const CHAIN_LEN: usize = 8;
@@ -46,14 +50,56 @@ pub struct Message<'a> {
     pub table_id: TableId,
     /// Owner of the row. Empty for SHARED tables.
     pub user: &'a str,
-    /// Value of the primary key, as text.
+    /// The message key.
     pub key: &'a str,
     /// The row before the change, if the payload needs it.
     pub before: Option<&'a [u8]>,
     /// The row after the change, if the payload needs it.
     pub after: Option<&'a [u8]>,
+    /// The encoded [`Notes`]. Most messages have none.
+    pub notes: &'a [u8],
     /// Value of the partition's hash chain at this message.
     pub chain: u64,
+}
+
+/// Facts that few messages have.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Notes {
+    /// True if the KEY of the source was NULL or empty.
+    #[prost(bool, tag = "1")]
+    pub has_no_key: bool,
+    /// The origin, if the message is a dead letter.
+    #[prost(message, optional, tag = "2")]
+    pub origin: Option<Origin>,
+}
+
+/// The place and the reason of a dead letter's failure.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Origin {
+    /// The topic.
+    #[prost(uint32, tag = "1")]
+    pub topic_id: TopicId,
+    /// Name of the topic.
+    #[prost(string, tag = "2")]
+    pub topic: String,
+    /// The group that failed.
+    #[prost(string, tag = "3")]
+    pub group: String,
+    /// The partition.
+    #[prost(uint32, tag = "4")]
+    pub partition: PartitionId,
+    /// The offset.
+    #[prost(uint64, tag = "5")]
+    pub offset: Offset,
+    /// Number of deliveries.
+    #[prost(uint32, tag = "6")]
+    pub deliveries: u32,
+    /// The last error. Empty if no consumer gave one.
+    #[prost(string, tag = "7")]
+    pub error: String,
+    /// Wall time at which the message was first appended to any topic.
+    #[prost(int64, tag = "8")]
+    pub wall_time: WallTimeUs,
 }
 
 impl Message<'_> {
@@ -78,11 +124,16 @@ impl Message<'_> {
                 + CRC_LEN
                 + self.user.len()
                 + self.key.len()
+                + self.notes.len()
                 + 10
                 + image_len(self.before)
                 + image_len(self.after),
         );
-        out.extend_from_slice(&[FORM, self.renderer, self.op as u8, self.payload as u8]);
+        let form = match self.notes {
+            [] => FORM,
+            _ => FORM_WITH_NOTES,
+        };
+        out.extend_from_slice(&[form, self.renderer, self.op as u8, self.payload as u8]);
         out.extend_from_slice(&self.version.to_bytes());
         out.extend_from_slice(&self.wall_time.to_be_bytes());
         out.extend_from_slice(&self.table_id.to_be_bytes());
@@ -90,7 +141,35 @@ impl Message<'_> {
         put_slice(&mut out, self.key.as_bytes());
         put_image(&mut out, self.before);
         put_image(&mut out, self.after);
+        if form == FORM_WITH_NOTES {
+            put_slice(&mut out, self.notes);
+        }
         out
+    }
+
+    /// Returns the user and the key.
+    pub fn sender(&self) -> (&str, &str) {
+        (self.user, self.key)
+    }
+
+    /// Decodes the notes.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if they are damaged.
+    pub fn notes(&self) -> storage::Result<Notes> {
+        prost::Message::decode(self.notes).map_err(|error| Error::Corrupt {
+            what: format!("the notes of a message are damaged: {error}"),
+        })
+    }
+
+    /// Returns the wall time at which the content was written. That of a dead letter is earlier
+    /// than the message's own.
+    ///
+    /// # Errors
+    /// Those of [`Message::notes`].
+    pub fn written_at(&self) -> storage::Result<WallTimeUs> {
+        let origin = self.notes()?.origin;
+        Ok(origin.map_or(self.wall_time, |origin| origin.wall_time))
     }
 
     /// Wall time of the log entry, in ms since 1970.
@@ -110,18 +189,18 @@ pub fn decode<'a>(storage_key: &[u8], stored: &'a [u8]) -> storage::Result<Messa
     if checksum(storage_key, body) != u32::from_be_bytes(*crc) {
         return Err(corrupt(storage_key));
     }
-    if body.first() != Some(&FORM) {
+    let Some((&form @ (FORM | FORM_WITH_NOTES), fields)) = body.split_first() else {
         return Err(Error::Foreign {
             what: format!(
                 "message {storage_key:02x?} has an unknown format; a newer version wrote it"
             ),
         });
-    }
-    parse(&body[1..]).ok_or_else(|| corrupt(storage_key))
+    };
+    parse(form, fields).ok_or_else(|| corrupt(storage_key))
 }
 
 /// Decodes the fields after the first byte. Returns none if they are inconsistent.
-fn parse(mut rest: &[u8]) -> Option<Message<'_>> {
+fn parse(form: u8, mut rest: &[u8]) -> Option<Message<'_>> {
     let [renderer, op, payload] = take(&mut rest)?;
     let (version, mut rest) = Version::split(rest)?;
     let rest = &mut rest;
@@ -136,6 +215,10 @@ fn parse(mut rest: &[u8]) -> Option<Message<'_>> {
         key: take_str(rest)?,
         before: take_image(rest)?,
         after: take_image(rest)?,
+        notes: match form {
+            FORM_WITH_NOTES => take_slice(rest)?,
+            _ => &[],
+        },
         chain: u64::from_be_bytes(take(rest)?),
     };
     rest.is_empty().then_some(message)
@@ -188,9 +271,13 @@ fn take_len<'a>(rest: &mut &'a [u8], len: u64) -> Option<&'a [u8]> {
     Some(head)
 }
 
-fn take_str<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+fn take_slice<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let len = decode_varint(rest).ok()?;
-    std::str::from_utf8(take_len(rest, len)?).ok()
+    take_len(rest, len)
+}
+
+fn take_str<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    std::str::from_utf8(take_slice(rest)?).ok()
 }
 
 /// Returns `None` for damaged bytes, and `Some(None)` if the message has no such image.

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use storage::{Error, Read, keys};
 use types::cell::{JsonStyle, push_json_string, write_json};
+use types::command::NO_TABLE;
 use types::enum_type::{EnumType, add_label};
 use types::ids::{ColumnId, TableId, Version};
 use types::row;
@@ -56,7 +57,7 @@ impl<'r> Renderer<'r> {
         }
     }
 
-    /// Returns the payload of a message, as JSON text.
+    /// Returns the payload of a message: JSON, or the text that was published.
     ///
     /// # Errors
     /// All errors stop the node. [`Error::Corrupt`] if a row or a table definition is damaged or
@@ -70,6 +71,12 @@ impl<'r> Renderer<'r> {
                 ),
             });
         }
+        if message.table_id == NO_TABLE {
+            let text = String::from_utf8(main_image(message)?.to_vec());
+            return text.map_err(|_| Error::Corrupt {
+                what: "the payload of a published message is not UTF-8".to_owned(),
+            });
+        }
         let mut out = String::with_capacity(256);
         match message.payload {
             PayloadMode::Full => self.full(message, &mut out)?,
@@ -79,13 +86,16 @@ impl<'r> Renderer<'r> {
         Ok(out)
     }
 
-    /// Returns the key of a message, or `None` if its table has no primary key.
+    /// Returns the key of a message, or `None` if it has none.
     ///
     /// # Errors
     /// The errors of [`Renderer::payload`].
     pub fn key<'m>(&mut self, message: &Message<'m>) -> storage::Result<Option<&'m str>> {
         // Messages of a table without a primary key have an empty key. But a primary key can also
         // be an empty text, so an empty key requires a look at the table.
+        if message.notes()?.has_no_key {
+            return Ok(None);
+        }
         let is_key = !message.key.is_empty() || {
             let row = self.row(message, main_image(message)?)?;
             !row.definition.primary_key.is_empty()

@@ -10,6 +10,7 @@ use storage::{Batch, Direction, Error, KeyRange, Read};
 use types::command::{ClearTopic, Retain};
 use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 
+use crate::groups::queue::removal;
 use crate::{Tail, chain, message};
 
 /// The retention limits of a partition.
@@ -79,6 +80,7 @@ pub fn clear(batch: &mut Batch, command: &ClearTopic) -> storage::Result<()> {
     for partition in 0..command.partitions {
         let tail = Tail::load(batch, command.topic_id, partition)?;
         raise_floor(batch, command.topic_id, partition, tail, tail.next, 0)?;
+        removal::clear(batch, command.topic_id, partition)?;
     }
     Ok(())
 }
@@ -121,6 +123,7 @@ fn raise_floor(
         keys::topics::message(topic, partition, tail.earliest),
         keys::topics::message(topic, partition, floor),
     ));
+    removal::forget_dead_letters(batch, topic, partition, tail.earliest..floor)?;
     let tail = Tail {
         earliest: floor,
         bytes: if floor == tail.next { 0 } else { bytes },

@@ -29,6 +29,7 @@ fn event(op: RowOp, payloads: &[PayloadMode]) -> RowEvent {
         topic_id: 1,
         partition: 0,
         payload: *payload as i32,
+        key: None,
     };
     RowEvent {
         table_id: 9,

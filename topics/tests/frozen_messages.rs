@@ -28,6 +28,7 @@ fn update() -> Message<'static> {
         before: Some(&[0, 0, 0, 1, 1]),
         after: Some(&[0, 0, 0, 2, 1, 2]),
         chain: 0xc0ff_ee00_0000_0007,
+        notes: &[],
     }
 }
 
@@ -103,7 +104,7 @@ fn a_message_of_a_newer_version_is_not_reported_as_damaged() {
     let key = message_key(1, 0, 5);
     let mut stored = update().encode(&key);
     stored.truncate(stored.len() - 4);
-    stored[0] = 2;
+    stored[0] = 3;
     let crc = crc32fast::hash(&[key.as_slice(), &stored].concat());
     stored.extend_from_slice(&crc.to_be_bytes());
     assert!(matches!(decode(&key, &stored), Err(Error::Foreign { .. })));
@@ -144,8 +145,7 @@ proptest! {
             key: &key,
             before: before.as_deref(),
             after: after.as_deref(),
-            chain: index.rotate_left(7),
-        };
+            chain: index.rotate_left(7), notes: &[] };
         let storage_key = message_key(3, 2, index);
         let stored = message.encode(&storage_key);
         prop_assert_eq!(decode(&storage_key, &stored).unwrap(), message);

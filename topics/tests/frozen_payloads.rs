@@ -161,6 +161,7 @@ fn render(
         before,
         after,
         chain: 0,
+        notes: &[],
     };
     Renderer::new(&*engine().snapshot(), &Definitions::default()).payload(&message)
 }
@@ -331,6 +332,7 @@ fn values_of_every_type() {
         before: None,
         after: Some(&image),
         chain: 0,
+        notes: &[],
     };
     assert_eq!(
         Renderer::new(&*engine.snapshot(), &Definitions::default())
@@ -387,6 +389,7 @@ fn an_enum_value_has_the_label_that_it_had_when_the_row_was_written() {
             before: None,
             after: Some(image),
             chain: 0,
+            notes: &[],
         };
         let snapshot = engine.snapshot();
         Renderer::new(&*snapshot, &Definitions::default()).payload(&message)
@@ -419,6 +422,7 @@ fn a_definition_is_parsed_again_after_its_record_has_changed() {
         before: None,
         after: Some(&image),
         chain: 0,
+        notes: &[],
     };
     for (index, name) in [(1, "old"), (2, "new")] {
         let table = table(1, vec![column(1, name, DataType::Text)], vec![]);
@@ -468,6 +472,7 @@ fn a_message_that_cannot_be_rendered_is_a_fatal_error_with_a_reason() {
         before: None,
         after: None,
         chain: 0,
+        notes: &[],
     };
     let error = Renderer::new(&*engine().snapshot(), &Definitions::default())
         .payload(&message)

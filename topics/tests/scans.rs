@@ -69,6 +69,7 @@ impl World {
             topic_id: 1,
             partition: 0,
             payload: PayloadMode::Full.into(),
+            key: None,
         };
         let event = RowEvent {
             table_id: 1,

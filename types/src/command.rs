@@ -4,12 +4,17 @@
 //! Commands are physical: they consist of keys, bytes and conditions. The planner on the leader has
 //! evaluated everything that needs a clock, random numbers, a schema or SQL.
 
+mod queues;
+
 use bytes::Bytes;
 use prost::{Message, Oneof};
 
+pub use self::queues::{ArrangeGroup, DeadLetterId, Redrive, TendGroup};
 use crate::ids::{
     JobId, LeaseTimeMs, LogIndex, Offset, PartitionId, Term, TopicId, Version, WallTimeUs,
 };
+use crate::limits::NACK_ERROR_MAX_BYTES;
+use crate::queue::QUEUES_VERSION;
 use crate::schema::{PayloadMode, RowOp};
 
 /// The highest version of apply that this build supports. The leader stamps each entry with the
@@ -41,7 +46,9 @@ use crate::schema::{PayloadMode, RowOp};
 ///   support CHECK constraints that depend on the time.
 /// - 11 lets `Write` store the log index of the last write to each table. A cumulative `Ack`
 ///   skips the messages that another consumer has released. Builds that support it can read
-///   files that belong to several tables.
+///   files that belong to several tables. It adds groups with options (`ArrangeGroup`,
+///   `TendGroup`, `Redrive`), `Publish`, the keys of `RouteTarget` and the verdicts of `Nack`.
+///   Released messages do not count towards a group's limit of messages in flight.
 pub const APPLY_VERSION: u32 = 11;
 
 /// The version of apply since which the state has the log index of the last write to each table.
@@ -244,7 +251,7 @@ pub struct Command {
     /// The command. None if a newer version wrote one that this build does not know.
     #[prost(
         oneof = "CommandKind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30"
     )]
     pub kind: Option<CommandKind>,
 }
@@ -306,6 +313,18 @@ pub enum CommandKind {
     /// Raises the last position of a sequence.
     #[prost(message, tag = "16")]
     AdvanceSequence(AdvanceSequence),
+    /// Appends messages without changing rows.
+    #[prost(message, tag = "17")]
+    Publish(Publish),
+    /// Builds the index of a group whose options were just stored.
+    #[prost(message, tag = "18")]
+    ArrangeGroup(ArrangeGroup),
+    /// Does the work of a group that is due.
+    #[prost(message, tag = "19")]
+    TendGroup(TendGroup),
+    /// Returns dead letters to the groups that failed.
+    #[prost(message, tag = "20")]
+    Redrive(Redrive),
     /// Stops nodes whose state differs from the majority's.
     #[prost(message, tag = "30")]
     CompareDigest(CompareDigest),
@@ -317,6 +336,8 @@ impl CommandKind {
     pub fn apply_version(&self) -> u32 {
         use CommandKind::*;
         match self {
+            Nack(nack) if nack.is_free || nack.rejects => QUEUES_VERSION,
+            Publish(_) | ArrangeGroup(_) | TendGroup(_) | Redrive(_) => QUEUES_VERSION,
             Write(_) | Claim(_) | Ack(_) | Nack(_) | Extend(_) | Release(_) | Reset(_)
             | ClearTopic(_) | RegisterNode(_) | Audit(_) | Retain(_) => 1,
             CompareDigest(_) => 2,
@@ -399,7 +420,34 @@ pub struct RouteTarget {
     /// The kind of payload.
     #[prost(enumeration = "PayloadMode", tag = "3")]
     pub payload: i32,
+    /// The message key, if the route has a KEY. It replaces [`RowEvent::message_key`]. An empty one
+    /// means that the message has no key.
+    #[prost(string, optional, tag = "4")]
+    pub key: Option<String>,
 }
+
+/// Appends messages without changing rows: published ones, scheduled ones that are due, and those
+/// of a backfill.
+#[derive(Clone, PartialEq, Message)]
+pub struct Publish {
+    /// The messages, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: Vec<Published>,
+}
+
+/// A message of [`Publish`].
+#[derive(Clone, PartialEq, Message)]
+pub struct Published {
+    /// The topic and the key of the message.
+    #[prost(message, required, tag = "1")]
+    pub event: RowEvent,
+    /// The row. If the table of the event is [`NO_TABLE`], the payload itself, in UTF-8.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub body: Bytes,
+}
+
+/// The table id in messages of the statement PUBLISH. Tables are numbered from 1.
+pub const NO_TABLE: u32 = 0;
 
 /// The position at which a group starts, or continues after a reset.
 #[derive(Clone, Copy, PartialEq, Eq, Oneof)]
@@ -516,12 +564,28 @@ pub struct Nack {
     /// The offsets to return. Empty for all offsets that the lease still holds.
     #[prost(uint64, repeated, tag = "4")]
     pub offsets: Vec<Offset>,
-    /// Time before the messages can be delivered again, in ms.
+    /// Time before the messages can be delivered again, in ms. 0 for the backoff of the group.
     #[prost(uint64, tag = "5")]
     pub delay_ms: u64,
     /// True in a transaction; see [`Ack::strict`].
     #[prost(bool, tag = "6")]
     pub strict: bool,
+    /// The reason of the failure, for a dead letter. Empty if there is none.
+    #[prost(string, tag = "7")]
+    pub error: String,
+    /// True if the delivery does not count.
+    #[prost(bool, tag = "8")]
+    pub is_free: bool,
+    /// True if the messages are given up, and not delivered again.
+    #[prost(bool, tag = "9")]
+    pub rejects: bool,
+}
+
+impl Nack {
+    /// Returns the part of an error's text that is stored: at most [`NACK_ERROR_MAX_BYTES`].
+    pub fn kept_error(error: &str) -> String {
+        error[..error.floor_char_boundary(NACK_ERROR_MAX_BYTES)].to_owned()
+    }
 }
 
 /// Extends a lease.

@@ -71,6 +71,8 @@ pub enum JobWork {
     CheckConstraint,
     /// Rewrites all rows of the table whose `rewrite` names this job.
     Rewrite(Rewrite),
+    /// Sends the messages of existing rows for the route whose `backfilled_by` is this job.
+    Backfill,
     /// Removes the rows that COPY … WITH (FREEZE) stores before its transaction commits (see
     /// [`Job::load_storage`]). If the transaction commits before the deadline, it deletes the
     /// record of this job and so keeps the rows.

@@ -20,6 +20,7 @@ pub mod opaque;
 pub mod outcome;
 pub mod partition;
 pub mod planted;
+pub mod queue;
 pub mod row;
 pub mod schema;
 pub mod sequence;

@@ -542,12 +542,54 @@ pub const GROUPS_REMOVED_MAX: usize = 1_000;
 /// Maximum number of segments that one claim scans in a group's partition. A segment is a run of
 /// offsets with the same state. The next claim continues after them.
 pub const CLAIM_SCAN_MAX: usize = 1_000;
-/// Maximum number of segments of a group's partition. The limit [`GROUP_IN_FLIGHT_MAX`] ensures it.
-pub const GROUP_SEGMENTS_MAX: usize = 100_000;
-/// Maximum number of messages of a group's partition that were granted and are not acknowledged.
-/// Beyond: claims grant only messages that have to be delivered again. There is at most one segment
-/// of acknowledged messages between two others, so this also limits the number of segments.
-pub const GROUP_IN_FLIGHT_MAX: u64 = GROUP_SEGMENTS_MAX as u64 / 2;
+/// Maximum number of leased messages of a group's partition. Beyond: claims grant only messages
+/// whose lease has expired, and in a group without options also those that were released.
+pub const GROUP_IN_FLIGHT_MAX: u64 = 50_000;
+/// Maximum number of released messages in a partition of a group without options, such as those
+/// with a delay. Further ones count towards [`GROUP_IN_FLIGHT_MAX`]. There is at most one segment
+/// of acknowledged messages between two others, so these two limits bound the number of segments.
+pub const GROUP_RELEASED_MAX: u64 = 450_000;
+
+// ---- Groups with options, and schedules -------------------------------------------------------
+
+/// Maximum number of groups with options of one topic, each of which indexes every message. Beyond:
+/// 400 `INVALID_INPUT`.
+pub const QUEUES_MAX: usize = 100;
+/// Default of `max_deliveries` for a group with a dead-letter topic.
+pub const DELIVERIES_DEFAULT: u32 = 5;
+/// Default of `backoff_ms` for a group with a dead-letter topic.
+pub const BACKOFF_DEFAULT_MS: u64 = 1_000;
+/// Default of `backoff_max_ms`.
+pub const BACKOFF_MAX_DEFAULT_MS: u64 = 300_000;
+/// Largest value of `max_deliveries`, `max_in_flight` and `max_per_second`. Beyond: 400
+/// `INVALID_INPUT`.
+pub const GROUP_OPTION_MAX: u64 = 1_000_000_000;
+/// Maximum number of values in the KEY of a source. Beyond: 400 `INVALID_INPUT`.
+pub const KEY_VALUES_MAX: usize = 32;
+/// Size of the error that a nack stores. The rest of the text is cut off.
+pub const NACK_ERROR_MAX_BYTES: usize = 4 * KIB;
+/// Precision with which `max_per_second` remembers the times of deliveries. They are rounded up.
+pub const RATE_STEP_MS: u64 = 25;
+/// Maximum number of messages that one log entry tends in a group's partition, for each kind of
+/// work. The next entry continues.
+pub const TEND_MAX: usize = 1_000;
+/// Size of the messages after which a log entry reads no more of them for a group's partition.
+pub const TEND_MAX_BYTES: usize = 8 * MIB;
+/// Interval at which the leader looks for expired leases and for scheduled messages that are due.
+pub const DUE_INTERVAL_MS: u64 = 100;
+/// Maximum number of messages that a change of a group's order or fairness puts into the new index
+/// at once: those that are not acknowledged, up to the last one that was delivered. Beyond: 400
+/// `INVALID_INPUT`.
+pub const ARRANGE_MAX: usize = 50_000;
+/// Maximum number of dead letters that one REDRIVE returns. Its result says if more are left.
+pub const REDRIVE_MAX: usize = 50_000;
+/// Size of the dead letters after which a REDRIVE returns no more of them.
+pub const REDRIVE_MAX_BYTES: u64 = 64 * MIB as u64;
+/// Maximum number of rows whose messages one log entry appends because they are due, or for a
+/// backfill. The next entry continues.
+pub const SENT_ROWS_MAX: usize = 1_000;
+/// Size of the rows and keys after which such an entry gets no more messages.
+pub const SENT_ROWS_MAX_BYTES: usize = MIB;
 
 // ---- The audit log ----------------------------------------------------------------------------
 

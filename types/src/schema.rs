@@ -490,7 +490,14 @@ impl Table {
         let foreign_keys = self.foreign_keys.iter().filter_map(|key| key.checked_by);
         let rewrite = self.rewrite.map(|rewrite| rewrite.job);
         let constraints = checks.chain(foreign_keys);
-        builds.chain(columns).chain(constraints).chain(rewrite)
+        let backfills = self.routes.iter().filter_map(|route| route.backfilled_by);
+        let rows = backfills.chain(rewrite);
+        builds.chain(columns).chain(constraints).chain(rows)
+    }
+
+    /// Returns true if a route of the table has DELIVER AT.
+    pub fn schedules_messages(&self) -> bool {
+        self.routes.iter().any(|route| route.deliver_at.is_some())
     }
 
     /// The id in the keys of the table's rows and index entries. It differs from the id of the
@@ -558,6 +565,10 @@ pub struct Topic {
     pub retention_max_bytes: Option<u64>,
     /// Tables with a route to this topic. The routes are in the records of the tables.
     pub sources: Vec<TableId>,
+    /// True if the topic has ever had a group with options or a source with DELIVER AT, or was a
+    /// dead-letter topic. Only then can it have the kinds of keys that older builds do not know.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_queue_keys: bool,
     /// Time of creation.
     pub created_at: WallTimeUs,
     /// Time of the last change.

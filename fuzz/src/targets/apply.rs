@@ -101,6 +101,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
                 topic_id: 1,
                 partition: 0,
                 payload: PayloadMode::Full.into(),
+                key: None,
             }],
             ..RowEvent::default()
         }),

@@ -32,7 +32,9 @@ pub fn run(data: &[u8]) {
     if let Ok(payload) = Renderer::new(&*state, &definitions).payload(&message) {
         let shown = serde_json::from_str::<serde_json::Value>(&payload);
         let is_object = shown.is_ok_and(|shown| shown.is_object());
-        assert!(is_object || !holds_json(&message), "{payload}");
+        // A published message has no table, and can be any text.
+        let is_row = message.table_id != types::command::NO_TABLE;
+        assert!(is_object || !is_row || !holds_json(&message), "{payload}");
     }
 }
 
@@ -84,6 +86,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             before: (op != RowOp::Insert).then_some(&other[..]),
             after: (op != RowOp::Delete).then_some(&row[..]),
             chain: 5,
+            notes: &[],
         };
         let mut stored = message.encode(&key);
         stored.truncate(stored.len() - CRC_BYTES);

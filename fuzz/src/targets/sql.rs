@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sql::query::{ClusterRow, SystemFacts, TopicOffsetRow};
+use sql::query::{ClusterRow, GroupRow, SystemFacts, TopicOffsetRow};
 use sql::{
     Entropy, Failure, Inject, PasswordHasher, Plan, Planner, QueryEngine, Session, Statement,
 };
@@ -117,6 +117,10 @@ impl SystemFacts for Plain {
     }
 
     fn topic_offsets(&self, _read: &dyn Read) -> storage::Result<Vec<TopicOffsetRow>> {
+        Ok(Vec::new())
+    }
+
+    fn consumer_groups(&self, _: &dyn Read, _: i64) -> storage::Result<Vec<GroupRow>> {
         Ok(Vec::new())
     }
 

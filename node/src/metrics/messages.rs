@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use service::inject::group_row;
 use sql::Catalog;
+use sql::query::GroupRow;
 use storage::{Read, Result};
-use topics::fetch;
-use topics::groups::{self, GroupPosition};
-use types::ids::TopicId;
+use topics::{fetch, groups};
+use types::ids::{TopicId, WallTimeUs};
 use types::limits::{METRICS_GROUPS_MAX, METRICS_SCAN_MAX, METRICS_TOPICS_MAX};
 
 use super::text::{Family, Text};
@@ -30,7 +31,23 @@ const LAG: Family = Family::gauge(
 );
 const IN_FLIGHT: Family = Family::gauge(
     "duet_topic_group_in_flight_messages",
-    "Messages of the partition that were delivered to the group and not acknowledged.",
+    "Messages of the partition that are leased to a consumer of the group.",
+);
+const OLDEST_WAITING: Family = Family::gauge(
+    "duet_topic_group_oldest_waiting_seconds",
+    "Age of the oldest message of the partition that the group has not acknowledged.",
+);
+const REDELIVERED: Family = Family::counter(
+    "duet_topic_group_redelivered_total",
+    "Deliveries of messages of the partition that the group had been delivered before.",
+);
+const DEAD_LETTERED: Family = Family::counter(
+    "duet_topic_group_dead_lettered_total",
+    "Messages of the partition that the group has moved to its dead-letter topic.",
+);
+const DROPPED: Family = Family::counter(
+    "duet_topic_group_dropped_total",
+    "Messages of the partition that the group has given up without a dead-letter topic.",
 );
 const LEASES: Family = Family::gauge(
     "duet_topic_leases",
@@ -57,13 +74,13 @@ struct Shown {
 pub struct TopicsObserved {
     topics: BTreeMap<TopicId, Shown>,
     topics_left_out: usize,
-    groups: Vec<(GroupPosition, u64)>,
+    groups: Vec<GroupRow>,
     groups_left_out: usize,
     leases: usize,
 }
 
 /// Collects the metrics from a state. Reads the disk.
-pub fn observe(catalog: &Catalog, state: &dyn Read) -> Result<TopicsObserved> {
+pub fn observe(catalog: &Catalog, state: &dyn Read, now: WallTimeUs) -> Result<TopicsObserved> {
     let (mut topics, mut topics_left_out) = (BTreeMap::new(), 0);
     let mut partitions_left = METRICS_SCAN_MAX;
     for topic in catalog.all_topics(state)? {
@@ -95,9 +112,7 @@ pub fn observe(catalog: &Catalog, state: &dyn Read) -> Result<TopicsObserved> {
             groups_left_out += 1;
             continue;
         }
-        let tail = fetch::tail(state, position.topic_id, position.partition)?;
-        let lag = position.lag(tail);
-        groups.push((position, lag));
+        groups.push(group_row(state, position, now)?);
     }
     Ok(TopicsObserved {
         topics,
@@ -120,30 +135,36 @@ pub fn render(text: &mut Text, seen: &TopicsObserved, delivered: u64) {
         kept.add(&[("topic", &topic.name)], topic.kept);
     }
     text.one(&DELIVERED, delivered);
-    groups_of(text, &LAG, seen, |_, lag| lag);
-    groups_of(text, &IN_FLIGHT, seen, |position, _| position.in_flight);
+    groups_of(text, &LAG, seen, |group| group.lag);
+    groups_of(text, &IN_FLIGHT, seen, |group| group.in_flight);
+    groups_of(text, &OLDEST_WAITING, seen, |group| {
+        std::time::Duration::from_millis(group.oldest_waiting_ms).as_secs_f64()
+    });
+    groups_of(text, &REDELIVERED, seen, |group| group.redelivered);
+    groups_of(text, &DEAD_LETTERED, seen, |group| group.dead_lettered);
+    groups_of(text, &DROPPED, seen, |group| group.dropped);
     text.one(&LEASES, seen.leases);
     text.one(&TOPICS_LEFT_OUT, seen.topics_left_out);
     text.one(&GROUPS_LEFT_OUT, seen.groups_left_out);
 }
 
-fn groups_of(
+fn groups_of<V: std::fmt::Display>(
     text: &mut Text,
     family: &Family,
     seen: &TopicsObserved,
-    value: impl Fn(&GroupPosition, u64) -> u64,
+    value: impl Fn(&GroupRow) -> V,
 ) {
     let mut samples = text.family(family);
-    for (position, lag) in &seen.groups {
-        let Some(topic) = seen.topics.get(&position.topic_id) else {
+    for group in &seen.groups {
+        let Some(topic) = seen.topics.get(&group.topic_id) else {
             continue;
         };
-        let partition = position.partition.to_string();
+        let partition = group.partition_id.to_string();
         let labels = [
             ("topic", topic.name.as_str()),
-            ("group", position.group.as_str()),
+            ("group", group.group_id.as_str()),
             ("partition", partition.as_str()),
         ];
-        samples.add(&labels, value(position, *lag));
+        samples.add(&labels, value(group));
     }
 }

@@ -143,7 +143,8 @@ impl Sources {
         // take a counter that falls for one that was reset.
         if self.readiness.is_recovered() {
             let state = self.consensus.local_view().state;
-            let seen = messages::observe(&self.catalog, &*state);
+            let now = self.consensus.raft().now().wall_time;
+            let seen = messages::observe(&self.catalog, &*state, now);
             let seen = self.consensus.stored(seen)?;
             messages::render(&mut text, &seen, self.metrics.delivered_total());
             let last = self.consensus.checked(service::backup::last(&*state))?;

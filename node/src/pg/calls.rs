@@ -146,6 +146,7 @@ mod tests {
                 text,
                 params: Vec::new(),
                 namespace: None,
+                parts: Vec::new(),
             })
         };
         let small = call("SELECT 1".to_owned()).expect("is small");

@@ -410,7 +410,7 @@ pub fn outcome(result: ResultRows, text: &str) -> Outcome {
     let count = usize::try_from(result.row_count).unwrap_or(usize::MAX);
     let tag = match word.as_str() {
         "INSERT" => Tag::new("INSERT").with_oid(0).with_rows(count),
-        "UPDATE" | "DELETE" | "MERGE" => Tag::new(&word).with_rows(count),
+        "UPDATE" | "DELETE" | "MERGE" | "PUBLISH" | "REDRIVE" => Tag::new(&word).with_rows(count),
         "SET" => Tag::new("SET CONSTRAINTS"),
         "TRUNCATE" => Tag::new("TRUNCATE TABLE"),
         "LOCK" => Tag::new("LOCK TABLE"),

@@ -4,6 +4,7 @@
 mod events;
 mod fetch;
 mod read_only;
+mod workers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -228,7 +229,9 @@ impl Session {
         if state.is_read_only() {
             self.check_reads(state, text).await.map_err(of)?;
         }
-        if let Some(transaction) = &mut state.transaction {
+        if workers::runs_apart(state, text) {
+            self.suspend(state).await;
+        } else if let Some(transaction) = &mut state.transaction {
             transaction.is_used = true;
         }
         let can_cancel = state.transaction.is_some() || is_query(text);
@@ -495,6 +498,7 @@ impl Session {
     /// they can be more than a transaction holds. Has no effect if the table does not allow that.
     pub async fn begin_load(&self, table: QualifiedName) -> PgWireResult<()> {
         let mut state = self.state.lock().await;
+        self.resume(&mut state).await.map_err(of)?;
         let request = LoadRequest {
             current_namespace: state.chosen.namespace().to_owned(),
             namespace: table.namespace,
@@ -600,6 +604,10 @@ impl Session {
                 return Ok(done("COMMIT"));
             }
             Some(true) => return Ok(self.roll_back(state).await),
+            Some(false) if workers::is_suspended(state) => {
+                state.end_transaction(true);
+                return Ok(done("COMMIT"));
+            }
             Some(false) => {}
         }
         let mut committed = self.request(state, "COMMIT", Vec::new()).await;
@@ -622,7 +630,7 @@ impl Session {
     }
 
     async fn roll_back(&self, state: &mut SessionState) -> Outcome {
-        if state.transaction.is_some() {
+        if state.transaction.is_some() && !workers::is_suspended(state) {
             // An error means that the server has already rolled the transaction back, or that it
             // will do so when the transaction has been idle for a while.
             drop(self.request(state, "ROLLBACK", Vec::new()).await);
@@ -667,10 +675,14 @@ impl Session {
         params: Vec<Param>,
         deadline_ms: u64,
     ) -> Result<ResultRows> {
+        if workers::is_suspended(state) && !workers::runs_apart(state, text) {
+            Box::pin(self.resume(state)).await?;
+        }
         let call = sql_call(BoundStatement {
             text: text.to_owned(),
             params,
             namespace: Some(state.chosen.namespace().to_owned()),
+            parts: Vec::new(),
         })?;
         let reply = self.serve(state, call, deadline_ms).await?;
         if let Some(rows) = reply.rows {

@@ -105,7 +105,9 @@ impl Chosen {
 
 /// An open transaction.
 pub struct Transaction {
-    id: String,
+    /// The id of the leader's transaction. There is none after a CONSUME or EXTEND that came before
+    /// all other statements, until the next statement needs one.
+    pub id: Option<String>,
     /// True after an error. Then only ROLLBACK and ROLLBACK TO SAVEPOINT are allowed.
     pub has_failed: bool,
     /// True if the client has not sent BEGIN. The transaction then ends together with the client's
@@ -185,7 +187,7 @@ impl SessionState {
     pub fn session(&self, backend_pid: i32) -> ClientSession {
         let transaction = self.transaction.as_ref();
         ClientSession {
-            transaction: transaction.map(|transaction| transaction.id.clone()),
+            transaction: transaction.and_then(|transaction| transaction.id.clone()),
             locks: self.locks.session(),
             temporary: self.tables.namespace(),
             time_zone: Some(self.chosen.time_zone.name().to_owned()),
@@ -230,7 +232,7 @@ impl SessionState {
     pub fn begin(&mut self, id: String, is_implicit: bool) {
         self.begin_scope();
         self.transaction = Some(Transaction {
-            id,
+            id: Some(id),
             has_failed: false,
             is_implicit,
             modes: self.modes(),

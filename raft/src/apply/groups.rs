@@ -1,10 +1,10 @@
 //! Applies the commands of topics and consumer groups, which the crate `topics` implements.
 
-pub(super) use topics::groups::{ack, claim, extend, nack, release, reset};
+pub(super) use topics::groups::{ack, arrange, claim, extend, nack, release, reset};
 
 use storage::Batch;
 use topics::ApplyContext;
-use types::command::{ClearTopic, GroupId, Retain};
+use types::command::{ClearTopic, GroupId, Redrive, Retain, TendGroup};
 use types::outcome::CommandResult;
 
 /// Removes all messages of a topic.
@@ -33,4 +33,22 @@ pub(super) fn expire(
     command: &GroupId,
 ) -> storage::Result<CommandResult> {
     topics::groups::expire(batch, at, command).map(|()| CommandResult::Done)
+}
+
+/// Does the work of a group with options that is due.
+pub(super) fn tend(
+    batch: &mut Batch,
+    at: ApplyContext,
+    command: &TendGroup,
+) -> storage::Result<CommandResult> {
+    topics::groups::tend(batch, at, command).map(|()| CommandResult::Done)
+}
+
+/// Returns dead letters to their groups.
+pub(super) fn redrive(
+    batch: &mut Batch,
+    at: ApplyContext,
+    command: &Redrive,
+) -> storage::Result<CommandResult> {
+    topics::groups::redrive(batch, at, command).map(|()| CommandResult::Done)
 }

@@ -271,6 +271,9 @@ fn may_refuse(command: &Command) -> bool {
         command.kind,
         Some(
             CommandKind::Write(_)
+                | CommandKind::Publish(_)
+                | CommandKind::TendGroup(_)
+                | CommandKind::Redrive(_)
                 | CommandKind::Audit(_)
                 | CommandKind::AdvanceSequence(_)
                 | CommandKind::CompareDigest(_)
@@ -306,6 +309,10 @@ fn run(
         Retain(retain) => Ok(groups::retain(batch, retain)?),
         UseGroup(group) => Ok(groups::record_use(batch, context.next(), group)?),
         ExpireGroup(group) => Ok(groups::expire(batch, context.next(), group)?),
+        Publish(publish) => Ok(write::publish(batch, context, publish)?),
+        ArrangeGroup(arrange) => groups::arrange(batch, context.next(), arrange)?,
+        TendGroup(tend) => Ok(groups::tend(batch, context.next(), tend)?),
+        Redrive(redrive) => Ok(groups::redrive(batch, context.next(), redrive)?),
         JobStep(step) => jobs::step(batch, context, step)?,
         AdvanceSequence(advance) => Ok(sequences::advance(batch, context.next(), advance)?),
         // This command does not change the state. The state machine compares the digests.

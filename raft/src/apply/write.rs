@@ -2,7 +2,7 @@
 
 use storage::keys::{meta, rows};
 use storage::{Batch, KeyRange};
-use types::command::{Change, KEEPS_LAST_WRITES, Write};
+use types::command::{Change, KEEPS_LAST_WRITES, Publish, Write};
 use types::ids::{LogIndex, Version};
 use types::outcome::{AppendedRange, CommandResult};
 use types::planted;
@@ -29,6 +29,20 @@ pub(super) fn run(
     }
     if context.apply_version >= KEEPS_LAST_WRITES {
         record_last_writes(batch, context.index, write);
+    }
+    Ok(CommandResult::Written(appended))
+}
+
+/// Appends messages without changing rows.
+pub(super) fn publish(
+    batch: &mut Batch,
+    context: &mut EntryContext,
+    publish: &Publish,
+) -> storage::Result<CommandResult> {
+    let mut appended = Vec::new();
+    for message in &publish.messages {
+        let (at, body) = (context.next(), Some(&message.body[..]));
+        topics::append::append(batch, at, &message.event, body, &mut appended)?;
     }
     Ok(CommandResult::Written(appended))
 }

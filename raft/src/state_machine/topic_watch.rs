@@ -177,6 +177,7 @@ mod tests {
             topic_id: 1,
             partition: 0,
             payload: PayloadMode::Full.into(),
+            key: None,
         };
         let event = RowEvent {
             table_id: 1,

@@ -244,6 +244,7 @@ fn event(op: RowOp) -> RowEvent {
             topic_id: 5,
             partition: 0,
             payload: PayloadMode::Full.into(),
+            key: None,
         }],
     }
 }

@@ -161,7 +161,7 @@ struct Rest {
 enum Place {
     /// The rows of a table, with the ids of its FILE columns.
     Rows(Vec<ColumnId>),
-    /// The messages of all topics.
+    /// The messages of all topics, or their copies.
     Messages,
 }
 
@@ -204,10 +204,10 @@ impl Search {
                 is_used: false,
             });
         }
-        let mut rest = vec![Rest {
-            range: KeyRange::prefix(&Kind::Message.prefix()),
+        let mut rest = Vec::from([Kind::Message, Kind::Redriven].map(|kind| Rest {
+            range: KeyRange::prefix(&kind.prefix()),
             place: Place::Messages,
-        }];
+        }));
         for table in &tables {
             let columns = table.record.columns.iter();
             let columns = columns.filter(|column| column.data_type == DataType::File);
@@ -502,6 +502,7 @@ mod tests {
             before: Some(&row),
             after: None,
             chain: 0,
+            notes: &[],
         };
         let value = message.encode(&key);
         write(

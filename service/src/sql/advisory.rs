@@ -117,7 +117,7 @@ impl StatementBatch<'_> {
             state,
             statements: self.statements,
             at,
-            params: self.params,
+            params: self.params(at),
             session,
             in_transaction: false,
             room: self.room(),

@@ -13,7 +13,7 @@ use super::locks::OwnedLocks;
 use super::open::Held;
 use super::planning::{RequestState, StatementSession};
 use super::write::Unit;
-use super::{Fragment, SqlService, invalid, render};
+use super::{BoundStatement, Fragment, SqlService, invalid, render};
 use crate::call::{Call, CallFailure, Caller, Reply};
 use crate::consensus::{View, no_leader};
 use crate::delivery::OnUndelivered;
@@ -25,7 +25,7 @@ pub struct StatementBatch<'a> {
     pub(super) service: &'a SqlService,
     pub(super) call: &'a Call,
     pub(super) statements: &'a Parsed,
-    pub(super) params: &'a [Param],
+    request: &'a BoundStatement,
     pub(super) state: &'a mut RequestState,
     /// Read index of the request. It is taken when it is first needed.
     fresh_from: Option<LogIndex>,
@@ -48,14 +48,14 @@ impl<'a> StatementBatch<'a> {
         service: &'a SqlService,
         call: &'a Call,
         statements: &'a Parsed,
-        params: &'a [Param],
+        request: &'a BoundStatement,
         state: &'a mut RequestState,
     ) -> StatementBatch<'a> {
         StatementBatch {
             service,
             call,
             statements,
-            params,
+            request,
             state,
             fresh_from: None,
             results: Vec::with_capacity(statements.len()),
@@ -69,6 +69,11 @@ impl<'a> StatementBatch<'a> {
 
     pub(super) fn caller(&self) -> Result<&'a Caller> {
         self.call.caller()
+    }
+
+    /// Returns the parameters of the statement at this position.
+    pub(super) fn params(&self, at: usize) -> &'a [Param] {
+        self.request.params_of(at)
     }
 
     /// Returns the session of the next statement, see [`super::planning::Planning::session`].
@@ -144,6 +149,11 @@ impl<'a> StatementBatch<'a> {
                 .push(fragment.map_err(|failure| (at, failure))?);
             return Ok(at + 1);
         }
+        if !self.request.parts.is_empty() {
+            let fragments = Box::pin(self.listed_transaction()).await?;
+            self.results.extend(fragments);
+            return Ok(self.statements.len());
+        }
         match statement {
             Statement::Begin { .. } => {
                 let end = self.end_of_transaction(at);
@@ -168,7 +178,7 @@ impl<'a> StatementBatch<'a> {
                 self.state.namespace = Some(namespace.clone());
                 fragment
             }
-            Statement::Consume(consume) => Box::pin(self.consume(statement, consume)).await,
+            Statement::Consume(consume) => Box::pin(self.consume(at, consume)).await,
             Statement::AdvisoryLocks(locks) => Box::pin(self.advisory(at, locks)).await,
             _ if statement.is_read() => self.read(at).await,
             _ => self.write(at).await,
@@ -185,7 +195,7 @@ impl<'a> StatementBatch<'a> {
             state: view.state,
             statements: self.statements,
             at,
-            params: self.params,
+            params: self.params(at),
             session: &session,
             in_transaction: false,
             room: self.room(),
@@ -206,7 +216,7 @@ impl<'a> StatementBatch<'a> {
         self.call.statement.is_some() && self.statements.len() == 1
     }
 
-    async fn write(&mut self, at: usize) -> Result<Fragment, CallFailure> {
+    pub(super) async fn write(&mut self, at: usize) -> Result<Fragment, CallFailure> {
         let unit = Unit {
             first: at,
             statements: &self.statements[at..=at],

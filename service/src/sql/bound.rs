@@ -1,18 +1,20 @@
 //! SQL text together with the values of its parameters.
 
 use api::SqlRequest;
+use api::workers::SqlBody;
 use serde_json::Value as Json;
 use sql::Param;
 use sql::query::cast;
-use types::Result;
 use types::cell::to_text;
+use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 use types::value::{DataType, Value};
+use types::{Error, ErrorCode, Result};
 
 use super::params;
 
 /// A request to run statements. Clients of the HTTP API send it as JSON, and so do nodes to each
 /// other.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct BoundStatement {
     /// The SQL text.
     pub text: String,
@@ -20,6 +22,17 @@ pub struct BoundStatement {
     pub params: Vec<Param>,
     /// Namespace for unqualified names.
     pub namespace: Option<String>,
+    /// The statements of a transaction, each with its own parameters. There is no `text` then.
+    pub parts: Vec<BoundPart>,
+}
+
+/// A statement of a list that is committed together.
+#[derive(Debug)]
+pub struct BoundPart {
+    /// The SQL text.
+    pub text: String,
+    /// Values of its parameters.
+    pub params: Vec<Param>,
 }
 
 impl BoundStatement {
@@ -28,16 +41,49 @@ impl BoundStatement {
     /// # Errors
     /// INVALID_PARAMETER if there are too many parameters or if one is malformed. Also the errors
     /// of converting a parameter to the type that the request gives for it.
-    pub fn read(request: SqlRequest) -> Result<BoundStatement> {
+    pub fn read(request: SqlBody) -> Result<BoundStatement> {
+        let wrong = |message: String| Err(Error::new(ErrorCode::InvalidInput, message));
         let params = request.params.as_deref().unwrap_or_default();
+        let (text, statements) = match (request.sql, request.statements) {
+            (Some(text), None) => (text, Vec::new()),
+            (None, None) => return wrong("invalid request body: missing field `sql`".into()),
+            (None, Some(statements)) if statements.is_empty() => {
+                return Err(Error::new(ErrorCode::EmptySql, "statements is empty"));
+            }
+            (None, Some(statements)) if params.is_empty() => (String::new(), statements),
+            _ => return wrong("statements cannot be combined with sql or params".into()),
+        };
+        let bytes: usize = statements.iter().map(|part| part.sql.len()).sum();
+        if statements.len() > STATEMENTS_MAX || bytes > SQL_MAX_BYTES {
+            return wrong(format!(
+                "a request can have at most {STATEMENTS_MAX} statements with {SQL_MAX_BYTES} bytes \
+                 of SQL text"
+            ));
+        }
+        let parts = (0..).zip(statements).map(|(at, part)| {
+            let params = params::read(
+                part.params.as_deref().unwrap_or_default(),
+                &part.param_types,
+            );
+            Ok(BoundPart {
+                params: params.map_err(|error| error.at_statement(at))?,
+                text: part.sql,
+            })
+        });
         Ok(BoundStatement {
             params: params::read(params, &request.param_types)?,
-            text: request.sql,
+            text,
             namespace: request.namespace_id,
+            parts: parts.collect::<Result<_>>()?,
         })
     }
 
-    /// Converts the request to JSON.
+    /// Returns the parameters of the statement at this position of the request.
+    pub fn params_of(&self, at: usize) -> &[Param] {
+        self.parts.get(at).map_or(&self.params, |part| &part.params)
+    }
+
+    /// Converts the request to JSON. It must have no parts.
     pub fn request(&self) -> SqlRequest {
         let (values, mut types): (Vec<_>, Vec<_>) = self.params.iter().map(json).unzip();
         if types.iter().all(Option::is_none) {
@@ -110,6 +156,7 @@ mod tests {
                 Value::Bytes(vec![0, 255]),
             ],
             namespace: Some("demo".to_owned()),
+            parts: Vec::new(),
         };
         let json = serde_json::to_vec(&statement.request()).expect("is JSON");
         assert!(json.len() <= 8 * statement.size());

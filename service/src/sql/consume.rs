@@ -1,19 +1,18 @@
 //! CONSUME: returns messages as rows.
 
-use std::time::Instant;
+use std::time::Duration;
 
 use api::headers::Consistency;
+use api::workers::Payload;
 use sql::permissions::NO_GROUPS;
 use sql::query::params;
-use sql::statement::Consume;
-use sql::{Answer, Param, Permissions, ResultColumn, Rows, Statement};
+use sql::statement::{Consume, Given};
+use sql::{Answer, Param, Permissions, ResultColumn, Rows};
 use topics::fetch::{self, Fetched};
 use types::cell::push_json_string;
 use types::command::Position;
 use types::ids::PartitionId;
-use types::limits::{
-    CONSUME_LIMIT_MAX, CONSUME_MAX_BYTES, LEASE_DEFAULT_MS, SQL_CONSUME_MAX_BYTES,
-};
+use types::limits::{CONSUME_LIMIT_MAX, CONSUME_MAX_BYTES, SQL_CONSUME_MAX_BYTES};
 use types::schema::{Role, Topic, User};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
@@ -22,13 +21,18 @@ use super::batch::StatementBatch;
 use super::{Fragment, invalid, render};
 use crate::call::CallFailure;
 use crate::consensus::View;
-use crate::topics::{ClaimRequest, Claimed, ReadRequest, ReleaseRequest, Start};
+use crate::topics::{
+    ClaimRequest, Claimed, ReadRequest, ReleaseRequest, Start, dead_letter, lease_ms,
+};
 
 /// The messages that a CONSUME asks for.
 struct Wanted {
     partition: Option<PartitionId>,
     start: Start,
     limit: u32,
+    wait: Duration,
+    lease_seconds: Option<u64>,
+    shape: Shape,
 }
 
 impl Wanted {
@@ -45,7 +49,13 @@ impl Wanted {
             return Err(Error::new(ErrorCode::InvalidParameter, message));
         }
         let from = &consume.from;
+        let options = consume.options.clone().unwrap_or_default();
+        let seconds = |given: Option<Given<u64>>, what| given.map(|of| of.get(params, what));
+        let wait = seconds(options.timeout_seconds, "timeout_seconds").transpose()?;
         Ok(Wanted {
+            wait: Duration::from_secs(wait.unwrap_or(0)),
+            lease_seconds: seconds(options.lease_seconds, "lease_seconds").transpose()?,
+            shape: Shape::of(consume),
             partition: partition.transpose()?,
             start: start(from.get_as(params, "offset", Position::Offset)?),
             limit,
@@ -57,7 +67,7 @@ impl StatementBatch<'_> {
     /// Reads messages, or leases them if the statement has a GROUP.
     pub(super) async fn consume(
         &mut self,
-        statement: &Statement,
+        at: usize,
         consume: &Consume,
     ) -> Result<Fragment, CallFailure> {
         let view = self.view().await?;
@@ -79,8 +89,9 @@ impl StatementBatch<'_> {
             ));
         }
         let topic = topic?;
-        params::check_count(statement.highest_given(), self.params)?;
-        let wanted = Wanted::new(consume, self.params)?;
+        let params = self.params(at);
+        params::check_count(self.statements[at].highest_given(), params)?;
+        let wanted = Wanted::new(consume, params)?;
         let Some(found) = found else {
             let message = format!("topic \"{topic}\" does not exist");
             return Err(CallFailure::new(ErrorCode::TableNotFound, message));
@@ -94,7 +105,7 @@ impl StatementBatch<'_> {
                 if !self.service.consensus.stored(may_use)? {
                     return Err(CallFailure::new(ErrorCode::PermissionDenied, NO_GROUPS));
                 }
-                let group = group.get(self.params, "group name")?;
+                let group = group.get(params, "group name")?;
                 self.consume_as(wanted, topic, group, &user.name).await
             }
         }
@@ -136,17 +147,17 @@ impl StatementBatch<'_> {
             start: wanted.start,
             limit: wanted.limit,
             max_bytes: CONSUME_MAX_BYTES,
-            wait_until: Instant::now(),
+            wait_until: self.service.topics.wait_until(self.call, wanted.wait),
             local: self.call.consistency == Consistency::Local,
         };
         let reading = self.service.topics.read(&request, self.call).await?;
         let rows = self.rows(
-            &reading.topic,
-            reading.partition,
+            (&reading.topic, reading.partition),
+            (wanted.shape, ""),
             &reading.messages,
             &reading.view,
         )?;
-        let json = render::result(&answer(rows, false), user, self.room())?;
+        let json = render::result(&wanted.shape.answer(rows), user, self.room())?;
         Ok(Fragment {
             json,
             receipt: None,
@@ -168,13 +179,15 @@ impl StatementBatch<'_> {
             start: wanted.start,
             consumer_id: String::new(),
             limit: wanted.limit,
-            lease_ms: LEASE_DEFAULT_MS,
+            lease_ms: lease_ms(wanted.lease_seconds)?,
+            has_default_lease: wanted.lease_seconds.is_none(),
         };
         let deadline = self.call.deadline;
+        let wait_until = self.service.topics.wait_until(self.call, wanted.wait);
         let Claimed { reply, held } = self
             .service
             .topics
-            .claim_at_leader(&request, self.caller()?, Instant::now(), deadline)
+            .claim_at_leader(&request, self.caller()?, wait_until, deadline)
             .await?;
         let view = self
             .service
@@ -183,7 +196,7 @@ impl StatementBatch<'_> {
             .await?;
         let (Some(grant), Some(held)) = (reply.grant, held) else {
             return Ok(Fragment {
-                json: render::result(&answer(Vec::new(), true), user, self.room())?,
+                json: render::result(&wanted.shape.answer(Vec::new()), user, self.room())?,
                 receipt: None,
                 index: view.index,
             });
@@ -195,12 +208,15 @@ impl StatementBatch<'_> {
             let message = format!("topic \"{topic}\" does not exist");
             return Err(CallFailure::new(ErrorCode::TableNotFound, message));
         };
-        let granted = fetch::fetch_granted(&*view.state, id, &grant.grant(), CONSUME_MAX_BYTES);
+        let granted = fetch::fetch_granted(
+            &*view.state,
+            (id, &request.group),
+            &grant.grant(),
+            CONSUME_MAX_BYTES,
+        );
         let (messages, left) = self.service.consensus.stored(granted)?;
-        let mut rows = self.rows(&found.record, grant.partition, &messages, &view)?;
-        for row in &mut rows {
-            row.push(Value::Text(grant.lease_id.clone()));
-        }
+        let place = (&*found.record, grant.partition);
+        let rows = self.rows(place, (wanted.shape, &grant.lease_id), &messages, &view)?;
         let shown = rows.len();
         let unshown = messages.get(shown).map(|message| message.offset);
         if let Some(from_offset) = unshown.or(left) {
@@ -211,7 +227,7 @@ impl StatementBatch<'_> {
             // If the release fails, these messages are delivered again when the lease ends.
             self.service.topics.give_back(rest).await;
         }
-        let mut json = render::result(&answer(rows, true), user, self.room())?;
+        let mut json = render::result(&wanted.shape.answer(rows), user, self.room())?;
         json.push_str(",\"lease_id\":");
         push_json_string(&mut json, &grant.lease_id);
         self.service.metrics.delivered(shown);
@@ -226,8 +242,8 @@ impl StatementBatch<'_> {
     /// Returns the messages as rows: as many as fit into the response, but at least one.
     fn rows(
         &self,
-        topic: &Topic,
-        partition: u32,
+        (topic, partition): (&Topic, u32),
+        (shape, lease_id): (Shape, &str),
         messages: &[Fetched],
         view: &View,
     ) -> Result<Vec<Vec<Value>>> {
@@ -240,7 +256,7 @@ impl StatementBatch<'_> {
             let payload = consensus.stored(renderer.payload(&message))?;
             let key = consensus.stored(renderer.key(&message))?;
             bytes += ROW_BYTES + ESCAPED_MAX * (message.key.len() + message.user.len());
-            bytes += rendered_bytes(payload.as_bytes());
+            bytes += rendered_bytes(payload.as_bytes()) + ESCAPED_MAX * message.notes.len();
             if bytes > SQL_CONSUME_MAX_BYTES && !rows.is_empty() {
                 break;
             }
@@ -248,16 +264,29 @@ impl StatementBatch<'_> {
                 "" => Value::Null,
                 user => Value::Text(user.to_owned()),
             };
-            rows.push(vec![
+            let mut row = vec![
                 Value::Text(topic.qualified_name()),
                 Value::Int(i32::try_from(partition).map_err(|_| too_large())?),
                 Value::BigInt(i64::try_from(fetched.offset).map_err(|_| too_large())?),
                 key.map_or(Value::Null, |key| Value::Text(key.to_owned())),
-                Value::Bytes(payload.into_bytes()),
+                match shape.has_json_payloads {
+                    true => json(&Payload::json(payload))?,
+                    false => Value::Bytes(payload.into_bytes()),
+                },
                 Value::BigInt(message.timestamp_ms()),
                 user,
                 Value::Text(message.op.as_lower_str().to_owned()),
-            ]);
+            ];
+            if shape.has_group {
+                row.push(Value::Text(lease_id.to_owned()));
+            }
+            if shape.has_details {
+                let deliveries = i32::try_from(fetched.deliveries).unwrap_or(i32::MAX);
+                row.extend(shape.has_group.then_some(Value::Int(deliveries)));
+                let origin = consensus.stored(dead_letter(&message))?;
+                row.push(origin.as_ref().map_or(Ok(Value::Null), json)?);
+            }
+            rows.push(row);
         }
         Ok(rows)
     }
@@ -278,31 +307,65 @@ fn rendered_bytes(payload: &[u8]) -> usize {
     payload.iter().map(|byte| digits(byte) + 1).sum()
 }
 
-fn answer(rows: Vec<Vec<Value>>, has_group: bool) -> Answer {
-    Answer::Rows(Rows {
-        columns: columns(has_group),
-        rows,
-    })
+fn json(value: &impl serde::Serialize) -> Result<Value> {
+    let text = serde_json::to_string(value);
+    text.map(Value::Json)
+        .map_err(|e| Error::new(ErrorCode::InternalError, format!("no JSON: {e}")))
 }
 
-/// Returns the columns of the result. With a group, the last one is the id of the lease, because
-/// PostgreSQL clients see only the rows.
-pub(super) fn columns(has_group: bool) -> Vec<ResultColumn> {
-    let columns = [
-        ("topic_id", DataType::Text),
-        ("partition_id", DataType::Int),
-        ("offset", DataType::BigInt),
-        ("key", DataType::Text),
-        ("payload", DataType::Bytes),
-        ("timestamp_ms", DataType::BigInt),
-        ("user_id", DataType::Text),
-        ("op", DataType::Text),
-    ];
-    let lease = has_group.then_some(("lease_id", DataType::Text));
-    let columns = columns.into_iter().chain(lease);
-    columns
-        .map(|(name, data_type)| ResultColumn::new(name, data_type))
-        .collect()
+/// Determines the columns of the result.
+#[derive(Clone, Copy)]
+pub(super) struct Shape {
+    has_group: bool,
+    /// True if the statement has options. Programs may rely on the columns of one without them.
+    has_details: bool,
+    has_json_payloads: bool,
+}
+
+impl Shape {
+    pub(super) fn of(consume: &Consume) -> Shape {
+        let options = consume.options.as_ref();
+        Shape {
+            has_group: consume.group.is_some(),
+            has_details: options.is_some(),
+            has_json_payloads: options.is_some_and(|options| options.has_json_payloads),
+        }
+    }
+
+    fn answer(self, rows: Vec<Vec<Value>>) -> Answer {
+        let columns = self.columns();
+        Answer::Rows(Rows { columns, rows })
+    }
+
+    /// Returns the columns. The id of the lease is one of them, because PostgreSQL clients see only
+    /// the rows.
+    pub(super) fn columns(self) -> Vec<ResultColumn> {
+        let payload = match self.has_json_payloads {
+            true => DataType::Json,
+            false => DataType::Bytes,
+        };
+        let columns = [
+            ("topic_id", DataType::Text, true),
+            ("partition_id", DataType::Int, true),
+            ("offset", DataType::BigInt, true),
+            ("key", DataType::Text, true),
+            ("payload", payload, true),
+            ("timestamp_ms", DataType::BigInt, true),
+            ("user_id", DataType::Text, true),
+            ("op", DataType::Text, true),
+            ("lease_id", DataType::Text, self.has_group),
+            (
+                "deliveries",
+                DataType::Int,
+                self.has_group && self.has_details,
+            ),
+            ("dead_letter", DataType::Json, self.has_details),
+        ];
+        let shown = columns.into_iter().filter(|(_, _, is_shown)| *is_shown);
+        shown
+            .map(|(name, data_type, _)| ResultColumn::new(name, data_type))
+            .collect()
+    }
 }
 
 fn start(from: Position) -> Start {

@@ -136,7 +136,7 @@ impl SqlService {
         let described = match &*statements {
             // The planner has no access to messages, so describe CONSUME here.
             [statement @ Statement::Consume(consume)] => Description {
-                columns: Some(consume::columns(consume.group.is_some())),
+                columns: Some(consume::Shape::of(consume).columns()),
                 ..Description::default()
             }
             .with_given(statement),

@@ -4,14 +4,15 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use api::{SqlRequest, SqlResponse};
+use api::SqlResponse;
+use api::workers::SqlBody;
 use serde::Deserialize;
-use sql::{Param, Statement, Uploads};
+use sql::{Parsed, Statement, Uploads};
 use types::{ErrorCode, Result};
 
 use super::batch::StatementBatch;
 use super::planning::RequestState;
-use super::{BoundStatement, SqlService, params};
+use super::{BoundStatement, SqlService, invalid, params};
 use crate::call::{Call, CallFailure};
 use crate::files;
 use crate::handler::{
@@ -48,9 +49,7 @@ impl Handler for Sql {
         };
         state.sequences.remember(&context.call.session.numbers);
         let in_session = service.enter_session(context.call).await?;
-        let done = service
-            .execute(state, &request.text, &request.params, context.call)
-            .await;
+        let done = service.execute(state, &request, context.call).await;
         if let Some(in_session) = in_session {
             in_session.finish(&done);
         }
@@ -75,7 +74,7 @@ impl Request for Arc<BoundStatement> {
 
 impl ClientRequest for Arc<BoundStatement> {
     fn schemas() -> Schemas {
-        schemas::<SqlRequest>()
+        schemas::<SqlBody>()
     }
 }
 
@@ -121,25 +120,42 @@ impl SqlService {
         Ok(files::uploaded(call, &raft.voter_sets())?)
     }
 
-    /// Runs the statements of `text`.
+    /// Parses the text of a request, or each of its parts.
+    async fn statements_of(&self, request: &BoundStatement, call: &Call) -> Result<Parsed> {
+        if request.parts.is_empty() {
+            return self.parse(&request.text, call).await;
+        }
+        let mut statements = Vec::with_capacity(request.parts.len());
+        for (at, part) in (0..).zip(&request.parts) {
+            let parsed = self.parse(&part.text, call).await;
+            let [statement] = &*parsed.map_err(|error| error.at_statement(at))? else {
+                let message = "each element of statements must be a single statement";
+                return Err(invalid(message).at_statement(at));
+            };
+            statements.push(statement.clone());
+        }
+        Ok(statements.into())
+    }
+
+    /// Runs the statements of a request.
     ///
     /// # Errors
     /// [`CallFailure::NotLeader`] if only the leader can run them. Nothing has been committed then.
     async fn execute(
         &self,
         mut state: RequestState,
-        text: &str,
-        params: &[Param],
+        request: &BoundStatement,
         call: &Call,
     ) -> HandlerResult<SqlResponse> {
         let statements = self
-            .parse(text, call)
+            .statements_of(request, call)
             .await
             .inspect_err(|error| self.metrics.statement_failed(None, error.code))?;
-        if !params.is_empty() && statements.len() > 1 {
+        if !request.params.is_empty() && statements.len() > 1 {
             return Err(CallFailure::new(
                 ErrorCode::ParamsWithBatch,
-                "parameters are only allowed with a single statement",
+                "parameters are only allowed with a single statement; for several, send \
+                 statements: [{sql, params}]",
             ));
         }
         // A single statement changes all or nothing. So if it fails, its files can be removed.
@@ -152,14 +168,14 @@ impl SqlService {
         if let Some(message) = statements.iter().find_map(only_of_sessions) {
             return Err(CallFailure::new(ErrorCode::InvalidSql, message));
         }
-        let reads = statements.iter().all(Statement::is_read);
+        let reads = request.parts.is_empty() && statements.iter().all(Statement::is_read);
         // Another node forwards a read only together with writes, and then the read must see the
         // leader's state.
         let needs_leader = !reads || call.forwarded || call.session.transaction.is_some();
         if needs_leader && !self.consensus.raft().leadership().is_leader {
             return Err(CallFailure::NotLeader);
         }
-        StatementBatch::new(self, call, &statements, params, &mut state)
+        StatementBatch::new(self, call, &statements, request, &mut state)
             .run()
             .await
     }

@@ -17,29 +17,43 @@ impl StatementBatch<'_> {
         for (offset, statement) in self.statements[begin + 1..].iter().enumerate() {
             match statement {
                 Statement::Commit | Statement::Rollback => return Ok(begin + 1 + offset),
-                Statement::Begin { .. } => return Err(invalid("transactions cannot be nested")),
-                Statement::Consume(_) => {
-                    return Err(invalid("CONSUME cannot run inside a transaction"));
-                }
-                Statement::AdvisoryLocks(_) => {
-                    return Err(invalid(
-                        "advisory locks need a transaction that stays open between requests",
-                    ));
-                }
-                Statement::Savepoint(_)
-                | Statement::ReleaseSavepoint(_)
-                | Statement::RollbackTo(_) => {
-                    return Err(invalid(
-                        "savepoints need a transaction that stays open between requests",
-                    ));
-                }
-                _ => {}
+                other => check_inside(other)?,
             }
         }
         Err(invalid(
             "the transaction has no COMMIT and was rolled back; to keep one open between requests, \
              begin it with POST /v1/api/transactions",
         ))
+    }
+
+    /// Runs all statements of the request as one transaction. They may begin with BEGIN and end
+    /// with COMMIT or ROLLBACK.
+    pub(super) async fn listed_transaction(
+        &mut self,
+    ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
+        let statements = self.statements;
+        let inner = match &statements[..] {
+            [
+                Statement::Begin(_),
+                ..,
+                Statement::Commit | Statement::Rollback,
+            ] => 1..statements.len() - 1,
+            all => 0..all.len(),
+        };
+        for at in inner.clone() {
+            check_inside(&statements[at]).map_err(|error| (at, error.into()))?;
+        }
+        if inner.start > 0 {
+            return self.transaction(0, inner.end).await;
+        }
+        let unit = Unit {
+            first: 0,
+            statements,
+            transaction: true,
+            commits: true,
+            serializable: false,
+        };
+        self.commit(&unit).await
     }
 
     /// Runs the transaction between the BEGIN at `begin` and the COMMIT or ROLLBACK at `end`. An
@@ -90,4 +104,24 @@ impl StatementBatch<'_> {
         fragments.push(closing);
         Ok(fragments)
     }
+}
+
+/// Returns INVALID_SQL for a statement that cannot be part of a transaction of one request.
+fn check_inside(statement: &Statement) -> Result<()> {
+    Err(invalid(match statement {
+        Statement::Begin(_) => "transactions cannot be nested",
+        Statement::Commit | Statement::Rollback => {
+            "all statements of the list are committed together; leave out COMMIT and ROLLBACK"
+        }
+        Statement::Consume(_) => {
+            "CONSUME cannot run inside a transaction of one request; send it on its own"
+        }
+        Statement::AdvisoryLocks(_) => {
+            "advisory locks need a transaction that stays open between requests"
+        }
+        Statement::Savepoint(_) | Statement::ReleaseSavepoint(_) | Statement::RollbackTo(_) => {
+            "savepoints need a transaction that stays open between requests"
+        }
+        _ => return Ok(()),
+    }))
 }

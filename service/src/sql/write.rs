@@ -386,7 +386,7 @@ impl StatementBatch<'_> {
         let mut state = transaction.state();
         for (offset, statement) in unit.statements.iter().enumerate() {
             let at_this = |error| (unit.first + offset, error);
-            let audit = session.audit(&*state, statement, self.params);
+            let audit = session.audit(&*state, statement, self.params(unit.first + offset));
             let audit = self.service.checked(audit).map_err(at_this)?;
             planned.audits.extend(audit);
             let locks = statement.locks_rows();
@@ -395,7 +395,7 @@ impl StatementBatch<'_> {
                 state: Arc::clone(&state),
                 statements: self.statements,
                 at: unit.first + offset,
-                params: self.params,
+                params: self.params(unit.first + offset),
                 session: &session,
                 in_transaction: unit.transaction,
                 room,

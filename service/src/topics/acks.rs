@@ -1,9 +1,8 @@
 //! Acks, nacks and lease extensions. Each is one command, proposed at the leader.
 
 use api::paths;
-use api::topics::{
-    AckRequest, AckResponse, ExtendRequest, ExtendResponse, NackRequest, NackResponse,
-};
+use api::topics::{AckRequest, AckResponse, ExtendRequest, ExtendResponse, NackResponse};
+use api::workers::NackBody;
 use bytes::Bytes;
 use raft::apply::idempotency;
 use serde::Serialize;
@@ -74,10 +73,17 @@ impl Handler for Nack {
         retry: Retry::WithKey,
     };
     type Service = TopicService;
-    type Request = Json<NackRequest>;
+    type Request = Json<NackBody>;
     type Reply = NackResponse;
 
-    fn topics(Json(request): &Json<NackRequest>) -> Result<Vec<&str>> {
+    fn topics(Json(body): &Json<NackBody>) -> Result<Vec<&str>> {
+        let request = &body.request;
+        let comes_again = request.delay_ms.unwrap_or(0) > 0 || body.count_attempt == Some(false);
+        if body.reject == Some(true) && comes_again {
+            let message = "rejected messages are not delivered again; leave out delay_ms and \
+                           count_attempt";
+            return Err(bad_input(message));
+        }
         check_name("group_id", &request.group_id)?;
         check_offsets(request.offsets.as_deref())?;
         if request.delay_ms.unwrap_or(0) > NACK_DELAY_MAX_MS {
@@ -89,7 +95,7 @@ impl Handler for Nack {
 
     async fn run(
         topics: &TopicService,
-        Json(request): Json<NackRequest>,
+        Json(request): Json<NackBody>,
         context: CallContext<'_>,
     ) -> HandlerResult<NackResponse> {
         topics.nack(request, context.call).await
@@ -152,7 +158,8 @@ impl TopicService {
         .await
     }
 
-    async fn nack(&self, request: NackRequest, call: &Call) -> HandlerResult<NackResponse> {
+    async fn nack(&self, body: NackBody, call: &Call) -> HandlerResult<NackResponse> {
+        let request = &body.request;
         let delay_ms = request.delay_ms.unwrap_or(0);
         let answer = NackResponse { success: true };
         self.command(call, &request.topic_id, &answer, |topic| {
@@ -164,6 +171,9 @@ impl TopicService {
                 offsets: request.offsets.clone().unwrap_or_default(),
                 delay_ms,
                 strict: false,
+                error: command::Nack::kept_error(body.error.as_deref().unwrap_or_default()),
+                is_free: body.count_attempt == Some(false),
+                rejects: body.reject == Some(true),
             }))
         })
         .await

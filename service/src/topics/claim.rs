@@ -18,7 +18,7 @@ use super::wire::{ClaimReply, ClaimRequest, GrantWire, ReleaseRequest, Start};
 use super::{TopicService, check_partition};
 use crate::access::{Visible, no_groups};
 use crate::call::{CallFailure, Caller, Reply};
-use crate::consensus::{stopping, too_late};
+use crate::consensus::{View, stopping, too_late};
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::operation::{Access, Operation, Retry, ServedBy};
 
@@ -190,24 +190,16 @@ impl TopicService {
         loop {
             let (view, term) = self.consensus.planning_view(deadline).await?;
             let topic = self.topic_in(&view, &request.topic)?;
-            let lease_now = self.consensus.raft().now().lease_time;
-            let demand = self.consensus.stored(topics::groups::demand(
-                &*view.state,
-                topic.id,
-                topic.partitions,
-                &request.group,
-                request.partition,
-                lease_now,
-            ))?;
+            let (demand, lease_ms) = self.demand(&view, &topic, request)?;
             let not_before = match demand {
                 Demand::NoPosition | Demand::Ready => {
-                    let envelope = claim_envelope(request, &topic, term, &caller.user);
+                    let envelope = claim_envelope((request, lease_ms), &topic, term, &caller.user);
                     let won = self.propose_claim(envelope, request, topic.id, deadline);
                     let Some(won) = won.await? else {
                         continue;
                     };
                     // After an error, the lease is dropped, which releases it.
-                    self.check_granted(caller, &topic, &won.grant)?;
+                    self.check_granted(caller, (&topic, &request.group), &won.grant)?;
                     let lease_now = self.consensus.raft().now().lease_time;
                     let reply = ClaimReply {
                         index: won.index,
@@ -218,6 +210,7 @@ impl TopicService {
                     return Ok(ClaimAttempt::Granted(Claimed { reply, held }));
                 }
                 Demand::NotBefore(at) => {
+                    let lease_now = self.consensus.raft().now().lease_time;
                     let wait = Duration::from_millis(at.saturating_sub(lease_now).max(1));
                     Some(Instant::now() + wait)
                 }
@@ -239,17 +232,56 @@ impl TopicService {
         }
     }
 
+    /// Predicts the result of a claim. Also returns the length of its lease, in milliseconds.
+    fn demand(
+        &self,
+        view: &View,
+        topic: &Topic,
+        request: &ClaimRequest,
+    ) -> Result<(Demand, u64), Error> {
+        let (state, now) = (&*view.state, self.consensus.raft().now());
+        let options = topics::groups::options(state, topic.id, &request.group);
+        let options = self.consensus.stored(options)?.unwrap_or_default();
+        let lease_ms = match request.has_default_lease {
+            true => options.lease_ms(),
+            false => request.lease_ms,
+        };
+        if let Some(end) = options.pause_end(now.wall_time) {
+            let left_ms = (end.abs_diff(now.wall_time) / 1_000).min(limits::DEADLINE_MAX_MS);
+            return Ok((Demand::NotBefore(now.lease_time + left_ms), lease_ms));
+        }
+        let (group, partition) = (&request.group, request.partition);
+        let demand = topics::groups::demand(
+            state,
+            topic.id,
+            topic.partitions,
+            group,
+            partition,
+            now.lease_time,
+        );
+        Ok((self.consensus.stored(demand)?, lease_ms))
+    }
+
     /// Checks that the caller may see the messages of a grant. The rights may have changed during
     /// the wait, and the topic may have messages of sources that were dropped.
-    fn check_granted(&self, caller: &Caller, topic: &Topic, grant: &Grant) -> Result<(), Error> {
+    fn check_granted(
+        &self,
+        caller: &Caller,
+        (topic, group): (&Topic, &str),
+        grant: &Grant,
+    ) -> Result<(), Error> {
         let view = self.consensus.local_view();
         let visible = self.accounts.visible(&view, caller, topic)??;
         if matches!(visible, Visible::All) {
             return Ok(());
         }
         // No response has more than these messages.
-        let granted =
-            topics::fetch::fetch_granted(&*view.state, topic.id, grant, limits::CONSUME_MAX_BYTES);
+        let granted = topics::fetch::fetch_granted(
+            &*view.state,
+            (topic.id, group),
+            grant,
+            limits::CONSUME_MAX_BYTES,
+        );
         for fetched in self.consensus.stored(granted)?.0 {
             if !visible.includes(&self.consensus.stored(fetched.message())?) {
                 return Err(no_groups());
@@ -327,7 +359,12 @@ fn unexpected(what: &impl std::fmt::Debug) -> CallFailure {
     )
 }
 
-fn claim_envelope(request: &ClaimRequest, topic: &Topic, term: u64, actor: &str) -> Envelope {
+fn claim_envelope(
+    (request, lease_ms): (&ClaimRequest, u64),
+    topic: &Topic,
+    term: u64,
+    actor: &str,
+) -> Envelope {
     let claim = command::Claim {
         topic_id: topic.id,
         group: request.group.clone(),
@@ -336,7 +373,7 @@ fn claim_envelope(request: &ClaimRequest, topic: &Topic, term: u64, actor: &str)
         start: Some(StartAt::from(request.start.position())),
         consumer_id: request.consumer_id.clone(),
         limit: request.limit,
-        lease_ms: request.lease_ms,
+        lease_ms,
     };
     Envelope {
         request_id: Bytes::new(),

@@ -6,22 +6,20 @@ use std::time::{Duration, Instant};
 use api::headers::Consistency;
 use api::paths;
 use api::topics::{
-    ConsumeRequest, ConsumeResponse, LatestOffsetsRequest, LatestOffsetsResponse, Message, Op,
-    PartitionEnd, StartPosition,
+    AckRequest, ConsumeRequest, LatestOffsetsRequest, LatestOffsetsResponse, PartitionEnd,
+    StartPosition,
 };
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use api::workers::{ConsumeBody, Deliveries, EarlierAck, PayloadFormat};
 use bytes::Bytes;
 use raft::Raft;
-use topics::fetch::{self, Fetched};
-use topics::render::Renderer;
+use topics::fetch;
 use types::limits::{
     CONSUME_LIMIT_DEFAULT, CONSUME_LIMIT_MAX, CONSUME_MAX_BYTES, LATEST_OFFSETS_MAX,
     LEASE_DEFAULT_MS, LEASE_MAX_MS, LONG_POLL_DEFAULT_MS, LONG_POLL_MARGIN_MS, STOPPING_POLL_MS,
 };
-use types::schema::RowOp;
 use types::{Error, ErrorCode, Result};
 
+use super::acks::Ack;
 use super::claim::Claim;
 use super::query::{MessagesQuery, messages_query};
 use super::read::{ReadRequest, Reading};
@@ -55,25 +53,33 @@ impl Handler for Consume {
         retry: Retry::IfNotApplied,
     };
     type Service = TopicService;
-    type Request = Json<ConsumeRequest>;
-    type Reply = ConsumeResponse;
+    type Request = Json<ConsumeBody>;
+    type Reply = Deliveries;
 
-    fn topics(Json(request): &Json<ConsumeRequest>) -> Result<Vec<&str>> {
-        Ok(vec![request.topic_id.as_str()])
+    fn topics(Json(body): &Json<ConsumeBody>) -> Result<Vec<&str>> {
+        Ok(vec![body.request.topic_id.as_str()])
     }
 
     async fn run(
         topics: &TopicService,
-        Json(request): Json<ConsumeRequest>,
+        Json(body): Json<ConsumeBody>,
         context: CallContext<'_>,
-    ) -> HandlerResult<ConsumeResponse> {
+    ) -> HandlerResult<Deliveries> {
+        let (request, format) = (body.request, body.payload_format.unwrap_or_default());
+        let claim = topics.claim_wanted(&request)?;
         let mut call = context.call.clone();
+        if let Some(ack) = body.ack {
+            let acked = context.calls.serve(ack_call(&call, &request, ack)?).await?;
+            if acked.status != 200 {
+                return Ok(acked.cast());
+            }
+        }
         settle_wait(&mut call, &request, topics.long_poll_max, Instant::now());
         let stopping = topics.readiness.stopping();
-        let Some(claim) = topics.claim_wanted(&request)? else {
+        let Some(claim) = claim else {
             let read = |call: Call| {
                 let request = request.clone();
-                async move { topics.consume_alone(&call, request).await }
+                async move { topics.consume_alone(&call, request, format).await }
             };
             return Ok(wait_or_stop(&call, stopping, read).await?);
         };
@@ -89,7 +95,7 @@ impl Handler for Consume {
         }
         let lease_return = LeaseReturn::new(context.calls.detached(), &call);
         Ok(topics
-            .deliver(&call, &request, granted, lease_return)
+            .deliver(&call, (&request, format), granted, lease_return)
             .await?)
     }
 }
@@ -132,6 +138,15 @@ impl Handler for LatestOffsets {
 }
 
 impl TopicService {
+    /// Returns the end of a wait of this length, within the server's limit and the deadline.
+    pub fn wait_until(&self, call: &Call, wait: Duration) -> Instant {
+        let now = Instant::now();
+        let left = call.deadline.saturating_duration_since(now);
+        now + wait
+            .min(self.long_poll_max)
+            .min(left.saturating_sub(RESPONSE_MARGIN))
+    }
+
     /// Returns the claim for the leader, or none for a consume without a group.
     fn claim_wanted(&self, request: &ConsumeRequest) -> Result<Option<Bytes>> {
         let Some(group) = &request.group_id else {
@@ -150,6 +165,7 @@ impl TopicService {
             consumer_id,
             limit: limit(request.limit)?,
             lease_ms: lease_ms(request.lease_seconds)?,
+            has_default_lease: request.lease_seconds.is_none(),
         };
         let body = serde_json::to_vec(&claim)
             .map_err(|e| Error::new(ErrorCode::InternalError, format!("no claim: {e}")))?;
@@ -161,7 +177,8 @@ impl TopicService {
         &self,
         call: &Call,
         request: ConsumeRequest,
-    ) -> Result<Reply<ConsumeResponse>> {
+        format: PayloadFormat,
+    ) -> Result<Reply<Deliveries>> {
         if call.min_index > 0 {
             self.consensus
                 .view_at(call.min_index, call.deadline)
@@ -177,9 +194,9 @@ impl TopicService {
             topic: request.topic_id,
         };
         let reading = self.read(&read, call).await?;
-        let messages = self.render(&reading)?;
+        let messages = self.render(&reading, format)?;
         self.metrics.delivered(messages.len());
-        let body = ConsumeResponse {
+        let body = Deliveries {
             messages,
             next_offset: reading.next_offset,
             has_more: reading.has_more,
@@ -195,15 +212,15 @@ impl TopicService {
     async fn deliver(
         &self,
         call: &Call,
-        request: &ConsumeRequest,
+        (request, format): (&ConsumeRequest, PayloadFormat),
         granted: Reply,
         lease_return: LeaseReturn,
-    ) -> Result<Reply<ConsumeResponse>> {
+    ) -> Result<Reply<Deliveries>> {
         let reply: ClaimReply = serde_json::from_slice(&granted.body).map_err(|e| odd(&e))?;
         let Some(grant) = reply.grant else {
-            let body = ConsumeResponse {
+            let body = Deliveries {
                 next_offset: reply.next_offset,
-                ..ConsumeResponse::default()
+                ..Deliveries::default()
             };
             return Reply::json(&body, reply.index);
         };
@@ -212,7 +229,7 @@ impl TopicService {
         let topic = self.topic_by_id(&view, lease.topic_id, &request.topic_id)?;
         let (messages, left) = self.consensus.stored(fetch::fetch_granted(
             &*view.state,
-            topic.id,
+            (topic.id, &lease.group),
             &grant.grant(),
             max_bytes(request.max_bytes),
         ))?;
@@ -234,9 +251,9 @@ impl TopicService {
             has_more,
             view,
         };
-        let messages = self.render(&reading)?;
+        let messages = self.render(&reading, format)?;
         self.metrics.delivered(messages.len());
-        let body = ConsumeResponse {
+        let body = Deliveries {
             messages,
             next_offset,
             has_more,
@@ -246,44 +263,6 @@ impl TopicService {
         Ok(Reply {
             undelivered: granted.undelivered,
             ..Reply::json(&body, reading.view.index)?
-        })
-    }
-
-    pub(super) fn render(&self, reading: &Reading) -> Result<Vec<Message>> {
-        let mut renderer = self.renderer(&reading.view);
-        let topic_id = reading.topic.qualified_name();
-        let messages = reading.messages.iter();
-        messages
-            .map(|fetched| self.rendered(&mut renderer, &topic_id, reading.partition, fetched))
-            .collect()
-    }
-
-    /// Returns a message in the form for consumers.
-    fn rendered(
-        &self,
-        renderer: &mut Renderer<'_>,
-        topic_id: &str,
-        partition_id: u32,
-        fetched: &Fetched,
-    ) -> Result<Message> {
-        let message = self.consensus.stored(fetched.message())?;
-        let payload = self.consensus.stored(renderer.payload(&message))?;
-        let key = self.consensus.stored(renderer.key(&message))?;
-        Ok(Message {
-            topic_id: topic_id.to_owned(),
-            partition_id,
-            offset: fetched.offset,
-            payload: STANDARD.encode(payload),
-            key: key.map(str::to_owned),
-            timestamp_ms: message.timestamp_ms(),
-            user: Some(message.user.to_owned()).filter(|user| !user.is_empty()),
-            op: match message.op {
-                RowOp::Insert => Op::Insert,
-                RowOp::Update => Op::Update,
-                RowOp::Delete => Op::Delete,
-            },
-            deliveries: Some(fetched.deliveries).filter(|n| *n > 0),
-            index: Some(message.version.index),
         })
     }
 
@@ -310,6 +289,28 @@ impl TopicService {
         }
         Reply::json(&LatestOffsetsResponse { offsets }, view.index)
     }
+}
+
+/// Returns the call for the ack inside a consume.
+fn ack_call(call: &Call, request: &ConsumeRequest, ack: EarlierAck) -> Result<Call> {
+    let group_id = request.group_id.clone();
+    let of_consume = request.partition_id.filter(|_| ack.lease_id.is_none());
+    let ack = AckRequest {
+        topic_id: request.topic_id.clone(),
+        group_id: group_id.ok_or_else(|| bad_input("ack requires a group_id"))?,
+        partition_id: ack.partition_id.or(of_consume),
+        upto_offset: ack.upto_offset,
+        consumer_id: request.consumer_id.clone(),
+        lease_id: ack.lease_id,
+        offsets: ack.offsets,
+    };
+    let body = serde_json::to_vec(&ack)
+        .map_err(|e| Error::new(ErrorCode::InternalError, format!("no ack: {e}")))?;
+    Ok(Call {
+        operation: Ack::OPERATION,
+        body: body.into(),
+        ..call.clone()
+    })
 }
 
 /// Runs a long poll. When the node stops, asks again without waiting, so that the client gets a
@@ -397,7 +398,7 @@ fn max_bytes(given: Option<u64>) -> usize {
 
 /// Converts the length of a lease from seconds to milliseconds. Returns INVALID_INPUT if it is out
 /// of bounds.
-pub(super) fn lease_ms(seconds: Option<u64>) -> Result<u64> {
+pub fn lease_ms(seconds: Option<u64>) -> Result<u64> {
     let Some(seconds) = seconds else {
         return Ok(LEASE_DEFAULT_MS);
     };

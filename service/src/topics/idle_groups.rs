@@ -70,7 +70,10 @@ impl TopicService {
         Ok(())
     }
 
-    async fn propose_for_groups(&self, commands: Vec<CommandKind>) -> Result<(), CallFailure> {
+    pub(super) async fn propose_for_groups(
+        &self,
+        commands: Vec<CommandKind>,
+    ) -> Result<(), CallFailure> {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let (_, term) = self.consensus.planning_view(deadline).await?;
         let envelope = Envelope {

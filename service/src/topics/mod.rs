@@ -4,8 +4,8 @@
 //! the waiting consumers (`claim.rs`), and the node that the client is connected to reads them
 //! (`consume.rs`). Messages that do not reach their client are released (`release.rs`). Acks, nacks
 //! and lease extensions are proposed at the leader (`acks.rs`). The leader also removes old
-//! messages and unused groups (`retention.rs`, `idle_groups.rs`), and records the lease time in the
-//! log while there are leases (`lease_time.rs`).
+//! messages and unused groups (`retention.rs`, `idle_groups.rs`), ends expired leases
+//! (`tending.rs`), and records the lease time in the log while there are leases (`lease_time.rs`).
 
 mod acks;
 mod arrivals;
@@ -18,8 +18,10 @@ mod query;
 mod queues;
 mod read;
 mod release;
+mod render;
 mod retention;
 mod stream;
+mod tending;
 mod wire;
 
 use std::sync::Arc;
@@ -44,10 +46,11 @@ use crate::share::Shares;
 pub use self::acks::{Ack, Extend, Nack};
 pub use self::arrivals::{Arrivals, ArrivalsRequest};
 pub use self::claim::{Claim, Claimed};
-pub use self::consume::{Consume, LatestOffsets};
+pub use self::consume::{Consume, LatestOffsets, lease_ms};
 pub use self::query::stream_query;
 pub use self::read::ReadRequest;
 pub use self::release::{Held, LeaseReturn, Release};
+pub use self::render::dead_letter;
 pub use self::stream::{MessageStream, STREAM, StreamRequest};
 pub use self::wire::{ClaimRequest, ReleaseRequest, Start};
 

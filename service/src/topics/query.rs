@@ -1,6 +1,7 @@
 //! Queries of `GET /v1/api/topics/{topic}/messages` and `…/stream`.
 
 use api::topics::{ConsumeRequest, StartPosition};
+use api::workers::{ConsumeBody, PayloadFormat};
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
 
@@ -22,6 +23,8 @@ pub struct MessagesQuery {
     limit: Option<u32>,
     /// Longest time to wait for a message, in milliseconds. Default: 0.
     wait_ms: Option<u64>,
+    /// Form of the payloads: `base64` or `json`. Default: `base64`.
+    payload_format: Option<String>,
 }
 
 /// Converts a query of `…/messages` to a consume. Returns INVALID_INPUT for an unknown parameter or
@@ -33,6 +36,7 @@ pub fn messages_query(topic: String, query: &[(String, String)]) -> Result<Query
             "partition" => asked.partition = Some(number(name, value)?),
             "from" => asked.from = Some(number(name, value)?),
             "limit" => asked.limit = Some(number(name, value)?),
+            "payload_format" => asked.payload_format = Some(value.clone()),
             "wait_ms" => asked.wait_ms = Some(number(name, value)?),
             _ => return Err(unknown(name)),
         }
@@ -45,7 +49,17 @@ pub fn messages_query(topic: String, query: &[(String, String)]) -> Result<Query
         partition_id: asked.partition,
         ..ConsumeRequest::default()
     };
-    let body = serde_json::to_vec(&request).map_err(|e| {
+    let payload_format = asked.payload_format.map(|format| match format.as_str() {
+        "base64" => Ok(PayloadFormat::Base64),
+        "json" => Ok(PayloadFormat::Json),
+        _ => Err(bad_input("payload_format must be base64 or json")),
+    });
+    let body = ConsumeBody {
+        request,
+        payload_format: payload_format.transpose()?,
+        ack: None,
+    };
+    let body = serde_json::to_vec(&body).map_err(|e| {
         Error::new(
             ErrorCode::InternalError,
             format!("cannot convert the query: {e}"),

@@ -200,6 +200,7 @@ mod tests {
             sources: Vec::new(),
             created_at: 0,
             updated_at: 0,
+            has_queue_keys: false,
         };
         assert_eq!(bounds(&topic, 5), None);
         topic.retention_seconds = Some(3);

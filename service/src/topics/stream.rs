@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use api::topics::Message;
+use api::workers::{Delivery, PayloadFormat};
 use tokio::sync::watch;
 use topics::fetch;
 use types::ids::{LogIndex, Offset, PartitionId, TopicId};
@@ -89,7 +89,7 @@ pub struct MessageStream {
     next: Offset,
     opened_at: LogIndex,
     /// Messages that have been read and not returned yet.
-    ready: VecDeque<Message>,
+    ready: VecDeque<Delivery>,
     /// Changes of the topic.
     changes: watch::Receiver<LogIndex>,
     _place: Share<String>,
@@ -131,7 +131,7 @@ impl TopicService {
             topic_in_ids,
             next: reading.next_offset,
             opened_at: reading.view.index,
-            ready: self.render(&reading)?.into(),
+            ready: self.render(&reading, PayloadFormat::Base64)?.into(),
             call,
             changes: self.consensus.topic_watch(reading.topic.id, None),
             _place: place,
@@ -168,7 +168,7 @@ impl TopicService {
 
 impl MessageStream {
     /// Returns the id of a message's event. A client can resume the stream with it.
-    pub fn event_id(&self, message: &Message) -> String {
+    pub fn event_id(&self, message: &Delivery) -> String {
         let id = EventId {
             partition: message.partition_id,
             offset: message.offset,
@@ -185,7 +185,7 @@ impl MessageStream {
     /// Waits for the next message. Returns NOT_FOUND if the topic was dropped, OFFSET_OUT_OF_RANGE
     /// if retention deleted the next message, FORBIDDEN or TOKEN_EXPIRED if the user has lost
     /// access, and CLUSTER_UNAVAILABLE if this node receives no more messages.
-    pub async fn next(&mut self) -> Result<Message> {
+    pub async fn next(&mut self) -> Result<Delivery> {
         loop {
             if let Some(message) = self.ready.pop_front() {
                 self.service.metrics.delivered(1);
@@ -223,7 +223,8 @@ impl MessageStream {
             .accounts
             .visible(&view, self.call.caller()?, &topic)??;
         let reading = service.take(first, &visible, topic, self.next, tail, view)?;
-        self.ready.extend(service.render(&reading)?);
+        self.ready
+            .extend(service.render(&reading, PayloadFormat::Base64)?);
         self.next = reading.next_offset;
         Ok(reading.has_more)
     }

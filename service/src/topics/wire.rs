@@ -21,6 +21,9 @@ pub struct ClaimRequest {
     pub limit: u32,
     /// Length of the lease, in milliseconds.
     pub lease_ms: u64,
+    /// True if the consumer has named no length, so that the group's applies.
+    #[serde(default)]
+    pub has_default_lease: bool,
 }
 
 /// A start position with a parsed time.

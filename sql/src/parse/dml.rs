@@ -177,7 +177,7 @@ pub(super) fn overriding(tokens: &mut Tokens<'_>) -> Result<Option<Overriding>> 
     Ok(Some(overriding))
 }
 
-fn insert_source(tokens: &mut Tokens<'_>) -> Result<InsertSource> {
+pub(super) fn insert_source(tokens: &mut Tokens<'_>) -> Result<InsertSource> {
     if tokens.take_words(&["DEFAULT", "VALUES"]) {
         return Ok(InsertSource::DefaultValues);
     }

@@ -6,7 +6,7 @@ use types::Result;
 use super::dialect::BoundedDialect;
 use super::dml::{delete, insert, select, update};
 use super::tokens::Tokens;
-use super::with;
+use super::{queues, with};
 use crate::statement::{ExecuteAs, Statement};
 
 pub(super) fn execute_as(tokens: &mut Tokens<'_>) -> Result<Statement> {
@@ -23,8 +23,10 @@ pub(super) fn execute_as(tokens: &mut Tokens<'_>) -> Result<Statement> {
         update(tokens)?
     } else if tokens.take_words(&["DELETE"]) {
         delete(tokens)?
+    } else if tokens.take_words(&["PUBLISH"]) {
+        queues::publish(tokens)?
     } else {
-        return Err(tokens.expected("SELECT, INSERT, UPDATE or DELETE"));
+        return Err(tokens.expected("SELECT, INSERT, UPDATE, DELETE or PUBLISH"));
     };
     let _optional = tokens.take_semicolon();
     tokens.expect(&Token::RParen)?;

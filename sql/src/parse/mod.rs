@@ -48,6 +48,7 @@ mod no_effect;
 mod options;
 mod param_places;
 mod prepare;
+mod queues;
 mod replace;
 mod reserved;
 mod row_fields;
@@ -201,6 +202,9 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
         "CONSUME" => topics::consume(tokens),
         "ACK" => topics::ack(tokens),
         "NACK" => topics::nack(tokens),
+        "EXTEND" => topics::extend(tokens),
+        "REDRIVE" => topics::redrive(tokens),
+        "PUBLISH" => queues::publish(tokens),
         "RESET" => topics::reset(tokens),
         "BEGIN" | "START" => transactions::begin(tokens, &word),
         "COMMIT" | "END" => transactions::commit(tokens),
@@ -228,6 +232,8 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
         namespaces::create(tokens)
     } else if tokens.take_words(&["TOPIC"]) {
         topics::create(tokens)
+    } else if tokens.take_words(&["CONSUMER", "GROUP"]) {
+        queues::create_group(tokens)
     } else if let Some(kind) = tables::kind_before_table(tokens) {
         tables::create_table(tokens, kind)
     } else if tokens.take_words(&["USER"]) {
@@ -251,7 +257,7 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
     } else {
         Err(tokens.expected(
             "NAMESPACE, [USER|SHARED|STREAM|TEMPORARY] TABLE, [UNIQUE] INDEX, VIEW, SEQUENCE, \
-             TYPE, DOMAIN, TOPIC or USER",
+             TYPE, DOMAIN, TOPIC, CONSUMER GROUP or USER",
         ))
     }
 }
@@ -294,6 +300,8 @@ fn drop_object(tokens: &mut Tokens<'_>) -> Result<Statement> {
 fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if tokens.take_words(&["TOPIC"]) {
         topics::alter(tokens)
+    } else if tokens.take_words(&["CONSUMER", "GROUP"]) {
+        queues::alter_group(tokens)
     } else if tokens.take_words(&["USER"]) || tokens.take_words(&["ROLE"]) {
         users::alter(tokens)
     } else if tokens.take_words(&["TABLE"]) {
@@ -319,6 +327,7 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         tokens.name("a database")?;
         transactions::default_isolation(tokens)
     } else {
-        Err(tokens.expected("TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC or USER"))
+        Err(tokens
+            .expected("TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC, CONSUMER GROUP or USER"))
     }
 }

@@ -29,6 +29,8 @@ pub(super) enum OptionValue {
     Number(u64),
     /// NULL.
     Null,
+    /// A parameter, with its number.
+    Param(usize),
 }
 
 impl Entry {
@@ -192,7 +194,9 @@ fn entry(tokens: &mut Tokens<'_>) -> Result<Entry> {
 
 fn value(tokens: &mut Tokens<'_>, name: &str) -> Result<OptionValue> {
     tokens.expect(&Token::Eq)?;
-    Ok(if tokens.take_words(&["NULL"]) {
+    Ok(if let Some(number) = tokens.param()? {
+        OptionValue::Param(number)
+    } else if tokens.take_words(&["NULL"]) {
         OptionValue::Null
     } else if tokens.at_number() && is_of_storage(name) {
         // The value is ignored. Parse it as an expression, because it can have a decimal point.

@@ -1,6 +1,7 @@
 //! Parses statements about topics and consumer groups.
 
 use chrono::DateTime;
+use datafusion::sql::sqlparser::tokenizer::Token;
 use types::Result;
 use types::command::Position;
 use types::ids::{Offset, PartitionId};
@@ -9,10 +10,11 @@ use types::schema::{PayloadMode, RowOp};
 
 use super::clauses::{drop_objects, if_exists, if_not_exists};
 use super::options::{OptionValue, Options};
+use super::queues;
 use super::tokens::{Tokens, invalid};
 use crate::statement::{
-    Ack, AckTarget, AddSource, Consume, CreateTopic, DropGroup, DropSource, Given, Nack,
-    ResetGroup, Retention, SetRetention, Statement,
+    Ack, AckTarget, AddSource, Consume, CreateTopic, DropGroup, DropSource, Extend, Given, Nack,
+    Redrive, ResetGroup, Retention, SetRetention, Statement,
 };
 
 // ---- CREATE, DROP, CLEAR, ALTER TOPIC --------------------------------------------------------
@@ -59,13 +61,29 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         } else {
             None
         };
-        let payload = payload(tokens)?;
+        let (mut key, mut deliver_at) = (Vec::new(), None);
+        loop {
+            if key.is_empty() && tokens.take_words(&["KEY"]) {
+                key = tokens.parenthesized(Tokens::expr)?;
+            } else if deliver_at.is_none() && tokens.take_words(&["DELIVER"]) {
+                tokens.expect_words(&["AT"])?;
+                tokens.expect(&Token::LParen)?;
+                deliver_at = Some(tokens.expr()?);
+                tokens.expect(&Token::RParen)?;
+            } else {
+                break;
+            }
+        }
+        let (payload, backfills) = source_options(tokens)?;
         let source = AddSource {
             topic,
             table,
             op,
             filter,
             payload,
+            key,
+            deliver_at,
+            backfills,
         };
         Ok(Statement::AddSource(Box::new(source)))
     } else if tokens.take_words(&["DROP"]) {
@@ -109,7 +127,8 @@ fn source(tokens: &mut Tokens<'_>) -> Result<(crate::names::QualifiedName, RowOp
     Ok((table, op))
 }
 
-fn payload(tokens: &mut Tokens<'_>) -> Result<PayloadMode> {
+/// Returns the payload mode, and true for a backfill.
+fn source_options(tokens: &mut Tokens<'_>) -> Result<(PayloadMode, bool)> {
     let mut options = Options::parse(tokens)?;
     let payload = options.take("payload").map(|entry| {
         let OptionValue::Text(text) = &entry.value else {
@@ -120,8 +139,10 @@ fn payload(tokens: &mut Tokens<'_>) -> Result<PayloadMode> {
             .find(|mode| mode.as_str().eq_ignore_ascii_case(text))
             .ok_or_else(|| entry.expected("'full', 'key' or 'diff'"))
     });
-    options.none_left("payload")?;
-    Ok(payload.transpose()?.unwrap_or(PayloadMode::Full))
+    let backfills = queues::flag(&mut options, "backfill")?;
+    options.none_left("payload and backfill")?;
+    let payload = payload.transpose()?.unwrap_or(PayloadMode::Full);
+    Ok((payload, backfills.unwrap_or(false)))
 }
 
 fn retention(tokens: &mut Tokens<'_>) -> Result<Retention> {
@@ -169,7 +190,9 @@ pub(super) fn consume(tokens: &mut Tokens<'_>) -> Result<Statement> {
             break;
         }
     }
+    let options = queues::consume_options(tokens, group.is_some())?;
     Ok(Statement::Consume(Consume {
+        options,
         topic,
         partition,
         group,
@@ -234,6 +257,38 @@ pub(super) fn nack(tokens: &mut Tokens<'_>) -> Result<Statement> {
         lease_id,
         offsets,
         delay_ms,
+        options: queues::nack_options(tokens)?,
+    }))
+}
+
+pub(super) fn extend(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let topic = tokens.qualified_name("a topic")?;
+    tokens.expect_words(&["GROUP"])?;
+    let group = tokens.given_string("a group name")?;
+    tokens.expect_words(&["LEASE"])?;
+    let lease_id = tokens.given_string("a lease id")?;
+    let mut options = Options::parse(tokens)?;
+    let lease_seconds = queues::given_number(&mut options, "lease_seconds")?;
+    options.none_left("lease_seconds")?;
+    Ok(Statement::Extend(Extend {
+        topic,
+        group,
+        lease_id,
+        lease_seconds,
+    }))
+}
+
+pub(super) fn redrive(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let topic = tokens.qualified_name("a topic")?;
+    let group = match tokens.take_words(&["GROUP"]) {
+        true => Some(tokens.given_string("a group name")?),
+        false => None,
+    };
+    Ok(Statement::Redrive(Redrive {
+        topic,
+        group,
+        partition: partition(tokens)?,
+        offsets: offsets(tokens)?,
     }))
 }
 

@@ -20,7 +20,7 @@ use types::ids::JobId;
 use types::job::JobWork;
 use types::limits::COLUMNS_MAX;
 use types::row;
-use types::schema::{Column, DefaultExpr, Index, Table};
+use types::schema::{Column, DefaultExpr, Index, Route, Table};
 use types::value::Value;
 use types::{Error, ErrorCode};
 
@@ -32,7 +32,7 @@ use super::constraints::contains_null_error;
 use super::context::{Context, failed, invalid, no_column, skipping};
 use super::dependents::drop_readers_of_column;
 use super::draft::{AuditEntry, Draft, Plan, json};
-use super::expressions::compile_filter;
+use super::expressions::compile_route_text;
 use super::prepared::first_violation;
 use super::references::Enforcer;
 use super::whole::{self, Large};
@@ -584,9 +584,9 @@ impl Edit<'_> {
         let what = format!("column {name} of table {}", self.table.name);
         self.drop_sequences(sequences, &what, cascade)?;
         self.next_version();
-        self.check_routes(|filter| {
+        self.check_routes(|part| {
             format!(
-                "cannot drop column \"{name}\": a topic's source uses it in WHERE ({filter}); \
+                "cannot drop column \"{name}\": a topic's source uses it in {part}; \
                  run ALTER TOPIC … DROP SOURCE first"
             )
         })?;
@@ -606,10 +606,8 @@ impl Edit<'_> {
                 check_column(self.context, column)?;
             }
         }
-        for route in &mut self.table.routes {
-            if let Some(filter) = &route.filter {
-                route.filter = Some(renamed(filter, name, to)?);
-            }
+        for text in self.table.routes.iter_mut().flat_map(Route::texts_mut) {
+            *text = renamed(text, name, to)?;
         }
         for check in &mut self.table.checks {
             check.condition = renamed(&check.condition, name, to)?;
@@ -621,9 +619,9 @@ impl Edit<'_> {
             *expr = renamed(expr, name, to)?;
         }
         self.next_version();
-        self.check_routes(|filter| {
+        self.check_routes(|part| {
             format!(
-                "cannot rename column \"{name}\": a topic's source uses it in WHERE ({filter}); \
+                "cannot rename column \"{name}\": a topic's source uses it in {part}; \
                  run ALTER TOPIC … DROP SOURCE first"
             )
         })?;
@@ -708,12 +706,13 @@ impl Edit<'_> {
         self.draft.put_new(key, json(&self.table));
     }
 
-    /// Checks that the WHERE of every topic source is still valid.
+    /// Checks that the expressions of every topic source are still valid. `wrong` gets the clause
+    /// with an invalid one.
     fn check_routes(&self, wrong: impl Fn(&str) -> String) -> Result<()> {
-        for filter in self.table.routes.iter().filter_map(|r| r.filter.as_deref()) {
-            let compiled = time_zone::in_utc(|| compile_filter(self.context, &self.table, filter));
-            if compiled.is_err() {
-                return Err(failed(wrong(filter)).into());
+        for (clause, text) in self.table.routes.iter().flat_map(Route::texts) {
+            let compile = || compile_route_text(self.context, &self.table, clause, text);
+            if time_zone::in_utc(compile).is_err() {
+                return Err(failed(wrong(&format!("{clause} ({text})"))).into());
             }
         }
         Ok(())

@@ -150,6 +150,13 @@ impl Planner {
                 let columns = self.describe_rows(&context, statement, &mut found).await?;
                 Ok(found.description(columns))
             }
+            Statement::Publish(publish) => {
+                found.reach(insert::highest_in(&publish.source)?);
+                if let InsertSource::Query(query) = &publish.source {
+                    found.add_of(&context, query)?;
+                }
+                Ok(found.description(None))
+            }
             Statement::With(with) => {
                 let columns = self.describe_with(&context, with, &mut found).await?;
                 Ok(found.description(columns))

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use storage::keys::{Kind, catalog as keys, rows, topics as topic_keys};
+use storage::keys::{Kind, catalog as keys, queues as queue_keys, rows, topics as topic_keys};
 use types::grant::GrantObject;
 use types::ids::{JobId, TableId, TopicId};
 use types::schema::{Column, Table, Topic};
@@ -13,8 +13,8 @@ use types::sequence::Sequence;
 
 use super::context::{Context, failed};
 use super::draft::{Draft, json};
-use super::{column_sequences, jobs};
-use crate::catalog::Found;
+use super::{column_sequences, jobs, schedules};
+use crate::catalog::{Found, queues};
 use crate::failure::Result;
 use crate::names::full_name;
 use crate::parse::default_sequences;
@@ -137,8 +137,17 @@ impl Edits {
         Ok(())
     }
 
-    /// Drops the topic with its messages, consumer groups and routes.
-    pub fn drop_topic(&mut self, context: &Context<'_>, topic: Found<Topic>) -> Result<()> {
+    /// Drops the topics with their messages, consumer groups and routes.
+    ///
+    /// # Errors
+    /// `SQL_EXECUTION_ERROR` if a group of another topic sends its dead letters to one of them.
+    pub fn drop_topics(&mut self, context: &Context<'_>, topics: Vec<Found<Topic>>) -> Result<()> {
+        check_unused(context, &topics)?;
+        let mut topics = topics.into_iter();
+        topics.try_for_each(|topic| self.drop_topic(context, topic))
+    }
+
+    fn drop_topic(&mut self, context: &Context<'_>, topic: Found<Topic>) -> Result<()> {
         let id = topic.record.id;
         for source in &topic.record.sources {
             let table = self.table(context, *source)?;
@@ -191,6 +200,8 @@ impl Edits {
     pub fn write(self, draft: &mut Draft) {
         for (_, edit) in self.tables {
             draft.expect_unchanged(&edit.found);
+            let routes = edit.after.as_ref().map(|table| table.routes.as_slice());
+            schedules::forget(draft, &edit.found.record, routes.unwrap_or_default());
             match edit.after {
                 Some(table) => {
                     let is_over = |job: &JobId| table.jobs().all(|other| other != *job);
@@ -251,6 +262,27 @@ fn remove_table(draft: &mut Draft, key: Vec<u8>, table: &Arc<Table>) {
     }
 }
 
+/// Returns `SQL_EXECUTION_ERROR` if a group of another topic sends its dead letters to one of the
+/// topics that a statement drops.
+fn check_unused(context: &Context<'_>, dropped: &[Found<Topic>]) -> Result<()> {
+    let is_dropped = |id: TopicId| dropped.iter().any(|topic| topic.record.id == id);
+    for topic in dropped.iter().filter(|topic| topic.record.has_queue_keys) {
+        for queue in queues(context.snapshot(), None)? {
+            if queue.options.sends_to(topic.record.id) && !is_dropped(queue.topic_id) {
+                let message = format!(
+                    "cannot drop topic {} because it has the dead letters of consumer group \
+                     \"{}\" of topic {}; alter or drop that group first",
+                    topic.record.qualified_name(),
+                    queue.group,
+                    queue.options.topic
+                );
+                return Err(failed(message).into());
+            }
+        }
+    }
+    Ok(())
+}
+
 fn remove_topic(draft: &mut Draft, key: Vec<u8>, topic: &Arc<Topic>) {
     draft.delete(key);
     draft.delete(keys::topic_name(topic.namespace_id, &topic.name));
@@ -271,5 +303,8 @@ fn remove_topic(draft: &mut Draft, key: Vec<u8>, topic: &Arc<Topic>) {
         Kind::LeaseEnd,
     ] {
         draft.delete_prefix(&topic_keys::topic_prefix(kind, topic.id));
+    }
+    if topic.has_queue_keys {
+        queue_keys::topic_prefixes(topic.id).for_each(|prefix| draft.delete_prefix(&prefix));
     }
 }

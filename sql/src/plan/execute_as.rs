@@ -9,7 +9,7 @@ use types::{Error, ErrorCode};
 
 use super::context::{Context, may_act_as};
 use super::draft::{AuditEntry, Draft, Plan};
-use super::{delete, insert, locking, merge, update};
+use super::{delete, insert, locking, merge, publish, update};
 use crate::answer::Answer;
 use crate::failure::Result;
 use crate::names::{QualifiedName, fold};
@@ -60,6 +60,7 @@ pub(super) async fn plan(context: &Context<'_>, execute: &ExecuteAs) -> Result<P
         | Statement::Update(_)
         | Statement::Delete(_)
         | Statement::With(_)) => Box::pin(locking::plan_part(&inner, statement)).await?,
+        Statement::Publish(publish) => publish::plan_as(&inner, publish, &user).await?,
         other => {
             let message = format!("EXECUTE AS USER cannot run {}", other.kind());
             return Err(Error::new(ErrorCode::InvalidSql, message).into());
@@ -79,6 +80,7 @@ pub(super) fn highest_param(statement: &Statement) -> types::Result<usize> {
     match statement {
         Statement::Select(query) | Statement::LeaderSelect(query) => params::highest(&**query),
         Statement::Insert(insert) => insert::highest_param(insert),
+        Statement::Publish(publish) => insert::highest_in(&publish.source),
         Statement::Update(update) => update::highest_param(update),
         Statement::Delete(delete) => delete::highest_param(delete),
         Statement::Merge(merge) => merge::highest_param(merge),
@@ -91,10 +93,13 @@ pub(super) fn highest_param(statement: &Statement) -> types::Result<usize> {
 
 /// Returns the command that records the EXECUTE AS USER statement in the audit log.
 pub(super) fn audit(session: &Session<'_>, execute: &ExecuteAs, user: &str) -> Result<Command> {
-    let names: Vec<String> = tables_of(&execute.statement)
+    let mut names: Vec<String> = tables_of(&execute.statement)
         .iter()
         .map(ToString::to_string)
         .collect();
+    if let Statement::Publish(publish) = &*execute.statement {
+        names.push(publish.topic.to_string());
+    }
     let mut audit = Draft::default();
     audit.audit(
         session,
@@ -140,15 +145,7 @@ pub(super) fn mentions_of(statement: &Statement) -> Vec<QualifiedName> {
         Statement::Select(query) | Statement::LeaderSelect(query) => relations.of(&**query),
         Statement::Insert(insert) => {
             relations.found.push(insert.table.clone());
-            match &insert.source {
-                InsertSource::Query(query) => relations.of(&**query),
-                InsertSource::Values(rows) => {
-                    rows.iter()
-                        .flatten()
-                        .for_each(|value| relations.of_value(value));
-                }
-                InsertSource::DefaultValues => {}
-            }
+            relations.of_source(&insert.source);
             if let Some(ConflictAction::Update {
                 assignments,
                 selection,
@@ -159,6 +156,7 @@ pub(super) fn mentions_of(statement: &Statement) -> Vec<QualifiedName> {
             }
             relations.of(&insert.returning);
         }
+        Statement::Publish(publish) => relations.of_source(&publish.source),
         Statement::Update(update) => {
             relations.found.push(update.table.clone());
             relations.of_assignments(&update.assignments);
@@ -214,6 +212,14 @@ impl Relations {
     fn of_value(&mut self, value: &InsertValue) {
         if let InsertValue::Expr(expr) = value {
             self.of(expr);
+        }
+    }
+
+    fn of_source(&mut self, source: &InsertSource) {
+        match source {
+            InsertSource::Query(query) => self.of(&**query),
+            InsertSource::Values(rows) => rows.iter().flatten().for_each(|v| self.of_value(v)),
+            InsertSource::DefaultValues => {}
         }
     }
 

@@ -17,7 +17,7 @@ use types::ErrorCode;
 use types::ids::{Version, WallTimeUs};
 use types::limits::{EXPIRED_ROWS_AT_ONCE_MAX, EXPIRED_ROWS_AT_ONCE_MAX_BYTES, TRANSACTION_MAX_MS};
 use types::row;
-use types::schema::{Role, Table};
+use types::schema::Table;
 
 use super::changes::RowChange;
 use super::context::{Context, Planner};
@@ -181,20 +181,8 @@ impl Planner {
                 planner: self,
                 read: Arc::clone(read),
                 session: Session {
-                    user: "",
-                    role: Role::System,
                     effective_user: owner.as_deref().unwrap_or_default(),
-                    namespace: None,
-                    search_path: &[],
-                    now,
-                    ip: None,
-                    sequences: None,
-                    uploads: None,
-                    backend_pid: 0,
-                    settings: None,
-                    locking: None,
-                    types: Some(&types),
-                    temporary: None,
+                    ..Session::of_server(now, &types)
                 },
                 params: &[],
                 in_transaction: false,

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::Expr;
 use types::limits::TABLE_EXPRESSION_MAX_BYTES;
 use types::schema::{Check, Column, Index, Route, Table};
+use types::value::DataType;
 use types::{Error, ErrorCode};
 
 use super::columns::literal_default;
 use super::context::{Context, invalid};
 use super::index_entries::PreparedIndex;
-use super::prepared::{Condition, Prepared, PreparedCheck};
+use super::prepared::{Condition, Prepared, PreparedCheck, PreparedRoute};
 use super::type_users::with_namespaces;
 use crate::catalog::Found;
 use crate::failure::Result;
@@ -223,24 +224,60 @@ pub(super) fn compile_generated(
     Ok(Some(compiled))
 }
 
-/// Compiles the WHERE of a topic source, as it is stored in the route.
+/// Compiles an expression of a topic source, as it is stored in the route. `clause` is one of those
+/// of [`Route::texts`]. The result for DELIVER AT may be valid only for this statement.
 ///
 /// # Errors
-/// `INVALID_SQL` if it is not a condition on the columns of a single row.
-pub(super) fn compile_filter(
+/// `INVALID_SQL` if it does not have the type that the clause needs, or depends on more than the
+/// columns of a single row. DELIVER AT may also depend on the time of the statement.
+pub(super) fn compile_route_text(
     context: &Context<'_>,
     table: &Table,
+    clause: &str,
     text: &str,
 ) -> types::Result<CompiledExpr> {
-    let filter = compile_in_utc(context, table, text)?;
-    filter.check_condition("WHERE")?;
-    if filter.depends_on_session() {
-        return Err(Error::new(
-            ErrorCode::InvalidSql,
-            "the WHERE of a topic's source cannot depend on the time, the user or a random value",
-        ));
+    let compiled = compile_in_utc(context, table, text)?;
+    if clause == "WHERE" {
+        compiled.check_condition(clause)?;
     }
-    Ok(filter)
+    let is_time = matches!(
+        compiled.data_type(),
+        DataType::Timestamp | DataType::DateTime | DataType::Date
+    );
+    let problem = match clause {
+        "DELIVER AT" if !is_time => format!(
+            "must be a timestamp or a date, not {}",
+            compiled.data_type().name().postgres
+        ),
+        "DELIVER AT" if compiled.is_volatile() || compiled.has_relative_time() => {
+            "cannot use a random value, clock_timestamp or a literal such as 'today'; use now(), \
+             or a column with a default"
+                .to_owned()
+        }
+        "WHERE" | "KEY" if compiled.depends_on_session() => {
+            "cannot depend on the time, the user or a random value".to_owned()
+        }
+        _ => return Ok(compiled),
+    };
+    let message = format!("the {clause} of a topic's source {problem}");
+    Err(Error::new(ErrorCode::InvalidSql, message))
+}
+
+fn prepare_route(
+    context: &Context<'_>,
+    table: &Table,
+    route: &Route,
+) -> types::Result<PreparedRoute> {
+    let mut prepared = PreparedRoute::default();
+    for (clause, text) in route.texts() {
+        let compiled = compile_route_text(context, table, clause, text).map_err(in_route)?;
+        match clause {
+            "WHERE" => prepared.filter = Some(compiled),
+            "KEY" => prepared.key.push(compiled),
+            _ => prepared.deliver_at = Some(compiled).filter(|at| !at.depends_on_session()),
+        }
+    }
+    Ok(prepared)
 }
 
 /// Returns the data that is derived from a table's record, from the planner's cache if possible.
@@ -255,13 +292,8 @@ pub(super) fn prepared(
 }
 
 fn prepare(context: &Context<'_>, table: &Arc<Table>) -> types::Result<Prepared> {
-    let filter = |route: &Route| {
-        let filter = route.filter.as_deref();
-        filter
-            .map(|text| compile_filter(context, table, text).map_err(in_route))
-            .transpose()
-    };
-    let filters: types::Result<Vec<_>> = table.routes.iter().map(filter).collect();
+    let route = |route| prepare_route(context, table, route);
+    let routes: types::Result<Vec<_>> = table.routes.iter().map(route).collect();
     let literals: types::Result<Vec<_>> = table
         .columns
         .iter()
@@ -292,7 +324,7 @@ fn prepare(context: &Context<'_>, table: &Arc<Table>) -> types::Result<Prepared>
     let mut by_id: Vec<usize> = (0..table.columns.len()).collect();
     by_id.sort_by_key(|at| table.columns[*at].id);
     Ok(Prepared {
-        filters: filters?,
+        routes: routes?,
         checks: prepare_checks(context, table)?,
         generated: generated?,
         literals: literals?,
@@ -350,7 +382,7 @@ fn prepare_checks(context: &Context<'_>, table: &Table) -> types::Result<Vec<Pre
     Ok(prepared)
 }
 
-/// Adds an explanation to an error in a route's filter. The filter was valid when the route was
+/// Adds an explanation to an error in a route's expression. It was valid when the route was
 /// created, perhaps by an older version of the server.
 fn in_route(mut error: types::Error) -> types::Error {
     error.message = format!(

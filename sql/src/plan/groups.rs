@@ -1,17 +1,21 @@
-//! Plans ACK, NACK and RESET CONSUMER GROUP as one command each, and DROP CONSUMER GROUP, which
-//! deletes the group's keys.
+//! Plans ACK, NACK, EXTEND and RESET CONSUMER GROUP as one command each, and DROP CONSUMER GROUP,
+//! which deletes the group's keys.
 
-use storage::keys::topics as keys;
-use types::command::{Ack, CommandKind, Expectation, Nack, Position, ResetGroup};
+use storage::keys::{queues as queue_keys, topics as keys};
+use types::command::{Ack, CommandKind, Expectation, Extend, Nack, Position, ResetGroup};
 use types::ids::{Offset, PartitionId};
-use types::limits::{ACK_OFFSETS_MAX, NACK_DELAY_MAX_MS, NAME_MAX_BYTES};
+use types::limits::{
+    ACK_OFFSETS_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS, NACK_DELAY_MAX_MS, NAME_MAX_BYTES,
+};
 use types::schema::{Role, Topic};
+use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::context::{Context, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan};
 use super::topics::still_exists;
 use crate::answer::Answer;
+use crate::catalog::group_options;
 use crate::failure::Result;
 use crate::statement::{self, AckTarget, Given};
 
@@ -56,6 +60,21 @@ pub(super) fn nack(context: &Context<'_>, nack: &statement::Nack) -> Result<Plan
     if delay_ms > NACK_DELAY_MAX_MS {
         return Err(invalid(format!("DELAY must be at most {NACK_DELAY_MAX_MS} ms")).into());
     }
+    let flag = |given: Option<&Given<bool>>, what| given.map(|of| of.get(context.params, what));
+    let options = &nack.options;
+    let rejects = flag(options.reject.as_ref(), "reject").unwrap_or(Ok(false))?;
+    let counts = flag(options.count_attempt.as_ref(), "count_attempt").unwrap_or(Ok(true))?;
+    if rejects && (!counts || delay_ms > 0) {
+        let message =
+            "rejected messages are not delivered again; leave out DELAY and count_attempt";
+        return Err(invalid(message).into());
+    }
+    let error = match &options.error {
+        Some(Given::Param(at)) if context.params.get(at - 1) == Some(&Value::Null) => None,
+        error => error.as_ref(),
+    };
+    let error = error.map(|error| error.get(context.params, "error"));
+    let error = Nack::kept_error(&error.transpose()?.unwrap_or_default());
     let message = format!("Released messages of lease {lease_id}");
     let mut draft = Draft::default();
     draft.expect(still_exists(&topic));
@@ -66,6 +85,36 @@ pub(super) fn nack(context: &Context<'_>, nack: &statement::Nack) -> Result<Plan
         offsets,
         delay_ms,
         strict: context.in_transaction,
+        error,
+        is_free: !counts,
+        rejects,
+    }));
+    Ok(draft.into_plan(Answer::done(message))?)
+}
+
+pub(super) fn extend(context: &Context<'_>, extend: &statement::Extend) -> Result<Plan> {
+    let topic = context.consumed_topic(&extend.topic, "EXTEND")?;
+    let group = name(context, "group name", &extend.group)?;
+    let lease_id = name(context, "lease id", &extend.lease_id)?;
+    let lease_ms = match &extend.lease_seconds {
+        Some(seconds) => seconds
+            .get(context.params, "lease_seconds")?
+            .saturating_mul(1_000),
+        None => group_options(context.snapshot(), &topic.record, &group)?
+            .map_or(LEASE_DEFAULT_MS, |options| options.record.lease_ms()),
+    };
+    if !(1..=LEASE_MAX_MS).contains(&lease_ms) {
+        let max = LEASE_MAX_MS / 1_000;
+        return Err(invalid(format!("lease_seconds must be 1 to {max}")).into());
+    }
+    let message = format!("Extended lease {lease_id} to {} s", lease_ms / 1_000);
+    let mut draft = Draft::default();
+    draft.expect(still_exists(&topic));
+    draft.command(CommandKind::Extend(Extend {
+        topic_id: topic.record.id,
+        group,
+        lease_id,
+        lease_ms,
     }));
     Ok(draft.into_plan(Answer::done(message))?)
 }
@@ -106,15 +155,26 @@ pub(super) fn drop(context: &Context<'_>, drop: &statement::DropGroup) -> Result
     let group = &name(context, "group name", &drop.group)?;
     let (id, target) = (topic.record.id, topic.record.qualified_name());
     let key = keys::group(id, group);
-    if context.snapshot().get(&key)?.is_none() {
-        let message = format!("consumer group \"{group}\" of topic \"{target}\" does not exist");
+    let options = group_options(context.snapshot(), &topic.record, group)?;
+    if options.is_none() && context.snapshot().get(&key)?.is_none() {
+        let missing = no_group(group, &topic.record);
         if drop.if_exists {
-            return Ok(Plan::nothing(Answer::done(skipping(&message))));
+            return Ok(Plan::nothing(Answer::done(skipping(&missing.message))));
         }
-        return Err(Error::new(ErrorCode::TableNotFound, message).into());
+        return Err(missing.into());
     }
     let mut draft = Draft::default();
-    draft.expect([Expectation::exists(key)]);
+    // A statement that gives the group options changes the record of the topic.
+    draft.expect_unchanged(&topic);
+    match options {
+        Some(options) => {
+            draft.expect_unchanged(&options);
+            for prefix in queue_keys::group_prefixes(id, group) {
+                draft.delete_prefix(&prefix);
+            }
+        }
+        None => draft.expect([Expectation::exists(key)]),
+    }
     for prefix in keys::group_prefixes(id, group) {
         draft.delete_prefix(&prefix);
     }
@@ -129,8 +189,19 @@ pub(super) fn drop(context: &Context<'_>, drop: &statement::DropGroup) -> Result
     Ok(draft.into_plan(Answer::done(message))?)
 }
 
+/// Returns `TABLE_NOT_FOUND` for a group.
+pub(super) fn no_group(group: &str, topic: &Topic) -> Error {
+    let topic = topic.qualified_name();
+    let message = format!("consumer group \"{group}\" of topic \"{topic}\" does not exist");
+    Error::new(ErrorCode::TableNotFound, message)
+}
+
 /// Returns the name of a group or a lease.
-fn name(context: &Context<'_>, what: &str, given: &Given<String>) -> types::Result<String> {
+pub(super) fn name(
+    context: &Context<'_>,
+    what: &str,
+    given: &Given<String>,
+) -> types::Result<String> {
     let name = given.get(context.params, what)?;
     if name.is_empty() || name.len() > NAME_MAX_BYTES {
         return Err(invalid(format!(
@@ -140,7 +211,7 @@ fn name(context: &Context<'_>, what: &str, given: &Given<String>) -> types::Resu
     Ok(name)
 }
 
-fn partition(
+pub(super) fn partition(
     context: &Context<'_>,
     topic: &Topic,
     given: Option<&Given<PartitionId>>,
@@ -156,7 +227,10 @@ fn partition(
     }
 }
 
-fn offsets(context: &Context<'_>, given: &[Given<Offset>]) -> types::Result<Vec<Offset>> {
+pub(super) fn offsets(
+    context: &Context<'_>,
+    given: &[Given<Offset>],
+) -> types::Result<Vec<Offset>> {
     if given.len() > ACK_OFFSETS_MAX {
         return Err(invalid(format!(
             "OFFSETS can list at most {ACK_OFFSETS_MAX} offsets"

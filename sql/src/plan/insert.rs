@@ -147,8 +147,20 @@ impl Statement {
 
 /// Returns the highest parameter number in the statement.
 pub(super) fn highest_param(insert: &Insert) -> types::Result<usize> {
+    let mut highest = highest_in(&insert.source)?;
+    if let Some(on_conflict) = &insert.on_conflict {
+        highest = highest.max(upsert::highest_param(on_conflict)?);
+    }
+    for item in insert.returning.iter().flatten() {
+        highest = highest.max(params::highest(item)?);
+    }
+    Ok(highest)
+}
+
+/// Returns the highest parameter number in the rows of INSERT or PUBLISH.
+pub(super) fn highest_in(source: &InsertSource) -> types::Result<usize> {
     let mut highest = 0;
-    match &insert.source {
+    match source {
         InsertSource::Query(query) => highest = params::highest(&**query)?,
         InsertSource::DefaultValues => {}
         InsertSource::Values(rows) => {
@@ -158,12 +170,6 @@ pub(super) fn highest_param(insert: &Insert) -> types::Result<usize> {
                 }
             }
         }
-    }
-    if let Some(on_conflict) = &insert.on_conflict {
-        highest = highest.max(upsert::highest_param(on_conflict)?);
-    }
-    for item in insert.returning.iter().flatten() {
-        highest = highest.max(params::highest(item)?);
     }
     Ok(highest)
 }
@@ -202,7 +208,7 @@ pub(super) fn check_width(given: usize, expected: usize) -> types::Result<()> {
     Err(Error::new(ErrorCode::InvalidSql, message))
 }
 
-fn check_count(rows: usize) -> types::Result<()> {
+pub(super) fn check_count(rows: usize) -> types::Result<()> {
     if rows <= ROWS_PER_STATEMENT_MAX {
         return Ok(());
     }
@@ -212,16 +218,22 @@ fn check_count(rows: usize) -> types::Result<()> {
 
 /// Returns true if planning the statement runs a query.
 pub(super) fn needs_query(insert: &Insert) -> bool {
-    let has_query = match &insert.source {
+    source_needs_query(&insert.source)
+        || upsert::needs_query(insert.on_conflict.as_ref())
+        || shows_query(&insert.returning)
+}
+
+/// Same as [`needs_query`], for the rows of INSERT or PUBLISH.
+pub(super) fn source_needs_query(source: &InsertSource) -> bool {
+    match source {
         InsertSource::Query(_) => true,
         InsertSource::Values(rows) => rows.iter().flatten().any(|value| subquery(value).is_some()),
         InsertSource::DefaultValues => false,
-    };
-    has_query || upsert::needs_query(insert.on_conflict.as_ref()) || shows_query(&insert.returning)
+    }
 }
 
 /// Returns the value if it is an expression with a subquery.
-fn subquery(value: &InsertValue) -> Option<&Expr> {
+pub(super) fn subquery(value: &InsertValue) -> Option<&Expr> {
     match value {
         // Most values are literals, so do not search them.
         InsertValue::Expr(Expr::Value(_)) | InsertValue::Default => None,
@@ -231,7 +243,10 @@ fn subquery(value: &InsertValue) -> Option<&Expr> {
 
 /// Returns the values of all expressions in VALUES that contain subqueries. One query computes
 /// them.
-async fn subquery_values(context: &Context<'_>, rows: &[Vec<InsertValue>]) -> Result<Vec<Value>> {
+pub(super) async fn subquery_values(
+    context: &Context<'_>,
+    rows: &[Vec<InsertValue>],
+) -> Result<Vec<Value>> {
     let found = rows.iter().flatten().filter_map(subquery);
     let item = |(at, expr): (usize, &Expr)| result_item(at, expr.clone());
     let items: Vec<SelectItem> = found.enumerate().map(item).collect();

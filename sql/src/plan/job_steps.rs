@@ -24,12 +24,13 @@ use super::indexes::{self, IndexBuilder};
 use super::jobs::StepResult;
 use super::prepared::first_violation;
 use super::sequences::with_changes;
-use super::{constraints, loads, references, rewrite};
+use super::{backfill, constraints, loads, references, rewrite};
 use crate::answer::Answer;
 use crate::catalog::{Found, versioned};
 use crate::failure::{Failure, Result};
 use crate::query::{Chunk, ChunkSize, rows_from};
 use crate::sequences::SequenceSession;
+use crate::session::Session;
 use crate::time_zone::TimeZone;
 use crate::user_types::UserTypes;
 
@@ -216,6 +217,16 @@ impl Planner {
                     in_transaction: false,
                 };
                 check_constraint(&context, table, job.id, next)
+            }
+            JobWork::Backfill => {
+                let context = Context {
+                    planner: self,
+                    read: Arc::clone(read),
+                    session: Session::of_server(now, &types),
+                    params: &[],
+                    in_transaction: false,
+                };
+                backfill::step(&context, table, job.id, next)
             }
             JobWork::Rewrite(rewrite) if now > rewrite.deadline => {
                 let message = "canceling statement due to statement timeout; it changed nothing";
@@ -408,6 +419,7 @@ fn finish(draft: &mut Draft, table: &mut Table, job: &Job) {
                 remove_storage(draft, table, rewrite.storage_id);
             }
         }
+        JobWork::Backfill => backfill::finish(draft, table, job.id, is_done),
         // The table's record does not contain the id of such a job.
         JobWork::Load { .. } => {}
     }

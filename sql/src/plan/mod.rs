@@ -12,6 +12,7 @@
 mod alias;
 mod alter;
 mod assignments;
+mod backfill;
 mod changes;
 mod column_sequences;
 mod columns;
@@ -29,6 +30,7 @@ mod describe;
 mod do_block;
 mod domains;
 mod draft;
+mod due_messages;
 mod edits;
 mod enum_types;
 mod events;
@@ -60,7 +62,10 @@ mod namespaces;
 mod owned;
 mod owner;
 mod prepared;
+mod publish;
+mod queues;
 mod read_set;
+mod redrive;
 mod references;
 mod reshaped;
 mod returning;
@@ -68,6 +73,7 @@ mod retype;
 mod rewrite;
 mod routes;
 mod rows;
+mod schedules;
 mod sequences;
 mod set_constraints;
 mod show;
@@ -104,6 +110,7 @@ pub use self::current_grants::CurrentGrants;
 pub use self::deferred::DeferredReference;
 pub use self::describe::Description;
 pub use self::draft::Plan;
+pub use self::due_messages::{DueMessages, DueSearch};
 pub use self::expiry::{ExpirySearch, NextExpiry};
 pub use self::isolation::default_isolation;
 pub use self::job_steps::{JobPlan, ReadAhead, StepInput};
@@ -231,6 +238,10 @@ impl Planner {
             Statement::DropSource(drop) => routes::drop(context, drop),
             Statement::Ack(ack) => groups::ack(context, ack),
             Statement::Nack(nack) => groups::nack(context, nack),
+            Statement::Extend(extend) => groups::extend(context, extend),
+            Statement::Publish(publish) => publish::plan_as(context, publish, "").await,
+            Statement::Redrive(redrive) => redrive::plan(context, redrive),
+            Statement::DefineGroup(define) => queues::define(context, define),
             Statement::ResetGroup(reset) => groups::reset(context, reset),
             Statement::SetConstraints(set) => set_constraints::plan(context, set),
             Statement::SetDefaultIsolation(level) => isolation::set_default(context, *level),
@@ -378,6 +389,7 @@ pub fn runs_query(statement: &Statement) -> bool {
     match statement {
         Statement::LeaderSelect(_) => true,
         Statement::Insert(insert) => insert::needs_query(insert),
+        Statement::Publish(publish) => insert::source_needs_query(&publish.source),
         Statement::Update(update) => {
             has_subquery(&update.selection)
                 || joined::needs_query(update)
@@ -412,6 +424,7 @@ fn takes_params(statement: &Statement) -> bool {
             | Statement::Delete(_)
             | Statement::Merge(_)
             | Statement::With(_)
+            | Statement::Publish(_)
             | Statement::ExecuteAs(_)
     )
 }

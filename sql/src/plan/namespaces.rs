@@ -157,9 +157,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropNamespace) -> Result<Plan> 
         })?;
         enum_types::remove(context, &mut draft, user_type)?;
     }
-    for topic in topics {
-        edits.drop_topic(context, topic)?;
-    }
+    edits.drop_topics(context, topics)?;
     drop_with_dependents(context, &mut edits, tables, true)?;
     edits.write(&mut draft);
     remove_namespace(&mut draft, namespace);

@@ -21,8 +21,8 @@ const TABLES_MAX: usize = 10_000;
 /// A table's record with the data derived from it.
 pub(super) struct Prepared {
     pub table: Arc<Table>,
-    /// The filter of each route. `None` if the route takes all rows.
-    pub filters: Vec<Option<CompiledExpr>>,
+    /// The expressions of each route.
+    pub routes: Vec<PreparedRoute>,
     /// The constraints of domains and the CHECK constraints, in the order in which PostgreSQL
     /// checks them.
     pub checks: Vec<PreparedCheck>,
@@ -37,6 +37,17 @@ pub(super) struct Prepared {
     pub indexes: Vec<PreparedIndex>,
     /// Positions of all columns in the order of their ids, which is the order of fields in a row.
     pub by_id: Vec<usize>,
+}
+
+/// The compiled expressions of a route.
+#[derive(Default)]
+pub(super) struct PreparedRoute {
+    /// WHERE. `None` if the route takes all rows.
+    pub filter: Option<CompiledExpr>,
+    /// The values of KEY.
+    pub key: Vec<CompiledExpr>,
+    /// DELIVER AT, unless it depends on the time. Each statement compiles it then.
+    pub deliver_at: Option<CompiledExpr>,
 }
 
 /// A constraint that is ready to check rows.

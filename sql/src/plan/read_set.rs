@@ -47,7 +47,7 @@ impl Record {
             Table | TableName | Row | Index | UniqueIndex => &mut self.data,
             // These never belong to the snapshot of a transaction.
             Grant | SequencePosition => return None,
-            Counter | Job | File | RowTime => &mut self.others,
+            Counter | Job | File | RowTime | Schedule => &mut self.others,
             kind if kind.is_definition() => &mut self.others,
             _ => {
                 self.is_pinned = true;

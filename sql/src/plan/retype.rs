@@ -11,7 +11,7 @@ use storage::keys::catalog as keys;
 use types::ids::ColumnId;
 use types::job::{AddedKey, JobWork, RETYPED_KEY_VERSION, Rewrite};
 use types::limits::JOB_STATEMENT_MAX_BYTES;
-use types::schema::{Column, ENUM_VERSION, Index, Table, TableRewrite, TextLength};
+use types::schema::{Column, ENUM_VERSION, Index, Route, Table, TableRewrite, TextLength};
 use types::value::DataType;
 use types::{Error, ErrorCode};
 
@@ -244,17 +244,13 @@ fn keeps_values(
     })
 }
 
-/// Returns `SQL_EXECUTION_ERROR` if the WHERE of a source uses a column whose values change. It
-/// would select other rows afterwards.
+/// Returns `SQL_EXECUTION_ERROR` if a source uses a column whose values change. It would select
+/// other rows, keys or times afterwards.
 fn check_filters(table: &Table, column: &Column) -> Result<()> {
-    for filter in table
-        .routes
-        .iter()
-        .filter_map(|route| route.filter.as_ref())
-    {
-        if columns_in(table, filter)?.contains(&column.id) {
+    for (clause, text) in table.routes.iter().flat_map(Route::texts) {
+        if columns_in(table, text)?.contains(&column.id) {
             let message = format!(
-                "cannot alter type of a column used in a topic source's WHERE ({filter}); run \
+                "cannot alter type of a column used in a topic source's {clause} ({text}); run \
                  ALTER TOPIC … DROP SOURCE first, and ADD SOURCE in the same transaction"
             );
             return Err(failed(message).into());

@@ -69,7 +69,7 @@ pub(super) fn update(
     };
     let obstacle = if has_subquery {
         Some("it contains a subquery")
-    } else if sends_messages {
+    } else if sends_messages || table.record.schedules_messages() {
         Some("the table has topic sources for this change")
     } else if update.assignments.iter().any(is_file) {
         Some("it sets a FILE column")
@@ -100,7 +100,9 @@ pub(super) fn delete(
     delete: &Delete,
     error: Error,
 ) -> Result<Plan> {
-    let sends_messages = has_route(&table.record, RowOp::Delete);
+    // The copies of rows without a primary key get other keys, which their schedules do not know.
+    let loses_schedules = table.record.schedules_messages() && !table.record.has_primary_key();
+    let sends_messages = has_route(&table.record, RowOp::Delete) || loses_schedules;
     let statement = Statement {
         set: None,
         selection: delete.selection.as_ref(),

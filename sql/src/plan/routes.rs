@@ -1,14 +1,15 @@
 //! Plans ALTER TOPIC … ADD SOURCE and DROP SOURCE, which define the changes that become messages.
 
 use datafusion::sql::sqlparser::ast::Expr;
-use types::limits::ROUTES_MAX;
-use types::schema::{PayloadMode, Role, Route, Table, Topic};
+use types::limits::{KEY_VALUES_MAX, ROUTES_MAX};
+use types::queue::QUEUES_VERSION;
+use types::schema::{PayloadMode, Role, Route, RowOp, Table, Topic};
 
 use super::context::{Context, failed, invalid};
 use super::draft::{AuditEntry, Draft, Plan, json};
-use super::expressions::compile_filter;
-use super::jobs;
+use super::expressions::{compile_route_text, expression_text};
 use super::type_users::{register, with_namespaces};
+use super::{backfill, jobs, schedules};
 use crate::answer::Answer;
 use crate::catalog::Found;
 use crate::failure::Result;
@@ -48,33 +49,68 @@ pub(super) fn add(context: &Context<'_>, add: &AddSource) -> Result<Plan> {
         let message = format!("a table can be the source of topics at most {ROUTES_MAX} times");
         return Err(invalid(message).into());
     }
-    let filter = add.filter.as_ref();
-    let filter = filter.map(|filter| filter_text(context, &table, filter));
-    let filter = filter.transpose()?;
-    table.routes.push(Route {
+    check_clauses(add)?;
+    if add.key.len() > KEY_VALUES_MAX {
+        return Err(invalid(format!("KEY can have at most {KEY_VALUES_MAX} values")).into());
+    }
+    let text = |clause, expr| clause_text(context, &table, clause, expr);
+    let filter = add.filter.as_ref().map(|expr| text("WHERE", expr));
+    let key = add.key.iter().map(|expr| text("KEY", expr));
+    let deliver_at = add.deliver_at.as_ref().map(|expr| text("DELIVER AT", expr));
+    let route = Route {
         topic_id: topic.id,
         partitions: topic.partitions,
         op: add.op,
-        filter,
+        filter: filter.transpose()?,
         payload: add.payload,
-    });
+        key: key.collect::<Result<_>>()?,
+        deliver_at: deliver_at.transpose()?,
+        backfilled_by: None,
+    };
+    let mut draft = Draft::default();
+    if !route.key.is_empty() || route.deliver_at.is_some() || add.backfills {
+        draft.require_version(QUEUES_VERSION);
+    }
+    topic.has_queue_keys |= route.deliver_at.is_some();
+    table.routes.push(route);
     if !topic.sources.contains(&table.id) {
         topic.sources.push(table.id);
         topic.sources.sort_unstable();
     }
-    finish(
-        context,
-        (found_topic, topic),
-        (found_table, table),
-        "ADD SOURCE",
-    )
+    if add.backfills {
+        backfill::begin(context, &mut draft, &mut table, &topic)?;
+    }
+    let (topic, table) = ((found_topic, topic), (found_table, table));
+    finish(context, draft, topic, table, "ADD SOURCE")
 }
 
-/// Returns the text of a source's WHERE for the definition of the table.
-fn filter_text(context: &Context<'_>, table: &Table, filter: &Expr) -> Result<String> {
-    let filter = with_namespaces(context, filter, Some(&table.namespace))?;
-    let text = parse::expression_text(&filter)?;
-    compile_filter(context, table, &text)?;
+/// Returns `INVALID_INPUT` for clauses that do not fit together.
+fn check_clauses(add: &AddSource) -> types::Result<()> {
+    let is_later = add.deliver_at.is_some();
+    let problem = match (add.op, add.payload) {
+        (RowOp::Update | RowOp::Delete, _) if add.backfills => {
+            "backfill sends the existing rows as new ones, so it requires a source ON INSERT"
+        }
+        (RowOp::Delete, _) if is_later => {
+            "DELIVER AT requires a source ON INSERT or ON UPDATE, because a deleted row has no \
+             scheduled message"
+        }
+        (RowOp::Update, PayloadMode::Diff) if is_later => {
+            "DELIVER AT sends the row as it is when it is due, so it has no 'diff'; use 'full'"
+        }
+        _ => return Ok(()),
+    };
+    Err(invalid(problem))
+}
+
+/// Returns the text of an expression in a clause of a source, for the definition of the table.
+fn clause_text(context: &Context<'_>, table: &Table, clause: &str, expr: &Expr) -> Result<String> {
+    let expr = with_namespaces(context, expr, Some(&table.namespace))?;
+    let text = match clause {
+        "WHERE" => parse::expression_text(&expr)?,
+        _ => expression_text(&expr, &format!("source's {clause}"))?,
+    };
+    compile_route_text(context, table, clause, &text)?;
     Ok(text)
 }
 
@@ -92,16 +128,16 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropSource) -> Result<Plan> {
         );
         return Err(failed(message).into());
     };
-    table.routes.remove(at);
+    let mut draft = Draft::default();
+    if let Some(job) = table.routes.remove(at).backfilled_by {
+        jobs::cancel(&mut draft, job);
+    }
+    schedules::forget(&mut draft, &found_table.record, &table.routes);
     if table.routes.iter().all(|route| route.topic_id != topic.id) {
         topic.sources.retain(|source| *source != table.id);
     }
-    finish(
-        context,
-        (found_topic, topic),
-        (found_table, table),
-        "DROP SOURCE",
-    )
+    let (topic, table) = ((found_topic, topic), (found_table, table));
+    finish(context, draft, topic, table, "DROP SOURCE")
 }
 
 /// Returns the topic and the table. A table without a namespace belongs to the topic's namespace.
@@ -124,25 +160,25 @@ fn topic_and_table(
 
 /// Returns the position of a route in the table's record. A table has at most one route per topic
 /// and kind of change, because DROP SOURCE specifies only these.
-fn position(table: &Table, topic: &Topic, op: types::schema::RowOp) -> Option<usize> {
+fn position(table: &Table, topic: &Topic, op: RowOp) -> Option<usize> {
     table
         .routes
         .iter()
         .position(|route| route.topic_id == topic.id && route.op == op)
 }
 
-fn op_name(op: types::schema::RowOp) -> String {
+fn op_name(op: RowOp) -> String {
     op.as_str().to_uppercase()
 }
 
 fn finish(
     context: &Context<'_>,
+    mut draft: Draft,
     (found_topic, mut topic): (Found<Topic>, Topic),
     (found_table, table): (Found<Table>, Table),
     what: &str,
 ) -> Result<Plan> {
     topic.updated_at = context.session.now;
-    let mut draft = Draft::default();
     draft.expect_unchanged(&found_topic);
     draft.expect_unchanged(&found_table);
     register(context, &mut draft, &table)?;

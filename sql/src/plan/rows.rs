@@ -4,8 +4,8 @@
 //! order of the rows, because all ids are unique afterwards. The plan therefore first deletes the
 //! keys that rows no longer have, and then puts every new row, in order.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use storage::keys::{catalog, rows as keys};
@@ -14,7 +14,7 @@ use types::grant::Privilege;
 use types::ids::WallTimeUs;
 use types::limits::{ROW_MAX_BYTES, ROWS_PER_STATEMENT_MAX};
 use types::planted::{self, Bug};
-use types::schema::{Column, DefaultExpr, RowOp, Table};
+use types::schema::{Column, DefaultExpr, Route, RowOp, Table};
 use types::value::Value;
 use types::{Error, ErrorCode, row};
 
@@ -45,6 +45,9 @@ pub(super) struct RowWriter<'a> {
     /// checked again.
     pub copies_rows: bool,
     pub expiry: Expiry,
+    /// The DELIVER AT of the routes whose expressions depend on the time, by their positions. Each
+    /// is compiled when it is first needed.
+    pub times: Mutex<BTreeMap<usize, CompiledExpr>>,
     bytes: usize,
     /// The compiled default of each column whose default is an expression. They are compiled when
     /// the first one is needed.
@@ -105,6 +108,7 @@ impl<'a> RowWriter<'a> {
             is_full: false,
             copies_rows: false,
             expiry: Expiry::of(context.snapshot(), &table.record)?,
+            times: Mutex::default(),
             bytes: 0,
             defaults: OnceLock::new(),
         })
@@ -337,6 +341,14 @@ impl<'a> RowWriter<'a> {
         let mut sets = KeySets::default();
         let old_rows = self.old_rows(&changes, &mut sets)?;
         let new_rows = self.new_rows(&changes, &mut sets)?;
+        let is_planned =
+            |route: &Route| route.deliver_at.is_some() || route.backfilled_by.is_some();
+        if self.prepared.table.routes.iter().any(is_planned) {
+            let keys = new_rows
+                .iter()
+                .map(|new| new.as_ref().map(|new| &new.key[..]));
+            self.update_schedules(&changes.iter().copied().zip(keys).collect::<Vec<_>>())?;
+        }
         self.remove_old(&changes, &old_rows, &new_rows, &sets)?;
         for ((change, old_row), new_row) in changes.iter().zip(&old_rows).zip(new_rows) {
             if let Some(new_row) = new_row {
@@ -616,7 +628,8 @@ impl<'a> RowWriter<'a> {
         keys::row_time(table, written_at, row.unwrap_or_default())
     }
 
-    fn push(
+    /// Adds a change to the draft, within the size of an envelope.
+    pub fn push(
         &mut self,
         key: Vec<u8>,
         after: Option<Vec<u8>>,

@@ -38,6 +38,7 @@ pub(super) fn create(context: &Context<'_>, create: &CreateTopic) -> Result<Plan
         retention_seconds: create.retention.seconds.flatten(),
         retention_max_bytes: create.retention.max_bytes.flatten(),
         sources: Vec::new(),
+        has_queue_keys: false,
         created_at: context.session.now,
         updated_at: context.session.now,
     };
@@ -66,7 +67,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     let qualified = topic.record.qualified_name();
     let mut draft = Draft::default();
     let mut edits = Edits::default();
-    edits.drop_topic(context, topic)?;
+    edits.drop_topics(context, vec![topic])?;
     edits.write(&mut draft);
     audit(context, &mut draft, "DROP TOPIC", &qualified);
     Ok(draft.into_plan(Answer::done(format!("Topic {qualified} dropped")))?)

@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, DataType as SqlType, Expr, TypedString, Visit,
 };
-use types::schema::{DefaultExpr, Table};
+use types::schema::{DefaultExpr, Route, Table};
 use types::user_type::UserType;
 use types::value::DataType;
 
@@ -145,8 +145,8 @@ fn texts(table: &Table) -> Vec<(String, &str)> {
             texts.push((format!("index {}", index.name), text));
         }
     }
-    for filter in table.routes.iter().filter_map(|r| r.filter.as_deref()) {
-        texts.push((format!("a topic's source on table {name}"), filter));
+    for (_, text) in table.routes.iter().flat_map(Route::texts) {
+        texts.push((format!("a topic's source on table {name}"), text));
     }
     texts
 }

@@ -57,10 +57,13 @@ impl Objects<'_> {
                     continue;
                 };
                 let (op, payload) = (route.op.as_str().to_uppercase(), route.payload.as_str());
-                let filter = match &route.filter {
-                    Some(filter) => format!(" WHERE {filter}"),
-                    None => String::new(),
-                };
+                let key = (!route.key.is_empty()).then(|| route.key.join(", "));
+                let clauses = [
+                    route.filter.as_ref().map(|text| format!(" WHERE {text}")),
+                    key.map(|texts| format!(" KEY ({texts})")),
+                    (route.deliver_at.as_ref()).map(|text| format!(" DELIVER AT ({text})")),
+                ];
+                let filter: String = clauses.into_iter().flatten().collect();
                 sources.push(Addition {
                     what: format!(
                         "source {} ON {op} of topic {}",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use storage::Read;
 use types::ids::{TableId, TopicId, TypeId};
-use types::schema::{Column, DefaultExpr, Index, Namespace, Table, Topic};
+use types::schema::{Column, DefaultExpr, Index, Namespace, Route, Table, Topic};
 use types::sequence::Sequence;
 use types::user_type::UserType;
 
@@ -374,7 +374,7 @@ fn renamed(original: &Table, type_names: &TypeNames) -> types::Result<Table> {
     let mut table = Table::clone(original);
     let checks = table.checks.iter_mut().map(|check| &mut check.condition);
     let routes = table.routes.iter_mut();
-    let filters = routes.filter_map(|route| route.filter.as_mut());
+    let filters = routes.flat_map(Route::texts_mut);
     let indexed = table.indexes.iter_mut().flat_map(Index::texts_mut);
     let computed = table.columns.iter_mut().flat_map(|column| {
         let default = match &mut column.default {

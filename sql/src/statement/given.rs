@@ -8,7 +8,7 @@ use types::limits::PARAMS_MAX;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
-use super::{AckTarget, ExecuteAs, Statement};
+use super::{AckTarget, ExecuteAs, Pause, Statement};
 
 /// A text or a number that is given as a literal or as a parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +91,10 @@ impl ExecuteAs {
     }
 }
 
+fn optional<T: Clone>(given: Option<&Given<T>>, data_type: DataType) -> Option<(usize, DataType)> {
+    given?.param(data_type)
+}
+
 fn invalid(message: String) -> Error {
     Error::new(ErrorCode::InvalidParameter, message)
 }
@@ -109,11 +113,36 @@ impl Statement {
         const NUMBER: DataType = DataType::BigInt;
         let found = match self {
             Statement::ExecuteAs(execute) => vec![execute.user.param(TEXT)],
-            Statement::Consume(consume) => vec![
-                consume.partition.as_ref().and_then(|of| of.param(NUMBER)),
-                consume.group.as_ref().and_then(|group| group.param(TEXT)),
-                consume.from.param(NUMBER),
-                consume.limit.param(NUMBER),
+            Statement::Consume(consume) => {
+                let options = consume.options.clone().unwrap_or_default();
+                vec![
+                    optional(consume.partition.as_ref(), NUMBER),
+                    optional(consume.group.as_ref(), TEXT),
+                    consume.from.param(NUMBER),
+                    consume.limit.param(NUMBER),
+                    optional(options.timeout_seconds.as_ref(), NUMBER),
+                    optional(options.lease_seconds.as_ref(), NUMBER),
+                ]
+            }
+            Statement::Extend(extend) => vec![
+                extend.group.param(TEXT),
+                extend.lease_id.param(TEXT),
+                optional(extend.lease_seconds.as_ref(), NUMBER),
+            ],
+            Statement::Redrive(redrive) => {
+                let mut found = vec![
+                    optional(redrive.group.as_ref(), TEXT),
+                    optional(redrive.partition.as_ref(), NUMBER),
+                ];
+                found.extend(redrive.offsets.iter().map(|offset| offset.param(NUMBER)));
+                found
+            }
+            Statement::DefineGroup(define) => vec![
+                define.group.param(TEXT),
+                match &define.changes.pause {
+                    Some(Pause::Until(until)) => until.param(DataType::Timestamp),
+                    _ => None,
+                },
             ],
             Statement::Ack(ack) => {
                 let mut found = vec![ack.group.param(TEXT), ack.partition.param(NUMBER)];
@@ -132,6 +161,9 @@ impl Statement {
                     nack.partition.as_ref().and_then(|of| of.param(NUMBER)),
                     nack.lease_id.param(TEXT),
                     nack.delay_ms.param(NUMBER),
+                    optional(nack.options.error.as_ref(), TEXT),
+                    optional(nack.options.count_attempt.as_ref(), DataType::Boolean),
+                    optional(nack.options.reject.as_ref(), DataType::Boolean),
                 ];
                 found.extend(nack.offsets.iter().map(|offset| offset.param(NUMBER)));
                 found

@@ -28,14 +28,19 @@
 //! | Index | 21 | table id, index id (u32), owner, values, primary key | version, primary key |
 //! | UniqueIndex | 22 | table id, index id (u32), owner, values | version, primary key |
 //! | RowTime | 23 | table id, time of the last write (i64), owner, primary key | version |
+//! | Schedule | 24 | table id, topic id, see [`schedules`] | version, see [`schedules`] |
 //! | Message | 30 | topic id, partition (u32), offset (u64) | see `topics::message` |
 //! | Tail | 31 | topic id, partition (u32) | earliest, next offset, bytes, two chains (u64 each) |
+//! | DeadLetter | 32 | topic id, partition (u32), offset (u64) | `types::queue::DeadLetterMark` |
+//! | Redriven | 33 | topic id, group, partition (u32), offset (u64) | see `topics::message` |
 //! | Group | 40 | topic id, group | see `topics::groups` |
 //! | Cursor | 41 | topic id, group, partition (u32) | see `topics::groups` |
 //! | Segment | 42 | topic id, group, partition (u32), first offset (u64) | see `topics::groups` |
 //! | Lease | 43 | topic id, group, lease id | see `topics::groups` |
 //! | Deadline | 44 | topic id, group, partition (u32), lease time (u64), offset (u64) | empty |
 //! | LeaseEnd | 45 | topic id, group, lease time (u64), lease id | empty |
+//! | Queue | 46 | topic id, group | version, `types::queue::GroupOptions` |
+//! | QueueIndex | 47 | topic id, group, partition (u32), see [`queues`] | see `topics::groups` |
 //! | Idempotency | 50 | actor, key, ordinal (u32) | see `raft::apply::idempotency` |
 //! | IdempotencyAge | 51 | wall time (i64), actor, key, ordinal (u32) | empty |
 //!
@@ -55,7 +60,9 @@ pub mod catalog;
 pub mod encoding;
 pub mod log;
 pub mod meta;
+pub mod queues;
 pub mod rows;
+pub mod schedules;
 pub mod topics;
 
 /// The Raft group of all keys. There is only one group. The number is part of the keys so that more
@@ -112,10 +119,16 @@ pub enum Kind {
     UniqueIndex = 22,
     /// Rows of tables with a TTL, ordered by the time of their last write.
     RowTime = 23,
+    /// Rows whose messages are not due yet, and rows that a backfill has sent.
+    Schedule = 24,
     /// Messages.
     Message = 30,
     /// The first and next offsets of partitions.
     Tail = 31,
+    /// Dead letters that REDRIVE has not returned.
+    DeadLetter = 32,
+    /// Copies of the dead letters that were returned to a group, until it is done with them.
+    Redriven = 33,
     /// Consumer groups.
     Group = 40,
     /// Positions of groups in partitions.
@@ -128,6 +141,10 @@ pub enum Kind {
     Deadline = 44,
     /// Times at which the records of fully acknowledged leases are removed.
     LeaseEnd = 45,
+    /// Options of consumer groups.
+    Queue = 46,
+    /// The messages that a group with options is not done with.
+    QueueIndex = 47,
     /// Stored responses by idempotency key.
     Idempotency = 50,
     /// Idempotency keys by age.
@@ -148,7 +165,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 33] = [
+    pub const ALL: [Kind; 38] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -172,14 +189,19 @@ impl Kind {
         Kind::Index,
         Kind::UniqueIndex,
         Kind::RowTime,
+        Kind::Schedule,
         Kind::Message,
         Kind::Tail,
+        Kind::DeadLetter,
+        Kind::Redriven,
         Kind::Group,
         Kind::Cursor,
         Kind::Segment,
         Kind::Lease,
         Kind::Deadline,
         Kind::LeaseEnd,
+        Kind::Queue,
+        Kind::QueueIndex,
         Kind::Idempotency,
         Kind::IdempotencyAge,
     ];
@@ -195,8 +217,13 @@ impl Kind {
     /// The column family of the kind.
     pub fn family(self) -> Family {
         match self {
-            Kind::Row | Kind::Index | Kind::UniqueIndex | Kind::RowTime => Family::Rows,
-            Kind::Message => Family::Messages,
+            Kind::Row
+            | Kind::Index
+            | Kind::UniqueIndex
+            | Kind::RowTime
+            | Kind::Schedule
+            | Kind::QueueIndex => Family::Rows,
+            Kind::Message | Kind::Redriven => Family::Messages,
             _ => Family::Meta,
         }
     }
@@ -224,6 +251,7 @@ impl Kind {
                 | Kind::Sequence
                 | Kind::Grant
                 | Kind::Type
+                | Kind::Queue
         )
     }
 
@@ -241,7 +269,7 @@ impl Kind {
 pub enum Family {
     /// Small records, read often.
     Meta,
-    /// Rows and their indexes.
+    /// Rows, and the indexes of rows and messages.
     Rows,
     /// Messages. They are appended in order, and deleted in ranges.
     Messages,

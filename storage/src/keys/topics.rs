@@ -209,7 +209,7 @@ pub fn affected_consumers(key: &[u8]) -> Option<TopicScope> {
     let mut rest = key.strip_prefix(kind.prefix().as_slice())?;
     let has_group = match kind {
         Kind::Topic | Kind::Tail => false,
-        Kind::Cursor | Kind::Deadline => true,
+        Kind::Cursor | Kind::Deadline | Kind::Queue => true,
         _ => return None,
     };
     let topic = take_u32(&mut rest).ok()?;

@@ -13,6 +13,7 @@ use super::failure::{CommandFailure, into_result, invalid, lease_lost};
 use super::lease::{self, Lease, Selection};
 use super::lease_id::LeaseId;
 use super::partition::GroupPartition;
+use super::queue::{self, options::options};
 use super::record::{self, Cursor, Group, LeaseRecord};
 use super::segment::SegmentState;
 use crate::{ApplyContext, Tail};
@@ -63,12 +64,16 @@ fn by_lease(batch: &mut Batch, at: ApplyContext, command: &Ack) -> Result<Cursor
             "the lease belongs to partition {partition}"
         )));
     }
-    let mut work = lease.open(batch, at, command.topic_id, &command.group)?;
     let selection = Selection {
         offsets: &command.offsets,
         strict: command.strict,
         accept_done: true,
     };
+    if let Some(options) = options(batch, command.topic_id, &command.group)? {
+        let place = (command.topic_id, command.group.as_str(), partition);
+        return queue::settle::ack(batch, at, (place, &options), &lease, &selection);
+    }
+    let mut work = lease.open(batch, at, command.topic_id, &command.group)?;
     let held = lease::held_by(&work, &lease, &selection)?;
     work.rewrite(&held, |_| SegmentState::Done)?;
     Ok(work.finish()?)
@@ -85,6 +90,9 @@ fn cumulative(
         partition,
         ..
     } = *command;
+    if let Some(options) = options(batch, topic_id, &command.group)? {
+        return queue::settle::ack_upto(batch, at, &options, command, upto);
+    }
     let tail = Tail::load(batch, topic_id, partition)?;
     let Some(mut work) = GroupPartition::open(batch, at, topic_id, &command.group, partition)?
     else {
@@ -154,6 +162,7 @@ fn create_position(
         open: 0,
         consumed: false,
         updated_at: at.wall_time,
+        ..Cursor::default()
     };
     record::store(
         batch,

@@ -14,6 +14,7 @@ use super::lease;
 use super::lease_id::LeaseId;
 use super::partition::GroupPartition;
 use super::position;
+use super::queue;
 use super::record::{self, Cursor, Group, LeaseRecord, RangeRecord};
 use super::segment::SegmentState;
 use crate::{ApplyContext, Tail};
@@ -145,6 +146,7 @@ fn ensure_positions(
             open: 0,
             consumed: true,
             updated_at: at.wall_time,
+            ..Cursor::default()
         };
         record::store(batch, key, &cursor);
     }
@@ -178,15 +180,14 @@ fn grant_somewhere(
         return Ok((!ranges.is_empty()).then_some((one, ranges)));
     }
     let group_key = keys::topics::group(topic_id, &command.group);
-    let mut group: Group = record::load(batch, &group_key)?
-        .ok_or_else(|| record::corrupt(&group_key, "a claim needs this record"))?;
+    let first_partition = record::required::<Group>(batch, &group_key)?.next_partition;
     let positions = demand::positions(batch, topic_id, partitions, &command.group, None)?
         .ok_or_else(|| {
             record::corrupt(&group_key, "the group has no position in some partition")
         })?;
     let (last, first): (Vec<_>, Vec<_>) = positions
         .into_iter()
-        .partition(|(partition, _)| *partition < group.next_partition);
+        .partition(|(partition, _)| *partition < first_partition);
     for (partition, position) in first.into_iter().chain(last) {
         let found = demand::of_partition(
             batch,
@@ -201,6 +202,7 @@ fn grant_somewhere(
         }
         let ranges = grant(batch, at, command, partition)?;
         if !ranges.is_empty() {
+            let mut group: Group = record::required(batch, &group_key)?;
             group.next_partition = (partition + 1) % partitions;
             record::store(batch, group_key, &group);
             return Ok(Some((partition, ranges)));
@@ -211,6 +213,25 @@ fn grant_somewhere(
 
 /// Grants messages of one partition. Returns an empty list if there are none.
 fn grant(
+    batch: &mut Batch,
+    at: ApplyContext,
+    command: &Claim,
+    partition: PartitionId,
+) -> storage::Result<Vec<GrantedRange>> {
+    let Claim { topic_id, .. } = *command;
+    let granted = match queue::options::options(batch, topic_id, &command.group)? {
+        Some(options) => queue::claim::grant(batch, at, command, &options, partition)?,
+        None => grant_segments(batch, at, command, partition)?,
+    };
+    if !granted.is_empty() {
+        lease::remove_expired_done(batch, topic_id, &command.group, at.lease_time)?;
+        store_lease(batch, at, command, partition, &granted)?;
+    }
+    Ok(granted)
+}
+
+/// Same as [`grant`] for a group without options, but does not store the lease.
+fn grant_segments(
     batch: &mut Batch,
     at: ApplyContext,
     command: &Claim,
@@ -235,10 +256,9 @@ fn grant(
 
     let mut granted = grant_again(&mut work, limit, leased)?;
     let taken: u64 = granted.iter().map(|range| range.end - range.start).sum();
-    let in_flight_left = limits::GROUP_IN_FLIGHT_MAX.saturating_sub(work.cursor().open);
     let fresh = (tail.next - work.cursor().next)
         .min(limit - taken)
-        .min(in_flight_left);
+        .min(work.cursor().room());
     if fresh > 0 {
         let segment = work.append(fresh, leased(1));
         granted.push(GrantedRange {
@@ -248,10 +268,6 @@ fn grant(
         });
     }
     work.finish()?;
-    if !granted.is_empty() {
-        lease::remove_expired_done(batch, topic_id, &command.group, at.lease_time)?;
-        store_lease(batch, at, command, partition, &granted)?;
-    }
     Ok(granted)
 }
 
@@ -273,6 +289,9 @@ fn grant_again(
             deliveries,
         });
         work.note_lost(segment.state.lease());
+        if deliveries > 1 {
+            work.count_redelivered(end - segment.start);
+        }
     }
     granted.sort_unstable_by_key(|range| range.start);
     let cuts: Vec<Range<Offset>> = granted.iter().map(|range| range.start..range.end).collect();

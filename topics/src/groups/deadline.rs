@@ -18,6 +18,7 @@ pub fn last_deadline(read: &dyn Read) -> storage::Result<Option<LeaseTimeMs>> {
         if position.in_flight == 0 {
             continue;
         }
+        last = last.max(position.report.delays_end);
         let deadlines = partition::all(
             Kind::Deadline,
             position.topic_id,

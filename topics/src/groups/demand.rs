@@ -8,9 +8,9 @@ use storage::{Direction, KeyRange, Read};
 use types::ids::{LeaseTimeMs, PartitionId, TopicId};
 use types::limits;
 
-use super::partition;
 use super::record::{self, Cursor};
 use super::segment::Segment;
+use super::{partition, queue};
 use crate::Tail;
 
 /// The predicted result of a claim.
@@ -22,13 +22,13 @@ pub enum Demand {
     Ready,
     /// No existing message can be granted before this lease time, at which a lease or a delay ends.
     NotBefore(LeaseTimeMs),
-    /// No message can be granted until one is appended.
+    /// No message can be granted until the topic or the group changes.
     Nothing,
 }
 
 /// Predicts the result of a claim by `group` on `partition` at the lease time `lease_now`. Without
 /// a `partition`, the claim is on any of the topic's `partitions`. Reads two records and a few keys
-/// for each partition.
+/// for each partition. Does not consider a pause of the group, which depends on the wall time.
 pub fn demand(
     read: &dyn Read,
     topic: TopicId,
@@ -40,12 +40,25 @@ pub fn demand(
     let Some(positions) = positions(read, topic, partitions, group, partition)? else {
         return Ok(Demand::NoPosition);
     };
+    let allowed_from = match queue::options::options(read, topic, group)? {
+        Some(options) => {
+            let record = record::required(read, &keys::topics::group(topic, group))?;
+            queue::allowance::allowed_from(&options, &record, lease_now)
+        }
+        None => Some(lease_now),
+    };
+    let Some(allowed_from) = allowed_from else {
+        return Ok(Demand::Nothing);
+    };
     let mut earliest = Demand::Nothing;
     for (partition, position) in positions {
         earliest = match (
             of_partition(read, topic, group, partition, &position, lease_now)?,
             earliest,
         ) {
+            (Demand::Ready, _) if allowed_from > lease_now => {
+                return Ok(Demand::NotBefore(allowed_from));
+            }
             (Demand::Ready, _) => return Ok(Demand::Ready),
             (Demand::NotBefore(a), Demand::NotBefore(b)) => Demand::NotBefore(a.min(b)),
             (Demand::NotBefore(at), _) => Demand::NotBefore(at),
@@ -107,11 +120,21 @@ pub fn of_partition(
     now: LeaseTimeMs,
 ) -> storage::Result<Demand> {
     let PartitionView { cursor, tail } = view;
+    if cursor.queue.is_some() {
+        let place = (topic, group, partition);
+        return Ok(
+            match queue::due::claimable_at(read, place, cursor, *tail)? {
+                Some(at) if at <= now => Demand::Ready,
+                Some(at) => Demand::NotBefore(at),
+                None => Demand::Nothing,
+            },
+        );
+    }
     let has_fresh = cursor.next.max(tail.earliest) < tail.next;
     let below_floor = cursor.committed < tail.earliest;
     // A claim first frees the offsets of removed messages, and then checks the limit of open
     // offsets.
-    if has_fresh && (cursor.open < limits::GROUP_IN_FLIGHT_MAX || below_floor) {
+    if has_fresh && (cursor.room() > 0 || below_floor) {
         return Ok(Demand::Ready);
     }
     if cursor.open == 0 {

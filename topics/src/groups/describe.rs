@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use storage::keys::{self, Kind};
 use storage::{Direction, KeyRange, Read};
-use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
+use types::ids::{LeaseTimeMs, Offset, PartitionId, TopicId, WallTimeUs};
 
-use super::record::{self, Cursor};
+use super::queue::records::Summary;
+use super::record::{self, Cursor, LeaseRecord};
 use super::segment::Segment;
-use crate::Tail;
+use crate::{Tail, fetch};
 
 /// The position of a group in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,13 +22,31 @@ pub struct GroupPosition {
     pub partition: PartitionId,
     /// The first offset that is not done.
     pub committed: Offset,
-    /// The first offset that was never granted.
+    /// The first offset that was never granted, or that is not in the group's index.
     pub next: Offset,
-    /// Number of offsets from `committed` to before `next` that are not done: they are leased, or
-    /// have to be delivered again.
+    /// Number of offsets from `committed` to before `next` that are not done.
     pub in_flight: u64,
     /// Time of the last change of `committed`, in µs since 1970.
     pub updated_at: WallTimeUs,
+    /// The counters of the partition.
+    pub report: GroupReport,
+}
+
+/// The counters of a group's partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupReport {
+    /// Number of leased messages.
+    pub leased: u64,
+    /// Number of deliveries of messages that had been delivered before.
+    pub redelivered: u64,
+    /// Number of messages that were moved to a dead-letter topic.
+    pub dead_lettered: u64,
+    /// Number of messages that were given up without a dead-letter topic.
+    pub dropped: u64,
+    /// Number of open messages that REDRIVE has returned.
+    pub redriven: u64,
+    /// For a group with options, a lease time at which all delays have ended.
+    pub delays_end: Option<LeaseTimeMs>,
 }
 
 impl GroupPosition {
@@ -36,7 +55,27 @@ impl GroupPosition {
         let fresh = tail.next.saturating_sub(self.next.max(tail.earliest));
         let kept = tail.next.saturating_sub(self.committed.max(tail.earliest));
         // Some messages in flight may have been removed by retention. Do not count them.
-        (self.in_flight + fresh).min(kept)
+        (self.in_flight + fresh).min(kept + self.report.redriven)
+    }
+
+    /// Returns the age at `now` of the oldest message that is not done, in ms.
+    pub fn oldest_waiting_ms(
+        &self,
+        read: &dyn Read,
+        tail: Tail,
+        now: WallTimeUs,
+    ) -> storage::Result<Option<u64>> {
+        if self.lag(tail) == 0 {
+            return Ok(None);
+        }
+        for offset in [self.committed, tail.earliest] {
+            let group = (self.topic_id, self.group.as_str());
+            if let Some(oldest) = fetch::fetch_one(read, group, self.partition, offset)? {
+                let age_us = now.saturating_sub(oldest.message()?.wall_time);
+                return Ok(Some(u64::try_from(age_us / 1_000).unwrap_or(0)));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -60,8 +99,8 @@ pub fn positions<'a>(
         })
 }
 
-/// Counts the leases of all groups that hold at least one message. Reads at most `max` segments, so
-/// the result may be too low.
+/// Counts the leases of all groups that hold at least one message. Reads at most `max` segments and
+/// `max` leases, so the result may be too low.
 pub fn leases(read: &dyn Read, max: usize) -> storage::Result<usize> {
     let all = KeyRange::prefix(&Kind::Segment.prefix());
     let mut leases = BTreeSet::new();
@@ -69,7 +108,20 @@ pub fn leases(read: &dyn Read, max: usize) -> storage::Result<usize> {
         let (key, stored) = pair?;
         leases.extend(Segment::decode(&key, &stored)?.state.lease());
     }
-    Ok(leases.len())
+    let mut count = leases.len();
+    let mut left = max;
+    for pair in read.scan(&KeyRange::prefix(&Kind::Queue.prefix()), Direction::Forward) {
+        let (key, _) = pair?;
+        let (topic, group) =
+            keys::queues::split_options(&key).map_err(|e| record::corrupt(&key, &e.to_string()))?;
+        let own = KeyRange::prefix(&keys::topics::group_prefix(Kind::Lease, topic, &group));
+        for pair in read.scan(&own, Direction::Reverse).take(left) {
+            let (key, stored) = pair?;
+            count += usize::from(record::decode::<LeaseRecord>(&key, &stored)?.held > 0);
+            left -= 1;
+        }
+    }
+    Ok(count)
 }
 
 /// The position of one group in one partition, if it has one.
@@ -98,5 +150,19 @@ fn described(
         next: cursor.next,
         in_flight: cursor.open,
         updated_at: cursor.updated_at,
+        report: GroupReport {
+            leased: match cursor.queue {
+                Some(Summary { leased, .. }) => leased,
+                None => cursor.open.saturating_sub(cursor.released),
+            },
+            redelivered: cursor.redelivered,
+            dead_lettered: cursor.dead_lettered,
+            dropped: cursor.dropped,
+            redriven: cursor.queue.map_or(0, |summary| summary.redriven),
+            delays_end: cursor
+                .queue
+                .filter(|summary| summary.delayed > 0)
+                .map(|summary| summary.last_delay),
+        },
     }
 }

@@ -7,6 +7,7 @@ use types::outcome::CommandResult;
 
 use super::failure::{CommandFailure, into_result, invalid, lease_lost};
 use super::lease::{self, Lease, Selection};
+use super::queue::{self, options::options};
 use super::record::{self, LeaseRecord};
 use super::segment::SegmentState;
 use crate::ApplyContext;
@@ -46,19 +47,19 @@ fn run(
         return Err(lease_lost("the lease has expired"));
     }
     let expires = at.lease_time.saturating_add(lease_ms);
-    let mut work = lease.open(batch, at, topic_id, &command.group)?;
-    let selection = Selection {
-        offsets: &[],
-        strict: false,
-        accept_done: false,
-    };
-    let held = lease::held_by(&work, &lease, &selection)?;
-    work.rewrite(&held, |piece| SegmentState::Leased {
-        lease: lease.id,
-        expires,
-        deliveries: piece.state.deliveries(),
-    })?;
-    work.finish()?;
+    if let Some(options) = options(batch, topic_id, &command.group)? {
+        let place = (topic_id, command.group.as_str(), lease.record.partition);
+        queue::settle::extend(batch, at, (place, &options), &lease, expires)?;
+    } else {
+        let mut work = lease.open(batch, at, topic_id, &command.group)?;
+        let held = lease::held_by(&work, &lease, &Selection::default())?;
+        work.rewrite(&held, |piece| SegmentState::Leased {
+            lease: lease.id,
+            expires,
+            deliveries: piece.state.deliveries(),
+        })?;
+        work.finish()?;
+    }
     let key = keys::topics::lease(topic_id, &command.group, &command.lease_id);
     record::store(
         batch,

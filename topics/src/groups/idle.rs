@@ -2,6 +2,7 @@
 //!
 //! A group is removed after [`GROUP_IDLE_MAX_MS`] in which no consumer requested its messages and
 //! none of its positions moved. Otherwise the positions of abandoned groups would be kept forever.
+//! A group with options is never removed.
 //!
 //! A consumer that finds no messages changes nothing in the state. So the leader records every
 //! [`GROUP_USED_STEP_MS`] that the group is in use, and the consumers of a quiet topic keep their
@@ -13,6 +14,7 @@ use types::command::{CommandKind, GroupId};
 use types::ids::{TopicId, WallTimeUs};
 use types::limits::{GROUP_IDLE_MAX_MS, GROUP_USED_STEP_MS};
 
+use super::queue::options::options;
 use super::record::{self, Cursor, Group};
 use crate::ApplyContext;
 
@@ -41,7 +43,8 @@ pub fn expire(batch: &mut Batch, at: ApplyContext, command: &GroupId) -> storage
         return Ok(());
     };
     let last_used = last_used(batch, *topic_id, group, &record)?;
-    if has_passed(last_used, GROUP_IDLE_MAX_MS, at.wall_time) {
+    let has_options = options(batch, *topic_id, group)?.is_some();
+    if !has_options && has_passed(last_used, GROUP_IDLE_MAX_MS, at.wall_time) {
         for prefix in keys::topics::group_prefixes(*topic_id, group) {
             batch.delete_range(KeyRange::prefix(&prefix));
         }
@@ -84,7 +87,8 @@ pub fn unused(read: &dyn Read, now: WallTimeUs, max: usize) -> storage::Result<V
             continue;
         }
         let last_used = last_used(read, topic_id, &group, &record)?;
-        if !has_passed(last_used, GROUP_IDLE_MAX_MS, now) {
+        let has_options = options(read, topic_id, &group)?.is_some();
+        if has_options || !has_passed(last_used, GROUP_IDLE_MAX_MS, now) {
             continue;
         }
         let id = GroupId { topic_id, group };

@@ -81,6 +81,7 @@ impl Lease {
 }
 
 /// The offsets of a lease that a command selects.
+#[derive(Default)]
 pub struct Selection<'a> {
     /// The offsets. Empty for all offsets that the lease holds.
     pub offsets: &'a [Offset],
@@ -98,7 +99,7 @@ pub struct Selection<'a> {
 /// lease holds no offsets, and in a transaction also if another consumer got some of them. Outside
 /// of transactions, offsets that were already acknowledged are accepted if `accept_done` is set.
 pub fn held_by(
-    work: &GroupPartition<'_>,
+    work: &impl HoldsLeases,
     lease: &Lease,
     selection: &Selection<'_>,
 ) -> Result<Vec<Range<Offset>>, CommandFailure> {
@@ -117,7 +118,7 @@ pub fn held_by(
                 "some messages of the lease were granted to another consumer",
             ));
         }
-        let found = find_offsets(work, lease.id, &lease.granted())?;
+        let found = work.find_offsets(lease.id, &lease.granted())?;
         let done_before = accept_done && !strict && found.lost == 0;
         if lease.record.held == 0 && !done_before {
             return Err(holds_nothing());
@@ -131,7 +132,7 @@ pub fn held_by(
         ));
     }
     let selected = to_ranges(offsets);
-    let found = find_offsets(work, lease.id, &selected)?;
+    let found = work.find_offsets(lease.id, &selected)?;
     let accept_done = accept_done && !strict && !lease.record.lost;
     if found.lost > 0 || (found.done > 0 && !accept_done) {
         return Err(lease_lost(
@@ -175,16 +176,36 @@ pub fn remove_expired_done(
 
 /// The current states of offsets that a lease was granted.
 #[derive(Default)]
-struct LeasedOffsets {
+pub struct LeasedOffsets {
     /// The offsets that the lease still holds.
-    held: Vec<Range<Offset>>,
+    pub held: Vec<Range<Offset>>,
     /// Number of offsets that are done.
-    done: u64,
+    pub done: u64,
     /// Number of offsets that are open but no longer held by the lease.
-    lost: u64,
+    pub lost: u64,
 }
 
-fn find_offsets(
+/// A group's partition, which knows the offsets that its leases hold.
+pub trait HoldsLeases {
+    /// Returns the current states of offsets that a lease was granted.
+    fn find_offsets(
+        &self,
+        lease: LeaseId,
+        ranges: &[Range<Offset>],
+    ) -> storage::Result<LeasedOffsets>;
+}
+
+impl HoldsLeases for GroupPartition<'_> {
+    fn find_offsets(
+        &self,
+        lease: LeaseId,
+        ranges: &[Range<Offset>],
+    ) -> storage::Result<LeasedOffsets> {
+        find_in_segments(self, lease, ranges)
+    }
+}
+
+fn find_in_segments(
     work: &GroupPartition<'_>,
     lease: LeaseId,
     ranges: &[Range<Offset>],

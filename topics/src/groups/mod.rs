@@ -1,6 +1,9 @@
 //! Consumer groups: the messages that each group has acknowledged, has leased to consumers, or has
 //! to deliver again.
 //!
+//! A group with options keeps an index of its messages, see `queue/mod.rs`. The others have an
+//! interval map. Both kinds have the same cursors and leases.
+//!
 //! # The interval map
 //!
 //! A group has a cursor in each partition. `committed` is the first offset that is not done, and
@@ -25,8 +28,8 @@
 //! - If all offsets of a lease were acknowledged by its own consumer, its record is kept for
 //!   another [`LEASE_DONE_KEEP_MS`](types::limits::LEASE_DONE_KEEP_MS). A separate key holds the
 //!   time at which the record is removed.
-//! - The number of open (not done) offsets in a partition is limited to
-//!   [`GROUP_IN_FLIGHT_MAX`](types::limits::GROUP_IN_FLIGHT_MAX). That also limits the number of
+//! - The numbers of leased and of released offsets in a partition are limited
+//!   ([`GROUP_IN_FLIGHT_MAX`](types::limits::GROUP_IN_FLIGHT_MAX)). That also limits the number of
 //!   segments, and so the work of every command.
 //!
 //! Retention may raise a partition's floor, the first offset that still exists, above a group's
@@ -35,7 +38,7 @@
 //! # Guarantees
 //!
 //! - No offset is in two live leases.
-//! - Only [`reset()`] moves `committed` back.
+//! - Only [`reset()`] and [`redrive()`] move `committed` back.
 //! - Every offset below `committed` was delivered, or was removed by retention, or is below the
 //!   position at which the group started or to which it was set.
 //! - A lease id is never assigned twice.
@@ -49,12 +52,14 @@ mod demand;
 mod describe;
 mod extend;
 mod failure;
+mod holdings;
 mod idle;
 mod lease;
 mod lease_id;
 mod nack;
 mod partition;
 mod position;
+pub(crate) mod queue;
 mod record;
 mod release;
 mod releaser;
@@ -68,10 +73,14 @@ pub use ack::ack;
 pub use claim::claim;
 pub use deadline::last_deadline;
 pub use demand::{Demand, demand};
-pub use describe::{GroupPosition, leases, position, positions};
+pub use describe::{GroupPosition, GroupReport, leases, position, positions};
 pub use extend::extend;
 pub use idle::{expire, is_use_record_due, record_use, unused};
 pub use nack::nack;
+pub use queue::arrange::arrange;
+pub use queue::dead_letters::redrive;
+pub use queue::options::options;
+pub use queue::tend::{tend, untended};
 pub use release::release;
 pub use reset::reset;
 pub use restore::restore;

@@ -1,15 +1,15 @@
 //! Changes a group's cursor and segments in one partition.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read};
 use types::ids::{LeaseTimeMs, Offset, PartitionId, TopicId, WallTimeUs};
-use types::limits;
+use types::queue::QUEUES_VERSION;
 
+use super::holdings::Holdings;
 use super::lease_id::LeaseId;
-use super::record::{self, Cursor, LeaseRecord};
+use super::record::{self, Cursor};
 use super::segment::{self, Segment, SegmentState};
 use crate::ApplyContext;
 
@@ -25,17 +25,9 @@ pub struct GroupPartition<'b> {
     wall_time: WallTimeUs,
     cursor: Cursor,
     stored: Cursor,
-    /// For each lease that has stopped holding offsets, the number of these offsets.
-    freed: BTreeMap<LeaseId, Freed>,
-    /// Leases that have lost offsets to another consumer.
-    lost: BTreeSet<LeaseId>,
-}
-
-/// Offsets that a lease has stopped holding.
-struct Freed {
-    count: u64,
-    /// True if all of them are done.
-    done: bool,
+    holdings: Holdings,
+    /// True if the entry's version of apply has the counters of the cursor.
+    counts: bool,
 }
 
 impl<'b> GroupPartition<'b> {
@@ -58,8 +50,8 @@ impl<'b> GroupPartition<'b> {
             wall_time: at.wall_time,
             stored: cursor.clone(),
             cursor,
-            freed: BTreeMap::new(),
-            lost: BTreeSet::new(),
+            holdings: Holdings::default(),
+            counts: at.apply_version >= QUEUES_VERSION,
         }))
     }
 
@@ -155,16 +147,11 @@ impl<'b> GroupPartition<'b> {
             // Include one more offset on each side, to join segments that get equal states.
             let around = first.start.saturating_sub(1)..last.end.saturating_add(1);
             let old = self.segments(&around)?;
-            let freed = &mut self.freed;
+            let holdings = &mut self.holdings;
             let new = segment::rewrite(&old, window, |piece| {
                 let state = change(piece);
                 if let Some(lease) = piece.state.lease().filter(|l| state.lease() != Some(*l)) {
-                    let entry = freed.entry(lease).or_insert(Freed {
-                        count: 0,
-                        done: true,
-                    });
-                    entry.count += piece.len();
-                    entry.done &= state == SegmentState::Done;
+                    holdings.free(lease, piece.len(), state == SegmentState::Done);
                 }
                 state
             });
@@ -190,7 +177,7 @@ impl<'b> GroupPartition<'b> {
         while self.cursor.committed < self.cursor.next {
             let last = self.cursor.next - 1..self.cursor.next;
             match self.segments(&last)?.as_slice() {
-                [last] if matches!(last.state, SegmentState::Ready { deliveries: 0, .. }) => {
+                [last] if self.is_fresh(last.state) => {
                     self.replace(&[*last], &[]);
                     self.cursor.next = last.start;
                 }
@@ -198,6 +185,23 @@ impl<'b> GroupPartition<'b> {
             }
         }
         Ok(())
+    }
+
+    fn is_fresh(&self, state: SegmentState) -> bool {
+        matches!(state, SegmentState::Ready { deliveries: 0, not_before, .. }
+            if not_before <= self.now || !self.counts)
+    }
+
+    /// Counts deliveries of messages that had been delivered before.
+    pub fn count_redelivered(&mut self, count: u64) {
+        if self.counts {
+            self.cursor.redelivered += count;
+        }
+    }
+
+    /// Counts messages that a consumer has rejected.
+    pub fn count_dropped(&mut self, count: u64) {
+        self.cursor.dropped += count;
     }
 
     /// Moves the position up to the floor. Offsets below it no longer exist, even if they were
@@ -228,7 +232,7 @@ impl<'b> GroupPartition<'b> {
 
     /// Records that these leases have lost offsets to another consumer.
     pub fn note_lost(&mut self, leases: impl IntoIterator<Item = LeaseId>) {
-        self.lost.extend(leases);
+        self.holdings.note_lost(leases);
     }
 
     /// Moves the position past the done offsets, writes the cursor and the leases, and returns the
@@ -242,9 +246,8 @@ impl<'b> GroupPartition<'b> {
             let key = keys::topics::cursor(self.topic, self.group, self.partition);
             record::store(self.batch, key, &self.cursor);
         }
-        for (lease, freed) in std::mem::take(&mut self.freed) {
-            self.free(lease, &freed)?;
-        }
+        self.holdings
+            .store(self.batch, self.topic, self.group, self.now)?;
         Ok(self.cursor)
     }
 
@@ -268,31 +271,6 @@ impl<'b> GroupPartition<'b> {
         Ok(())
     }
 
-    /// Updates the record of a lease that has stopped holding some offsets. If it holds none any
-    /// more, the record is removed. But if its own consumer has acknowledged all of them, the
-    /// record stays for a while, so that a consumer that did not get the response can repeat the
-    /// acknowledgement.
-    fn free(&mut self, lease: LeaseId, freed: &Freed) -> storage::Result<()> {
-        let key = keys::topics::lease(self.topic, self.group, &lease.text());
-        let mut record: LeaseRecord = record::load(self.batch, &key)?
-            .ok_or_else(|| record::corrupt(&key, "a lease holds offsets, but has no record"))?;
-        record.held = record.held.checked_sub(freed.count).ok_or_else(|| {
-            record::corrupt(&key, "a lease has released more offsets than it held")
-        })?;
-        record.lost |= self.lost.contains(&lease);
-        if record.held == 0 && (record.lost || !freed.done) {
-            self.batch.delete(key);
-            return Ok(());
-        }
-        if record.held == 0 {
-            let until = self.now.saturating_add(limits::LEASE_DONE_KEEP_MS);
-            let end = keys::topics::lease_end(self.topic, self.group, until, &lease.text());
-            self.batch.put(end, Vec::new());
-        }
-        record::store(self.batch, key, &record);
-        Ok(())
-    }
-
     /// Replaces the segments in one range. Writes only the differences. Both lists are ascending.
     fn replace(&mut self, old: &[Segment], new: &[Segment]) {
         let find = |list: &[Segment], start| {
@@ -302,6 +280,7 @@ impl<'b> GroupPartition<'b> {
         };
         for segment in old {
             self.cursor.open -= segment.open();
+            self.cursor.released = self.cursor.released.saturating_sub(segment.released());
             let successor = find(new, segment.start);
             if successor == Some(*segment) {
                 continue;
@@ -315,6 +294,7 @@ impl<'b> GroupPartition<'b> {
         }
         for segment in new {
             self.cursor.open += segment.open();
+            self.cursor.released += segment.released();
             if find(old, segment.start) != Some(*segment) {
                 self.put(segment);
             }

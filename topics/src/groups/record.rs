@@ -4,6 +4,9 @@
 use prost::Message;
 use storage::{Batch, Error, Read};
 use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, WallTimeUs};
+use types::limits::{GROUP_IN_FLIGHT_MAX, GROUP_RELEASED_MAX};
+
+use super::queue::records::Summary;
 
 /// A group of a topic.
 #[derive(Clone, PartialEq, Message)]
@@ -24,6 +27,23 @@ pub struct Group {
     /// Time at which the use of the group was last recorded; 0 if it never was.
     #[prost(int64, tag = "5")]
     pub used_at: WallTimeUs,
+    /// For a group with options, the number of leased messages in all partitions.
+    #[prost(uint64, tag = "6")]
+    pub leased: u64,
+    /// For a group with `max_per_second`, the deliveries of the last second, oldest first.
+    #[prost(message, repeated, tag = "7")]
+    pub recent: Vec<Deliveries>,
+}
+
+/// Deliveries that count towards `max_per_second`.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Deliveries {
+    /// Lease time until which they count.
+    #[prost(uint64, tag = "1")]
+    pub until: LeaseTimeMs,
+    /// Their number.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
 }
 
 /// A group's position in a partition.
@@ -32,7 +52,8 @@ pub struct Cursor {
     /// The first offset that is not done.
     #[prost(uint64, tag = "1")]
     pub committed: Offset,
-    /// The first offset that was never granted. Never below `committed`.
+    /// The first offset that was never granted or, for a group with options, that is not in its
+    /// index yet. Never below `committed`.
     #[prost(uint64, tag = "2")]
     pub next: Offset,
     /// Number of offsets from `committed` to before `next` that are not done.
@@ -45,6 +66,41 @@ pub struct Cursor {
     /// Time of the last change of `committed`.
     #[prost(int64, tag = "5")]
     pub updated_at: WallTimeUs,
+    /// For a group without options, the number of open offsets that have a releaser.
+    #[prost(uint64, tag = "6")]
+    pub released: u64,
+    /// Number of deliveries of messages that had been delivered before.
+    #[prost(uint64, tag = "7")]
+    pub redelivered: u64,
+    /// Number of messages that were moved to a dead-letter topic.
+    #[prost(uint64, tag = "8")]
+    pub dead_lettered: u64,
+    /// Number of messages that were given up without a dead-letter topic.
+    #[prost(uint64, tag = "9")]
+    pub dropped: u64,
+    /// The summary of the index, if the group has options.
+    #[prost(message, optional, tag = "10")]
+    pub queue: Option<Summary>,
+}
+
+impl Cursor {
+    /// Returns the cursor with another position and nothing open. It keeps its counters.
+    pub fn moved_to(&self, offset: Offset) -> Cursor {
+        Cursor {
+            committed: offset,
+            next: offset,
+            open: 0,
+            released: 0,
+            queue: self.queue.map(|_| Summary::default()),
+            ..*self
+        }
+    }
+
+    /// Returns the number of fresh offsets that a group without options can still be granted.
+    pub fn room(&self) -> u64 {
+        let waiting = self.released.min(GROUP_RELEASED_MAX);
+        GROUP_IN_FLIGHT_MAX.saturating_sub(self.open.saturating_sub(waiting))
+    }
 }
 
 /// A run of offsets in the same state. The first offset is in the key.
@@ -128,6 +184,11 @@ pub fn load<R: Message + Default>(read: &dyn Read, key: &[u8]) -> storage::Resul
         .transpose()
 }
 
+/// Reads the record under a key, which must exist.
+pub fn required<R: Message + Default>(read: &dyn Read, key: &[u8]) -> storage::Result<R> {
+    load(read, key)?.ok_or_else(|| corrupt(key, "the record is missing"))
+}
+
 /// Decodes the record that is stored under a key.
 pub fn decode<R: Message + Default>(key: &[u8], stored: &[u8]) -> storage::Result<R> {
     R::decode(stored).map_err(|e| corrupt(key, &e.to_string()))
@@ -165,7 +226,7 @@ mod tests {
             next_partition: 2,
             complete: true,
             created_at: 3,
-            used_at: 0,
+            ..Group::default()
         };
         assert_eq!(hex(&group), "0801100218012003");
         let used = Group {
@@ -179,6 +240,7 @@ mod tests {
             open: 2,
             consumed: true,
             updated_at: 4,
+            ..Cursor::default()
         };
         assert_eq!(hex(&cursor), "080110ac02180220012804");
         let segment = SegmentRecord {

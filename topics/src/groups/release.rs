@@ -10,6 +10,7 @@ use types::outcome::CommandResult;
 
 use super::failure::{CommandFailure, into_result};
 use super::lease::{self, Lease, Selection};
+use super::queue::{self, options::options};
 use super::record::{self, LeaseRecord, RangeRecord};
 use super::releaser::Releaser;
 use super::segment::SegmentState;
@@ -43,13 +44,13 @@ fn run(
     if lease.record.held == 0 {
         return Ok(CommandResult::Done);
     }
+    if let Some(options) = options(batch, command.topic_id, &command.group)? {
+        let released = queue::settle::release(batch, at, &options, command, &lease)?;
+        remove_from_lease(batch, command, &released)?;
+        return Ok(CommandResult::Done);
+    }
     let mut work = lease.open(batch, at, command.topic_id, &command.group)?;
-    let selection = Selection {
-        offsets: &[],
-        strict: false,
-        accept_done: false,
-    };
-    let released: Vec<Range<Offset>> = lease::held_by(&work, &lease, &selection)?
+    let released: Vec<Range<Offset>> = lease::held_by(&work, &lease, &Selection::default())?
         .into_iter()
         .map(|range| range.start.max(command.from_offset)..range.end)
         .filter(|range| !range.is_empty())

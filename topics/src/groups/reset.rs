@@ -12,12 +12,13 @@ use types::outcome::CommandResult;
 use super::failure::{CommandFailure, into_result, invalid};
 use super::partition;
 use super::position;
+use super::queue::{self, options::options};
 use super::record::{self, Cursor, Group};
 use super::segment::Segment;
 use crate::ApplyContext;
 
 /// Sets a group's position in one partition or in all, forwards or backwards, and cancels the
-/// leases there. No other command moves a committed position back. If the group does not exist, it
+/// leases there. If the group does not exist, it
 /// is created, and its first consumer starts at the new position.
 ///
 /// # Refusals
@@ -69,9 +70,14 @@ fn run(
     group.complete |= partition.is_none() || partitions == 1;
     record::store(batch, group_key, &group);
 
-    match partition {
-        None => cancel_all_leases(batch, command),
-        Some(one) => cancel_leases(batch, command, one)?,
+    match (options(batch, topic_id, &command.group)?, partition) {
+        (Some(_), _) => {
+            for (partition, _) in &targets {
+                queue::removal::forget_all(batch, (topic_id, &command.group, *partition))?;
+            }
+        }
+        (None, None) => cancel_all_leases(batch, command),
+        (None, Some(one)) => cancel_leases(batch, command, one)?,
     }
     for (partition, offset) in targets {
         set(batch, at, command, partition, offset)?;
@@ -124,11 +130,8 @@ fn set(
     let key = keys::topics::cursor(command.topic_id, &command.group, partition);
     let before: Cursor = record::load(batch, &key)?.unwrap_or_default();
     let cursor = Cursor {
-        committed: offset,
-        next: offset,
-        open: 0,
-        consumed: before.consumed,
         updated_at: at.wall_time,
+        ..before.moved_to(offset)
     };
     record::store(batch, key, &cursor);
     Ok(())

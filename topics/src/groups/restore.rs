@@ -7,6 +7,7 @@ use storage::{Batch, Direction, KeyRange, Read};
 use types::ids::{Offset, PartitionId, TopicId};
 
 use super::partition::GroupPartition;
+use super::queue::{self, options::options};
 use super::record::{self, Group};
 use super::releaser::Releaser;
 use super::segment::SegmentState;
@@ -21,7 +22,12 @@ pub fn restore(
     topic: TopicId,
     group: &str,
 ) -> storage::Result<()> {
+    let options = options(batch, topic, group)?;
     for partition in partitions(batch, topic, group)? {
+        if let Some(options) = &options {
+            queue::settle::end_leases(batch, at, (topic, group, partition), options)?;
+            continue;
+        }
         let Some(mut work) = GroupPartition::open(batch, at, topic, group, partition)? else {
             continue;
         };

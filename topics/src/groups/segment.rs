@@ -90,6 +90,14 @@ impl Segment {
         }
     }
 
+    /// Number of offsets that have a releaser.
+    pub fn released(&self) -> u64 {
+        match self.state {
+            SegmentState::Ready { releaser, .. } if releaser != Releaser::ANYBODY => self.len(),
+            _ => 0,
+        }
+    }
+
     pub fn decode(key: &[u8], stored: &[u8]) -> storage::Result<Segment> {
         let start =
             keys::topics::split_segment(key).map_err(|e| record::corrupt(key, &e.to_string()))?;

@@ -243,6 +243,7 @@ impl Driver {
                 topic_id: TOPIC,
                 partition: p.parse().unwrap(),
                 payload: PayloadMode::Full.into(),
+                key: None,
             })
             .collect();
         let row = vec![b'.'; words.get("bytes", 8)];
@@ -288,7 +289,7 @@ impl Driver {
         let grant = &self.grants[self.lease_number(words) - 1];
         let bytes = words.get("bytes", usize::MAX);
         let (messages, left) =
-            fetch::fetch_granted(&*snapshot, TOPIC, grant, bytes).expect("storage works");
+            fetch::fetch_granted(&*snapshot, (TOPIC, ""), grant, bytes).expect("storage works");
         let mut out = listed(&messages);
         if let Some(offset) = left {
             writeln!(out, "does not fit from {offset}").unwrap();
@@ -380,6 +381,7 @@ impl Driver {
                     offsets: words.offsets(),
                     delay_ms: words.get("delay", 0),
                     strict: words.has("strict"),
+                    ..Nack::default()
                 };
                 self.apply(|batch, at| groups::nack(batch, at, &command))
             }

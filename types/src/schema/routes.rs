@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::TopicId;
+use crate::ids::{JobId, TopicId};
 
 /// An operation on a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, prost::Enumeration)]
@@ -73,4 +73,31 @@ pub struct Route {
     pub filter: Option<String>,
     /// The content of the payloads.
     pub payload: PayloadMode,
+    /// SQL texts of the expressions of KEY. Empty if the message key is the primary key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub key: Vec<String>,
+    /// SQL text of the expression of DELIVER AT.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deliver_at: Option<String>,
+    /// The job that sends the messages of the rows which existed before the route, while it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backfilled_by: Option<JobId>,
+}
+
+impl Route {
+    /// Returns the SQL texts of all expressions, each with the name of its clause.
+    pub fn texts(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let filter = self.filter.iter().map(|text| ("WHERE", text.as_str()));
+        let key = self.key.iter().map(|text| ("KEY", text.as_str()));
+        let time = self.deliver_at.iter();
+        filter
+            .chain(key)
+            .chain(time.map(|text| ("DELIVER AT", text.as_str())))
+    }
+
+    /// Returns the SQL texts of all expressions, for changes.
+    pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let texts = self.filter.iter_mut().chain(&mut self.key);
+        texts.chain(&mut self.deliver_at)
+    }
 }

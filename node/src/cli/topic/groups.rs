@@ -2,7 +2,6 @@
 
 use clap::Args;
 use client::api::SqlRequest;
-use client::api::topics::PartitionEnd;
 use client::{Client, RequestOptions};
 
 use super::{ends, number, partition_count, print_table, select};
@@ -61,31 +60,41 @@ impl std::str::FromStr for Target {
 pub async fn list(client: &Client, topic: &str) -> Result<(), CliError> {
     // This returns an error if the topic does not exist.
     partition_count(client, topic).await?;
-    let sql = "SELECT group_id, partition_id, last_acked_offset, updated_at \
-               FROM system.topic_offsets WHERE topic_id = $1 ORDER BY group_id, partition_id";
+    let sql = "SELECT group_id, partition_id, o.last_acked_offset, o.updated_at, g.lag, \
+                      g.in_flight, g.oldest_waiting_ms, g.redelivered, g.dead_lettered, g.paused \
+               FROM system.topic_offsets o \
+               JOIN system.consumer_groups g USING (topic_id, group_id, partition_id) \
+               WHERE topic_id = $1 ORDER BY group_id, partition_id";
     let rows = select(client, sql, vec![topic.into()]).await?;
-    let rows: Vec<Vec<Cell>> = rows
+    let cell = |(at, value)| match at {
+        0 | 3 | 9 => Cell::left(text(value)),
+        _ => Cell::right(text(value)),
+    };
+    let rows = rows
         .iter()
-        .map(|row| {
-            vec![
-                Cell::left(text(&row[0])),
-                Cell::right(text(&row[1])),
-                Cell::right(text(&row[2])),
-                Cell::left(text(&row[3])),
-            ]
-        })
-        .collect();
-    print_table(
-        &["group", "partition", "last_acked_offset", "updated"],
-        &rows,
-    )
+        .map(|row| row.iter().enumerate().map(cell).collect());
+    let headers = [
+        "group",
+        "partition",
+        "last_acked_offset",
+        "updated",
+        "lag",
+        "in_flight",
+        "oldest_waiting_ms",
+        "redelivered",
+        "dead_lettered",
+        "paused",
+    ];
+    print_table(&headers, &rows.collect::<Vec<_>>())
 }
 
 /// Prints how many messages each group has not acknowledged.
 pub async fn lag(client: &Client, topic: &str, group: Option<&str>) -> Result<(), CliError> {
     let count = partition_count(client, topic).await?;
-    let sql = "SELECT group_id, partition_id, last_acked_offset \
-               FROM system.topic_offsets WHERE topic_id = $1 ORDER BY group_id, partition_id";
+    let sql = "SELECT group_id, partition_id, o.last_acked_offset, g.lag \
+               FROM system.topic_offsets o \
+               JOIN system.consumer_groups g USING (topic_id, group_id, partition_id) \
+               WHERE topic_id = $1 ORDER BY group_id, partition_id";
     let rows = select(client, sql, vec![topic.into()]).await?;
     let ends = ends(client, topic, count).await?;
     let mut lines = Vec::new();
@@ -103,7 +112,7 @@ pub async fn lag(client: &Client, topic: &str, group: Option<&str>) -> Result<()
             Cell::right(text(&row[1])),
             Cell::right(position),
             Cell::right(end.next_offset),
-            Cell::right(waiting(end, position)),
+            Cell::right(text(&row[3])),
         ]);
     }
     match group {
@@ -116,12 +125,6 @@ pub async fn lag(client: &Client, topic: &str, group: Option<&str>) -> Result<()
             &lines,
         ),
     }
-}
-
-/// Returns the number of messages from `position` on, without those that retention removed.
-fn waiting(end: &PartitionEnd, position: u64) -> u64 {
-    end.next_offset
-        .saturating_sub(position.max(end.earliest_offset))
 }
 
 /// Changes the position from which a group continues.
@@ -199,17 +202,6 @@ mod tests {
         assert!(reset_statement(&args).ends_with(" PARTITION 3 TO 17"));
         args.to = "2026-04-18T12:00:00Z".parse().unwrap();
         assert!(reset_statement(&args).ends_with(" TO TIMESTAMP '2026-04-18T12:00:00Z'"));
-    }
-
-    #[test]
-    fn removed_messages_do_not_count_as_lag() {
-        let end = PartitionEnd {
-            next_offset: 10,
-            earliest_offset: 8,
-            ..PartitionEnd::default()
-        };
-        let waiting = [0, 8, 9, 10, 11].map(|position| waiting(&end, position));
-        assert_eq!(waiting, [2, 2, 1, 0, 0]);
     }
 
     #[test]

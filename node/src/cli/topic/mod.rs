@@ -109,14 +109,21 @@ async fn describe(client: &Client, topic: &str) -> Result<(), CliError> {
                 let value = route.get(name).filter(|value| !value.is_null());
                 Cell::left(value.map_or_else(String::new, text))
             };
-            ["table_id", "op", "payload_mode", "filter_expr"]
-                .map(field)
-                .into()
+            [
+                "table_id",
+                "op",
+                "payload_mode",
+                "filter_expr",
+                "key_expr",
+                "deliver_at_expr",
+            ]
+            .map(field)
+            .into()
         })
         .collect();
     table(
         &mut out,
-        &["source", "on", "payload", "where"].map(Cell::left),
+        &["source", "on", "payload", "where", "key", "deliver at"].map(Cell::left),
         &sources,
     )?;
     writeln!(out)?;

@@ -319,6 +319,7 @@ impl Row {
             topic_id: topic,
             partition: self.number.unsigned_abs() % PARTITIONS,
             payload: modes[((topic + self.table) % 3) as usize].into(),
+            key: None,
         };
         let event = RowEvent {
             table_id: self.table,
@@ -429,6 +430,7 @@ fn group_command(step: &Step, model: &Model) -> CommandKind {
                 offsets,
                 delay_ms,
                 strict: false,
+                ..Nack::default()
             })
         }
         Step::Extend { lease, lease_ms } => {

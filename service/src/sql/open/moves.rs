@@ -69,7 +69,7 @@ impl StatementBatch<'_> {
                 state: open.state(),
                 statements: self.statements,
                 at,
-                params: self.params,
+                params: self.params(at),
                 session: &session,
                 in_transaction: true,
                 room: self.room(),

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft::apply::idempotency::{self, StoredAnswer};
+use sql::statement::Consume;
 use sql::{Answer, Statement};
 use storage::keys::Kind;
 use types::command::{CommandKind, Envelope, Idempotency};
@@ -20,7 +21,7 @@ use crate::sql::batch::StatementBatch;
 use crate::sql::evaluate::Evaluated;
 use crate::sql::planning::StatementSession;
 use crate::sql::write::appended;
-use crate::sql::{Fragment, invalid, render};
+use crate::sql::{Fragment, render};
 
 /// PostgreSQL's text for statements after an error (SQLSTATE 25P02).
 const ABORTED: &str =
@@ -102,6 +103,10 @@ impl StatementBatch<'_> {
         };
         open.settle(self.call.deadline).await?;
         let statement = &self.statements[at];
+        if matches!(statement, Statement::Consume(_) | Statement::Extend(_)) {
+            let namespace = self.state.namespace.take();
+            self.state.namespace = namespace.or_else(|| open.namespace.clone());
+        }
         // If this request is cancelled, its client does not know which changes were made. The
         // transaction therefore counts as failed until the statement has ended.
         let has_failed = std::mem::replace(&mut open.failed, true);
@@ -143,7 +148,8 @@ impl StatementBatch<'_> {
                 Ok(()) => self.done("RELEASE", open.index),
                 Err(error) => Err(error.into()),
             },
-            Statement::Consume(_) => Err(invalid("CONSUME cannot run inside a transaction").into()),
+            Statement::Consume(consume) => Box::pin(self.consume_in(at, consume, open)).await,
+            Statement::Extend(_) => Box::pin(self.write(at)).await,
             Statement::AdvisoryLocks(locks) => self.advisory_in(at, locks, open).await,
             _ => self.evaluate_in(at, open).await,
         };
@@ -173,6 +179,24 @@ impl StatementBatch<'_> {
         Ok(session)
     }
 
+    /// Runs CONSUME. Like EXTEND, it takes effect at once, and a rollback does not undo it. The
+    /// transaction then moves on if it can, so that it sees the rows of the messages.
+    async fn consume_in(
+        &mut self,
+        at: usize,
+        consume: &Consume,
+        open: &mut OpenTransaction,
+    ) -> Result<Fragment, CallFailure> {
+        let fragment = self.consume(at, consume).await?;
+        let latest = self.service.consensus.local_view();
+        if open.is_new() {
+            open.renew(latest);
+        } else {
+            self.move_between_statements(open, latest).await?;
+        }
+        Ok(fragment)
+    }
+
     /// Evaluates a statement on the transaction's state and adds its changes.
     async fn evaluate_in(
         &mut self,
@@ -185,7 +209,7 @@ impl StatementBatch<'_> {
         let current = service.consensus.local_view();
         let session = self.session_in(open, &current)?;
         open.grants.update(Arc::clone(&current.state));
-        let audit = session.audit(&*current.state, statement, self.params);
+        let audit = session.audit(&*current.state, statement, self.params(at));
         let audit = service.checked(audit)?;
         let is_audited = audit.is_some();
         // The result may show rows of another user, so the audit log records the statement even if

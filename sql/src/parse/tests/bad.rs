@@ -306,7 +306,7 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
     (
         "EXECUTE AS USER 'u' (DROP TABLE t)",
         (1, 22),
-        "SELECT, INSERT, UPDATE or DELETE",
+        "SELECT, INSERT, UPDATE, DELETE or PUBLISH",
     ),
     (
         "EXECUTE AS USER 'u' (EXECUTE AS USER 'v' (SELECT 1))",

@@ -2,4 +2,5 @@ mod bad;
 mod depth;
 mod good;
 mod objects;
+mod topics;
 mod unsupported;

@@ -1,7 +1,7 @@
 //! Plans RENAME TO, RENAME CONSTRAINT and ALTER INDEX … RENAME TO.
 
 use storage::keys::catalog as keys;
-use types::schema::Index;
+use types::schema::{Index, Route};
 use types::{Error, ErrorCode};
 
 use super::Edit;
@@ -80,13 +80,8 @@ impl Edit<'_> {
         if self.table.view.is_none() {
             self.table.key_name = Some(self.table.key_name());
         }
-        for filter in self
-            .table
-            .routes
-            .iter_mut()
-            .filter_map(|r| r.filter.as_mut())
-        {
-            *filter = parse::unqualified(filter)?;
+        for text in self.table.routes.iter_mut().flat_map(Route::texts_mut) {
+            *text = parse::unqualified(text)?;
         }
         for check in &mut self.table.checks {
             check.condition = parse::unqualified(&check.condition)?;

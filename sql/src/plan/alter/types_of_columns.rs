@@ -8,6 +8,7 @@ use types::value::DataType;
 use super::Edit;
 use crate::failure::Result;
 use crate::names::fold;
+use crate::plan::context::failed;
 use crate::plan::draft::json;
 use crate::plan::retype::Retyping;
 use crate::plan::type_users;
@@ -57,12 +58,18 @@ impl Edit<'_> {
         type_users::register(self.context, &mut self.draft, &after)?;
         self.draft.require_support(&after);
         let before = std::mem::replace(&mut self.table, after);
-        self.check_routes(|filter| {
+        self.check_routes(|part| {
             format!(
-                "cannot alter type of a column used in a topic source's WHERE ({filter}); run \
+                "cannot alter type of a column used in a topic source's {part}; run \
                  ALTER TOPIC … DROP SOURCE first"
             )
         })?;
+        let keeps_keys = before.has_primary_key() && before.primary_key == self.table.primary_key;
+        if before.schedules_messages() && !keeps_keys {
+            let message = "the change gives the rows other keys, so their scheduled messages would \
+                           be lost; drop the topic's source with DELIVER AT first";
+            return Err(failed(message).into());
+        }
         if retyping.may_send {
             self.large = Large::AtOnce;
         }

@@ -26,7 +26,7 @@ use crate::failure::Failure;
 use crate::locks::RowLocks;
 use crate::plan::{JobPlan, Plan, Planner, StepInput, Transaction, job_answer, overlay};
 use crate::query::tests::fixture::block_on;
-use crate::query::{ClusterRow, QueryEngine, SystemFacts, TopicOffsetRow};
+use crate::query::{ClusterRow, GroupRow, QueryEngine, SystemFacts, TopicOffsetRow};
 use crate::sequences::SequenceSession;
 use crate::session::{Entropy, Inject, Param, PasswordHasher, Session};
 use crate::statement::{Isolation, Statement};
@@ -79,6 +79,10 @@ impl SystemFacts for NoFacts {
     }
 
     fn topic_offsets(&self, _read: &dyn Read) -> storage::Result<Vec<TopicOffsetRow>> {
+        Ok(Vec::new())
+    }
+
+    fn consumer_groups(&self, _: &dyn Read, _: i64) -> storage::Result<Vec<GroupRow>> {
         Ok(Vec::new())
     }
 

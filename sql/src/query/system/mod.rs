@@ -7,6 +7,7 @@
 mod audit;
 mod constraints;
 mod grants;
+mod groups;
 pub mod rows;
 mod schemas;
 pub mod sequence_row;
@@ -26,6 +27,8 @@ use types::value::{DataType, Value};
 use audit::{AUDIT_LOG, AuditLog};
 use constraints::{CONSTRAINTS, constraints};
 use grants::{GRANTS, grants};
+pub use groups::GroupRow;
+use groups::{CONSUMER_GROUPS, consumer_groups};
 use rows::{Builder, Columns, access_level, column_default, optional_text};
 use schemas::{SCHEMAS, SEQUENCES, schemas, sequences};
 
@@ -41,6 +44,9 @@ pub trait SystemFacts: Send + Sync {
 
     /// Returns the acknowledged offsets of all consumer groups.
     fn topic_offsets(&self, read: &dyn Read) -> storage::Result<Vec<TopicOffsetRow>>;
+
+    /// Returns the partitions of all consumer groups at the time `now`.
+    fn consumer_groups(&self, read: &dyn Read, now: WallTimeUs) -> storage::Result<Vec<GroupRow>>;
 
     /// Returns the time at which the server was started.
     fn started_at(&self) -> WallTimeUs;
@@ -175,11 +181,12 @@ const JOBS: Columns = &[
 ];
 
 /// All system tables, sorted by name.
-const SYSTEM_TABLES: [(&str, Columns); 14] = [
+const SYSTEM_TABLES: [(&str, Columns); 15] = [
     ("audit_log", AUDIT_LOG),
     ("cluster", CLUSTER),
     ("columns", COLUMNS),
     ("constraints", CONSTRAINTS),
+    ("consumer_groups", CONSUMER_GROUPS),
     ("grants", GRANTS),
     ("jobs", JOBS),
     ("namespaces", NAMESPACES),
@@ -243,6 +250,7 @@ pub fn table(
         "users" => users(read, catalog, session),
         "topics" => topics(read, catalog, session),
         "topic_offsets" => topic_offsets(read, catalog, facts, session),
+        "consumer_groups" => consumer_groups(read, catalog, &**facts, session),
         "cluster" => Ok(cluster(facts, session)),
         "jobs" => jobs(read, catalog),
         "audit_log" => return Ok(Some(Arc::new(AuditLog::new(Arc::clone(snapshot))))),
@@ -371,12 +379,19 @@ fn topics(read: &dyn Read, catalog: &Catalog, session: &Session<'_>) -> storage:
             .flat_map(|table| table.record.routes.iter().map(|r| (&table.record, r)))
             .filter(|(_, route)| route.topic_id == topic.id)
             .map(|(table, route)| {
-                serde_json::json!({
+                let mut shown = serde_json::json!({
                     "table_id": table.qualified_name(),
                     "op": route.op.as_str().to_ascii_lowercase(),
                     "payload_mode": route.payload.as_str(),
                     "filter_expr": route.filter,
-                })
+                });
+                if !route.key.is_empty() {
+                    shown["key_expr"] = route.key.join(", ").into();
+                }
+                if let Some(text) = &route.deliver_at {
+                    shown["deliver_at_expr"] = text.as_str().into();
+                }
+                shown
             })
             .collect();
         rows.rows.push(vec![

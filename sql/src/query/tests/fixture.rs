@@ -21,7 +21,7 @@ use types::{Error, ErrorCode};
 
 use crate::answer::Rows;
 use crate::failure::Failure;
-use crate::query::{ClusterRow, QueryEngine, SystemFacts, TopicOffsetRow};
+use crate::query::{ClusterRow, GroupRow, QueryEngine, SystemFacts, TopicOffsetRow};
 use crate::session::{Entropy, Session};
 
 pub const NOW: WallTimeUs = 1_776_513_600_000_000;
@@ -78,6 +78,10 @@ impl SystemFacts for Facts {
             last_acked_offset: Some(4),
             updated_at: None,
         }])
+    }
+
+    fn consumer_groups(&self, _: &dyn Read, _: i64) -> storage::Result<Vec<GroupRow>> {
+        Ok(Vec::new())
     }
 
     fn started_at(&self) -> WallTimeUs {
@@ -405,6 +409,7 @@ pub fn with_catalog(database: &Database, table: &Table) {
         sources: vec![table.id],
         created_at: NOW,
         updated_at: NOW,
+        has_queue_keys: false,
     };
     database.put(keys::topic(7), serde_json::to_vec(&topic).expect("JSON"));
     let mut routed = table.clone();
@@ -415,6 +420,9 @@ pub fn with_catalog(database: &Database, table: &Table) {
         op: RowOp::Insert,
         filter: Some("author = 'ann'".to_owned()),
         payload: PayloadMode::Full,
+        key: Vec::new(),
+        deliver_at: None,
+        backfilled_by: None,
     });
     database.define(&routed);
 }

@@ -151,6 +151,9 @@ fn the_catalog_hides_tables_that_the_session_may_not_read() {
         op: RowOp::Insert,
         filter: Some("id = 4711".to_owned()),
         payload: PayloadMode::Full,
+        key: Vec::new(),
+        deliver_at: None,
+        backfilled_by: None,
     });
     database.define(&secret);
     for sql in [

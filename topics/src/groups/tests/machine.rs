@@ -445,6 +445,7 @@ impl Run {
             offsets: offsets.clone(),
             delay_ms,
             strict,
+            ..Nack::default()
         };
         let result = self.apply(|batch, at| groups::nack(batch, at, &command));
         let expected = self.model.nack(&lease, &offsets, delay_ms, strict);

@@ -74,6 +74,7 @@ impl World {
                 topic_id: TOPIC,
                 partition,
                 payload: PayloadMode::Full.into(),
+                key: None,
             }],
         };
         let appended = self.apply(0, |batch, at| {

@@ -1,0 +1,147 @@
+//! Appends the messages of sources with DELIVER AT when they are due.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use sql::{DueMessages, DueSearch, Found};
+use types::command::Envelope;
+use types::ids::{TableId, TopicId};
+use types::limits::DUE_INTERVAL_MS;
+use types::outcome::Outcome;
+use types::schema::Table;
+
+use super::{JobService, PROPOSE_TIMEOUT};
+use crate::call::CallFailure;
+
+/// See [`DUE_INTERVAL_MS`].
+const INTERVAL: Duration = Duration::from_millis(DUE_INTERVAL_MS);
+/// Shortest time between two searches that begin with the earliest time.
+const RESTART: Duration = Duration::from_millis(500);
+/// Such a search reads all tombstones, so the next one waits this many times its length.
+const RESTART_FACTOR: u32 = 20;
+
+/// The progress of the searches for one table and one topic.
+#[derive(Default)]
+struct Place {
+    /// See [`DueSearch::from`].
+    from: Vec<u8>,
+    /// See [`DueSearch::is_contended`].
+    is_contended: bool,
+    /// The time of the next search that begins with the earliest time.
+    restart_at: Option<Instant>,
+}
+
+type Places = BTreeMap<(TableId, TopicId), Place>;
+
+impl JobService {
+    /// Appends scheduled messages for as long as the node runs. Does nothing on a follower.
+    pub async fn send_due_messages(self) {
+        let mut leadership = self.consensus.leadership_watch();
+        let mut places = Places::new();
+        while leadership.wait_for(|now| now.ready_to_plan).await.is_ok() {
+            let began = Instant::now();
+            let pause = match self.send_round(&mut places).await {
+                // Leave at least half of the time to other writes.
+                Ok(true) => began.elapsed().min(INTERVAL),
+                Ok(false) => INTERVAL,
+                Err(failure) => {
+                    tracing::debug!(?failure, "sending scheduled messages failed; trying again");
+                    INTERVAL
+                }
+            };
+            if let Ok(Err(_)) = tokio::time::timeout(pause, leadership.changed()).await {
+                return;
+            }
+        }
+    }
+
+    /// Proposes some messages of each schedule. Returns false if none was due.
+    async fn send_round(&self, places: &mut Places) -> Result<bool, CallFailure> {
+        let mut known = std::mem::take(places);
+        let mut has_sent = false;
+        for id in self.consensus.stored(self.schedules())? {
+            let place = places
+                .entry(id)
+                .or_insert(known.remove(&id).unwrap_or_default());
+            match self.send_some(id, place).await {
+                Ok(sent) => has_sent |= sent,
+                Err(CallFailure::NotLeader) => return Err(CallFailure::NotLeader),
+                Err(failure) => {
+                    let (table, topic) = id;
+                    tracing::debug!(?failure, table, topic, "sending scheduled messages failed");
+                }
+            }
+        }
+        Ok(has_sent)
+    }
+
+    /// Returns the tables that have a source with DELIVER AT, each with its topic.
+    fn schedules(&self) -> storage::Result<Vec<(TableId, TopicId)>> {
+        let state = self.consensus.local_view().state;
+        let mut schedules = Vec::new();
+        let topics = self.catalog.all_topics(&*state)?;
+        for Found { record: topic, .. } in topics.iter().filter(|of| of.record.has_queue_keys) {
+            let is_scheduled = |table: Found<Table>| {
+                let mut routes = table.record.routes.iter();
+                routes.any(|route| route.topic_id == topic.id && route.deliver_at.is_some())
+            };
+            for table in &topic.sources {
+                if self
+                    .catalog
+                    .table_by_id(&*state, *table)?
+                    .is_some_and(is_scheduled)
+                {
+                    schedules.push((*table, topic.id));
+                }
+            }
+        }
+        Ok(schedules)
+    }
+
+    /// Proposes the first messages of a schedule that are due. Returns false if there are none.
+    async fn send_some(
+        &self,
+        (table, topic): (TableId, TopicId),
+        place: &mut Place,
+    ) -> Result<bool, CallFailure> {
+        let deadline = Instant::now() + PROPOSE_TIMEOUT;
+        let (view, term) = self.consensus.planning_view(deadline).await?;
+        let table = self.catalog.table_by_id(&*view.state, table);
+        let Some(table) = self.consensus.stored(table)? else {
+            return Ok(false);
+        };
+        let began = Instant::now();
+        let restarts = place.restart_at.is_none_or(|at| at <= began);
+        if restarts {
+            place.from.clear();
+        }
+        let search = DueSearch {
+            table,
+            topic,
+            now: self.consensus.raft().now().wall_time,
+            from: place.from.clone(),
+            is_contended: place.is_contended,
+        };
+        let plan = move |planner: &sql::Planner| planner.due_messages(&view.state, &search);
+        let DueMessages { plan, reached } = self.planned(plan).await?;
+        if restarts {
+            place.restart_at = Some(began + RESTART.max(began.elapsed() * RESTART_FACTOR));
+        }
+        let Some(plan) = plan else {
+            place.from = reached;
+            return Ok(false);
+        };
+        let envelope = Envelope {
+            term,
+            expectations: plan.expectations,
+            commands: plan.commands,
+            ..Envelope::default()
+        };
+        let (_, outcome) = self.consensus.propose(envelope, deadline).await?;
+        place.is_contended = !matches!(outcome, Outcome::Applied(_));
+        if !place.is_contended {
+            place.from = reached;
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,237 @@
+//! Parses PUBLISH, the options of consumer groups, and those of the statements of workers.
+
+use std::ops::RangeInclusive;
+
+use types::Result;
+use types::limits::{GROUP_OPTION_MAX, LEASE_MAX_MS, NACK_DELAY_MAX_MS};
+use types::queue::FairBy;
+
+use super::clauses::if_not_exists;
+use super::dialect::BoundedDialect;
+use super::dml::insert_source;
+use super::options::{Entry, OptionValue, Options};
+use super::tokens::{Tokens, invalid};
+use crate::names::QualifiedName;
+use crate::statement::{
+    ConsumeOptions, DefineGroup, Given, GroupChanges, GroupCreation, NackOptions, Pause, Publish,
+    Setting, Statement,
+};
+
+const GROUP_OPTIONS: &str = "max_deliveries, dead_letter, backoff_ms, backoff_max_ms, \
+    lease_seconds, ordered_by_key, fair_by, max_in_flight and max_per_second";
+
+pub(super) fn create_group(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let if_not_exists = if_not_exists(tokens)?;
+    let (group, topic) = group_on_topic(tokens)?;
+    let mut starts_at_end = false;
+    if tokens.take_words(&["FROM"]) {
+        starts_at_end = tokens.take_words(&["LATEST"]);
+        if !starts_at_end && !tokens.take_words(&["EARLIEST"]) {
+            return Err(tokens.expected("EARLIEST or LATEST"));
+        }
+    }
+    Ok(Statement::DefineGroup(Box::new(DefineGroup {
+        group,
+        topic,
+        creation: Some(GroupCreation {
+            if_not_exists,
+            starts_at_end,
+        }),
+        changes: group_changes(Options::parse(tokens)?)?,
+    })))
+}
+
+pub(super) fn alter_group(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let (group, topic) = group_on_topic(tokens)?;
+    let paused = |pause| GroupChanges {
+        pause: Some(pause),
+        ..GroupChanges::default()
+    };
+    let changes = if tokens.take_words(&["WITH"]) || tokens.take_words(&["SET"]) {
+        group_changes(Options::list(tokens)?)?
+    } else if tokens.take_words(&["RESUME"]) {
+        paused(Pause::Resume)
+    } else if tokens.take_words(&["PAUSE", "UNTIL"]) {
+        paused(Pause::Until(match tokens.param()? {
+            Some(number) => Given::Param(number),
+            None => Given::Value(Box::new(tokens.expr()?)),
+        }))
+    } else if tokens.take_words(&["PAUSE"]) {
+        paused(Pause::Forever)
+    } else {
+        return Err(tokens.expected("WITH (…), PAUSE or RESUME"));
+    };
+    Ok(Statement::DefineGroup(Box::new(DefineGroup {
+        group,
+        topic,
+        creation: None,
+        changes,
+    })))
+}
+
+fn group_on_topic(tokens: &mut Tokens<'_>) -> Result<(Given<String>, QualifiedName)> {
+    let group = tokens.given_string("a group name")?;
+    tokens.expect_words(&["ON"])?;
+    Ok((group, tokens.qualified_name("a topic")?))
+}
+
+fn group_changes(mut options: Options) -> Result<GroupChanges> {
+    let mut number = |name: &str, range: RangeInclusive<u64>| -> Result<Setting<u64>> {
+        let value = options.take(name).map(|entry| match entry.value {
+            OptionValue::Null => Ok(None),
+            OptionValue::Number(number) if range.contains(&number) => Ok(Some(number)),
+            _ => Err(entry.expected(&format!(
+                "a whole number from {} to {}, or NULL",
+                range.start(),
+                range.end()
+            ))),
+        });
+        value.transpose()
+    };
+    let changes = GroupChanges {
+        max_deliveries: number("max_deliveries", 1..=GROUP_OPTION_MAX)?,
+        backoff_ms: number("backoff_ms", 0..=NACK_DELAY_MAX_MS)?,
+        backoff_max_ms: number("backoff_max_ms", 0..=NACK_DELAY_MAX_MS)?,
+        lease_seconds: number("lease_seconds", 1..=LEASE_MAX_MS / 1_000)?,
+        max_in_flight: number("max_in_flight", 1..=GROUP_OPTION_MAX)?,
+        max_per_second: number("max_per_second", 1..=GROUP_OPTION_MAX)?,
+        dead_letter: options
+            .take("dead_letter")
+            .as_ref()
+            .map(topic)
+            .transpose()?,
+        fair_by: options.take("fair_by").as_ref().map(fair_by).transpose()?,
+        ordered_by_key: flag(&mut options, "ordered_by_key")?,
+        pause: None,
+    };
+    options.none_left(GROUP_OPTIONS)?;
+    Ok(changes)
+}
+
+/// Returns the topic that an option names, with the rules of names in statements.
+fn topic(entry: &Entry) -> Result<Option<QualifiedName>> {
+    let wrong = || entry.expected("the name of a topic, such as 'app.dead', or NULL");
+    let text = match &entry.value {
+        OptionValue::Null => return Ok(None),
+        OptionValue::Text(text) => text,
+        OptionValue::Number(_) | OptionValue::Param(_) => return Err(wrong()),
+    };
+    let dialect = BoundedDialect::new();
+    let mut tokens = Tokens::new(text, &dialect).map_err(|_| wrong())?;
+    let name = tokens.qualified_name("a topic").ok();
+    name.filter(|_| tokens.at_end()).map(Some).ok_or_else(wrong)
+}
+
+fn fair_by(entry: &Entry) -> Result<FairBy> {
+    match &entry.value {
+        OptionValue::Null => Ok(FairBy::Nothing),
+        OptionValue::Text(text) if text.eq_ignore_ascii_case("user") => Ok(FairBy::User),
+        OptionValue::Text(text) if text.eq_ignore_ascii_case("key") => Ok(FairBy::Key),
+        _ => Err(entry.expected("'user', 'key' or NULL")),
+    }
+}
+
+/// Takes an option that is true or false.
+pub(super) fn flag(options: &mut Options, name: &str) -> Result<Option<bool>> {
+    let value = |entry: Entry| {
+        entry
+            .boolean()
+            .ok_or_else(|| entry.expected("true or false"))
+    };
+    options.take(name).map(value).transpose()
+}
+
+/// Takes an option that is a parameter, or a literal which `literal` accepts.
+fn given<T>(
+    options: &mut Options,
+    (name, what): (&str, &str),
+    literal: impl FnOnce(&Entry) -> Option<T>,
+) -> Result<Option<Given<T>>> {
+    let value = options.take(name).map(|entry| match entry.value {
+        OptionValue::Param(number) => Ok(Given::Param(number)),
+        _ => literal(&entry)
+            .map(Given::Value)
+            .ok_or_else(|| entry.expected(what)),
+    });
+    value.transpose()
+}
+
+/// Takes an option that is a whole number or a parameter.
+pub(super) fn given_number(options: &mut Options, name: &str) -> Result<Option<Given<u64>>> {
+    given(options, (name, "a whole number"), |entry| {
+        match entry.value {
+            OptionValue::Number(number) => Some(number),
+            _ => None,
+        }
+    })
+}
+
+pub(super) fn consume_options(
+    tokens: &mut Tokens<'_>,
+    has_group: bool,
+) -> Result<Option<ConsumeOptions>> {
+    if !tokens.peek_words(&["WITH"]) {
+        return Ok(None);
+    }
+    let at = tokens.location();
+    let mut options = Options::parse(tokens)?;
+    let is_json = options
+        .take("payload_format")
+        .map(|entry| match &entry.value {
+            OptionValue::Text(text) if text.eq_ignore_ascii_case("json") => Ok(true),
+            OptionValue::Text(text) if text.eq_ignore_ascii_case("bytes") => Ok(false),
+            _ => Err(entry.expected("'json' or 'bytes'")),
+        });
+    let chosen = ConsumeOptions {
+        timeout_seconds: given_number(&mut options, "timeout_seconds")?,
+        lease_seconds: given_number(&mut options, "lease_seconds")?,
+        has_json_payloads: is_json.transpose()?.unwrap_or(false),
+    };
+    options.none_left("timeout_seconds, lease_seconds and payload_format")?;
+    if chosen.lease_seconds.is_some() && !has_group {
+        return Err(invalid("option lease_seconds requires a GROUP", at));
+    }
+    Ok(Some(chosen))
+}
+
+pub(super) fn nack_options(tokens: &mut Tokens<'_>) -> Result<NackOptions> {
+    const FLAG: &str = "true or false";
+    let mut options = Options::parse(tokens)?;
+    let text = |entry: &Entry| match &entry.value {
+        OptionValue::Text(text) => Some(text.clone()),
+        OptionValue::Null => Some(String::new()),
+        OptionValue::Number(_) | OptionValue::Param(_) => None,
+    };
+    let chosen = NackOptions {
+        error: given(&mut options, ("error", "a text"), text)?,
+        count_attempt: given(&mut options, ("count_attempt", FLAG), Entry::boolean)?,
+        reject: given(&mut options, ("reject", FLAG), Entry::boolean)?,
+    };
+    options.none_left("error, count_attempt and reject")?;
+    Ok(chosen)
+}
+
+pub(super) fn publish(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    tokens.expect_words(&["INTO"])?;
+    let topic = tokens.qualified_name("a topic")?;
+    let at = tokens.location();
+    let names = match tokens.at_names() {
+        true => tokens.parenthesized(|tokens| tokens.name("a column"))?,
+        false => vec!["key".to_owned(), "payload".to_owned()],
+    };
+    let (key_at, payload_at) = match names.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["key", "payload"] => (Some(0), 1),
+        ["payload", "key"] => (Some(1), 0),
+        ["payload"] => (None, 0),
+        _ => {
+            let message = "the columns of PUBLISH are (key, payload) or (payload)";
+            return Err(invalid(message, at));
+        }
+    };
+    Ok(Statement::Publish(Box::new(Publish {
+        topic,
+        key_at,
+        payload_at,
+        source: insert_source(tokens)?,
+    })))
+}

@@ -1,0 +1,97 @@
+//! Keys of consumer groups with options, and of their dead letters.
+//!
+//! A key of the kind QueueIndex ends with a [`Part`] and a number (u64). That of a delay ends with
+//! its part, a lease time (u64) and an offset (u64).
+
+use types::ids::{LeaseTimeMs, Offset, PartitionId, TopicId};
+
+use super::Kind;
+use super::encoding::{MalformedKey, take_name, take_u32, take_u64};
+use super::topics::{group_partition_prefix, group_prefix, topic_prefix};
+
+/// The records in the index of a group's partition. The numbers must never change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Part {
+    /// A message that is not done, by its offset.
+    Item = 0,
+    /// The messages of a user and key, by the hash of both.
+    Chain = 1,
+    /// The ready messages that take one turn together, by a hash.
+    Lane = 2,
+    /// The end of a message's delay.
+    Delay = 3,
+}
+
+/// The key of a group's options.
+pub fn options(topic: TopicId, group: &str) -> Vec<u8> {
+    group_prefix(Kind::Queue, topic, group)
+}
+
+/// Splits an [`options`] key into the topic and the group.
+pub fn split_options(key: &[u8]) -> Result<(TopicId, String), MalformedKey> {
+    let mut rest = key
+        .strip_prefix(Kind::Queue.prefix().as_slice())
+        .ok_or(MalformedKey)?;
+    Ok((take_u32(&mut rest)?, take_name(&mut rest)?))
+}
+
+/// The prefix of the keys of one part of an index.
+pub fn part_prefix(topic: TopicId, group: &str, partition: PartitionId, part: Part) -> Vec<u8> {
+    let mut key = group_partition_prefix(Kind::QueueIndex, topic, group, partition);
+    key.push(part as u8);
+    key
+}
+
+/// The key with this number after a prefix, such as a [`part_prefix`].
+pub fn numbered(prefix: &[u8], number: u64) -> Vec<u8> {
+    [prefix, &number.to_be_bytes()].concat()
+}
+
+/// The key that marks the end of a message's delay. [`super::topics::split_deadline`] splits it.
+pub fn delay(
+    topic: TopicId,
+    group: &str,
+    partition: PartitionId,
+    at: LeaseTimeMs,
+    offset: Offset,
+) -> Vec<u8> {
+    let prefix = part_prefix(topic, group, partition, Part::Delay);
+    numbered(&numbered(&prefix, at), offset)
+}
+
+/// The key of the copy of a dead letter that was returned to a group, at its original offset.
+pub fn redriven(topic: TopicId, group: &str, partition: PartitionId, offset: Offset) -> Vec<u8> {
+    let prefix = group_partition_prefix(Kind::Redriven, topic, group, partition);
+    numbered(&prefix, offset)
+}
+
+/// The key that marks a message of a dead-letter topic as not yet returned.
+pub fn dead_letter(topic: TopicId, partition: PartitionId, offset: Offset) -> Vec<u8> {
+    let mut key = topic_prefix(Kind::DeadLetter, topic);
+    key.extend_from_slice(&partition.to_be_bytes());
+    numbered(&key, offset)
+}
+
+/// Returns the partition and the offset in a [`dead_letter`] key.
+pub fn split_dead_letter(key: &[u8]) -> Result<(PartitionId, Offset), MalformedKey> {
+    let mut rest = key
+        .strip_prefix(Kind::DeadLetter.prefix().as_slice())
+        .ok_or(MalformedKey)?;
+    take_u32(&mut rest)?;
+    Ok((take_u32(&mut rest)?, take_u64(&mut rest)?))
+}
+
+/// The kinds of keys that only groups with options have.
+const OF_GROUPS: [Kind; 3] = [Kind::Queue, Kind::QueueIndex, Kind::Redriven];
+
+/// The prefixes of a group's keys in this file.
+pub fn group_prefixes(topic: TopicId, group: &str) -> [Vec<u8>; 3] {
+    OF_GROUPS.map(|kind| group_prefix(kind, topic, group))
+}
+
+/// The prefixes of a topic's keys in this file.
+pub fn topic_prefixes(topic: TopicId) -> impl Iterator<Item = Vec<u8>> {
+    let kinds = OF_GROUPS.into_iter().chain([Kind::DeadLetter]);
+    kinds.map(move |kind| topic_prefix(kind, topic))
+}

@@ -1,0 +1,70 @@
+//! Keys about the messages that the rows of a table still have to send to a topic.
+//!
+//! | after table id and topic id | value after the version |
+//! |---|---|
+//! | 0, row | time at which the row's message is due (i64), operation (u8) |
+//! | 1, that time (i64), row | empty |
+//! | 2, row | empty; the running backfill does not have to send the row |
+//!
+//! `row` is the part of a row's key after the table: its owner and its primary key. The table id is
+//! the table's own, and not its storage id.
+
+use types::ids::{TableId, TopicId, WallTimeUs};
+
+use super::Kind;
+use super::encoding::MalformedKey;
+
+const PENDING: u8 = 0;
+const DUE: u8 = 1;
+const SENT: u8 = 2;
+/// Inverts the sign of a time, so that negative times sort first.
+const SIGN: u64 = 1 << 63;
+
+/// The keys of one table and one topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScheduleKeys {
+    /// The table.
+    pub table: TableId,
+    /// The topic.
+    pub topic: TopicId,
+}
+
+impl ScheduleKeys {
+    fn prefix(self, part: u8) -> Vec<u8> {
+        let mut key = Kind::Schedule.prefix();
+        key.extend_from_slice(&self.table.to_be_bytes());
+        key.extend_from_slice(&self.topic.to_be_bytes());
+        key.push(part);
+        key
+    }
+
+    /// The key of a row's scheduled message. With an empty `row`, the prefix of all of them.
+    pub fn pending(self, row: &[u8]) -> Vec<u8> {
+        [&self.prefix(PENDING), row].concat()
+    }
+
+    /// The prefix of all [`ScheduleKeys::due`] keys.
+    pub fn due_prefix(self) -> Vec<u8> {
+        self.prefix(DUE)
+    }
+
+    /// The key of a row's scheduled message in the index by time.
+    pub fn due(self, at: WallTimeUs, row: &[u8]) -> Vec<u8> {
+        let time = (at.cast_unsigned() ^ SIGN).to_be_bytes();
+        [&self.due_prefix(), &time[..], row].concat()
+    }
+
+    /// Returns the time and the row in a [`ScheduleKeys::due`] key.
+    pub fn split_due(self, key: &[u8]) -> Result<(WallTimeUs, &[u8]), MalformedKey> {
+        let rest = key.strip_prefix(self.due_prefix().as_slice());
+        let (time, row) = rest
+            .and_then(<[u8]>::split_first_chunk::<8>)
+            .ok_or(MalformedKey)?;
+        Ok(((u64::from_be_bytes(*time) ^ SIGN).cast_signed(), row))
+    }
+
+    /// The key that marks a row as sent. With an empty `row`, the prefix of all of them.
+    pub fn sent(self, row: &[u8]) -> Vec<u8> {
+        [&self.prefix(SENT), row].concat()
+    }
+}

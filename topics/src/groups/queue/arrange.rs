@@ -1,0 +1,163 @@
+//! Builds the index of a group that gets options, or another order or fairness.
+//!
+//! Messages that were delivered keep their leases, delays and deliveries. The index gets those
+//! after them as it does for a new group.
+
+use storage::Batch;
+use storage::keys::{self, Kind};
+use types::command::ArrangeGroup;
+use types::ids::Offset;
+use types::limits::{ARRANGE_MAX, TEND_MAX};
+use types::outcome::CommandResult;
+use types::queue::GroupOptions;
+
+use super::index::{Index, LetGo};
+use super::options::options;
+use super::records::{Item, Place, Status, Summary};
+use super::removal;
+use crate::groups::failure::{CommandFailure, into_result, invalid};
+use crate::groups::partition::{self, GroupPartition};
+use crate::groups::record::{self, Cursor, Group};
+use crate::groups::segment::SegmentState;
+use crate::{ApplyContext, Tail, fetch};
+
+/// Creates the group and its missing positions, and builds its index in all partitions.
+///
+/// # Refusals
+/// `INVALID_INPUT` if the group has no options, or more than [`ARRANGE_MAX`] messages to keep. The
+/// caller has to undo the changes then.
+pub fn arrange(
+    batch: &mut Batch,
+    at: ApplyContext,
+    command: &ArrangeGroup,
+) -> storage::Result<types::Result<CommandResult>> {
+    into_result(run(batch, at, command))
+}
+
+fn run(
+    batch: &mut Batch,
+    at: ApplyContext,
+    command: &ArrangeGroup,
+) -> Result<CommandResult, CommandFailure> {
+    let (topic, group) = (command.topic_id, command.group.as_str());
+    let options = options(batch, topic, group)?;
+    let options = options.ok_or_else(|| invalid("the group has no options"))?;
+    let key = keys::topics::group(topic, group);
+    let record = record::load(batch, &key)?.unwrap_or_else(|| Group {
+        created_at: at.wall_time,
+        ..Group::default()
+    });
+    let complete = true;
+    record::store(batch, key, &Group { complete, ..record });
+    let mut left = ARRANGE_MAX;
+    for partition in 0..command.partitions {
+        let place = (topic, group, partition);
+        let key = keys::topics::cursor(topic, group, partition);
+        let tail = Tail::load(batch, topic, partition)?;
+        let cursor: Option<Cursor> = record::load(batch, &key)?;
+        let (end, items) = match &cursor {
+            None if command.starts_at_end => (tail.next, Vec::new()),
+            None => (tail.earliest, Vec::new()),
+            Some(cursor) if cursor.queue.is_some() => of_index(batch, at, place, &options, left)?,
+            Some(_) => of_segments(batch, at, place, left)?,
+        };
+        left = left.checked_sub(items.len()).ok_or_else(too_many)?;
+        let cursor = Cursor {
+            consumed: true,
+            updated_at: at.wall_time,
+            queue: Some(Summary {
+                granted_end: end,
+                ..Summary::default()
+            }),
+            ..cursor.unwrap_or_default().moved_to(end)
+        };
+        record::store(batch, key, &cursor);
+        let mut index = Index::open(batch, at, place, &options)?;
+        for (offset, item) in items {
+            add(&mut index, offset, item)?;
+        }
+        index.tend(TEND_MAX.div_ceil(command.partitions as usize))?;
+        index.finish()?;
+    }
+    Ok(CommandResult::Done)
+}
+
+fn too_many() -> CommandFailure {
+    invalid(format!(
+        "the group has more than {ARRANGE_MAX} unacknowledged messages before the last one that it \
+         was delivered; let its consumers catch up, or reset it"
+    ))
+}
+
+fn add(index: &mut Index<'_>, offset: Offset, item: Item) -> storage::Result<()> {
+    let (topic, group, partition) = index.place;
+    if let Some(fetched) = fetch::fetch_one(index.batch, (topic, group), partition, offset)? {
+        return index.add(offset, fetched.message()?.sender(), item);
+    }
+    // Retention has removed the message. Add it anyway, so that its lease learns of the removal.
+    let is_leased = item.status() == Status::Leased;
+    index.add(offset, ("", ""), item)?;
+    match is_leased {
+        true => Ok(()),
+        false => index.remove(offset, LetGo::Lost),
+    }
+}
+
+/// The offset at which the new index ends, and its items with their offsets.
+type Kept = (Offset, Vec<(Offset, Item)>);
+
+/// Removes a partition's index. Returns its items up to the last one that was granted, or more than
+/// `max` of them.
+fn of_index(
+    batch: &mut Batch,
+    at: ApplyContext,
+    place: Place<'_>,
+    options: &GroupOptions,
+    max: usize,
+) -> storage::Result<Kept> {
+    let mut index = Index::open(batch, at, place, options)?;
+    let committed = index.cursor.committed;
+    let end = index.summary.granted_end.max(committed);
+    let mut items = Vec::new();
+    for offset in index.offsets(committed..end, max + 1)? {
+        items.extend(index.get(offset)?.map(|item| (offset, item)));
+    }
+    removal::forget_items(batch, place)?;
+    Ok((end, items))
+}
+
+/// Removes a partition's interval map. Returns its open offsets as items, or more than `max` of
+/// them.
+fn of_segments(
+    batch: &mut Batch,
+    at: ApplyContext,
+    (topic, group, partition): Place<'_>,
+    max: usize,
+) -> storage::Result<Kept> {
+    let Some(work) = GroupPartition::open(batch, at, topic, group, partition)? else {
+        return Ok(Kept::default());
+    };
+    let (committed, end) = (work.cursor().committed, work.cursor().next);
+    let segments = work.segments(&(committed..end))?;
+    let items = segments.iter().flat_map(|segment| {
+        let mut item = Item {
+            until: segment.state.claimable_at().unwrap_or(0),
+            deliveries: segment.state.deliveries(),
+            ..Item::default()
+        };
+        item.set_lease(segment.state.lease());
+        item.set_status(match segment.state {
+            SegmentState::Leased { .. } => Status::Leased,
+            SegmentState::Ready { .. } | SegmentState::Done => Status::Delayed,
+        });
+        let open = segment.start..segment.start + segment.open();
+        open.map(move |offset| (offset, item.clone()))
+    });
+    let items = items.take(max + 1).collect();
+    if !segments.is_empty() {
+        for kind in [Kind::Segment, Kind::Deadline] {
+            batch.delete_range(partition::all(kind, topic, group, partition));
+        }
+    }
+    Ok((end, items))
+}

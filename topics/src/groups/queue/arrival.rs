@@ -1,0 +1,27 @@
+//! Adds a message to the queues of its topic, in the commit that appends it.
+
+use storage::Batch;
+use types::ids::{Offset, PartitionId, TopicId};
+
+use super::index::Index;
+use super::options;
+use crate::ApplyContext;
+use crate::message::Message;
+
+/// Indexes a new message for all queues that have indexed the messages before it.
+pub fn index(
+    batch: &mut Batch,
+    at: ApplyContext,
+    (topic, partition): (TopicId, PartitionId),
+    offset: Offset,
+    message: &Message<'_>,
+) -> storage::Result<()> {
+    for (_, group, options) in options::all(batch, Some(topic))? {
+        let mut index = Index::open(batch, at, (topic, &group, partition), &options)?;
+        if index.cursor.next == offset {
+            index.add_next(message)?;
+        }
+        index.finish()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! Returns dead letters to the groups that failed.
+//!
+//! The message is not appended to its topic again, because the other groups would then get it
+//! twice. Its group gets an item at the original offset, and a copy that outlives the retention of
+//! both topics.
+
+use prost::Message as _;
+use storage::{Batch, Read, keys};
+use types::command::{DeadLetterId, Redrive};
+use types::ids::TopicId;
+
+use super::index::Index;
+use super::options::options;
+use super::records::Item;
+use crate::groups::record;
+use crate::message::{self, Message};
+use crate::{ApplyContext, Tail};
+
+/// Returns dead letters to their groups, where they start with no deliveries. Skips those that were
+/// returned before, and those whose group does not exist.
+pub fn redrive(batch: &mut Batch, at: ApplyContext, command: &Redrive) -> storage::Result<()> {
+    let mut letters = command.letters.iter();
+    letters.try_for_each(|letter| redrive_one(batch, at, command.topic_id, *letter))
+}
+
+fn redrive_one(
+    batch: &mut Batch,
+    at: ApplyContext,
+    dead_topic: TopicId,
+    DeadLetterId { partition, offset }: DeadLetterId,
+) -> storage::Result<()> {
+    let mark = keys::queues::dead_letter(dead_topic, partition, offset);
+    if batch.get(&mark)?.is_none() {
+        return Ok(());
+    }
+    let key = keys::topics::message(dead_topic, partition, offset);
+    let damaged = || record::corrupt(&mark, "the dead letter is missing");
+    let stored = batch.get(&key)?.ok_or_else(damaged)?;
+    let letter = message::decode(&key, &stored)?;
+    let mut notes = letter.notes()?;
+    let origin = notes.origin.take().ok_or_else(damaged)?;
+    let Some(options) = options(batch, origin.topic_id, &origin.group)? else {
+        return Ok(());
+    };
+    batch.delete(mark);
+    let notes = notes.encode_to_vec();
+    let copy = Message {
+        wall_time: origin.wall_time,
+        notes: &notes,
+        ..letter
+    };
+    let place = (origin.topic_id, origin.group.as_str(), origin.partition);
+    let tail = Tail::load(batch, place.0, place.2)?;
+    let mut index = Index::open(batch, at, place, &options)?;
+    index.skip_removed(tail);
+    // After a reset, the group may have the message already, or get it when it catches up.
+    if origin.offset < index.cursor.next && index.get(origin.offset)?.is_none() {
+        let key = keys::queues::redriven(place.0, place.1, place.2, origin.offset);
+        let stored = copy.encode(&key);
+        index.batch.put(key, stored);
+        let item = Item {
+            is_redriven: true,
+            ..Item::default()
+        };
+        index.add(origin.offset, copy.sender(), item)?;
+        index.summary.granted_end = index.summary.granted_end.max(origin.offset + 1);
+    }
+    index.finish().map(drop)
+}

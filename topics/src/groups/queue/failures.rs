@@ -1,0 +1,110 @@
+//! Decides what happens to a message whose delivery has failed.
+
+use prost::Message as _;
+use storage::keys;
+use types::ids::{LeaseTimeMs, Offset};
+use types::partition::partition_of;
+use types::queue::DeadLetterMark;
+
+use super::index::{Index, LetGo};
+use crate::fetch::{self, Fetched};
+use crate::groups::record;
+use crate::message::{Message, Notes, Origin};
+use crate::{Tail, append};
+
+impl Index<'_> {
+    /// Handles an item whose delivery failed at `failed_at`: gives it up after its last delivery,
+    /// and else delays it by `delay_ms` or by the backoff. Returns the size of a dead letter.
+    pub fn fail(
+        &mut self,
+        offset: Offset,
+        failed_at: LeaseTimeMs,
+        delay_ms: Option<u64>,
+        reason: impl FnOnce(&str) -> String,
+    ) -> storage::Result<usize> {
+        let (options, item) = (self.options, self.item(offset)?);
+        if options
+            .deliveries_max()
+            .is_some_and(|max| item.deliveries >= max)
+        {
+            item.error = reason(&item.error);
+            return self.give_up(offset);
+        }
+        let delay_ms = delay_ms.unwrap_or_else(|| options.backoff_after_ms(item.deliveries));
+        self.retry_at(offset, failed_at.saturating_add(delay_ms))?;
+        Ok(0)
+    }
+
+    /// Lets an item be delivered again from a lease time on, if its message still exists.
+    pub fn retry_at(&mut self, offset: Offset, at: LeaseTimeMs) -> storage::Result<()> {
+        if self.is_removed(offset, Tail::load(self.batch, self.place.0, self.place.2)?)? {
+            return self.remove(offset, LetGo::Lost);
+        }
+        self.detach(offset)?;
+        self.delay(offset, at)
+    }
+
+    /// Returns true if retention has removed the message of an item.
+    pub fn is_removed(&mut self, offset: Offset, tail: Tail) -> storage::Result<bool> {
+        Ok(offset < tail.earliest && !self.item(offset)?.is_redriven)
+    }
+
+    /// Removes an item, and appends its message to the dead-letter topic if there is one. Returns
+    /// the size of the dead letter.
+    pub fn give_up(&mut self, offset: Offset) -> storage::Result<usize> {
+        let (topic, group, partition) = self.place;
+        let mut bytes = 0;
+        if self.options.dead_letter.is_some()
+            && let Some(fetched) = fetch::fetch_one(self.batch, (topic, group), partition, offset)?
+        {
+            bytes = self.send_dead_letter(&fetched)?;
+            self.cursor.dead_lettered += 1;
+        } else {
+            self.cursor.dropped += 1;
+        }
+        self.remove(offset, LetGo::Lost)?;
+        Ok(bytes)
+    }
+
+    fn send_dead_letter(&mut self, fetched: &Fetched) -> storage::Result<usize> {
+        let (topic_id, group, partition) = self.place;
+        let (message, dead) = (
+            fetched.message()?,
+            self.options.dead_letter.unwrap_or_default(),
+        );
+        let (options, item) = (self.options, self.item(fetched.offset)?);
+        let origin = Origin {
+            topic_id,
+            topic: options.topic.clone(),
+            group: group.to_owned(),
+            partition,
+            offset: fetched.offset,
+            deliveries: item.deliveries,
+            error: item.error.clone(),
+            wall_time: message.written_at()?,
+        };
+        let notes = Notes {
+            origin: Some(origin),
+            ..message.notes()?
+        };
+        let notes = notes.encode_to_vec();
+        let mut letter = Message {
+            version: self.at.version,
+            wall_time: self.at.wall_time,
+            notes: &notes,
+            ..message
+        };
+        let to = partition_of(message.user, message.key, dead.partitions);
+        // The planner refuses loops, so this never changes the index that is open here.
+        let offset = append::append_one(self.batch, self.at, dead.topic_id, to, &mut letter)?;
+        let bytes = fetched.raw().len() + notes.len();
+        let mark = DeadLetterMark {
+            topic_id,
+            group: group.to_owned(),
+            bytes: bytes as u64,
+        };
+        let key = keys::queues::dead_letter(dead.topic_id, to, offset);
+        record::store(self.batch, key, &mark);
+        Ok(bytes)
+    }
+}

@@ -1,0 +1,369 @@
+//! Changes the index of a queue's partition: moves items between their states.
+
+use std::ops::Range;
+
+use sha2::{Digest, Sha256};
+use storage::keys::queues::Part;
+use storage::{Batch, Direction, KeyRange, Read, keys};
+use types::ids::{LeaseTimeMs, Offset};
+use types::queue::{FairBy, GroupOptions};
+
+use super::lists::Records;
+use super::records::{Item, Lane, List, Place, Status, Summary};
+use crate::ApplyContext;
+use crate::groups::holdings::Holdings;
+use crate::groups::lease::{HoldsLeases, LeasedOffsets};
+use crate::groups::lease_id::LeaseId;
+use crate::groups::record::{self, Cursor, Group};
+use crate::message::Message;
+
+/// The reason why a lease stops holding an item.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LetGo {
+    /// Its consumer has acknowledged the item.
+    Done,
+    /// Its consumer has returned the item.
+    Returned,
+    /// The item was taken from it.
+    Lost,
+}
+
+/// A queue's partition, open for changes. [`Index::finish`] must be called, or the records are
+/// inconsistent.
+pub struct Index<'b> {
+    pub batch: &'b mut Batch,
+    pub at: ApplyContext,
+    pub place: Place<'b>,
+    pub options: &'b GroupOptions,
+    pub cursor: Cursor,
+    pub summary: Summary,
+    stored: Cursor,
+    items: Records<Item>,
+    chains: Records<List>,
+    lanes: Records<Lane>,
+    holdings: Holdings,
+    /// True if the item at `committed` was removed.
+    has_lost_first: bool,
+}
+
+impl<'b> Index<'b> {
+    /// Opens the partition. A queue has a position in all partitions of its topic.
+    pub fn open(
+        batch: &'b mut Batch,
+        at: ApplyContext,
+        place: Place<'b>,
+        options: &'b GroupOptions,
+    ) -> storage::Result<Index<'b>> {
+        let key = keys::topics::cursor(place.0, place.1, place.2);
+        let cursor: Cursor = record::required(batch, &key)?;
+        let summary = cursor.queue;
+        Ok(Index {
+            batch,
+            at,
+            place,
+            options,
+            summary: summary.ok_or_else(|| record::corrupt(&key, "the group has no index"))?,
+            stored: cursor.clone(),
+            cursor,
+            items: Records::new(place, Part::Item),
+            chains: Records::new(place, Part::Chain),
+            lanes: Records::new(place, Part::Lane),
+            holdings: Holdings::default(),
+            has_lost_first: false,
+        })
+    }
+
+    /// Returns a copy of an item, or none if the message is done or not indexed.
+    pub fn get(&self, offset: Offset) -> storage::Result<Option<Item>> {
+        self.items.get(self.batch, offset)
+    }
+
+    /// Returns an existing item for changes that do not affect its lists.
+    pub fn item(&mut self, offset: Offset) -> storage::Result<&mut Item> {
+        self.items.change(self.batch, offset)
+    }
+
+    /// Returns the offsets of the first items in a range, at most `max`.
+    pub fn offsets(&mut self, range: Range<Offset>, max: usize) -> storage::Result<Vec<Offset>> {
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.items.store(self.batch);
+        let keys = KeyRange::new(self.items.key(range.start), self.items.key(range.end));
+        let pairs = self.batch.scan(&keys, Direction::Forward).take(max);
+        pairs
+            .map(|pair| {
+                let (key, _) = pair?;
+                keys::topics::split_segment(&key).map_err(|e| record::corrupt(&key, &e.to_string()))
+            })
+            .collect()
+    }
+
+    /// Adds the message at [`Cursor::next`].
+    pub fn add_next(&mut self, message: &Message<'_>) -> storage::Result<()> {
+        self.cursor.next += 1;
+        self.add(self.cursor.next - 1, message.sender(), Item::default())
+    }
+
+    /// Adds a message below [`Cursor::next`] at the end of its chain. `item` is its history. It
+    /// stays leased or delayed if it is, and otherwise becomes ready in its turn.
+    pub fn add(
+        &mut self,
+        offset: Offset,
+        (user, key): (&str, &str),
+        item: Item,
+    ) -> storage::Result<()> {
+        let (status, until) = (item.status(), item.until);
+        let of_key = || hash(user, key);
+        let is_ordered = self.options.ordered_by_key && !key.is_empty();
+        let item = Item {
+            status: Status::Blocked.into(),
+            lane: match self.options.fair_by() {
+                FairBy::Nothing => 0,
+                FairBy::User => hash(user, ""),
+                FairBy::Key => of_key(),
+            },
+            chain: is_ordered.then(of_key),
+            ..item
+        };
+        self.cursor.open += 1;
+        self.cursor.committed = self.cursor.committed.min(offset);
+        self.summary.redriven += u64::from(item.is_redriven);
+        let chain = item.chain;
+        self.items.set(offset, Some(item));
+        if let Some(number) = chain {
+            let mut chain = self.chains.get(self.batch, number)?.unwrap_or_default();
+            self.items
+                .push(self.batch, (&mut chain, |item| &mut item.in_chain), offset)?;
+            self.chains.set(number, Some(chain));
+        }
+        match status {
+            Status::Leased => self.lease_until(offset, until),
+            Status::Delayed => self.delay(offset, until),
+            Status::Blocked | Status::Fresh | Status::Retry => self.wake(offset),
+        }
+    }
+
+    /// Makes an item ready, unless an earlier one of its chain is not done. The item must be
+    /// blocked or detached.
+    pub fn wake(&mut self, offset: Offset) -> storage::Result<()> {
+        let item = self.items.change(self.batch, offset)?;
+        if let Some(number) = item.chain {
+            let chain = self.chains.get(self.batch, number)?.unwrap_or_default();
+            if chain.first != Some(offset) {
+                return Ok(());
+            }
+        }
+        // An item has an end of a lease or delay only if it was granted before.
+        let status = match item.until {
+            0 => Status::Fresh,
+            _ => Status::Retry,
+        };
+        item.set_status(status);
+        let number = item.lane;
+        let known = self.lanes.get(self.batch, number)?;
+        let mut lane = known.unwrap_or_default();
+        let list = lane.list(status);
+        self.items
+            .push(self.batch, (list, |item| &mut item.in_lane), offset)?;
+        self.lanes.set(number, Some(lane));
+        if known.is_none() {
+            let turns = &mut self.summary.turns;
+            self.lanes
+                .push(self.batch, (turns, |lane| &mut lane.in_turns), number)?;
+        }
+        Ok(())
+    }
+
+    /// Lets a detached item wait until a lease time.
+    pub fn delay(&mut self, offset: Offset, until: LeaseTimeMs) -> storage::Result<()> {
+        let item = self.items.change(self.batch, offset)?;
+        item.until = until.max(1);
+        if until <= self.at.lease_time {
+            return self.wake(offset);
+        }
+        item.set_status(Status::Delayed);
+        let summary = &mut self.summary;
+        if summary.delayed == 0 {
+            (summary.first_delay, summary.last_delay) = (until, until);
+        }
+        summary.first_delay = summary.first_delay.min(until);
+        summary.last_delay = summary.last_delay.max(until);
+        summary.delayed += 1;
+        let (topic, group, partition) = self.place;
+        let key = keys::queues::delay(topic, group, partition, until, offset);
+        self.batch.put(key, Vec::new());
+        Ok(())
+    }
+
+    /// Marks a detached item as leased until a lease time.
+    pub fn lease_until(&mut self, offset: Offset, until: LeaseTimeMs) -> storage::Result<()> {
+        let item = self.items.change(self.batch, offset)?;
+        item.set_status(Status::Leased);
+        item.until = until;
+        self.summary.leased += 1;
+        let (topic, group, partition) = self.place;
+        let key = keys::topics::deadline(topic, group, partition, until, offset);
+        self.batch.put(key, Vec::new());
+        Ok(())
+    }
+
+    /// Takes an item out of its lane, its lease's deadline or its delay. It stays in its chain, and
+    /// is blocked until the caller gives it another state.
+    pub fn detach(&mut self, offset: Offset) -> storage::Result<()> {
+        let (topic, group, partition) = self.place;
+        let item = self.items.change(self.batch, offset)?;
+        let (status, until, number) = (item.status(), item.until, item.lane);
+        item.set_status(Status::Blocked);
+        match status {
+            Status::Blocked => {}
+            Status::Leased => {
+                self.summary.leased -= 1;
+                self.batch.delete(keys::topics::deadline(
+                    topic, group, partition, until, offset,
+                ));
+            }
+            Status::Delayed => {
+                self.summary.delayed -= 1;
+                let key = keys::queues::delay(topic, group, partition, until, offset);
+                self.batch.delete(key);
+            }
+            Status::Fresh | Status::Retry => {
+                let lane = self.lanes.change(self.batch, number)?;
+                let list = lane.list(status);
+                self.items
+                    .unlink(self.batch, (list, |item| &mut item.in_lane), offset)?;
+                if lane.first().is_none() {
+                    let turns = &mut self.summary.turns;
+                    self.lanes
+                        .unlink(self.batch, (turns, |lane| &mut lane.in_turns), number)?;
+                    self.lanes.set(number, None);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Detaches the item whose turn it is, and returns its offset.
+    pub fn take_turn(&mut self) -> storage::Result<Option<Offset>> {
+        let Some(number) = self.summary.turns.first else {
+            return Ok(None);
+        };
+        let first = self.lanes.change(self.batch, number)?.first();
+        let empty = || record::corrupt(&self.lanes.key(number), "an empty lane has a turn");
+        let offset = first.ok_or_else(empty)?;
+        self.detach(offset)?;
+        let turns = &mut self.summary.turns;
+        if turns.first == Some(number) && turns.last != Some(number) {
+            self.lanes
+                .unlink(self.batch, (turns, |lane| &mut lane.in_turns), number)?;
+            self.lanes
+                .push(self.batch, (turns, |lane| &mut lane.in_turns), number)?;
+        }
+        Ok(Some(offset))
+    }
+
+    /// Ends the hold of an item's lease, if it has one.
+    pub fn let_go(&mut self, offset: Offset, reason: LetGo) -> storage::Result<()> {
+        let item = self.items.change(self.batch, offset)?;
+        if let Some(lease) = item.lease() {
+            item.set_lease(None);
+            self.holdings.free(lease, 1, reason == LetGo::Done);
+            self.holdings
+                .note_lost((reason == LetGo::Lost).then_some(lease));
+        }
+        Ok(())
+    }
+
+    /// Removes an item in any state, and wakes the next one of its chain.
+    pub fn remove(&mut self, offset: Offset, reason: LetGo) -> storage::Result<()> {
+        self.detach(offset)?;
+        self.let_go(offset, reason)?;
+        let item = self.items.change(self.batch, offset)?;
+        let (chain, is_redriven) = (item.chain, item.is_redriven);
+        if let Some(number) = chain {
+            let chain = self.chains.change(self.batch, number)?;
+            self.items
+                .unlink(self.batch, (chain, |item| &mut item.in_chain), offset)?;
+            if let Some(first) = chain.first {
+                if self.item(first)?.status() == Status::Blocked {
+                    self.wake(first)?;
+                }
+            } else {
+                self.chains.set(number, None);
+            }
+        }
+        if is_redriven {
+            let (topic, group, partition) = self.place;
+            self.summary.redriven -= 1;
+            self.batch
+                .delete(keys::queues::redriven(topic, group, partition, offset));
+        }
+        self.items.set(offset, None);
+        self.cursor.open -= 1;
+        self.has_lost_first |= offset == self.cursor.committed;
+        Ok(())
+    }
+
+    /// Moves the position to the first item, writes all records, and returns the cursor.
+    pub fn finish(mut self) -> storage::Result<Cursor> {
+        let (topic, group, partition) = self.place;
+        self.items.store(self.batch);
+        self.chains.store(self.batch);
+        self.lanes.store(self.batch);
+        let Cursor {
+            committed, next, ..
+        } = self.cursor;
+        if self.cursor.open == 0 {
+            self.cursor.committed = next;
+        } else if self.has_lost_first {
+            let first = self.offsets(committed..next, 1)?.pop();
+            self.cursor.committed = first.unwrap_or(next);
+        }
+        if self.cursor.committed != self.stored.committed {
+            self.cursor.updated_at = self.at.wall_time;
+        }
+        self.cursor.queue = Some(self.summary);
+        if self.cursor != self.stored {
+            let key = keys::topics::cursor(topic, group, partition);
+            record::store(self.batch, key, &self.cursor);
+        }
+        let leased_before = self.stored.queue.map_or(0, |summary| summary.leased);
+        if self.summary.leased != leased_before {
+            let key = keys::topics::group(topic, group);
+            let mut record: Group = record::required(self.batch, &key)?;
+            record.leased = (record.leased + self.summary.leased).saturating_sub(leased_before);
+            record::store(self.batch, key, &record);
+        }
+        self.holdings
+            .store(self.batch, topic, group, self.at.lease_time)?;
+        Ok(self.cursor)
+    }
+}
+
+impl HoldsLeases for Index<'_> {
+    fn find_offsets(
+        &self,
+        lease: LeaseId,
+        ranges: &[Range<Offset>],
+    ) -> storage::Result<LeasedOffsets> {
+        let mut found = LeasedOffsets::default();
+        for offset in ranges.iter().cloned().flatten() {
+            match self.get(offset)? {
+                Some(item) if item.lease() == Some(lease) => found.held.push(offset..offset + 1),
+                None if offset < self.cursor.next => found.done += 1,
+                _ => found.lost += 1,
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Returns the number of a lane or chain. The hash is cryptographic, so that no user can choose a
+/// key whose messages delay those of another user. It must never change.
+fn hash(user: &str, key: &str) -> u64 {
+    // UTF-8 never contains 0xff.
+    let hasher = Sha256::new_with_prefix(user).chain_update([0xff]);
+    let digest = hasher.chain_update(key).finalize();
+    u64::from_be_bytes(std::array::from_fn(|at| digest[at]))
+}

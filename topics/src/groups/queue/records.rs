@@ -1,0 +1,212 @@
+//! The stored records of a queue's index.
+
+use prost::Message;
+use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId};
+
+use crate::groups::lease_id::LeaseId;
+
+/// A group's partition: the topic, the group's name and the partition.
+pub type Place<'a> = (TopicId, &'a str, PartitionId);
+
+/// The ends of a linked list. Both are none if it is empty.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct List {
+    /// The number of the first record.
+    #[prost(uint64, optional, tag = "1")]
+    pub first: Option<u64>,
+    /// The number of the last record.
+    #[prost(uint64, optional, tag = "2")]
+    pub last: Option<u64>,
+}
+
+/// The neighbours of a record in a [`List`].
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Links {
+    /// The record before this one. It has no meaning in the first record, so that removing a first
+    /// record does not rewrite the second.
+    #[prost(uint64, optional, tag = "1")]
+    pub previous: Option<u64>,
+    /// The record after this one.
+    #[prost(uint64, optional, tag = "2")]
+    pub next: Option<u64>,
+}
+
+/// The summary of a partition's index. It is part of the cursor.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Summary {
+    /// The lanes that have items, in the order of their turns.
+    #[prost(message, required, tag = "1")]
+    pub turns: List,
+    /// Number of leased items.
+    #[prost(uint64, tag = "2")]
+    pub leased: u64,
+    /// Number of delayed items.
+    #[prost(uint64, tag = "3")]
+    pub delayed: u64,
+    /// No delay ends before this time. A scan from here meets no tombstones of delays that ended.
+    #[prost(uint64, tag = "4")]
+    pub first_delay: LeaseTimeMs,
+    /// No delay ends after this time.
+    #[prost(uint64, tag = "5")]
+    pub last_delay: LeaseTimeMs,
+    /// No item from this offset on was ever granted or redriven.
+    #[prost(uint64, tag = "6")]
+    pub granted_end: Offset,
+    /// The items below this offset were checked for messages that retention has removed.
+    #[prost(uint64, tag = "7")]
+    pub trimmed: Offset,
+    /// Number of items that REDRIVE has returned.
+    #[prost(uint64, tag = "8")]
+    pub redriven: u64,
+}
+
+/// The states of an [`Item`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum Status {
+    /// It waits for an earlier item of its chain.
+    Blocked = 0,
+    /// It is in [`Lane::fresh`].
+    Fresh = 1,
+    /// It is in [`Lane::retries`].
+    Retry = 2,
+    /// A consumer has it until [`Item::until`].
+    Leased = 3,
+    /// It waits until [`Item::until`].
+    Delayed = 4,
+}
+
+/// A message that is not done. Its offset is in the key.
+#[derive(Clone, PartialEq, Message)]
+pub struct Item {
+    /// The state.
+    #[prost(enumeration = "Status", tag = "1")]
+    pub status: i32,
+    /// The number of its lane.
+    #[prost(uint64, tag = "2")]
+    pub lane: u64,
+    /// Its neighbours in the lane, while it is ready.
+    #[prost(message, required, tag = "3")]
+    pub in_lane: Links,
+    /// The number of its chain, if it has to keep its order.
+    #[prost(fixed64, optional, tag = "4")]
+    pub chain: Option<u64>,
+    /// Its neighbours in the chain.
+    #[prost(message, required, tag = "5")]
+    pub in_chain: Links,
+    /// The end of its lease or delay.
+    #[prost(uint64, tag = "6")]
+    pub until: LeaseTimeMs,
+    /// Number of deliveries that count.
+    #[prost(uint32, tag = "7")]
+    pub deliveries: u32,
+    /// The log index in the id of its lease, or 0. An expired lease stays until the next one.
+    #[prost(uint64, tag = "8")]
+    pub lease_index: LogIndex,
+    /// The ordinal in the id of its lease.
+    #[prost(uint32, tag = "9")]
+    pub lease_ordinal: u32,
+    /// The last error that a consumer gave.
+    #[prost(string, tag = "10")]
+    pub error: String,
+    /// True if REDRIVE has returned it. The group then has a copy of the message.
+    #[prost(bool, tag = "11")]
+    pub is_redriven: bool,
+}
+
+impl Item {
+    /// The lease that holds the item, which may have expired.
+    pub fn lease(&self) -> Option<LeaseId> {
+        (self.lease_index > 0).then_some(LeaseId {
+            index: self.lease_index,
+            ordinal: self.lease_ordinal,
+        })
+    }
+
+    /// Sets or removes the lease.
+    pub fn set_lease(&mut self, lease: Option<LeaseId>) {
+        let LeaseId { index, ordinal } = lease.unwrap_or_default();
+        (self.lease_index, self.lease_ordinal) = (index, ordinal);
+    }
+}
+
+/// The ready items that take one turn together.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Lane {
+    /// Its neighbours in [`Summary::turns`].
+    #[prost(message, required, tag = "1")]
+    pub in_turns: Links,
+    /// The items that were granted before.
+    #[prost(message, required, tag = "2")]
+    pub retries: List,
+    /// The other items.
+    #[prost(message, required, tag = "3")]
+    pub fresh: List,
+}
+
+impl Lane {
+    /// The offset of the item that is delivered next.
+    pub fn first(&self) -> Option<Offset> {
+        self.retries.first.or(self.fresh.first)
+    }
+
+    /// The list of the items with this status.
+    pub fn list(&mut self, status: Status) -> &mut List {
+        match status {
+            Status::Retry => &mut self.retries,
+            _ => &mut self.fresh,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hex(record: &impl Message) -> String {
+        let bytes = record.encode_to_vec();
+        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    #[test]
+    fn the_bytes_of_the_index_are_frozen() {
+        let (first, last) = (Some(1), Some(2));
+        let list = List { first, last };
+        let links = Links {
+            previous: first,
+            next: last,
+        };
+        let item = Item {
+            status: Status::Delayed.into(),
+            lane: 2,
+            in_lane: links,
+            chain: Some(4),
+            in_chain: Links::default(),
+            until: 6,
+            deliveries: 7,
+            lease_index: 8,
+            lease_ordinal: 9,
+            error: "e".to_owned(),
+            is_redriven: true,
+        };
+        let frozen = "080410021a04080110022104000000000000002a0030063807400848095201655801";
+        assert_eq!(hex(&item), frozen);
+        let lane = Lane {
+            in_turns: links,
+            retries: list,
+            fresh: List::default(),
+        };
+        assert_eq!(hex(&lane), "0a04080110021204080110021a00");
+        let summary = Summary {
+            turns: list,
+            leased: 2,
+            delayed: 3,
+            first_delay: 4,
+            last_delay: 5,
+            granted_end: 6,
+            trimmed: 7,
+            redriven: 8,
+        };
+        assert_eq!(hex(&summary), "0a04080110021002180320042805300638074008");
+    }
+}

@@ -1,0 +1,104 @@
+//! Removes the index of a queue's partition, and the records of dead letters that no longer exist.
+
+use std::ops::Range;
+
+use storage::keys::encoding::take_name;
+use storage::keys::{self, Kind};
+use storage::{Batch, Direction, KeyRange, Read};
+use types::ids::{Offset, PartitionId, TopicId};
+
+use super::options;
+use super::records::Place;
+use crate::Tail;
+use crate::groups::lease::Lease;
+use crate::groups::lease_id::LeaseId;
+use crate::groups::partition;
+use crate::groups::record::{self, Cursor, Group, LeaseRecord};
+
+/// Returns the leases that hold offsets of a partition, including expired ones.
+pub fn leases(
+    read: &dyn Read,
+    (topic, group, partition): Place<'_>,
+) -> storage::Result<Vec<Lease>> {
+    let prefix = keys::topics::group_prefix(Kind::Lease, topic, group);
+    let mut leases = Vec::new();
+    for pair in read.scan(&KeyRange::prefix(&prefix), Direction::Forward) {
+        let (key, stored) = pair?;
+        let record: LeaseRecord = record::decode(&key, &stored)?;
+        if record.partition == partition && record.held > 0 {
+            let text = take_name(&mut &key[prefix.len()..]).unwrap_or_default();
+            let id = LeaseId::parse(&text);
+            let id = id.ok_or_else(|| record::corrupt(&key, "the key has no lease id"))?;
+            leases.push(Lease { id, record });
+        }
+    }
+    Ok(leases)
+}
+
+/// Removes the items of a partition, but neither their leases nor the copies of messages. Moves the
+/// cursor to the end of the index, and returns it as it was before.
+pub fn forget_items(batch: &mut Batch, place: Place<'_>) -> storage::Result<Cursor> {
+    let (topic, group, partition) = place;
+    let key = keys::topics::cursor(topic, group, partition);
+    let cursor: Cursor = record::required(batch, &key)?;
+    if cursor.open == 0 {
+        return Ok(cursor);
+    }
+    for kind in [Kind::QueueIndex, Kind::Deadline] {
+        batch.delete_range(partition::all(kind, topic, group, partition));
+    }
+    record::store(batch, key, &cursor.moved_to(cursor.next));
+    let key = keys::topics::group(topic, group);
+    let mut record: Group = record::required(batch, &key)?;
+    let leased = cursor.queue.map_or(0, |summary| summary.leased);
+    record.leased = record.leased.saturating_sub(leased);
+    record::store(batch, key, &record);
+    Ok(cursor)
+}
+
+/// Same as [`forget_items`], but also ends the leases and removes the copies.
+pub fn forget_all(batch: &mut Batch, place: Place<'_>) -> storage::Result<()> {
+    let (topic, group, partition) = place;
+    let before = forget_items(batch, place)?;
+    if before.open == 0 {
+        return Ok(());
+    }
+    for lease in leases(batch, place)? {
+        batch.delete(keys::topics::lease(topic, group, &lease.id.text()));
+    }
+    if before.queue.is_some_and(|summary| summary.redriven > 0) {
+        batch.delete_range(partition::all(Kind::Redriven, topic, group, partition));
+    }
+    Ok(())
+}
+
+/// Empties all queues of a partition whose messages CLEAR TOPIC has removed.
+pub fn clear(batch: &mut Batch, topic: TopicId, partition: PartitionId) -> storage::Result<()> {
+    for (_, group, _) in options::all(batch, Some(topic))? {
+        let key = keys::topics::cursor(topic, &group, partition);
+        let Some(cursor) = record::load::<Cursor>(batch, &key)? else {
+            continue;
+        };
+        forget_all(batch, (topic, &group, partition))?;
+        let end = Tail::load(batch, topic, partition)?.next;
+        record::store(batch, key, &cursor.moved_to(end));
+    }
+    Ok(())
+}
+
+/// Removes the records of the dead letters at these offsets, whose messages are removed.
+pub fn forget_dead_letters(
+    batch: &mut Batch,
+    topic: TopicId,
+    partition: PartitionId,
+    offsets: Range<Offset>,
+) -> storage::Result<()> {
+    let key = |offset| keys::queues::dead_letter(topic, partition, offset);
+    let marks = KeyRange::new(key(offsets.start), key(offsets.end));
+    // Older builds make no such change, so make it only if there are records.
+    let first = batch.scan(&marks, Direction::Forward).next().transpose()?;
+    if first.is_some() {
+        batch.delete_range(marks);
+    }
+    Ok(())
+}

@@ -1,0 +1,191 @@
+//! Acknowledges, returns, extends and releases the leased messages of a queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use storage::{Batch, Read, keys};
+use types::command::{Ack, Nack, Release};
+use types::ids::{LeaseTimeMs, Offset};
+use types::queue::GroupOptions;
+
+use super::due;
+use super::index::{Index, LetGo};
+use super::records::{Place, Status};
+use crate::ApplyContext;
+use crate::groups::failure::{CommandFailure, invalid, lease_lost};
+use crate::groups::lease::{Lease, Selection, held_by};
+use crate::groups::lease_id::LeaseId;
+use crate::groups::record::Cursor;
+
+/// Marks the selected offsets of a lease as done.
+pub fn ack(
+    batch: &mut Batch,
+    at: ApplyContext,
+    (place, options): (Place<'_>, &GroupOptions),
+    lease: &Lease,
+    selection: &Selection<'_>,
+) -> Result<Cursor, CommandFailure> {
+    let mut index = Index::open(batch, at, place, options)?;
+    for offset in held_by(&index, lease, selection)?.into_iter().flatten() {
+        index.remove(offset, LetGo::Done)?;
+    }
+    Ok(index.finish()?)
+}
+
+/// Marks the offsets up to `upto` as done that the consumer has leased. That includes the expired
+/// lease of `upto` itself, but no messages that wait for their first or for another delivery.
+pub fn ack_upto(
+    batch: &mut Batch,
+    at: ApplyContext,
+    options: &GroupOptions,
+    command: &Ack,
+    upto: Offset,
+) -> Result<Cursor, CommandFailure> {
+    let place = (command.topic_id, command.group.as_str(), command.partition);
+    let cursor = keys::topics::cursor(place.0, place.1, place.2);
+    if batch.get(&cursor)?.is_none() {
+        return Err(invalid(format!("partition {} does not exist", place.2)));
+    }
+    let mut index = Index::open(batch, at, place, options)?;
+    let delivered_end = index.summary.granted_end.max(index.cursor.committed);
+    if upto >= delivered_end {
+        return Err(invalid(format!(
+            "offset {upto} was not delivered to the group yet; only offsets below {delivered_end} \
+             were"
+        )));
+    }
+    let leased = due::leased(index.batch, place, usize::MAX)?.into_iter();
+    let offsets = leased.map(|(_, offset)| offset).filter(|at| *at < upto);
+    let mut leases = BTreeMap::new();
+    for offset in offsets.chain([upto]) {
+        if let Some(id) = index.get(offset)?.and_then(|item| item.lease())
+            && !leases.contains_key(&id)
+        {
+            leases.insert(id, find(index.batch, place, id)?);
+        }
+    }
+    leases.retain(|_, lease| lease.record.consumer_id == command.consumer_id);
+    let mut held = BTreeSet::new();
+    for lease in leases.values() {
+        let own = held_by(&index, lease, &Selection::default())?.into_iter();
+        held.extend(own.flatten().filter(|offset| *offset <= upto));
+    }
+    if command.strict && !held.contains(&upto) {
+        return Err(lease_lost(format!(
+            "offset {upto} is already acknowledged, or another consumer holds it"
+        )));
+    }
+    for offset in held {
+        index.remove(offset, LetGo::Done)?;
+    }
+    Ok(index.finish()?)
+}
+
+fn find(read: &dyn Read, place: Place<'_>, id: LeaseId) -> Result<Lease, CommandFailure> {
+    Lease::find(read, place.0, place.1, &id.text())
+}
+
+/// Counts the deliveries of the selected offsets as failed, or does what else the command says.
+pub fn nack(
+    batch: &mut Batch,
+    at: ApplyContext,
+    options: &GroupOptions,
+    command: &Nack,
+    (lease, selection): (&Lease, &Selection<'_>),
+) -> Result<(), CommandFailure> {
+    let place = (
+        command.topic_id,
+        command.group.as_str(),
+        lease.record.partition,
+    );
+    let mut index = Index::open(batch, at, place, options)?;
+    for offset in held_by(&index, lease, selection)?.into_iter().flatten() {
+        index.let_go(offset, LetGo::Returned)?;
+        let item = index.item(offset)?;
+        if !command.error.is_empty() {
+            item.error.clone_from(&command.error);
+        }
+        if command.rejects {
+            index.give_up(offset)?;
+        } else if command.is_free {
+            item.deliveries = item.deliveries.saturating_sub(1);
+            index.retry_at(offset, at.lease_time.saturating_add(command.delay_ms))?;
+        } else {
+            let delay_ms = Some(command.delay_ms).filter(|ms| *ms > 0);
+            index.fail(offset, at.lease_time, delay_ms, str::to_owned)?;
+        }
+    }
+    index.finish()?;
+    Ok(())
+}
+
+/// Lets the offsets of a live lease expire at another time.
+pub fn extend(
+    batch: &mut Batch,
+    at: ApplyContext,
+    (place, options): (Place<'_>, &GroupOptions),
+    lease: &Lease,
+    expires: LeaseTimeMs,
+) -> Result<(), CommandFailure> {
+    let mut index = Index::open(batch, at, place, options)?;
+    let held = held_by(&index, lease, &Selection::default())?;
+    for offset in held.into_iter().flatten() {
+        index.detach(offset)?;
+        index.lease_until(offset, expires)?;
+    }
+    index.finish()?;
+    Ok(())
+}
+
+/// Undoes the deliveries of a lease from an offset on. Returns the released offsets.
+pub fn release(
+    batch: &mut Batch,
+    at: ApplyContext,
+    options: &GroupOptions,
+    command: &Release,
+    lease: &Lease,
+) -> Result<Vec<Range<Offset>>, CommandFailure> {
+    let place = (
+        command.topic_id,
+        command.group.as_str(),
+        lease.record.partition,
+    );
+    let mut index = Index::open(batch, at, place, options)?;
+    let mut released = held_by(&index, lease, &Selection::default())?;
+    released.retain(|one| one.start >= command.from_offset);
+    for offset in released.iter().cloned().flatten() {
+        index.let_go(offset, LetGo::Returned)?;
+        let item = index.item(offset)?;
+        item.deliveries = item.deliveries.saturating_sub(1);
+        index.retry_at(offset, at.lease_time)?;
+    }
+    index.finish()?;
+    Ok(released)
+}
+
+/// Ends all leases of a partition after a restore. Their messages can be granted at once, even
+/// after their last delivery, because their consumers have not failed.
+pub fn end_leases(
+    batch: &mut Batch,
+    at: ApplyContext,
+    place: Place<'_>,
+    options: &GroupOptions,
+) -> storage::Result<()> {
+    let leases = super::removal::leases(batch, place)?;
+    let mut index = Index::open(batch, at, place, options)?;
+    for lease in leases {
+        for offset in lease.granted().into_iter().flatten() {
+            let Some(item) = index
+                .get(offset)?
+                .filter(|item| item.lease() == Some(lease.id))
+            else {
+                continue;
+            };
+            index.let_go(offset, LetGo::Lost)?;
+            if item.status() == Status::Leased {
+                index.retry_at(offset, at.lease_time)?;
+            }
+        }
+    }
+    index.finish().map(drop)
+}

@@ -1,0 +1,153 @@
+//! The work of a queue that no consumer asks for. Claims do a little of it, and the leader proposes
+//! the rest.
+
+use storage::keys::queues::Part;
+use storage::{Batch, KeyRange, Read, keys};
+use types::command::TendGroup;
+use types::ids::LeaseTimeMs;
+use types::limits::{TEND_MAX, TEND_MAX_BYTES};
+
+use super::index::{Index, LetGo};
+use super::records::Status;
+use super::{due, options};
+use crate::groups::demand;
+use crate::{ApplyContext, Tail, fetch};
+
+/// Tends a partition. Does nothing if the group has no options or no such partition.
+pub fn tend(batch: &mut Batch, at: ApplyContext, command: &TendGroup) -> storage::Result<()> {
+    let place = (command.topic_id, command.group.as_str(), command.partition);
+    let Some(options) = options::options(batch, place.0, place.1)? else {
+        return Ok(());
+    };
+    let cursor = keys::topics::cursor(place.0, place.1, place.2);
+    if batch.get(&cursor)?.is_some() {
+        let mut index = Index::open(batch, at, place, &options)?;
+        index.tend(TEND_MAX)?;
+        index.finish()?;
+    }
+    Ok(())
+}
+
+/// Returns the commands for all partitions that have to be tended at the lease time `now`.
+pub fn untended(read: &dyn Read, now: LeaseTimeMs) -> storage::Result<Vec<TendGroup>> {
+    let mut commands = Vec::new();
+    for (topic_id, group, _) in options::all(read, None)? {
+        // A number of partitions of 0 asks for all positions that exist.
+        let positions = demand::positions(read, topic_id, 0, &group, None)?;
+        for (partition, view) in positions.unwrap_or_default() {
+            let place = (topic_id, group.as_str(), partition);
+            if due::tending_at(read, place, &view.cursor, view.tail)?.is_some_and(|at| at <= now) {
+                commands.push(TendGroup {
+                    topic_id,
+                    group: group.clone(),
+                    partition,
+                });
+            }
+        }
+    }
+    Ok(commands)
+}
+
+impl Index<'_> {
+    /// Does each kind of work for at most `max` messages. Returns the tail of the partition.
+    pub fn tend(&mut self, max: usize) -> storage::Result<Tail> {
+        let tail = Tail::load(self.batch, self.place.0, self.place.2)?;
+        self.trim(tail, max)?;
+        self.end_expired_leases(max)?;
+        self.end_delays(max)?;
+        self.catch_up(tail, max)?;
+        Ok(tail)
+    }
+
+    /// Removes the items whose messages retention has removed. A leased one stays, so that its
+    /// consumer can still acknowledge it.
+    fn trim(&mut self, tail: Tail, max: usize) -> storage::Result<()> {
+        let from = self.summary.trimmed.max(self.cursor.committed);
+        if from >= tail.earliest {
+            return Ok(());
+        }
+        let offsets = self.offsets(from..tail.earliest, max)?;
+        self.summary.trimmed = match offsets.last() {
+            Some(last) if offsets.len() == max => last + 1,
+            _ => tail.earliest,
+        };
+        for offset in offsets {
+            if self.item(offset)?.status() != Status::Leased && self.is_removed(offset, tail)? {
+                self.remove(offset, LetGo::Lost)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the deliveries of expired leases as failed. The leases keep their items until these
+    /// are granted again or given up.
+    fn end_expired_leases(&mut self, max: usize) -> storage::Result<()> {
+        if self.summary.leased == 0 {
+            return Ok(());
+        }
+        let (topic, group, partition) = self.place;
+        let key = |at| keys::topics::deadline(topic, group, partition, at, 0);
+        let expired = KeyRange::new(key(0), key(self.at.lease_time.saturating_add(1)));
+        let expired = due::timers(self.batch, &expired).take(max);
+        let mut bytes = 0;
+        for (until, offset) in expired.collect::<storage::Result<Vec<_>>>()? {
+            if bytes >= TEND_MAX_BYTES {
+                break;
+            }
+            bytes += self.fail(offset, until, None, |before| match before {
+                "" => "the lease expired".to_owned(),
+                before => format!("the lease expired; an earlier delivery failed with: {before}"),
+            })?;
+        }
+        Ok(())
+    }
+
+    fn end_delays(&mut self, max: usize) -> storage::Result<()> {
+        let (first, now) = (self.summary.first_delay, self.at.lease_time);
+        if self.summary.delayed == 0 || first > now {
+            return Ok(());
+        }
+        let (topic, group, partition) = self.place;
+        let prefix = keys::queues::part_prefix(topic, group, partition, Part::Delay);
+        let delays = KeyRange {
+            start: keys::queues::numbered(&prefix, first),
+            ..KeyRange::prefix(&prefix)
+        };
+        let mut ended = Vec::new();
+        for delay in due::timers(self.batch, &delays) {
+            let (until, offset) = delay?;
+            self.summary.first_delay = until;
+            if until > now || ended.len() == max {
+                break;
+            }
+            ended.push(offset);
+        }
+        for offset in ended {
+            self.detach(offset)?;
+            self.wake(offset)?;
+        }
+        Ok(())
+    }
+
+    /// Indexes messages that were appended while the index was behind.
+    fn catch_up(&mut self, tail: Tail, max: usize) -> storage::Result<()> {
+        self.skip_removed(tail);
+        if self.cursor.next == tail.next {
+            return Ok(());
+        }
+        let (topic, _, partition) = self.place;
+        let (from, limit) = (self.cursor.next, u32::try_from(max).unwrap_or(u32::MAX));
+        for fetched in fetch::fetch(self.batch, topic, partition, from, limit, TEND_MAX_BYTES)? {
+            self.add_next(&fetched.message()?)?;
+        }
+        Ok(())
+    }
+
+    /// Moves the end of the index past the messages that retention removed before they were in it.
+    pub fn skip_removed(&mut self, tail: Tail) {
+        self.cursor.next = self.cursor.next.max(tail.earliest);
+        if self.cursor.open == 0 {
+            self.cursor.committed = self.cursor.next;
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! The options of consumer groups. A group with options is called a queue in the code.
+
+use prost::Message;
+
+use crate::ids::{TopicId, WallTimeUs};
+use crate::limits::{
+    BACKOFF_DEFAULT_MS, BACKOFF_MAX_DEFAULT_MS, DELIVERIES_DEFAULT, LEASE_DEFAULT_MS,
+};
+
+/// The version of apply that adds queues, dead letters, scheduled and published messages.
+pub const QUEUES_VERSION: u32 = 11;
+
+/// The stored options of a consumer group. An option that is none has its default.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct GroupOptions {
+    /// Name of the group's topic, which its dead letters show as their origin.
+    #[prost(string, tag = "1")]
+    pub topic: String,
+    /// Number of deliveries after which a message is given up.
+    #[prost(uint32, optional, tag = "2")]
+    pub max_deliveries: Option<u32>,
+    /// The topic that gets the messages which are given up.
+    #[prost(message, optional, tag = "3")]
+    pub dead_letter: Option<DeadLetterTopic>,
+    /// Delay after the first failed delivery, in ms. It doubles with each further one.
+    #[prost(uint64, optional, tag = "4")]
+    pub backoff_ms: Option<u64>,
+    /// Longest delay after a failed delivery, in ms.
+    #[prost(uint64, optional, tag = "5")]
+    pub backoff_max_ms: Option<u64>,
+    /// Duration of a lease for consumers that name none, in seconds.
+    #[prost(uint64, optional, tag = "6")]
+    pub lease_seconds: Option<u64>,
+    /// True if a message waits until the earlier ones of its user and key are done.
+    #[prost(bool, tag = "7")]
+    pub ordered_by_key: bool,
+    /// The messages that take turns.
+    #[prost(enumeration = "FairBy", tag = "8")]
+    pub fair_by: i32,
+    /// Maximum number of leased messages in all partitions together.
+    #[prost(uint64, optional, tag = "9")]
+    pub max_in_flight: Option<u64>,
+    /// Maximum number of deliveries in any second.
+    #[prost(uint64, optional, tag = "10")]
+    pub max_per_second: Option<u64>,
+    /// Nothing is delivered before this time. It is [`WallTimeUs::MAX`] for a pause without an end.
+    #[prost(int64, optional, tag = "11")]
+    pub paused_until: Option<WallTimeUs>,
+}
+
+/// A topic for dead letters.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct DeadLetterTopic {
+    /// The topic.
+    #[prost(uint32, tag = "1")]
+    pub topic_id: TopicId,
+    /// Its number of partitions, which never changes.
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+}
+
+/// The messages that take turns in a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum FairBy {
+    /// Messages are delivered in the order in which they became ready.
+    Nothing = 0,
+    /// Those of different users.
+    User = 1,
+    /// Those of different users or keys.
+    Key = 2,
+}
+
+impl FairBy {
+    /// The value of the option `fair_by`.
+    pub fn as_str(self) -> Option<&'static str> {
+        match self {
+            FairBy::Nothing => None,
+            FairBy::User => Some("user"),
+            FairBy::Key => Some("key"),
+        }
+    }
+}
+
+impl GroupOptions {
+    /// Returns the number of deliveries after which a message is given up, if there is a limit.
+    pub fn deliveries_max(&self) -> Option<u32> {
+        let default = self.dead_letter.map(|_| DELIVERIES_DEFAULT);
+        self.max_deliveries.or(default)
+    }
+
+    /// Returns the first and the longest delay after a failed delivery, in ms.
+    pub fn backoff_bounds_ms(&self) -> (u64, u64) {
+        let default = self.dead_letter.map_or(0, |_| BACKOFF_DEFAULT_MS);
+        let first = self.backoff_ms.unwrap_or(default);
+        let longest = self.backoff_max_ms;
+        let longest = longest.unwrap_or(first.max(BACKOFF_MAX_DEFAULT_MS));
+        (first.min(longest), longest)
+    }
+
+    /// Returns the delay after a message's delivery with this number has failed, in ms.
+    pub fn backoff_after_ms(&self, deliveries: u32) -> u64 {
+        let (first, longest) = self.backoff_bounds_ms();
+        let factor = 2_u64.saturating_pow(deliveries.saturating_sub(1));
+        first.saturating_mul(factor).min(longest)
+    }
+
+    /// Returns true if the dead letters of the group go to this topic.
+    pub fn sends_to(&self, topic: TopicId) -> bool {
+        self.dead_letter.is_some_and(|dead| dead.topic_id == topic)
+    }
+
+    /// Returns the duration of a lease for a consumer that names none, in ms.
+    pub fn lease_ms(&self) -> u64 {
+        self.lease_seconds.map_or(LEASE_DEFAULT_MS, |s| s * 1_000)
+    }
+
+    /// Returns the end of the pause, if the group is paused at `now`.
+    pub fn pause_end(&self, now: WallTimeUs) -> Option<WallTimeUs> {
+        self.paused_until.filter(|until| *until > now)
+    }
+}
+
+/// The record of a dead letter that REDRIVE has not returned yet.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct DeadLetterMark {
+    /// The topic that the message came from.
+    #[prost(uint32, tag = "1")]
+    pub topic_id: TopicId,
+    /// The group that failed.
+    #[prost(string, tag = "2")]
+    pub group: String,
+    /// Size of the message, in bytes.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dead_letter_topic_brings_five_deliveries_and_a_doubling_backoff() {
+        let mut options = GroupOptions::default();
+        assert_eq!(options.deliveries_max(), None);
+        assert_eq!(options.backoff_after_ms(u32::MAX), 0);
+        options.dead_letter = Some(DeadLetterTopic::default());
+        assert_eq!(options.deliveries_max(), Some(5));
+        let delays = [1, 2, 3, 9, 10, u32::MAX].map(|n| options.backoff_after_ms(n));
+        assert_eq!(delays, [1_000, 2_000, 4_000, 256_000, 300_000, 300_000]);
+        options.backoff_ms = Some(600_000);
+        assert_eq!(options.backoff_after_ms(3), 600_000);
+    }
+
+    #[test]
+    fn the_bytes_of_options_are_frozen() {
+        let options = GroupOptions {
+            topic: "t".to_owned(),
+            max_deliveries: Some(2),
+            dead_letter: Some(DeadLetterTopic {
+                topic_id: 3,
+                partitions: 1,
+            }),
+            backoff_ms: Some(4),
+            backoff_max_ms: Some(5),
+            lease_seconds: Some(6),
+            ordered_by_key: true,
+            fair_by: FairBy::Key.into(),
+            max_in_flight: Some(9),
+            max_per_second: Some(10),
+            paused_until: Some(11),
+        };
+        let frozen = b"\x0a\x01t\x10\x02\x1a\x04\x08\x03\x10\x01\x20\x04\x28\x05\x30\x06\x38\x01\
+                       \x40\x02\x48\x09\x50\x0a\x58\x0b";
+        assert_eq!(options.encode_to_vec(), frozen);
+    }
+}

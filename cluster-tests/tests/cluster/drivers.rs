@@ -143,7 +143,7 @@ async fn run_node(tool: &str, program: &str) {
 
 #[tokio::test]
 async fn psycopg() {
-    run_python("psycopg", &["shop.py", "chat.py"]).await;
+    run_python("psycopg", &["shop.py", "chat.py", "worker.py"]).await;
 }
 
 #[tokio::test]

@@ -60,6 +60,7 @@ mod postgres_timeouts;
 mod postgres_wire;
 mod power;
 mod prompt;
+mod queues;
 mod reads;
 mod recover;
 mod releases;

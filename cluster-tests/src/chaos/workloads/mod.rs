@@ -15,6 +15,7 @@
 //! - [`files`] (W10): uploading files with their rows, downloading them, and deleting the rows
 //! - [`backups`] (W11): backups during writes, one of which is restored into a new cluster
 //! - [`constraints`] (W12): foreign keys, unique values, and indexes that are built during writes
+//! - [`queues`] (W13): order by key, dead letters and scheduled messages
 
 pub mod backups;
 pub mod bank;
@@ -27,6 +28,7 @@ pub mod groups;
 mod kind;
 pub mod leases;
 pub mod lists;
+pub mod queues;
 pub mod register;
 pub mod rows;
 pub mod sessions;
@@ -46,10 +48,11 @@ use crate::{Cluster, User};
 
 /// All optional workloads, in the order in which they start and stop. [`rows`] is not in the list,
 /// because it is part of every run. Its acknowledged writes show whether the cluster works.
-const KINDS: [&[Kind]; 13] = [
+const KINDS: [&[Kind]; 14] = [
     changes::KINDS,
     groups::KINDS,
     leases::KINDS,
+    queues::KINDS,
     lists::KINDS,
     bank::KINDS,
     register::KINDS,

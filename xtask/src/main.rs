@@ -38,6 +38,8 @@ usage: cargo xtask COMMAND
                         --bugs NAME,NAME, --list, --no-control, --points --times N
   differential [ARGS]   build, then compare Duet's answers to SQL with PostgreSQL's; --minutes N,
                         --seed S, --first N, --refused
+  backlog [ARGS]        build, then compare claims with a small and a large backlog; --messages N,
+                        --shapes one-key,many-keys,scheduled
   bench [ARGS]          build a release, compare Duet with PostgreSQL, etcd and NATS, and write
                         docs/performance.md and the table in README.md; takes an hour. A trial with
                         ARGS writes to target/bench: --seconds N, --systems duet,nats,
@@ -92,6 +94,7 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             | "chaos"
             | "planted"
             | "differential"
+            | "backlog"
             | "bench"
             | "dist"
             | "record-release"
@@ -130,6 +133,10 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             prepare(&workspace)?;
             setup::ensure_reference()?;
             exec_test_program(&workspace, "differential", args)?;
+        }
+        "backlog" => {
+            prepare(&workspace)?;
+            exec_test_program(&workspace, "backlog", args)?;
         }
         "bench" => {
             prepare(&workspace)?;

@@ -1,0 +1,130 @@
+//! `cargo xtask backlog`: measures whether claims get slower when a group has a large backlog.
+//!
+//! For each shape of backlog, two nodes of their own get a small and a large one. A worker then
+//! claims and acknowledges single messages on both in turns. The exit code is 1 if the median claim
+//! with the large backlog takes more than twice as long.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use clap::{Parser, ValueEnum};
+use cluster_tests::{Cluster, User};
+use serde_json::json;
+
+const SMALL: u64 = 1_000;
+const CLAIMS: usize = 500;
+const ROWS_AT_ONCE: u64 = 10_000;
+const RATIO_MAX: f64 = 2.0;
+
+/// Compare claims with a small and with a large backlog
+#[derive(Debug, Parser)]
+struct Arguments {
+    /// Number of messages in the large backlog
+    #[arg(long, default_value_t = 1_000_000)]
+    #[arg(value_parser = clap::value_parser!(u64).range(SMALL..))]
+    messages: u64,
+    /// Measure only these shapes
+    #[arg(long, value_delimiter = ',')]
+    shapes: Vec<Shape>,
+}
+
+/// The kind of messages in a backlog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Shape {
+    /// All have the same key
+    OneKey,
+    /// Each key has ten of them
+    ManyKeys,
+    /// They are scheduled for tomorrow, and the worker gets others
+    Scheduled,
+}
+
+/// A node with a backlog, and the times of its claims.
+struct Backlog {
+    cluster: Cluster,
+    root: User,
+    times: Vec<Duration>,
+}
+
+impl Backlog {
+    async fn fill(shape: Shape, messages: u64) -> Backlog {
+        let cluster = Cluster::start(1).await;
+        let root = cluster.root().await;
+        root.ok("CREATE TABLE public.jobs (id BIGINT PRIMARY KEY, chat BIGINT, due TIMESTAMPTZ);
+             CREATE TOPIC public.work;
+             ALTER TOPIC public.work ADD SOURCE jobs ON INSERT KEY (chat) DELIVER AT (due);
+             CREATE CONSUMER GROUP 'g' ON public.work WITH (ordered_by_key = true, fair_by = 'key')")
+            .await;
+        let values = match shape {
+            Shape::OneKey => "0, NULL".to_owned(),
+            Shape::ManyKeys => format!("n % {}, NULL", messages / 10),
+            Shape::Scheduled => "n, now() + interval '1 day'".to_owned(),
+        };
+        let insert = async |values: &str, first: u64, last: u64| {
+            let rows = format!("SELECT n, {values} FROM generate_series({first}, {last}) n");
+            root.ok(&format!("INSERT INTO public.jobs {rows}")).await;
+        };
+        for step in 0..messages.div_ceil(ROWS_AT_ONCE) {
+            let first = step * ROWS_AT_ONCE + 1;
+            insert(&values, first, messages.min(first + ROWS_AT_ONCE - 1)).await;
+        }
+        if shape == Shape::Scheduled {
+            insert("n, NULL", messages + 1, messages + SMALL).await;
+        }
+        let times = Vec::new();
+        Backlog {
+            cluster,
+            root,
+            times,
+        }
+    }
+
+    async fn claim(&mut self) {
+        let request = json!({"topic_id": "public.work", "group_id": "g", "limit": 1});
+        let began = Instant::now();
+        let leased = self.root.consume(request).await;
+        self.times.push(began.elapsed());
+        let ack = json!({"topic_id": "public.work", "group_id": "g", "lease_id": leased.lease()});
+        assert_eq!(self.root.ack(ack).await.status, 200);
+    }
+
+    /// Returns the median time of a claim in ms, and the node's memory in MiB.
+    async fn result(mut self) -> (f64, f64) {
+        self.times.sort_unstable();
+        let bytes = self
+            .cluster
+            .metrics(0)
+            .await
+            .get("process_resident_memory_bytes");
+        (
+            self.times[CLAIMS / 2].as_secs_f64() * 1e3,
+            bytes / f64::from(1 << 20),
+        )
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let Arguments { messages, shapes } = Arguments::parse();
+    let is_wanted = |shape: &&Shape| shapes.is_empty() || shapes.contains(shape);
+    let mut code = ExitCode::SUCCESS;
+    for shape in Shape::value_variants().iter().filter(is_wanted) {
+        let mut large = Backlog::fill(*shape, messages).await;
+        let mut small = Backlog::fill(*shape, SMALL).await;
+        for _ in 0..CLAIMS {
+            small.claim().await;
+            large.claim().await;
+        }
+        let ((small_ms, small_mib), (large_ms, large_mib)) =
+            (small.result().await, large.result().await);
+        let ratio = large_ms / small_ms;
+        println!(
+            "{shape:?}: a claim takes {small_ms:.2} ms with {SMALL} messages and {large_ms:.2} ms \
+             with {messages} ({ratio:.2} times); the node has {small_mib:.0} and {large_mib:.0} MiB"
+        );
+        if ratio > RATIO_MAX {
+            code = ExitCode::FAILURE;
+        }
+    }
+    code
+}

@@ -1,4 +1,4 @@
-//! Runs the SQL scripts of `sql/tests` and docs/sql.md. They must have the same results on every
+//! Runs the SQL scripts of `sql/tests` and of the docs. They must have the same results on every
 //! node of Duet and on PostgreSQL.
 
 use std::path::Path;
@@ -59,8 +59,10 @@ async fn check_part(name: &str) {
 
 #[tokio::test]
 async fn examples_of_the_sql_reference_have_their_results() {
-    let page = std::fs::read_to_string(repository().join("docs/sql.md")).unwrap();
-    let script = examples(&page);
-    assert!(!script.is_empty(), "there are no examples");
-    check(vec![("docs/sql.md".to_owned(), script)]).await;
+    let scripts = ["docs/sql.md", "docs/topics.md"].map(|name| {
+        let script = examples(&std::fs::read_to_string(repository().join(name)).unwrap());
+        assert!(!script.is_empty(), "{name} has no examples");
+        (name.to_owned(), script)
+    });
+    check(scripts.into()).await;
 }

@@ -37,6 +37,15 @@ impl Error {
         }
     }
 
+    /// Returns the error of a write to `path` that is refused because of this earlier one. It names
+    /// the cause, since it may be reported before the earlier one is.
+    pub(crate) fn repeated(&self, path: &Path) -> Error {
+        Error::Io {
+            operation: "write",
+            message: format!("{}: an earlier write failed: {self}", path.display()),
+        }
+    }
+
     /// Adds the path to a `Corrupt` error that does not contain it.
     #[must_use]
     pub fn within(self, path: &Path) -> Error {

@@ -54,9 +54,9 @@ pub struct LogMarker {
     file: File,
     recorded: Option<Durable>,
     sequence: u64,
-    /// True after a failed write. The content of the file is then unknown, and another fsync could
-    /// succeed without writing it.
-    failed: bool,
+    /// The error of a failed write. The content of the file is then unknown, and another fsync
+    /// could succeed without writing it.
+    failure: Option<Error>,
 }
 
 impl LogMarker {
@@ -83,7 +83,7 @@ impl LogMarker {
             file,
             recorded,
             sequence,
-            failed: false,
+            failure: None,
         };
         Ok((marker, recorded))
     }
@@ -117,34 +117,32 @@ impl LogMarker {
     }
 
     fn set(&mut self, durable: Durable) -> Result<()> {
-        if self.failed {
-            let message = format!("{}: an earlier write failed", self.path.display());
-            return Err(Error::Io {
-                operation: "write",
-                message,
-            });
+        if let Some(first) = &self.failure {
+            return Err(first.repeated(&self.path));
         }
         if self.recorded == Some(durable) {
             return Ok(());
         }
-        // This stays set if one of the following steps fails.
-        self.failed = true;
         let sequence = self.sequence + 1;
         let offset = if sequence.is_multiple_of(2) {
             0
         } else {
             SLOT_BYTES as u64
         };
+        self.write_slot(&slot(sequence, durable), offset)
+            .inspect_err(|error| self.failure = Some(error.clone()))?;
+        self.sequence = sequence;
+        self.recorded = Some(durable);
+        Ok(())
+    }
+
+    fn write_slot(&self, slot: &[u8], offset: u64) -> Result<()> {
         self.file
-            .write_all_at(&slot(sequence, durable), offset)
+            .write_all_at(slot, offset)
             .map_err(|e| Error::io("write", &self.path, &e))?;
         self.file
             .sync_data()
-            .map_err(|e| Error::io("sync", &self.path, &e))?;
-        self.sequence = sequence;
-        self.recorded = Some(durable);
-        self.failed = false;
-        Ok(())
+            .map_err(|e| Error::io("sync", &self.path, &e))
     }
 }
 

@@ -280,3 +280,17 @@ fn a_scan_of_group_keys_reads_no_deleted_keys() {
         assert_eq!(deleted, DELETED);
     }
 }
+
+#[test]
+fn writes_after_a_failure_name_its_cause() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = RocksEngine::open_log(&dir.path().join("log")).unwrap();
+    // A checkpoint needs a directory that does not exist.
+    let cause = log.checkpoint(dir.path()).unwrap_err().to_string();
+    for _ in 0..2 {
+        let error = log.write(&put(1), Durability::Synced).unwrap_err();
+        let error = error.to_string();
+        assert!(error.ends_with(&format!("failed: {cause}")), "{error}");
+        assert_eq!(error.matches("an earlier write failed").count(), 1);
+    }
+}

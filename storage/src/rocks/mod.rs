@@ -13,8 +13,7 @@ mod snapshot;
 mod steps;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
@@ -43,8 +42,8 @@ enum Role {
 /// dropped.
 pub struct RocksEngine {
     database: Arc<Database>,
-    /// True after a failed write or flush.
-    failed: AtomicBool,
+    /// The error of the first write or flush that failed.
+    failure: OnceLock<Error>,
 }
 
 /// An open database.
@@ -94,21 +93,19 @@ impl RocksEngine {
         let database = Arc::new(database);
         Ok(RocksEngine {
             database,
-            failed: AtomicBool::new(false),
+            failure: OnceLock::new(),
         })
     }
 
     /// Runs an operation that changes the disk, unless an earlier one has failed. RocksDB can
     /// recover from some errors by itself, but then it is unknown which writes it has kept.
     fn unless_failed<T>(&self, run: impl FnOnce(&Database) -> Result<T>) -> Result<T> {
-        if self.failed.load(Ordering::Acquire) {
-            let message = format!("{}: an earlier write failed", self.database.dir.display());
-            return Err(Error::Io {
-                operation: "write",
-                message,
-            });
+        if let Some(first) = self.failure.get() {
+            return Err(first.repeated(&self.database.dir));
         }
-        run(&self.database).inspect_err(|_| self.failed.store(true, Ordering::Release))
+        run(&self.database).inspect_err(|error| {
+            self.failure.get_or_init(|| error.clone());
+        })
     }
 }
 

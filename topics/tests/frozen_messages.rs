@@ -2,9 +2,10 @@
 //! number.
 
 use proptest::prelude::*;
+use prost::Message as _;
 use storage::Error;
 use storage::keys::topics::message as message_key;
-use topics::message::{Message, decode};
+use topics::message::{Message, Notes, Origin, decode};
 use types::ids::Version;
 use types::schema::{PayloadMode, RowOp};
 
@@ -48,6 +49,44 @@ fn the_bytes_of_a_message_are_frozen() {
          c0ffee0000000007\
          da7b0bcc"
     );
+}
+
+#[test]
+fn the_bytes_of_a_dead_letter_are_frozen() {
+    let origin = Origin {
+        topic_id: 1,
+        topic: "t".to_owned(),
+        group: "g".to_owned(),
+        partition: 2,
+        offset: 3,
+        deliveries: 4,
+        error: "e".to_owned(),
+        wall_time: 5,
+    };
+    let notes = Notes {
+        has_no_key: true,
+        origin: Some(origin),
+    };
+    let message = Message {
+        notes: &notes.encode_to_vec(),
+        ..update()
+    };
+    let key = message_key(1, 0, 5);
+    let stored = message.encode(&key);
+    assert_eq!(
+        hex(&stored[..stored.len() - 4]),
+        "02010102\
+         000000000000010200000003\
+         00064fbace12f240\
+         00000009\
+         08757365725f313233\
+         0430314853\
+         060000000101\
+         07000000020102\
+         170801121308011201741a01672002280330043a01654005\
+         c0ffee0000000007"
+    );
+    assert_eq!(decode(&key, &stored).unwrap(), message);
 }
 
 #[test]
@@ -145,7 +184,9 @@ proptest! {
             key: &key,
             before: before.as_deref(),
             after: after.as_deref(),
-            chain: index.rotate_left(7), notes: &[] };
+            chain: index.rotate_left(7),
+            notes: &[],
+        };
         let storage_key = message_key(3, 2, index);
         let stored = message.encode(&storage_key);
         prop_assert_eq!(decode(&storage_key, &stored).unwrap(), message);

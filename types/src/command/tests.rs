@@ -100,3 +100,57 @@ fn the_bytes_of_compare_digest_are_frozen() {
     let frozen = [0xf2, 1, 12, 8, 0x80, 2, 0x11, 7, 0, 0, 0, 0, 0, 0, 0];
     assert_eq!(bytes, frozen);
 }
+
+#[test]
+fn the_bytes_of_the_commands_of_queues_are_frozen() {
+    let bytes = |kind| Command::from(kind).encode_to_vec();
+    let arrange = ArrangeGroup {
+        topic_id: 1,
+        group: "g".to_owned(),
+        partitions: 2,
+        starts_at_end: true,
+    };
+    assert_eq!(
+        bytes(CommandKind::ArrangeGroup(arrange)),
+        [0x92, 1, 9, 8, 1, 0x12, 1, b'g', 0x18, 2, 0x20, 1]
+    );
+    let tend = TendGroup {
+        topic_id: 1,
+        group: "g".to_owned(),
+        partition: 2,
+    };
+    assert_eq!(
+        bytes(CommandKind::TendGroup(tend)),
+        [0x9a, 1, 7, 8, 1, 0x12, 1, b'g', 0x18, 2]
+    );
+    let redrive = Redrive {
+        topic_id: 1,
+        letters: vec![DeadLetterId {
+            partition: 2,
+            offset: 3,
+        }],
+    };
+    assert_eq!(
+        bytes(CommandKind::Redrive(redrive)),
+        [0xa2, 1, 8, 8, 1, 0x12, 4, 8, 2, 0x10, 3]
+    );
+    let messages = vec![Published {
+        event: RowEvent::default(),
+        body: Bytes::from_static(b"b"),
+    }];
+    assert_eq!(
+        bytes(CommandKind::Publish(Publish { messages })),
+        [0x8a, 1, 7, 0x0a, 5, 0x0a, 0, 0x12, 1, b'b']
+    );
+}
+
+#[test]
+fn the_bytes_of_the_verdict_of_a_nack_are_frozen() {
+    let nack = Nack {
+        error: "e".to_owned(),
+        is_free: true,
+        rejects: true,
+        ..Nack::default()
+    };
+    assert_eq!(nack.encode_to_vec(), [0x3a, 1, b'e', 0x40, 1, 0x48, 1]);
+}

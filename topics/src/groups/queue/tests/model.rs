@@ -1,4 +1,4 @@
-//! What a queue's partition must do, with a list of its open messages and without an index.
+//! A model of one partition of a queue. It keeps its open messages in a list, and has no index.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -6,11 +6,12 @@ mod sources;
 
 use std::time::Duration;
 
-use cluster_tests::{Cluster, Reply, User, wait};
+use cluster_tests::{Cluster, ROOT_PASSWORD, Reply, User, wait};
 use serde_json::{Value, json};
+use tokio_postgres::NoTls;
 
 use crate::open_transactions::Open;
-use crate::postgres_clients::root as connect_root;
+use crate::postgres_clients::{config, root as connect_root};
 
 /// Time limit for work that the leader does in the background.
 const SOON: Duration = Duration::from_secs(30);
@@ -179,4 +180,35 @@ async fn a_consume_in_a_transaction_waits_and_outlives_its_leader() {
         .await;
     assert_eq!(seen.results()[1]["rows"], json!([[2]]));
     assert!(take(&root, json!({})).await.messages().is_empty());
+}
+
+#[tokio::test]
+async fn a_consume_stops_waiting_when_its_connection_closes() {
+    let cluster = Cluster::start_with(3, &[("DUET_LONG_POLL_MAX_SECONDS", "60")]).await;
+    let root = cluster.root().await;
+    root.ok(&format!("{CHAT}; CREATE CONSUMER GROUP 'g' ON app.work"))
+        .await;
+    let consume = "CONSUME FROM app.work GROUP 'g' WITH (timeout_seconds = 25)";
+    for node in 0..3 {
+        let in_flight = async |count: f64| {
+            // The limit is shorter than the wait of the statement.
+            wait::until("requests in flight", Duration::from_secs(15), async || {
+                let metrics = cluster.metrics(node).await;
+                let now = metrics.get("duet_http_in_flight_requests");
+                ((now - count).abs() < 0.5).then_some(())
+            })
+            .await;
+        };
+        let login = config(&cluster, node, "root", ROOT_PASSWORD);
+        let (worker, connection) = login.connect(NoTls).await.unwrap();
+        let connection = tokio::spawn(connection);
+        tokio::select! {
+            ended = worker.simple_query(consume) => panic!("it did not wait: {ended:?}"),
+            () = in_flight(1.0) => connection.abort(),
+        }
+        in_flight(0.0).await;
+    }
+    say(&root, "ann", "(1, 'a')").await;
+    let leased = take(&root, json!({"timeout_seconds": 10})).await;
+    assert_eq!(leased.messages()[0]["deliveries"], 1);
 }

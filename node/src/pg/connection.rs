@@ -24,6 +24,7 @@ use super::errors;
 use super::memory::Held;
 use super::prepared::Prepared;
 use super::session::Session;
+use super::socket::Socket;
 
 /// Free space in a new buffer of a connection.
 const BUFFER_BYTES: usize = 8 * 1024;
@@ -111,6 +112,7 @@ pub fn begin_next(socket: &mut Connection, session: Option<&Session>) {
         held.free();
     } else if let Some(session) = session {
         bounded.held = Some(session.memory.nothing());
+        session.socket.get_or_init(|| bounded.socket.watch());
         drop(bounded.starting.take());
     }
 }
@@ -124,7 +126,7 @@ fn shrink(buffer: &mut BytesMut) {
 /// A socket that limits how much it reads for one message. Otherwise a client could fill the memory
 /// with messages that never end.
 pub struct Bounded {
-    stream: MaybeTls,
+    socket: Socket,
     /// The connection's slot until the client has logged in.
     starting: Option<Share<IpAddr>>,
     /// Number of bytes that have arrived of the current message.
@@ -140,7 +142,7 @@ pub struct Bounded {
 impl Bounded {
     fn new(stream: MaybeTls, starting: Share<IpAddr>) -> Bounded {
         Bounded {
-            stream,
+            socket: Socket::new(stream),
             starting: Some(starting),
             arrived: 0,
             held: None,
@@ -180,8 +182,10 @@ impl AsyncRead for Bounded {
         }
         // Read little at once, because the bytes may belong to later messages.
         let before = buffer.filled().len();
-        let mut piece = (&mut self.stream).take(BODY_SMALL_BYTES as u64);
+        let mut stream = self.socket.stream();
+        let mut piece = (&mut *stream).take(BODY_SMALL_BYTES as u64);
         let read = Pin::new(&mut piece).poll_read(context, buffer);
+        drop(stream);
         let bytes = buffer.filled().len() - before;
         self.arrived += bytes;
         self.largest = self.largest.max(self.arrived);
@@ -196,15 +200,15 @@ impl AsyncWrite for Bounded {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.largest = self.largest.max(bytes.len());
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        Pin::new(&mut *self.socket.stream()).poll_write(context, bytes)
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.socket.stream()).poll_flush(context)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.socket.stream()).poll_shutdown(context)
     }
 }
 

@@ -28,6 +28,7 @@ mod session_state;
 mod set_config;
 mod settings;
 mod sizes;
+mod socket;
 mod startup;
 mod states;
 mod temporary;

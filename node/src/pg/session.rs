@@ -7,8 +7,8 @@ mod read_only;
 mod workers;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use api::sql::OpenedTransaction;
@@ -45,6 +45,7 @@ use super::session_state::SessionState;
 use super::set_config::SetConfig;
 use super::settings::{ALL, Command, SHOWN_COLUMNS};
 use super::sizes::Sizes;
+use super::socket::SocketWatch;
 use super::words::{first_word, is_about_cursors, is_copy, is_one_of, is_query};
 use super::{locks, long_texts};
 
@@ -63,6 +64,8 @@ pub struct Session {
     pub statements: Sizes,
     /// The portals of the connection.
     pub portals: Sizes,
+    /// The socket of the connection, once the login is complete.
+    pub socket: OnceLock<SocketWatch>,
     /// The topics that the client listens to.
     listeners: Listeners,
     state: Mutex<SessionState>,
@@ -90,6 +93,7 @@ impl Session {
             statements: Sizes::new(memory.clone()),
             portals: Sizes::new(memory.clone()),
             memory,
+            socket: OnceLock::new(),
             listeners: Listeners::default(),
             state: Mutex::new(SessionState::new(settings, seen)?),
         })
@@ -242,6 +246,7 @@ impl Session {
             biased;
             result = self.request_timed(state, text, params, !can_cancel) => result,
             () = self.cancelled(), if can_cancel => return Err(PgWireError::QueryCanceled),
+            () = self.consumer_gone(text) => return Err(PgWireError::QueryCanceled),
         };
         let mut result = result.map_err(of)?;
         state.locks.after(text).await;

@@ -31,6 +31,20 @@ pub(super) fn is_suspended(state: &SessionState) -> bool {
 }
 
 impl Session {
+    /// Waits until the client of a CONSUME has closed its connection. The statement must then stop
+    /// waiting, or it would lease a message that nobody gets. Never ends for other statements.
+    pub(super) async fn consumer_gone(&self, text: &str) {
+        if is_one_of(first_word(text), &["CONSUME"])
+            && let Some(socket) = self.socket.get()
+        {
+            match Box::pin(socket.closed()).await {
+                Ok(()) => return,
+                Err(error) => tracing::debug!(%error, "cannot watch the socket of a consumer"),
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
     /// Ends the leader's transaction. The client's stays open.
     pub(super) async fn suspend(&self, state: &mut SessionState) {
         if !is_suspended(state) {

@@ -61,13 +61,14 @@ pub async fn list(client: &Client, topic: &str) -> Result<(), CliError> {
     // This returns an error if the topic does not exist.
     partition_count(client, topic).await?;
     let sql = "SELECT group_id, partition_id, o.last_acked_offset, o.updated_at, g.lag, \
-                      g.in_flight, g.oldest_waiting_ms, g.redelivered, g.dead_lettered, g.paused \
+                      g.in_flight, g.oldest_waiting_ms, g.redelivered, g.dead_lettered, \
+                      g.dropped, g.paused \
                FROM system.topic_offsets o \
                JOIN system.consumer_groups g USING (topic_id, group_id, partition_id) \
                WHERE topic_id = $1 ORDER BY group_id, partition_id";
     let rows = select(client, sql, vec![topic.into()]).await?;
     let cell = |(at, value)| match at {
-        0 | 3 | 9 => Cell::left(text(value)),
+        0 | 3 | 10 => Cell::left(text(value)),
         _ => Cell::right(text(value)),
     };
     let rows = rows
@@ -83,6 +84,7 @@ pub async fn list(client: &Client, topic: &str) -> Result<(), CliError> {
         "oldest_waiting_ms",
         "redelivered",
         "dead_lettered",
+        "dropped",
         "paused",
     ];
     print_table(&headers, &rows.collect::<Vec<_>>())

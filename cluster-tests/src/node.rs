@@ -338,6 +338,11 @@ impl Node {
 
     /// Waits until the node is ready or has ended. Returns the exit status if it has ended.
     pub async fn ready_or_ended(&mut self) -> Option<ExitStatus> {
+        self.ready_or_ended_or(|| false).await
+    }
+
+    /// Like [`Node::ready_or_ended`], but also stops waiting when `is_enough` returns true.
+    pub async fn ready_or_ended_or(&mut self, is_enough: impl Fn() -> bool) -> Option<ExitStatus> {
         let url = format!("{}/ready", self.url());
         let http = http::client_trusting(self.authorities().as_deref());
         let log = self.log();
@@ -348,6 +353,9 @@ impl Node {
             async || {
                 if let Some(status) = process.as_mut().and_then(ended) {
                     return Some(Some(status));
+                }
+                if is_enough() {
+                    return Some(None);
                 }
                 let answer = http
                     .get(&url)

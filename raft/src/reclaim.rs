@@ -12,6 +12,7 @@ use types::limits::RECLAIM_MIN_BYTES;
 use crate::compaction::trigger_snapshot;
 use crate::consensus::Core;
 use crate::disk::Disk;
+use crate::error::Fatal;
 use crate::log_store::LogHandle;
 use crate::state_machine::StateStore;
 
@@ -19,11 +20,15 @@ use crate::state_machine::StateStore;
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Frees space whenever the disk is full. The task is aborted when the node stops.
+///
+/// If an engine fails, its error goes to `failure`. No write may come that would notice it, for
+/// example while the node waits for a snapshot.
 pub(crate) async fn run(
     core: Core,
     log: LogHandle,
     store: Arc<StateStore>,
     mut disk: watch::Receiver<Disk>,
+    failure: watch::Sender<Option<Fatal>>,
 ) {
     while disk.wait_for(|disk| disk.full).await.is_ok() {
         let (log, store) = (log.clone(), Arc::clone(&store));
@@ -34,8 +39,11 @@ pub(crate) async fn run(
                     return;
                 }
             }
-            // The engine has failed, so the next write stops this node.
-            Ok(Err(error)) => tracing::warn!(%error, "cannot free the space of deleted data"),
+            Ok(Err(error)) => {
+                let why = format!("cannot free the space of deleted data: {error}");
+                failure.send_replace(Some(Fatal::Storage(why)));
+                return;
+            }
             Err(error) => tracing::error!(%error, "freeing the space of deleted data panicked"),
         }
         tokio::time::sleep(INTERVAL).await;

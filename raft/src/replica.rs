@@ -68,6 +68,8 @@ pub(crate) struct Replica {
     pub removed: watch::Sender<bool>,
     /// Wakes the task that asks the cluster whether this node is still a member.
     pub check_membership: Notify,
+    /// The failure of an engine outside of the core.
+    failure: watch::Sender<Option<Fatal>>,
     /// Tasks that use parts of this replica until the core ends.
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -132,7 +134,9 @@ impl Replica {
             clock: clock.clone(),
             transfers: transfers.clone(),
         });
-        let reclaim = reclaim::run(core.clone(), log.clone(), store.clone(), disk.clone());
+        let failure = watch::Sender::new(None);
+        let (space, failed) = (disk.clone(), failure.clone());
+        let reclaim = reclaim::run(core.clone(), log.clone(), store.clone(), space, failed);
         let archiver = Arc::new(ArchiverNeeds::new(store.clone(), clock.clone()));
         let compaction =
             compaction::run(core.clone(), log.clone(), disk, archiver.clone(), retention);
@@ -172,6 +176,7 @@ impl Replica {
             last_at_start,
             removed: watch::Sender::new(false),
             check_membership: Notify::new(),
+            failure,
             tasks: Mutex::new(tasks),
         })
     }
@@ -243,9 +248,15 @@ impl Replica {
         matches!(state.get(&catalog::node(node_id)), Ok(Some(_)))
     }
 
-    /// Waits until the core has ended, and returns the reason.
+    /// Waits until the core has ended or an engine has failed, and returns the reason.
     pub(crate) async fn fatal(&self) -> Fatal {
-        self.ended().await;
+        let mut failure = self.failure.subscribe();
+        let failed = async { failure.wait_for(Option::is_some).await.ok()?.clone() };
+        tokio::select! {
+            biased;
+            () = self.ended() => {}
+            Some(fatal) = failed => return fatal,
+        }
         match read_metrics(&self.core, |metrics| metrics.running_state.clone().err()) {
             Some(fatal) => with_log_failure(Fatal::from(&fatal), self.log.failure()),
             None => Fatal::Core("its metrics channel closed".into()),

@@ -195,6 +195,22 @@ async fn a_leader_with_a_full_disk_transfers_its_leadership_to_a_node_with_space
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_fails_to_free_space_stops_without_another_write() {
+    let node = Node::first().await;
+    assert!(is_applied(&node.set("key", "value").await.unwrap()));
+    // A checkpoint needs a directory that does not exist. After its failure, the engine refuses
+    // every change.
+    let store = &node.raft.replica().store;
+    assert!(store.engine().checkpoint(store.data_dir()).is_err());
+    node.disk.send_replace(disk(true));
+    let fatal = in_time(node.raft.fatal()).await;
+    assert!(
+        matches!(&fatal, Fatal::Storage(why) if why.contains("cannot free the space")),
+        "{fatal:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_command_is_refused_while_a_member_has_an_older_build() {
     let first = Node::first().await;
     let second = Node::joined(&first).await;

@@ -84,9 +84,24 @@ async fn none_at_all(cluster: &mut Cluster, step: &Step) -> Seen {
         let status = node.ends(NOTICE_MAX).await;
         assert_is_full(status, &node.last_log_line(), "had to stop", FULL);
     }
+    // A node that needs a snapshot can neither catch up nor fail a write. It says why it waits.
+    let log = node.log();
+    let refusals = || {
+        let log = std::fs::read_to_string(&log).unwrap_or_default();
+        let is_refusal = |line: &&str| line.contains("snapshot transfer") && line.contains(FULL);
+        log.lines().filter(is_refusal).count()
+    };
+    let before = refusals();
     node.spawn(&[]);
-    if let Some(status) = node.ready_or_ended().await {
-        assert_is_full(status, &node.last_log_line(), "cannot start", FULL);
+    if let Some(status) = node.ready_or_ended_or(|| refusals() > before).await {
+        let said = node.last_log_line();
+        let has_started = said.contains("had to stop");
+        let what = if has_started {
+            "had to stop"
+        } else {
+            "cannot start"
+        };
+        assert_is_full(status, &said, what, FULL);
     }
     node.kill9();
     node.disk().make_room();

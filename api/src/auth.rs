@@ -79,6 +79,70 @@ pub struct MeResponse {
     pub user: UserInfo,
 }
 
+/// Response of `POST /v1/api/auth/ticket`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TicketResponse {
+    /// The value for the query parameter `ticket` of a table's stream.
+    pub ticket: String,
+    /// The time until which the ticket can open streams, in RFC 3339.
+    #[schema(format = DateTime)]
+    pub expires_at: String,
+}
+
+// A derived `Debug` could print the ticket.
+impl std::fmt::Debug for TicketResponse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TicketResponse").finish_non_exhaustive()
+    }
+}
+
+/// Body of `POST /v1/api/auth/keys`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NewKeyRequest {
+    /// The user as whom the key acts.
+    pub user: String,
+    /// A name by which people recognise the key.
+    pub name: String,
+}
+
+/// Response of `POST /v1/api/auth/keys`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NewKeyResponse {
+    /// The key, which is sent as `Authorization: Bearer`. It is never shown again.
+    pub key: String,
+    /// Its description.
+    #[serde(flatten)]
+    pub info: KeyInfo,
+}
+
+// A derived `Debug` could print the key.
+impl std::fmt::Debug for NewKeyResponse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.info.fmt(f)
+    }
+}
+
+/// An API key without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KeyInfo {
+    /// The id, with which the key is revoked.
+    pub id: String,
+    /// The user as whom the key acts.
+    pub user: String,
+    /// The name that its creator has given it.
+    pub name: String,
+    /// Time of creation, in RFC 3339.
+    #[schema(format = DateTime)]
+    pub created_at: String,
+}
+
+/// Response of `GET /v1/api/auth/keys`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KeysResponse {
+    /// The keys of all users without a higher role than the caller's.
+    pub keys: Vec<KeyInfo>,
+}
+
 /// Response of `POST /v1/api/auth/logout`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LogoutResponse {

@@ -27,6 +27,11 @@ pub const TOPIC_STREAM: &str = "/v1/api/topics/{topic}/stream";
 /// Returns the next and the last offset of partitions.
 pub const TOPICS_LATEST_OFFSETS: &str = "/v1/api/topics/latest-offsets";
 
+/// Streams the rows of a table and their changes as server-sent events.
+pub const TABLE_STREAM: &str = "/v1/api/tables/{table}/stream";
+/// Follows the rows of tables over a WebSocket.
+pub const SOCKET: &str = "/v1/ws";
+
 /// Logs in with a user and a password and returns tokens.
 pub const AUTH_LOGIN: &str = "/v1/api/auth/login";
 /// Returns new tokens for a refresh token, which is sent as the bearer token.
@@ -35,6 +40,12 @@ pub const AUTH_REFRESH: &str = "/v1/api/auth/refresh";
 pub const AUTH_LOGOUT: &str = "/v1/api/auth/logout";
 /// Returns the user that the token belongs to.
 pub const AUTH_ME: &str = "/v1/api/auth/me";
+/// Returns a ticket for the URL of a table's stream.
+pub const AUTH_TICKET: &str = "/v1/api/auth/ticket";
+/// Creates or lists API keys.
+pub const AUTH_KEYS: &str = "/v1/api/auth/keys";
+/// Revokes an API key.
+pub const AUTH_KEY: &str = "/v1/api/auth/keys/{key}";
 /// Says whether the server still needs its setup.
 pub const AUTH_STATUS: &str = "/v1/api/auth/status";
 /// Sets up a server that was started without a password for `root`.

@@ -102,12 +102,25 @@ impl Api {
 
     /// Opens a stream of events from a node.
     pub async fn events(&self, url: &str, path: &str, headers: &[(&str, &str)]) -> Events {
+        let events = self.try_events(url, path, headers).await;
+        events.unwrap_or_else(|status| panic!("GET {url}{path}: status {status:?}"))
+    }
+
+    /// Like [`Api::events`], but returns the status of a refusal, or none without a response.
+    pub async fn try_events(
+        &self,
+        url: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<Events, Option<u16>> {
         let mut request = self.http.get(format!("{url}{path}"));
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let response = request.send().await;
-        Events::new(response.unwrap_or_else(|error| panic!("GET {url}{path}: {error:?}")))
+        match request.send().await {
+            Ok(response) if response.status() == 200 => Ok(Events::new(response)),
+            refused => Err(refused.ok().map(|response| response.status().as_u16())),
+        }
     }
 
     /// Sends a POST request with JSON to the next node, which must respond.

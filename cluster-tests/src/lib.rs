@@ -17,6 +17,7 @@ pub mod differential;
 pub mod digests;
 pub mod http;
 pub mod lab;
+pub mod live;
 pub mod load;
 pub mod logs;
 pub mod metrics;

@@ -11,6 +11,7 @@ mod cli;
 mod config;
 mod data_dir;
 mod disk;
+mod documents;
 mod http;
 mod logging;
 mod metrics;

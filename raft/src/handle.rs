@@ -224,6 +224,12 @@ impl Raft {
         self.replica.store.topics().subscribe(topic, group)
     }
 
+    /// Watches keys that subscribers of rows depend on: those of the kinds `LastChange`, `Table`
+    /// and `User`, and the prefix of all grants.
+    pub fn key_watch(&self, keys: Vec<Vec<u8>>) -> crate::state_machine::KeyWatch {
+        self.replica.store.keys().watch(keys)
+    }
+
     /// The current state of this node.
     pub fn snapshot(&self) -> StateView {
         let (applied, state) = self.replica.store.snapshot();

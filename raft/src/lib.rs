@@ -88,7 +88,7 @@ pub use observe::{Observed, StorageObserved};
 pub use options::{Options, Retention, Secret, Timing};
 pub use report::Report;
 pub use server::{Invitation, RpcService};
-pub use state_machine::RequestId;
+pub use state_machine::{KeyWatch, RequestId};
 pub use status::{MemberStatus, Role, Status};
 pub use tls::{Certificate, Certificates, SharedTls, Tls};
 pub use transfer::{TransferDelay, TransferDelays};

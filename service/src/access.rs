@@ -15,7 +15,7 @@ use types::{Error, ErrorCode, Result};
 use super::call::{Call, Caller, key_reused};
 use super::consensus::{Consensus, View};
 use super::operation::Access;
-use crate::auth::tokens;
+use crate::auth::{key_texts, providers, tokens};
 
 /// Looks up the accounts of callers. Clones are cheap.
 #[derive(Clone)]
@@ -78,6 +78,11 @@ impl Accounts {
         let found = self
             .consensus
             .stored(self.catalog.user(state, &caller.user))?;
+        if caller.credentials == Some(providers::CREDENTIALS) {
+            let message = "a local account has the name of this token's subject";
+            let subject = found.is_none().then(|| subject(&caller.user));
+            return Ok(subject.ok_or_else(|| tokens::invalid(message)));
+        }
         let Some(found) = found else {
             let message = "the user of this token does not exist";
             return Ok(Err(Error::new(ErrorCode::TokenExpired, message)));
@@ -85,12 +90,15 @@ impl Accounts {
         let user = found.record;
         // Check the time of issue too. Otherwise a revoked token would become valid again when the
         // user gets the former role back.
-        let is_current = |credentials| credentials == tokens::credentials(&user);
+        let is_current = |credentials| {
+            let mut of_keys = user.api_keys.iter().map(key_texts::credentials);
+            of_keys.any(|of_key| of_key == credentials) || credentials == tokens::credentials(&user)
+        };
         let valid =
             caller.issued_at >= user.tokens_valid_from && caller.credentials.is_none_or(is_current);
         Ok(valid.then_some(user).ok_or_else(|| {
-            let message =
-                "the password or role has changed since the token was issued; log in again";
+            let message = "the password or role has changed since the token was issued, or its \
+                           API key was revoked; log in again";
             Error::new(ErrorCode::TokenExpired, message)
         }))
     }
@@ -210,6 +218,21 @@ impl Accounts {
         }
         check(&self.consensus.linearizable_view(deadline).await?)?
     }
+}
+
+/// Returns the user for the subject of an identity provider, who has no account.
+fn subject(name: &str) -> Arc<User> {
+    Arc::new(User {
+        name: name.to_owned(),
+        role: Role::User,
+        email: None,
+        password_hash: String::new(),
+        scram: None,
+        tokens_valid_from: 0,
+        api_keys: Vec::new(),
+        created_at: 0,
+        updated_at: 0,
+    })
 }
 
 /// Returns FORBIDDEN for a consumer who may not use the groups of a topic.

@@ -9,6 +9,7 @@ use types::ids::NodeId;
 use crate::access::Accounts;
 use crate::auth::AuthService;
 use crate::auth::passwords::{Hasher, PasswordWork};
+use crate::auth::providers::Providers;
 use crate::background::Background;
 use crate::backup::BackupService;
 use crate::cluster::ClusterService;
@@ -20,6 +21,7 @@ use crate::files::{FileService, FileSettings};
 use crate::forward::Forwarder;
 use crate::inject::{ClusterFacts, Ids};
 use crate::jobs::JobService;
+use crate::live::LiveService;
 use crate::readiness::Readiness;
 use crate::services::Services;
 use crate::sql::{Planning, SqlService};
@@ -36,6 +38,8 @@ pub struct Settings {
     /// Disk space for data that queries cannot keep in memory. If `None`, queries that need it
     /// fail.
     pub query_disk: Option<QueryDisk>,
+    /// The identity providers whose tokens are accepted.
+    pub providers: Providers,
 }
 
 /// Creates all services of the node `node_id`. Returns the dispatcher, to which the HTTP and
@@ -97,10 +101,18 @@ pub fn assemble(
         consensus.clone(),
         accounts.clone(),
         catalog.clone(),
-        planning,
+        planning.clone(),
         topics.clone(),
         jobs,
         metrics.clone(),
+    );
+    let live = LiveService::new(
+        consensus.clone(),
+        accounts.clone(),
+        catalog.clone(),
+        planning,
+        readiness.clone(),
+        sql.threads(),
     );
     let auth = AuthService::new(
         consensus.clone(),
@@ -108,6 +120,7 @@ pub fn assemble(
         catalog.clone(),
         passwords,
         settings.has_scram,
+        settings.providers,
     );
     let digest = DigestService::new(consensus.clone(), catalog.clone());
     let cluster = ClusterService::new(consensus.clone());
@@ -121,6 +134,7 @@ pub fn assemble(
         digest,
         backup,
         files,
+        live,
     });
     let background = Background::new(consensus.clone(), Arc::clone(&services));
     let dispatcher = Dispatcher::new(consensus.clone(), accounts, forwarder, services);

@@ -1,14 +1,19 @@
 //! Accounts and tokens: login, refresh, the caller's own account, and the first set-up.
 
+pub mod api_keys;
+mod callers;
 pub mod challenge;
+pub mod documents;
 pub mod founding;
 mod hs256;
+pub mod key_texts;
 mod operations;
 pub mod passwords;
+pub mod providers;
+mod public_keys;
 pub mod scram;
 pub mod tokens;
 
-use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -27,13 +32,14 @@ use types::{Error, ErrorCode, Result};
 
 use self::founding::ROOT;
 use self::passwords::{Asker, Hashes, PasswordWork};
+use self::providers::Providers;
 use self::tokens::{TokenType, Tokens, invalid};
 use super::access::Accounts;
-use super::call::{Call, CallFailure, Caller, Reply};
+use super::call::{Call, CallFailure, Reply};
 use super::consensus::{Consensus, View};
 use super::handler::HandlerResult;
 
-pub use self::operations::{AuthStatus, Login, Logout, Me, Refresh, Setup};
+pub use self::operations::{AuthStatus, Login, Logout, Me, Refresh, Setup, Ticket};
 
 /// Time for which a login that accepts the local state first tries to reach a quorum.
 const QUORUM_WAIT: Duration = Duration::from_secs(1);
@@ -47,6 +53,7 @@ pub struct AuthService {
     passwords: PasswordWork,
     /// False if SCRAM is off.
     has_scram: bool,
+    providers: Providers,
 }
 
 impl AuthService {
@@ -58,6 +65,7 @@ impl AuthService {
         catalog: Catalog,
         passwords: PasswordWork,
         has_scram: bool,
+        providers: Providers,
     ) -> AuthService {
         AuthService {
             consensus,
@@ -66,31 +74,8 @@ impl AuthService {
             tokens: OnceLock::new(),
             passwords,
             has_scram,
+            providers,
         }
-    }
-
-    /// Returns the user that a token belongs to. Does not check that the user still exists:
-    /// [`Accounts`] does that when it looks up the account.
-    pub async fn caller(
-        &self,
-        token: &str,
-        token_type: TokenType,
-        ip: IpAddr,
-        deadline: Instant,
-    ) -> Result<Caller> {
-        let tokens = self.tokens(deadline).await?;
-        let claims = tokens.check(token, token_type, self.unix_seconds())?;
-        Ok(Caller {
-            user: claims.sub,
-            issued_at: claims.iat,
-            credentials: claims.credentials,
-            ip: Some(ip.to_string()),
-        })
-    }
-
-    /// Returns true if tokens can be checked without waiting for the cluster record.
-    pub fn knows_tokens(&self) -> bool {
-        self.tokens.get().is_some()
     }
 
     /// Returns the cluster's time in seconds since 1970. Tokens are issued and checked by this
@@ -209,6 +194,16 @@ impl AuthService {
         self.signed_in(&user, began, index, call.deadline).await
     }
 
+    async fn ticket(&self, call: &Call) -> Result<Reply<wire::TicketResponse>> {
+        let (caller, to) = (call.caller()?, "get a ticket");
+        let account = self.accounts.require(caller, Role::User, to, call.deadline);
+        let role = account.await?.role;
+        let tokens = self.tokens(call.deadline).await?;
+        let (ticket, expires) = tokens.ticket(caller, role, self.unix_seconds())?;
+        let expires_at = timestamp_text(expires * 1_000_000);
+        Reply::json(&wire::TicketResponse { ticket, expires_at }, 0)
+    }
+
     async fn me(&self, call: &Call) -> Result<Reply<wire::MeResponse>> {
         let caller = call.caller()?;
         let (user, index) = match call.consistency {
@@ -294,6 +289,7 @@ impl AuthService {
             password_hash: own.argon2id,
             scram: own.scram,
             tokens_valid_from: 0,
+            api_keys: Vec::new(),
             created_at: now,
             updated_at: now,
         };
@@ -394,6 +390,7 @@ mod tests {
             password_hash: String::new(),
             scram: None,
             tokens_valid_from: 1_000,
+            api_keys: Vec::new(),
             created_at: 0,
             updated_at: 0,
         };

@@ -38,6 +38,7 @@ impl Background {
         tokio::spawn(sql.jobs().clone().remove_expired_rows());
         tokio::spawn(sql.jobs().clone().run());
         tokio::spawn(sql.temporary().clone().run());
+        tokio::spawn(self.services.live.clone().tend_logs());
         tokio::spawn(files.clone().keep_chunks());
         tokio::spawn(files.clone().remove_unused());
     }

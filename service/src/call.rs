@@ -30,8 +30,20 @@ pub struct Caller {
     pub issued_at: i64,
     /// The credentials that the token was issued for, or none for tokens of earlier versions.
     pub credentials: Option<u64>,
+    /// Time at which the token expires, in seconds since 1970. None if it never does, and at the
+    /// leader of a forwarded call.
+    pub expires_at: Option<i64>,
     /// The client's address.
     pub ip: Option<String>,
+}
+
+impl Caller {
+    /// Returns the caller with this address.
+    #[must_use]
+    pub fn at(self, ip: IpAddr) -> Caller {
+        let ip = Some(ip.to_string());
+        Caller { ip, ..self }
+    }
 }
 
 /// A request.
@@ -247,6 +259,25 @@ impl<T: serde::Serialize> Reply<T> {
 }
 
 impl Reply {
+    /// Returns the reply if its status is 200, and otherwise the error in its body.
+    pub fn into_result(self) -> Result<Reply, Error> {
+        self.check_status().map(|()| self)
+    }
+
+    /// Returns the error in the body, unless the status is 200.
+    pub fn check_status(&self) -> Result<(), Error> {
+        if self.status == 200 {
+            return Ok(());
+        }
+        let received = api::ReceivedError::read(self.status, &self.body);
+        let code = received.known_code().unwrap_or(ErrorCode::InternalError);
+        let error = Error::new(code, received.message);
+        Err(match received.maybe_applied {
+            true => error.maybe_applied(),
+            false => error,
+        })
+    }
+
     /// Returns the reply for an error, with the error's status and the operation's form of error
     /// bodies.
     pub fn error(error: &Error, shape: ErrorShape, took_ms: f64) -> Reply {

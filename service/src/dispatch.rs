@@ -86,6 +86,11 @@ impl Dispatcher {
         self.services.files.receive(user, deadline).await
     }
 
+    /// Returns the number of open subscriptions to rows.
+    pub fn subscriptions(&self) -> usize {
+        self.services.live.subscriptions()
+    }
+
     /// Returns the number of in-flight requests that were forwarded to other nodes.
     pub fn forwarded_in_flight(&self) -> usize {
         self.forwarder.in_flight()
@@ -416,6 +421,7 @@ mod tests {
                 files: FileSettings::new(chunks),
                 has_scram: true,
                 query_disk: None,
+                providers: crate::auth::providers::Providers::default(),
             };
             let (dispatcher, _background) = crate::assemble(
                 &consensus,
@@ -452,6 +458,7 @@ mod tests {
             caller: Some(Caller {
                 user: "root".into(),
                 issued_at: 0,
+                expires_at: None,
                 credentials: None,
                 ip: None,
             }),

@@ -10,6 +10,7 @@
 //! This crate does not know HTTP, client connections or the configuration.
 
 pub mod access;
+pub mod admission;
 mod assemble;
 pub mod audit;
 pub mod auth;
@@ -28,12 +29,14 @@ pub mod forward;
 pub mod handler;
 pub mod inject;
 pub mod jobs;
+pub mod live;
 pub mod operation;
 pub mod operations;
 pub mod readiness;
 mod services;
 pub mod session;
 pub mod share;
+pub mod slots;
 pub mod sql;
 pub mod topics;
 

@@ -4,7 +4,8 @@ use futures::future::BoxFuture;
 use types::ErrorCode;
 use utoipa::ToSchema;
 
-use crate::auth::{AuthStatus, Login, Logout, Me, Refresh, Setup};
+use crate::auth::api_keys::{CreateKey, ListKeys, RevokeKey};
+use crate::auth::{AuthStatus, Login, Logout, Me, Refresh, Setup, Ticket};
 use crate::backup::RecordBackup;
 use crate::call::{Call, CallFailure, Reply};
 use crate::cluster::{
@@ -12,6 +13,7 @@ use crate::cluster::{
 };
 use crate::digest::Digest;
 use crate::handler::{CallContext, ClientRequest, Handler, Request, Schemas, schemas};
+use crate::live::Follow;
 use crate::operation::Operation;
 use crate::services::Services;
 use crate::sql::{BeginLoad, BeginTransaction, Describe, HoldSession, HoldTemporary, Sql};
@@ -61,6 +63,11 @@ pub static ALL: &[Entry] = &[
     internal::<HoldTemporary>(),
     internal::<BeginLoad>(),
     entry::<RecordBackup>(),
+    internal::<Follow>(),
+    entry::<Ticket>(),
+    entry::<CreateKey>(),
+    entry::<ListKeys>(),
+    entry::<RevokeKey>(),
 ];
 
 const fn entry<H: Handler<Request: ClientRequest, Reply: ToSchema>>() -> Entry
@@ -193,6 +200,11 @@ mod tests {
             (43, "hold_session"),
             (44, "hold_temporary"),
             (45, "begin_load"),
+            (47, "follow"),
+            (48, "ticket"),
+            (49, "create_api_key"),
+            (50, "list_api_keys"),
+            (51, "revoke_api_key"),
         ];
         assert!(numbers.starts_with(&frozen), "{numbers:?}");
     }

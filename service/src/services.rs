@@ -5,6 +5,7 @@ use crate::backup::BackupService;
 use crate::cluster::ClusterService;
 use crate::digest::DigestService;
 use crate::files::FileService;
+use crate::live::LiveService;
 use crate::sql::SqlService;
 use crate::topics::TopicService;
 
@@ -24,6 +25,8 @@ pub struct Services {
     pub backup: BackupService,
     /// Stores and serves files.
     pub files: FileService,
+    /// Serves subscriptions to rows.
+    pub live: LiveService,
 }
 
 impl AsRef<SqlService> for Services {
@@ -65,5 +68,11 @@ impl AsRef<BackupService> for Services {
 impl AsRef<FileService> for Services {
     fn as_ref(&self) -> &FileService {
         &self.files
+    }
+}
+
+impl AsRef<LiveService> for Services {
+    fn as_ref(&self) -> &LiveService {
+        &self.live
     }
 }

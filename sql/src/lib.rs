@@ -48,7 +48,10 @@ pub use plan::{
     JobPlan, Load, LoadedRows, Mark, NextExpiry, Plan, Planner, ReadAhead, StepInput, Transaction,
     after_rollback, attach_request, default_isolation, job_answer, overlay, runs_query,
 };
-pub use query::{ArrowWriter, Portion, QueryDisk, QueryEngine, RowStream, forget_regexes, number};
+pub use query::{
+    ArrowWriter, LiveFilter, LiveQuery, LiveRow, LiveSelect, Portion, QueryDisk, QueryEngine,
+    RowStream, forget_regexes, number,
+};
 pub use sequences::SequenceSession;
 pub use session::{Entropy, Inject, Param, PasswordHasher, Session};
 pub use statement::Statement;

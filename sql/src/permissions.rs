@@ -10,14 +10,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use storage::Read;
+use storage::keys::catalog as keys;
 use types::grant::{GrantObject, Grantee, Privilege};
-use types::ids::{NamespaceId, TableId};
+use types::ids::{NamespaceId, TableId, Version};
 use types::schema::{AccessLevel, Role, Table, Topic};
 use types::sequence::Sequence;
 use types::temporary::is_temporary;
 use types::{Error, ErrorCode};
 
-use crate::catalog::{Catalog, Found, queues};
+use crate::catalog::{Catalog, Found, queues, versioned};
 use crate::failure::Result;
 use crate::session::Session;
 
@@ -82,6 +83,38 @@ impl<'a> Permissions<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns a position in the log since which the user has had the privilege SELECT on a table
+    /// with this definition. It is never before the end of an earlier user of the same name. If not
+    /// all users have the privilege, it is also after the last change of the account or its grants.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED` if the user does not have the privilege.
+    pub fn may_read_since(&self, table: &Table) -> Result<Version> {
+        self.require(table, &[Privilege::Select])?;
+        let dropped = keys::dropped_user(self.user);
+        let mut since = match self.read.get(&dropped)? {
+            Some(stored) => versioned(&dropped, &stored)?.0,
+            None => Version::default(),
+        };
+        let least = least_role(table, Privilege::Select);
+        if table.kind.has_owner() || least == Role::User {
+            return Ok(since);
+        }
+        if let Some(account) = self.catalog.user(self.read, self.user)? {
+            since = since.max(account.version);
+        }
+        if self.role >= least {
+            return Ok(since);
+        }
+        let namespace = GrantObject::Namespace(table.namespace_id);
+        for object in [GrantObject::Table(table.id), namespace] {
+            let grants = self.catalog.grants_on(self.read, object)?.into_iter();
+            let own = grants.filter(|grant| self.includes(&grant.record.grantee));
+            since = own.fold(since, |since, grant| since.max(grant.version));
+        }
+        Ok(since)
     }
 
     /// Returns true if the user has all of these privileges on a table, or on all tables below a

@@ -161,6 +161,8 @@ pub enum Statement {
     Nack(Nack),
     /// EXTEND.
     Extend(Extend),
+    /// FENCE: the transaction commits only while a lease lasts.
+    Fence(Fence),
     /// PUBLISH.
     Publish(Box<Publish>),
     /// REDRIVE.
@@ -234,6 +236,7 @@ impl Statement {
                 | Statement::Ack(_)
                 | Statement::Nack(_)
                 | Statement::Extend(_)
+                | Statement::Fence(_)
                 | Statement::Publish(_)
                 | Statement::Redrive(_)
                 | Statement::SetConstraints(_)
@@ -295,6 +298,7 @@ impl Statement {
             Statement::Ack(_) => "ACK",
             Statement::Nack(_) => "NACK",
             Statement::Extend(_) => "EXTEND",
+            Statement::Fence(_) => "FENCE",
             Statement::Publish(_) => "PUBLISH",
             Statement::Redrive(_) => "REDRIVE",
             Statement::DefineGroup(define) if define.creation.is_some() => "CREATE CONSUMER GROUP",

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use storage::keys::encoding::{put_ordered, put_value, take_value};
 use storage::keys::queues::{self, Part};
 use storage::keys::schedules::ScheduleKeys;
-use storage::keys::{Kind, catalog, log, meta, rows, topics};
+use storage::keys::{Kind, catalog, changes, log, meta, rows, topics};
 use types::enum_type::EnumLabel;
 use types::file::FileId;
 use types::grant::{GrantObject, Grantee};
@@ -103,9 +103,17 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (SCHEDULE.pending(b"pk"), "000118000000020000000400706b"),
         (SCHEDULE.due(0x0102, b"pk"), "0001180000000200000004018000000000000102706b"),
         (SCHEDULE.sent(b"pk"), "000118000000020000000402706b"),
+        (changes::log(2), "00011900000002"),
+        (changes::period(2, version(3, 4)), "00011a00000002000000000000000300000004"),
+        (changes::change(2, version(3, 4), Some("ann"), version(5, 6)), "00011a0000000200000000000000030000000401616e6e0001000000000000000500000006"),
+        (changes::last_change(2, None), "00011b0000000200"),
         (topics::idempotency("ann", "k", 1), "000132616e6e00016b000100000001"),
         (topics::idempotency_age(0x0a0b, "ann", "k", 1), "0001330000000000000a0b616e6e00016b000100000001"),
     ]
+}
+
+fn version(index: u64, ordinal: u32) -> types::ids::Version {
+    types::ids::Version { index, ordinal }
 }
 
 #[test]

@@ -21,6 +21,8 @@
 //! 7. [`retention`] raises the partition's floor (its first existing offset), and removes the
 //!    message. Offsets are never reused.
 //!
+//! [`changes`] keeps the changes of tables whose rows clients follow.
+//!
 //! A [`types::Error`] refuses a command of a client. A [`storage::Error`] stops the node. Functions
 //! that can return both have the type `storage::Result<types::Result<T>>`.
 
@@ -28,6 +30,7 @@ use types::ids::{LeaseTimeMs, Version, WallTimeUs};
 
 pub mod append;
 pub mod chain;
+pub mod changes;
 pub mod fetch;
 pub mod groups;
 pub mod message;

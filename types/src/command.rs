@@ -9,7 +9,7 @@ mod queues;
 use bytes::Bytes;
 use prost::{Message, Oneof};
 
-pub use self::queues::{ArrangeGroup, DeadLetterId, Redrive, TendGroup};
+pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
 use crate::ids::{
     JobId, LeaseTimeMs, LogIndex, Offset, PartitionId, Term, TopicId, Version, WallTimeUs,
 };
@@ -48,11 +48,15 @@ use crate::schema::{PayloadMode, RowOp};
 ///   skips the messages that another consumer has released. Builds that support it can read
 ///   files that belong to several tables. It adds groups with options (`ArrangeGroup`,
 ///   `TendGroup`, `Redrive`), `Publish`, the keys of `RouteTarget` and the verdicts of `Nack`.
-///   Released messages do not count towards a group's limit of messages in flight.
+///   Released messages do not count towards a group's limit of messages in flight. It adds
+///   `Fence` and the change logs of tables. Builds that support it keep the API keys of users.
 pub const APPLY_VERSION: u32 = 11;
 
 /// The version of apply since which the state has the log index of the last write to each table.
 pub const KEEPS_LAST_WRITES: u32 = 11;
+
+/// The version of apply since which a `Write` adds to the change logs of tables.
+pub const KEEPS_CHANGES: u32 = 11;
 
 /// One entry of the log.
 #[derive(Clone, PartialEq, Message)]
@@ -251,7 +255,7 @@ pub struct Command {
     /// The command. None if a newer version wrote one that this build does not know.
     #[prost(
         oneof = "CommandKind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 30"
     )]
     pub kind: Option<CommandKind>,
 }
@@ -325,6 +329,9 @@ pub enum CommandKind {
     /// Returns dead letters to the groups that failed.
     #[prost(message, tag = "20")]
     Redrive(Redrive),
+    /// Refuses the Envelope unless a lease lasts.
+    #[prost(message, tag = "21")]
+    Fence(Fence),
     /// Stops nodes whose state differs from the majority's.
     #[prost(message, tag = "30")]
     CompareDigest(CompareDigest),
@@ -337,7 +344,7 @@ impl CommandKind {
         use CommandKind::*;
         match self {
             Nack(nack) if nack.is_free || nack.rejects => QUEUES_VERSION,
-            Publish(_) | ArrangeGroup(_) | TendGroup(_) | Redrive(_) => QUEUES_VERSION,
+            Publish(_) | ArrangeGroup(_) | TendGroup(_) | Redrive(_) | Fence(_) => QUEUES_VERSION,
             Write(_) | Claim(_) | Ack(_) | Nack(_) | Extend(_) | Release(_) | Reset(_)
             | ClearTopic(_) | RegisterNode(_) | Audit(_) | Retain(_) => 1,
             CompareDigest(_) => 2,

@@ -44,6 +44,14 @@ impl Version {
     /// Length of an encoded version, in bytes.
     pub const LEN: usize = 12;
 
+    /// Returns the version that follows all changes of a log entry, and none of the next.
+    pub fn end_of(index: LogIndex) -> Version {
+        Version {
+            index,
+            ordinal: u32::MAX,
+        }
+    }
+
     /// Encodes the version in big-endian order, so that encoded versions sort correctly.
     pub fn to_bytes(self) -> [u8; Self::LEN] {
         let mut bytes = [0; Self::LEN];

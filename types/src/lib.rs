@@ -3,6 +3,7 @@
 //!
 //! This crate does no IO, is not async, and uses no clocks or random numbers.
 
+pub mod api_key;
 pub mod cell;
 pub mod command;
 pub mod enum_type;

@@ -892,3 +892,72 @@ pub const IDEMPOTENCY_KEEP_MS: u64 = 24 * 3_600_000;
 pub const IDEMPOTENCY_ANSWER_MAX_BYTES: usize = 64 * KIB;
 /// Maximum number of expired idempotency keys that one Envelope removes.
 pub const IDEMPOTENCY_SWEEP_MAX: usize = 4;
+
+// ---- Live rows -------------------------------------------------------------------------------
+
+/// Time for which the change log of a table keeps a change. Beyond: a subscriber that has missed it
+/// gets `reset`.
+pub const CHANGES_KEPT_MS: u64 = 3_600_000;
+/// Size of a table's change log, with the rows before and after each change. Beyond: the oldest
+/// changes are removed.
+pub const CHANGES_KEPT_MAX_BYTES: u64 = 256 * MIB as u64;
+/// Time without a subscriber after which a table's change log is stopped.
+pub const CHANGES_UNUSED_MS: u64 = 24 * 3_600_000;
+/// Interval at which the leader looks for change logs to shorten or stop.
+pub const CHANGES_INTERVAL_MS: u64 = 5_000;
+/// Maximum number of subscriptions to rows on one node, and of its WebSockets. Beyond: 503
+/// `OVERLOADED`. One user can have at most half of them, and fewer while others have some. Beyond:
+/// 429 `RATE_LIMIT_EXCEEDED`.
+pub const SUBSCRIPTIONS_MAX: usize = 32_768;
+/// Memory for the events that the subscribers of one node have not received yet. One user can use
+/// at most half of it. Beyond: subscriptions wait.
+pub const LIVE_MEMORY_MAX_BYTES: usize = 256 * MIB;
+/// Maximum number of rows or changes that a subscription reads at once.
+pub const LIVE_READ_MAX: usize = 256;
+/// Size after which a subscription reads no further rows or changes at once.
+pub const LIVE_READ_MAX_BYTES: usize = 128 * KIB;
+/// Largest number of last rows with which a subscription can begin. Beyond: 400 `INVALID_INPUT`.
+pub const LIVE_LAST_MAX: usize = 10_000;
+/// Maximum number of rows with which a subscription of a WebSocket begins, since it sorts them.
+/// Beyond: `UNSUPPORTED`.
+pub const LIVE_SORTED_MAX: usize = 100_000;
+/// Longest condition, list of columns or query of a subscription. Beyond: 400 `INVALID_INPUT`.
+pub const LIVE_QUERY_MAX_BYTES: usize = 16 * KIB;
+/// Time in which a subscriber must receive its first rows, for which the node keeps a snapshot.
+/// Beyond: the subscription ends with `DEADLINE_EXCEEDED`.
+pub const LIVE_FIRST_ROWS_MAX_MS: u64 = 600_000;
+/// Time for which a subscriber may accept no data. Beyond: its stream or WebSocket ends.
+pub const LIVE_STALL_MAX_MS: u64 = 30_000;
+/// Maximum number of WebSockets on one node that have not logged in. One address can have at most
+/// half of them. Beyond: 503 `OVERLOADED` or 429 `RATE_LIMIT_EXCEEDED`.
+pub const SOCKETS_STARTING_MAX: usize = 1_024;
+/// Time in which a WebSocket must send a token. Beyond: `auth_error`.
+pub const SOCKET_LOGIN_MAX_MS: u64 = 3_000;
+/// Time for which a WebSocket may send nothing, not even a pong. Beyond: it is closed.
+pub const SOCKET_SILENCE_MAX_MS: u64 = 60_000;
+/// Largest message on a WebSocket. Beyond: `MESSAGE_TOO_LARGE`. At twice the size, it is closed.
+pub const SOCKET_MESSAGE_MAX_BYTES: usize = MIB;
+/// Maximum number of messages in a second on a WebSocket. Beyond: `RATE_LIMIT_EXCEEDED`.
+pub const SOCKET_MESSAGES_PER_SECOND_MAX: u32 = 250;
+/// Maximum number of subscriptions on a WebSocket. Beyond: `SUBSCRIPTION_LIMIT_EXCEEDED`.
+pub const SOCKET_SUBSCRIPTIONS_MAX: usize = 100;
+/// Size after which a batch of first rows on a WebSocket gets no further rows.
+pub const SOCKET_BATCH_MAX_BYTES: usize = 4 * MIB;
+
+// ---- Identity providers and API keys ---------------------------------------------------------
+
+/// Maximum number of API keys of one user. Beyond: 400 `INVALID_INPUT`.
+pub const API_KEYS_MAX: usize = 100;
+/// Longest token of an identity provider. Beyond: 401 `INVALID_CREDENTIALS`.
+pub const PROVIDER_TOKEN_MAX_BYTES: usize = 16 * KIB;
+/// Largest document of an identity provider. Beyond: its keys are not updated.
+pub const PROVIDER_DOCUMENT_MAX_BYTES: usize = MIB;
+/// Timeout for a request to an identity provider. Beyond: its keys are not updated.
+pub const PROVIDER_REQUEST_MAX_MS: u64 = 5_000;
+/// Shortest time between two updates of a provider's keys. Tokens with an unknown key wait for it.
+pub const PROVIDER_PAUSE_MS: u64 = 1_000;
+/// Age after which a provider's keys are updated in the background.
+pub const PROVIDER_KEYS_FRESH_MS: u64 = 300_000;
+/// Age up to which a provider's keys are used while it cannot be reached. Beyond: 503
+/// `CLUSTER_UNAVAILABLE` for its users.
+pub const PROVIDER_KEYS_STALE_MS: u64 = 24 * 3_600_000;

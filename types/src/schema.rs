@@ -645,6 +645,9 @@ pub struct User {
     /// Tokens issued before this time are invalid, in seconds since 1970. It never decreases, and
     /// each change of the role increases it. New tokens get at least this time of issue.
     pub tokens_valid_from: i64,
+    /// The API keys. Only builds that support [`crate::api_key::API_KEYS_VERSION`] keep them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub api_keys: Vec<crate::api_key::ApiKey>,
     /// Time of creation.
     pub created_at: WallTimeUs,
     /// Time of the last change.

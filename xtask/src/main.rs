@@ -40,6 +40,8 @@ usage: cargo xtask COMMAND
                         --seed S, --first N, --refused
   backlog [ARGS]        build, then compare claims with a small and a large backlog; --messages N,
                         --shapes one-key,many-keys,scheduled
+  subscribers [ARGS]    build, then measure idle subscribers and streamed answers; --idle N,
+                        --answers N
   bench [ARGS]          build a release, compare Duet with PostgreSQL, etcd and NATS, and write
                         docs/performance.md and the table in README.md; takes an hour. A trial with
                         ARGS writes to target/bench: --seconds N, --systems duet,nats,
@@ -95,6 +97,7 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             | "planted"
             | "differential"
             | "backlog"
+            | "subscribers"
             | "bench"
             | "dist"
             | "record-release"
@@ -134,9 +137,9 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             setup::ensure_reference()?;
             exec_test_program(&workspace, "differential", args)?;
         }
-        "backlog" => {
+        name @ ("backlog" | "subscribers") => {
             prepare(&workspace)?;
-            exec_test_program(&workspace, "backlog", args)?;
+            exec_test_program(&workspace, name, args)?;
         }
         "bench" => {
             prepare(&workspace)?;

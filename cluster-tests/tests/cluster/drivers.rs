@@ -3,6 +3,7 @@
 //! `cluster-tests/drivers` has a program for each tool, written as its users would. The programs
 //! read the addresses of the nodes and the password from PostgreSQL's environment variables. If a
 //! program needs a node to be killed, it prints `kill HOST:PORT` and waits for the line `killed`.
+//! `start HOST:PORT` starts that node again.
 
 mod rust;
 
@@ -68,6 +69,7 @@ async fn run(command: &mut Command) {
     let mut program = command
         .env("PGHOST", list(|node| node.ip().to_string()))
         .env("PGPORT", list(|node| node.port().to_string()))
+        .env("DUET_URL", cluster.urls().join(","))
         .env("PGUSER", "root")
         .env("PGPASSWORD", ROOT_PASSWORD)
         .env("PGDATABASE", "duet")
@@ -89,6 +91,10 @@ async fn run(command: &mut Command) {
                 let node = nodes.find(|node| node.pg.to_string() == address);
                 node.unwrap_or_else(|| panic!("no node {address}")).kill9();
                 answers.write_all(b"killed\n").await.unwrap();
+            } else if let Some(address) = line.strip_prefix("start ") {
+                let at = nodes.iter().position(|node| node.to_string() == address);
+                cluster.restart(&[at.unwrap()]).await;
+                answers.write_all(b"started\n").await.unwrap();
             }
         }
         program.wait().await.unwrap()
@@ -139,6 +145,24 @@ async fn run_node(tool: &str, program: &str) {
     let copied = copy.path().join("drivers").join(tool);
     std::os::unix::fs::symlink(packages.join("node_modules"), copied.join("node_modules")).unwrap();
     run(Command::new("node").arg(copied.join(program))).await;
+}
+
+#[tokio::test]
+async fn kalam_client() {
+    let manifest = programs().join("kalam-client/Cargo.toml");
+    let build = |target: &Path| {
+        let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        cargo
+            .args(["build", "--locked", "--manifest-path"])
+            .arg(&manifest);
+        // Outside of the workspace, its settings do not apply, which would optimise the client.
+        cargo.arg("--target-dir").arg(target).current_dir(target);
+        cargo
+    };
+    let target = packages("kalam-client/Cargo.lock", build).await;
+    // The program may have changed since its dependencies were built.
+    prepare(&mut build(&target)).await;
+    run(&mut Command::new(target.join("debug/kalam-chat"))).await;
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use storage::memory::MemoryEngine;
 use storage::{Batch, Engine, Snapshot};
 use types::command::{
     APPLY_VERSION, Ack, BuiltEntry, Change, Claim, Command, CommandKind, Entry, Envelope, Extend,
-    JobStep, Nack, Position, Release, ResetGroup, Retain, RouteTarget, RowEvent, Write,
+    Fence, JobStep, Nack, Position, Release, ResetGroup, Retain, RouteTarget, RowEvent, Write,
 };
 use types::outcome::Outcome;
 use types::schema::{PayloadMode, RowOp};
@@ -168,6 +168,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         CommandKind::Ack(upto),
         CommandKind::Nack(nack),
         CommandKind::Extend(extend),
+        CommandKind::Fence(fence(&release)),
         CommandKind::Release(release),
         CommandKind::Reset(reset),
         CommandKind::Retain(retain),
@@ -187,4 +188,13 @@ pub fn seeds() -> Vec<Vec<u8>> {
     };
     let logs = lasts.map(|last| entry(vec![write(), claim(), last, claim()]).encode_to_vec());
     logs.into()
+}
+
+/// Returns a fence with the lease of a release.
+fn fence(release: &Release) -> Fence {
+    Fence {
+        topic_id: release.topic_id,
+        group: release.group.clone(),
+        lease_id: release.lease_id.clone(),
+    }
 }

@@ -97,6 +97,7 @@ fn example(arg: &Arg) -> String {
         "HOST:PORT" => "10.0.0.1:9188".to_owned(),
         "URL" => "http://10.0.0.1:8080".to_owned(),
         "TARGET" => "s3://bucket/duet".to_owned(),
+        "PROVIDER" => "name=acme,issuer=https://id.example.com,audience=my-app".to_owned(),
         "ORIGIN" => "https://app.example.com".to_owned(),
         "FILE" => format!("/etc/duet/{}.pem", arg.get_long().unwrap_or("file")),
         _ => "…".to_owned(),

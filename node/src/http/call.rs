@@ -12,11 +12,11 @@ use service::call::{Call, Reply, new_request};
 use service::handler::Handler;
 use service::operation::{ErrorShape, Operation};
 use service::session::ClientSession;
+use service::slots::Slot;
 use service::sql::Sql;
 use types::{Error, ErrorCode, Result, limits};
 
 use super::delivery::watch;
-use super::slots::Slot;
 
 /// The parts of an HTTP request that are needed to create a [`Call`].
 pub struct Incoming {
@@ -300,7 +300,8 @@ mod tests {
     use futures::StreamExt;
     use service::auth::Login;
 
-    use super::super::slots::Slots;
+    use service::slots::Slots;
+
     use super::*;
 
     fn incoming(operation: &'static Operation) -> Incoming {

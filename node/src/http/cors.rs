@@ -44,7 +44,8 @@ impl Origins {
         Ok(Origins::Listed(listed))
     }
 
-    fn contain(&self, origin: &HeaderValue) -> bool {
+    /// Returns true if pages of this origin can call the node.
+    pub fn contain(&self, origin: &HeaderValue) -> bool {
         match self {
             Origins::Any => true,
             Origins::Loopback => is_loopback(origin),

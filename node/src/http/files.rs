@@ -14,6 +14,7 @@ use axum::response::Response;
 use futures::StreamExt;
 use http_range_header::{RangeUnsatisfiableError, parse_range_header};
 use service::files::{DOWNLOAD, Download, DownloadRequest};
+use service::slots::Slot;
 use types::file::hex;
 use types::limits::FILE_CHUNK_BYTES;
 use types::{Error, ErrorCode, Result};
@@ -21,7 +22,6 @@ use types::{Error, ErrorCode, Result};
 use super::call::Incoming;
 use super::front::Front;
 use super::routes::{Parameters, bad_url};
-use super::slots::Slot;
 
 /// The variable parts of the path: namespace, table, `sub` and `id`.
 type Named = Result<Path<(String, String, String, String)>, PathRejection>;

@@ -20,10 +20,10 @@ use service::call::Call;
 use service::consensus::{stopping, too_late};
 use service::dispatch::Dispatcher;
 use service::files::Upload;
+use service::slots::Slot;
 use types::{Error, ErrorCode, Result, limits};
 
 use super::call::Incoming;
-use super::slots::Slot;
 
 /// The part with this prefix and a name is the file `FILE('name')`.
 const FILE_PREFIX: &str = "file:";

@@ -1,7 +1,5 @@
-//! Admits requests to the services. The node listens before it belongs to a cluster and has
-//! recovered its state, so early requests wait here.
+//! Turns HTTP requests into admitted calls, and their replies into responses.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,22 +7,20 @@ use api::headers::Consistency;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::response::Response;
-use service::auth::Login;
-use service::auth::tokens::TokenType;
-use service::call::{Call, Caller, Reply};
-use service::cluster::{self, ClusterHealth, ClusterStatus};
+use service::admission::{Admission, Arrival, Credential, STARTING, Started};
+use service::call::{Call, Reply};
+use service::cluster::{self, ClusterHealth};
 use service::counters::Metrics;
 use service::dispatch::Dispatcher;
 use service::files::Submitted;
 use service::handler::Handler;
-use service::operation::{Access, ErrorShape, QueryBody};
+use service::operation::{ErrorShape, QueryBody};
 use service::readiness::Readiness;
-use tokio::sync::watch;
+use service::slots::Slot;
 use types::{Error, ErrorCode, limits};
 
 use super::call::{Incoming, closing, discard, read_body, response};
 use super::form;
-use super::slots::{Slot, Slots};
 use crate::metrics::{self, Scrape};
 
 /// Everything that serves requests after the node has joined a cluster.
@@ -39,15 +35,24 @@ pub struct Edge {
     pub node_id: u64,
 }
 
+impl Started for Edge {
+    fn dispatcher(&self) -> &Dispatcher {
+        &self.dispatcher
+    }
+
+    fn readiness(&self) -> &Readiness {
+        &self.readiness
+    }
+}
+
 /// The state that all handlers share. Clones are cheap.
 #[derive(Clone)]
 pub struct Front(Arc<Shared>);
 
 struct Shared {
-    edge: watch::Sender<Option<Arc<Edge>>>,
+    admission: Admission<Edge>,
     /// Counters of requests.
     metrics: Arc<Metrics>,
-    slots: Slots,
 }
 
 /// The source of a call's body.
@@ -65,40 +70,22 @@ impl Front {
     /// on.
     pub fn new(metrics: Arc<Metrics>) -> Front {
         Front(Arc::new(Shared {
-            edge: watch::Sender::new(None),
+            admission: Admission::default(),
             metrics,
-            slots: Slots::default(),
         }))
     }
 
-    /// Returns the limits on concurrent requests.
-    pub fn slots(&self) -> Slots {
-        self.0.slots.clone()
-    }
-
-    /// Starts serving requests, including those that are waiting.
-    pub fn open(&self, edge: Edge) {
-        self.0.edge.send_replace(Some(Arc::new(edge)));
+    /// Returns the admission, which all protocols share.
+    pub fn admission(&self) -> &Admission<Edge> {
+        &self.0.admission
     }
 
     fn edge(&self) -> Option<Arc<Edge>> {
-        self.0.edge.borrow().clone()
+        self.0.admission.node()
     }
 
     fn node_id(&self) -> u64 {
-        self.0.edge.borrow().as_ref().map_or(0, |edge| edge.node_id)
-    }
-
-    /// Waits until the node can serve requests. Returns CLUSTER_UNAVAILABLE at the deadline.
-    pub async fn opened(&self, deadline: Instant) -> Result<Arc<Edge>, Error> {
-        if let Some(edge) = self.edge() {
-            return Ok(edge);
-        }
-        let mut edge = self.0.edge.subscribe();
-        let opened = edge.wait_for(Option::is_some);
-        let opened = tokio::time::timeout_at(deadline.into(), opened).await;
-        let edge = opened.ok().and_then(Result::ok).and_then(|e| e.clone());
-        edge.ok_or_else(|| Error::new(ErrorCode::ClusterUnavailable, STARTING))
+        self.edge().map_or(0, |edge| edge.node_id)
     }
 
     /// Returns the reason why the node is not ready, or none if it is ready.
@@ -121,7 +108,7 @@ impl Front {
     pub async fn metrics(&self) -> Result<Arc<str>, Error> {
         match self.edge() {
             Some(edge) => edge.scrape.render().await,
-            None => Ok(metrics::before_start(&self.0.metrics, &self.0.slots).into()),
+            None => Ok(metrics::before_start(&self.0.metrics, self.admission().slots()).into()),
         }
     }
 
@@ -130,7 +117,7 @@ impl Front {
         let operation = incoming.operation;
         let began = Instant::now();
         let mut all_read = true;
-        let reply = match self.call(incoming, &mut content).await {
+        let reply = match self.call(incoming, None, &mut content).await {
             Ok(Admitted::Call {
                 edge,
                 call,
@@ -160,37 +147,31 @@ impl Front {
         }
     }
 
-    /// Admits a request and returns its call.
-    async fn call(&self, incoming: &Incoming, content: &mut Content) -> Result<Admitted, Error> {
+    /// Admits a request and returns its call. A ticket takes the place of the bearer token.
+    async fn call(
+        &self,
+        incoming: &Incoming,
+        ticket: Option<&str>,
+        content: &mut Content,
+    ) -> Result<Admitted, Error> {
         let operation = incoming.operation;
         let mut deadline = incoming.deadline()?;
         // Health checks must not wait.
-        let at_once = operation == ClusterHealth::OPERATION;
-        if at_once && self.edge().is_none() {
+        if operation == ClusterHealth::OPERATION && self.edge().is_none() {
             return Ok(Admitted::Answered(cluster::health_before_start()?.cast()));
         }
-        let needs_caller = operation.access != Access::Anyone;
-        // Checking a token is fast and needs no slot, unless the node is starting.
-        let mut of_address = None;
-        if !needs_caller || !self.checks_tokens_at_once() {
-            of_address = Some(self.0.slots.of_address(incoming.peer.ip())?);
-        }
-        let edge = self.opened(deadline).await?;
-        // Recovery needs a leader, and operators need the status most when there is none.
-        let is_for_status = [Login::OPERATION, ClusterStatus::OPERATION].contains(&operation)
-            && incoming.consistency()? == Consistency::Local;
-        if !at_once && !is_for_status {
-            edge.readiness.recovered(deadline).await?;
-        }
-        let (caller, mut slot) = match of_address {
-            Some(slot) if !needs_caller => (None, slot),
-            // A slot of the address is held until the user has one.
-            _of_address => {
-                let caller = caller(&edge, incoming, deadline).await?;
-                let slot = self.0.slots.of_user(&caller.user)?;
-                (Some(caller), slot)
-            }
-        };
+        let admitted = self.admission().admit(Arrival {
+            operation,
+            credential: match ticket {
+                Some(ticket) => Ok(Credential::Ticket(ticket)),
+                None => incoming.bearer().map(Credential::Bearer),
+            },
+            ip: incoming.peer.ip(),
+            is_local: incoming.consistency() == Ok(Consistency::Local),
+            deadline,
+        });
+        let admitted = admitted.await?;
+        let (edge, caller, mut slot) = (admitted.node, admitted.caller, admitted.slot);
         let mut upload = None;
         let body = match content {
             Content::Stream(body) => match incoming.form_boundary()? {
@@ -233,34 +214,6 @@ impl Front {
         })
     }
 
-    /// Returns true if tokens can be checked without waiting.
-    fn checks_tokens_at_once(&self) -> bool {
-        let is_ready = |edge: Arc<Edge>| {
-            edge.readiness.is_recovered() && edge.dispatcher.auth().knows_tokens()
-        };
-        self.edge().is_some_and(is_ready)
-    }
-
-    /// Admits a request of a PostgreSQL client: waits until the node can serve it, and takes a slot
-    /// for the user, or for the address if the user is not known yet.
-    ///
-    /// # Errors
-    /// CLUSTER_UNAVAILABLE at the deadline, and OVERLOADED or RATE_LIMIT_EXCEEDED without a slot.
-    pub async fn admit(
-        &self,
-        user: Option<&str>,
-        ip: IpAddr,
-        deadline: Instant,
-    ) -> Result<(Arc<Edge>, Slot), Error> {
-        let slot = match user {
-            Some(user) => self.0.slots.of_user(user)?,
-            None => self.0.slots.of_address(ip)?,
-        };
-        let edge = self.opened(deadline).await?;
-        edge.readiness.recovered(deadline).await?;
-        Ok((edge, slot))
-    }
-
     /// Admits a request whose response is a stream, and returns the response that `open` begins.
     /// `open` also gets the request's slot, and decides when it is free again.
     pub async fn open_stream<F>(
@@ -271,14 +224,28 @@ impl Front {
     where
         F: Future<Output = Result<Response, Error>>,
     {
-        let content = Content::Whole(Bytes::new());
-        self.open_stream_of(incoming, content, open).await
+        self.open_with_ticket(incoming, None, open).await
     }
 
-    /// Same as [`Front::open_stream`], but for a request with a body, which must not contain files.
+    /// Same as [`Front::open_stream`], but a ticket can take the place of the bearer token.
+    pub async fn open_with_ticket<F>(
+        &self,
+        incoming: &Incoming,
+        ticket: Option<&str>,
+        open: impl FnOnce(Arc<Edge>, Box<Call>, Slot) -> F,
+    ) -> Response
+    where
+        F: Future<Output = Result<Response, Error>>,
+    {
+        let content = Content::Whole(Bytes::new());
+        self.open_stream_of(incoming, ticket, content, open).await
+    }
+
+    /// Same as [`Front::open_with_ticket`], for a request with a body without files.
     pub async fn open_stream_of<F>(
         &self,
         incoming: &Incoming,
+        ticket: Option<&str>,
         mut content: Content,
         open: impl FnOnce(Arc<Edge>, Box<Call>, Slot) -> F,
     ) -> Response
@@ -287,7 +254,7 @@ impl Front {
     {
         let began = Instant::now();
         let mut all_read = true;
-        let opened = match self.call(incoming, &mut content).await {
+        let opened = match self.call(incoming, ticket, &mut content).await {
             Ok(Admitted::Call {
                 files: Some(files), ..
             }) => {
@@ -343,18 +310,6 @@ impl Front {
     }
 }
 
-/// Authenticates the caller. Returns INVALID_CREDENTIALS or a similar error if there is no valid
-/// token.
-async fn caller(edge: &Edge, incoming: &Incoming, deadline: Instant) -> Result<Caller, Error> {
-    let token_type = match incoming.operation.access {
-        Access::RefreshToken => TokenType::Refresh,
-        Access::Anyone | Access::AnyUser | Access::Consumer | Access::Role(..) => TokenType::Access,
-    };
-    let auth = edge.dispatcher.auth();
-    let (token, ip) = (incoming.bearer()?, incoming.peer.ip());
-    auth.caller(token, token_type, ip, deadline).await
-}
-
 /// The result of admitting a request.
 enum Admitted {
     /// A call and its slot, which is held until the response is ready.
@@ -368,8 +323,6 @@ enum Admitted {
     /// A response that needs no service.
     Answered(Reply),
 }
-
-const STARTING: &str = "this node is starting";
 
 #[cfg(test)]
 mod tests {

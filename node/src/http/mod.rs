@@ -11,11 +11,11 @@ mod openapi;
 mod routes;
 mod rows;
 mod server;
-mod slots;
+mod socket;
 mod stream;
+mod table_stream;
 
 pub use self::cors::Origins;
 pub use self::front::{Edge, Front};
 pub use self::routes::router;
 pub use self::server::{HttpListener, Serving, bind};
-pub use self::slots::{Slot, Slots};

@@ -11,6 +11,7 @@ use api::sql::{RowFormat, SqlResponse};
 use service::backup::BACKUP;
 use service::files::DOWNLOAD;
 use service::handler::{Handler, Schemas, schemas};
+use service::live::FOLLOW_ROWS;
 use service::operation::{Access, BodyFrom, ErrorShape, Method, Operation, Retry, Route};
 use service::operations::{self, Entry};
 use service::sql::Sql;
@@ -30,6 +31,7 @@ pub fn document() -> OpenApi {
     let mut routes = Routes::default();
     operations::ALL.iter().for_each(|entry| routes.add(entry));
     routes.add_stream();
+    routes.add_table_stream();
     routes.add_backup();
     routes.add_download();
     routes.add_own();
@@ -115,6 +117,23 @@ impl Routes {
         }
     }
 
+    /// Adds the stream of a table, whose response is not JSON.
+    fn add_table_stream(&mut self) {
+        let events = "An event `row` for each row, then `ready`, and then `insert`, `update` and \
+                      `delete` in commit order. Their data is `{\"row\": {…}, \"key\": \"…\"}`. \
+                      After `reset`, discard all rows; they follow again. An event named `error` \
+                      contains an error body and is the last one.";
+        let last_event = "Id of the last event that the client received, from any node. The \
+                          stream continues with the changes after it, followed by `ready`.";
+        for route in FOLLOW_ROWS.routes {
+            let described = self
+                .describe(FOLLOW_ROWS, route, text(events, "text/event-stream"))
+                .parameter(header(headers::LAST_EVENT_ID, last_event, string()));
+            self.paths
+                .add_path_operation(route.path, vec![HttpMethod::Get], described);
+        }
+    }
+
     /// Adds the copy of the state, whose response is not JSON.
     fn add_backup(&mut self) {
         let lines = "Lines with JSON objects: one with `line` = `start`, one with `line` = `part` \
@@ -163,7 +182,16 @@ impl Routes {
                 .response("200", response)
         };
         let ready = own("ready", "Check that the node can serve requests", ready);
+        let socket = OperationBuilder::new()
+            .operation_id(Some("socket"))
+            .tag("tables")
+            .summary(Some("Follow the rows of tables over a WebSocket"))
+            .response(
+                "101",
+                ResponseBuilder::new().description("The socket is open."),
+            );
         let all = [
+            (paths::SOCKET, socket),
             (
                 paths::HEALTH,
                 own("health", "Check that the process is running", health),

@@ -36,6 +36,13 @@ pub fn router(front: Front, origins: Origins) -> Router {
         .route(paths::OPENAPI, get(openapi));
     routes = route(routes, HEALTHCHECK, get(health));
     routes = route(routes, paths::TOPIC_STREAM, get(super::stream::stream));
+    routes = route(
+        routes,
+        paths::TABLE_STREAM,
+        get(super::table_stream::stream),
+    );
+    let socket = get(super::socket::upgrade).layer(axum::Extension(origins.clone()));
+    routes = routes.route(paths::SOCKET, socket);
     routes = route(routes, paths::CLUSTER_BACKUP, get(super::backup::backup));
     for path in [paths::FILE.to_owned(), format!("/api{}", paths::FILE)] {
         routes = routes.route(&path, get(super::files::download));

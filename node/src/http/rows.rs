@@ -59,7 +59,7 @@ fn preferred(headers: &HeaderMap) -> Option<RowFormat> {
 /// Runs the statement of a request, and returns the response in this format.
 pub async fn answer(front: &Front, incoming: &Incoming, body: Body, format: RowFormat) -> Response {
     let content = Content::Stream(body);
-    let opened = front.open_stream_of(incoming, content, |edge, call, slot| async move {
+    let opened = front.open_stream_of(incoming, None, content, |edge, call, slot| async move {
         let readiness = edge.readiness.clone();
         let stop = async move {
             readiness.stopping().await;

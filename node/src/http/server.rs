@@ -15,7 +15,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request};
-use axum::http::Version;
+use axum::http::{Version, header};
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -145,7 +145,7 @@ impl Serving {
             router,
             first_request: limits.first_request,
             phase: phase.subscribe(),
-            _open: open,
+            open,
         };
         let task = tokio::spawn(serve(listener, connections, all_ended));
         Serving { phase, task }
@@ -261,7 +261,7 @@ struct Connections {
     by_address: Shares<IpAddr>,
     phase: watch::Receiver<Phase>,
     /// Every connection holds a clone, so that the channel closes with the last one.
-    _open: mpsc::Sender<Infallible>,
+    open: mpsc::Sender<Infallible>,
 }
 
 /// Performs the TLS handshakes of new connections.
@@ -280,13 +280,25 @@ impl Tls {
     }
 }
 
+/// Counts a connection towards the limit of its address, and lets a stopping server wait for it. A
+/// request for an upgrade gets a clone, since its connection outlives HTTP.
+#[derive(Clone)]
+pub struct OpenConnection {
+    _held: Arc<(Share<IpAddr>, mpsc::Sender<Infallible>)>,
+}
+
 impl Connections {
     /// Serves a connection until it ends.
-    async fn serve(mut self, stream: TcpStream, peer: SocketAddr, _share: Share<IpAddr>) {
+    async fn serve(mut self, stream: TcpStream, peer: SocketAddr, share: Share<IpAddr>) {
+        let open = OpenConnection {
+            _held: Arc::new((share, self.open.clone())),
+        };
         let idle_timeout = tokio::time::sleep(self.first_request);
         tokio::pin!(idle_timeout);
         let Some(tls) = self.tls.take() else {
-            return self.serve_requests(stream, peer, idle_timeout).await;
+            return self
+                .serve_requests(stream, (peer, open), idle_timeout)
+                .await;
         };
         let accepted = tokio::select! {
             accepted = tls.accept(stream, peer) => accepted,
@@ -295,7 +307,10 @@ impl Connections {
             () = reached(&mut self.phase, |phase| *phase == Phase::Closing) => return,
         };
         match accepted {
-            Ok(stream) => self.serve_requests(stream, peer, idle_timeout).await,
+            Ok(stream) => {
+                self.serve_requests(stream, (peer, open), idle_timeout)
+                    .await;
+            }
             Err(error) => tls.acceptor.log_failure(peer, &error),
         }
     }
@@ -304,7 +319,7 @@ impl Connections {
     async fn serve_requests<S>(
         mut self,
         stream: S,
-        peer: SocketAddr,
+        (peer, open): (SocketAddr, OpenConnection),
         mut idle_timeout: Pin<&mut Sleep>,
     ) where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -319,10 +334,15 @@ impl Connections {
                 multiplexed.store(request.version() == Version::HTTP_2, Ordering::Relaxed);
                 let mut request: Request = request.map(Body::new);
                 request.extensions_mut().insert(ConnectInfo(peer));
+                if request.headers().contains_key(header::UPGRADE) {
+                    request.extensions_mut().insert(open.clone());
+                }
                 router.call(request)
             })
         };
-        let connection = self.builder.serve_connection(TokioIo::new(stream), service);
+        let connection = self
+            .builder
+            .serve_connection_with_upgrades(TokioIo::new(stream), service);
         tokio::pin!(connection);
         let (mut phase, mut closing) = (Phase::Open, false);
         loop {

@@ -23,6 +23,7 @@ use service::consensus::Consensus;
 use service::counters::Metrics;
 use service::dispatch::Dispatcher;
 use service::readiness::Readiness;
+use service::slots::Slots;
 use sql::Catalog;
 use tokio::sync::{Mutex, watch};
 use types::limits::METRICS_KEEP_MS;
@@ -31,7 +32,6 @@ use types::{Error, ErrorCode};
 use self::requests::InFlight;
 use self::text::Text;
 use crate::cli::backup::schedule::Scheduled;
-use crate::http::Slots;
 
 pub use self::text::CONTENT_TYPE;
 
@@ -109,7 +109,7 @@ pub fn before_start(metrics: &Metrics, requests: &Slots) -> String {
     consensus::render_not_ready(&mut text);
     let in_flight = InFlight {
         requests: requests.taken(),
-        forwarded: 0,
+        ..InFlight::default()
     };
     requests::render(&mut text, metrics, in_flight);
     process::render(&mut text);
@@ -137,6 +137,7 @@ impl Sources {
         let in_flight = InFlight {
             requests: self.requests.taken(),
             forwarded: self.dispatcher.forwarded_in_flight(),
+            subscriptions: self.dispatcher.subscriptions(),
         };
         requests::render(&mut text, &self.metrics, in_flight);
         // Until recovery ends, the state may be older than before the restart. Prometheus would

@@ -10,6 +10,10 @@ const REQUESTS: Family = Family::histogram(
 );
 const HTTP_IN_FLIGHT: Family =
     Family::gauge("duet_http_in_flight_requests", "Client requests in flight.");
+const SUBSCRIPTIONS: Family = Family::gauge(
+    "duet_live_subscriptions",
+    "Open subscriptions to the rows of tables.",
+);
 const FORWARDED: Family = Family::gauge(
     "duet_forward_in_flight_requests",
     "Requests in flight that this node forwarded to the leader.",
@@ -30,6 +34,8 @@ pub struct InFlight {
     pub requests: usize,
     /// Requests forwarded to the leader.
     pub forwarded: usize,
+    /// Subscriptions to rows.
+    pub subscriptions: usize,
 }
 
 /// Writes the metrics about requests.
@@ -41,6 +47,7 @@ pub fn render(text: &mut Text, metrics: &Metrics, in_flight: InFlight) {
     }
     text.one(&HTTP_IN_FLIGHT, in_flight.requests);
     text.one(&FORWARDED, in_flight.forwarded);
+    text.one(&SUBSCRIPTIONS, in_flight.subscriptions);
     let mut statements = text.family(&STATEMENTS);
     for (kind, count) in metrics.statements_done() {
         statements.add(&[("kind", kind)], count);

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use api::{ReceivedError, SqlRequest};
+use api::SqlRequest;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -11,13 +11,14 @@ use service::auth::founding::ROOT;
 use service::call::{Call, Caller, Reply};
 use service::handler::Handler;
 use service::operation::Operation;
+use service::slots::Slot;
 use service::sql::{BoundStatement, Sql};
 use types::ids::LogIndex;
 use types::{Error, ErrorCode, Result, limits};
 
 use super::results::Response;
 use super::settings::PUBLIC;
-use crate::http::{Edge, Front, Slot};
+use crate::http::{Edge, Front};
 
 /// Creates the namespace `public`, which PostgreSQL clients expect, unless it exists.
 pub async fn create_public(front: &Front) -> Result<()> {
@@ -33,12 +34,16 @@ pub async fn run_as_root(front: &Front, statement: String) -> Result<()> {
             user: ROOT.into(),
             issued_at: i64::MAX,
             credentials: None,
+            expires_at: None,
             ip: None,
         }),
         ..call(Sql::OPERATION, &request)?
     };
     let local = IpAddr::from([127, 0, 0, 1]);
-    let (edge, _slot) = front.admit(Some(ROOT), local, call.deadline).await?;
+    let (edge, _slot) = front
+        .admission()
+        .admit_in_session(Some(ROOT), local, call.deadline)
+        .await?;
     let _: Response = answer(&edge.dispatcher.serve(call).await)?;
     Ok(())
 }
@@ -64,10 +69,13 @@ impl Client {
         }
     }
 
-    /// Admits a call of this client, see [`Front::admit`].
+    /// Admits a call of this client, see [`service::admission::Admission::admit_in_session`].
     pub async fn admit(&self, call: &Call) -> Result<(Arc<Edge>, Slot)> {
         let user = Some(self.caller.user.as_str());
-        self.front.admit(user, self.ip, call.deadline).await
+        self.front
+            .admission()
+            .admit_in_session(user, self.ip, call.deadline)
+            .await
     }
 
     /// Serves a call that does not depend on the session. Returns the response and the log index
@@ -120,15 +128,7 @@ pub fn sql_call(statement: BoundStatement) -> Result<Call> {
 
 /// Returns the body of a response, or its error.
 pub fn answer<T: DeserializeOwned>(reply: &Reply) -> Result<T> {
-    if reply.status != 200 {
-        let received = ReceivedError::read(reply.status, &reply.body);
-        let code = received.known_code().unwrap_or(ErrorCode::InternalError);
-        let error = Error::new(code, received.message);
-        return Err(match received.maybe_applied {
-            true => error.maybe_applied(),
-            false => error,
-        });
-    }
+    reply.check_status()?;
     serde_json::from_slice(&reply.body).map_err(|error| {
         let message = format!("cannot read a response: {error}");
         Error::new(ErrorCode::InternalError, message)

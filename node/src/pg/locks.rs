@@ -107,7 +107,12 @@ impl LockSession {
             id: ulid::Ulid::generate().to_string(),
         };
         sender.send(SessionStep::Begin).await?;
-        let edge = sender.client.front.opened(Instant::now()).await?;
+        let edge = sender
+            .client
+            .front
+            .admission()
+            .opened(Instant::now())
+            .await?;
         let (leader_lost, kept) = (edge.readiness.leader_lost(), sender.clone().keep());
         let (report, is_lost) = watch::channel(false);
         let keeper = tokio::spawn(async move {

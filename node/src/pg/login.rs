@@ -139,7 +139,11 @@ impl Login {
 
     async fn challenge(&self, user: &str, ip: IpAddr) -> Result<Option<Challenge>> {
         let deadline = deadline();
-        let (edge, _slot) = self.front.admit(None, ip, deadline).await?;
+        let (edge, _slot) = self
+            .front
+            .admission()
+            .admit_in_session(None, ip, deadline)
+            .await?;
         edge.dispatcher.auth().challenge(user, deadline).await
     }
 
@@ -151,7 +155,11 @@ impl Login {
         check: impl FnOnce() -> PgWireResult<String> + Send,
     ) -> Result<PgWireResult<String>> {
         let deadline = deadline();
-        let (edge, _slot) = self.front.admit(None, ip, deadline).await?;
+        let (edge, _slot) = self
+            .front
+            .admission()
+            .admit_in_session(None, ip, deadline)
+            .await?;
         let auth = edge.dispatcher.auth();
         auth.check_proof(ip, deadline, check).await
     }
@@ -173,7 +181,11 @@ impl Login {
             ..call(PasswordLogin::OPERATION, &request)?
         };
         let deadline = call.deadline;
-        let (edge, _slot) = self.front.admit(None, ip, deadline).await?;
+        let (edge, _slot) = self
+            .front
+            .admission()
+            .admit_in_session(None, ip, deadline)
+            .await?;
         let reply = edge.dispatcher.serve(call).await;
         let response: api::auth::LoginResponse = match answer(&reply) {
             Err(error) if error.code == ErrorCode::InvalidCredentials => {
@@ -198,7 +210,12 @@ impl Login {
         let ip = client.socket_addr().ip();
         let mut settings = startup::settings(client.metadata());
         let deadline = Instant::now() + Duration::from_millis(limits::DEADLINE_DEFAULT_MS);
-        let edge = self.front.opened(deadline).await.map_err(fatal)?;
+        let edge = self
+            .front
+            .admission()
+            .opened(deadline)
+            .await
+            .map_err(fatal)?;
         let level = edge
             .dispatcher
             .default_isolation(seen, deadline)

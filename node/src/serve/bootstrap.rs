@@ -98,6 +98,7 @@ async fn propose(
         password_hash: hashes.argon2id,
         scram: hashes.scram,
         tokens_valid_from: 0,
+        api_keys: Vec::new(),
         created_at: now,
         updated_at: now,
     };

@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 
 use raft::{Certificates, Member, Options, Raft, Removed, RpcService, Stopped};
 use service::Settings;
+use service::auth::documents::Documents;
+use service::auth::providers::Providers;
 use service::consensus::Consensus;
 use service::counters::Metrics;
 use service::fatal::{self, FatalReporter};
@@ -39,6 +41,7 @@ use crate::accept;
 use crate::config::Config;
 use crate::data_dir::{DataDir, Identity, Origin};
 use crate::disk;
+use crate::documents::OverHttp;
 use crate::http::{self, Edge, Front, HttpListener};
 use crate::metrics::{Scrape, Sources};
 use crate::pg::PgListener;
@@ -150,10 +153,10 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         consensus: consensus.clone(),
         catalog,
         dispatcher: dispatcher.clone(),
-        requests: front.slots(),
+        requests: front.admission().slots().clone(),
     });
     background.start();
-    front.open(Edge {
+    front.admission().open(Edge {
         dispatcher,
         readiness: readiness.clone(),
         scrape,
@@ -196,6 +199,7 @@ fn settings(config: &Config, dir: &DataDir) -> Result<Settings, ServeError> {
         .map_err(|e| ServeError::new(format!("cannot open the directory of files: {e}")))?;
     let queries = dir.queries()?;
     let free_bytes = disk::for_queries(queries.clone(), config.disk_reserve_bytes);
+    let documents: Arc<dyn Documents> = Arc::new(OverHttp);
     Ok(Settings {
         query_disk: Some(QueryDisk::new(queries, free_bytes)),
         long_poll_max: Duration::from_millis(config.long_poll_max_ms),
@@ -205,6 +209,7 @@ fn settings(config: &Config, dir: &DataDir) -> Result<Settings, ServeError> {
             ..FileSettings::new(chunks)
         },
         has_scram: config.has_scram,
+        providers: Providers::new(config.providers.clone(), &documents),
     })
 }
 

@@ -303,6 +303,7 @@ fn run(
         Ack(ack) => groups::ack(batch, context.next(), ack)?,
         Nack(nack) => groups::nack(batch, context.next(), nack)?,
         Extend(extend) => groups::extend(batch, context.next(), extend)?,
+        Fence(fence) => topics::groups::fence(batch, context.next(), fence)?,
         Release(release) => groups::release(batch, context.next(), release)?,
         Reset(reset) => groups::reset(batch, context.next(), reset)?,
         ClearTopic(clear) => Ok(groups::clear(batch, clear)?),

@@ -2,7 +2,8 @@
 
 use storage::keys::{meta, rows};
 use storage::{Batch, KeyRange};
-use types::command::{Change, KEEPS_LAST_WRITES, Publish, Write};
+use topics::changes::Recorder;
+use types::command::{Change, KEEPS_CHANGES, KEEPS_LAST_WRITES, Publish, Write};
 use types::ids::{LogIndex, Version};
 use types::outcome::{AppendedRange, CommandResult};
 use types::planted;
@@ -11,13 +12,17 @@ use super::context::EntryContext;
 
 /// Deletes the ranges, and then makes the changes in order. Each value is stored with its version
 /// in front. If the table of a row feeds topics, the change also appends its messages to the same
-/// batch.
+/// batch. If clients follow the table, the change is also added to its change log.
 pub(super) fn run(
     batch: &mut Batch,
     context: &mut EntryContext,
     write: &Write,
 ) -> storage::Result<CommandResult> {
+    let mut recorder = (context.apply_version >= KEEPS_CHANGES).then(Recorder::default);
     for range in &write.delete_ranges {
+        if let Some(recorder) = &mut recorder {
+            recorder.range(batch, &range.start, || context.next().version)?;
+        }
         batch.delete_range(KeyRange::new(range.start.as_ref(), range.end.as_ref()));
     }
     let mut appended = Vec::new();
@@ -25,7 +30,7 @@ pub(super) fn run(
     for at in 0..count {
         // All nodes must use the same order, or their offsets would differ.
         let change = &write.changes[planted::place(at, count)];
-        apply_change(batch, context, change, &mut appended)?;
+        apply_change(batch, context, change, recorder.as_mut(), &mut appended)?;
     }
     if context.apply_version >= KEEPS_LAST_WRITES {
         record_last_writes(batch, context.index, write);
@@ -79,11 +84,17 @@ fn apply_change(
     batch: &mut Batch,
     context: &mut EntryContext,
     change: &Change,
+    recorder: Option<&mut Recorder>,
     appended: &mut Vec<AppendedRange>,
 ) -> storage::Result<()> {
     let at = context.next();
-    match &change.after {
-        Some(value) => batch.put(change.key.to_vec(), versioned(at.version, value)),
+    let after = change.after.as_ref();
+    let after = after.map(|value| versioned(at.version, value));
+    if let Some(recorder) = recorder {
+        recorder.change(batch, at.version, &change.key, after.as_deref())?;
+    }
+    match after {
+        Some(value) => batch.put(change.key.to_vec(), value),
         None => batch.delete(change.key.to_vec()),
     }
     match &change.event {

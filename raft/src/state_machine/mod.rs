@@ -19,6 +19,7 @@
 mod counters;
 mod digests;
 mod generation;
+mod key_watch;
 mod machine;
 mod recent;
 mod store;
@@ -36,6 +37,7 @@ use types::limits::{APPLY_RUN_MAX_BYTES, APPLY_RUN_MAX_ENTRIES};
 
 pub use self::counters::ApplyCounters;
 pub use self::digests::{DigestMark, Digests};
+pub use self::key_watch::KeyWatch;
 pub use self::machine::StateMachineError;
 pub use self::recent::RequestId;
 pub use self::store::StateStore;

@@ -13,6 +13,7 @@ use types::planted::{self, CrashPoint};
 
 use super::digests::Digests;
 use super::generation::{Generation, PinnedSnapshot};
+use super::key_watch::KeyWatches;
 use super::recent::RecentRequests;
 use super::topic_watch::TopicWatches;
 use crate::applied::AppliedState;
@@ -34,6 +35,7 @@ pub struct StateStore {
     current: RwLock<Current>,
     applied_index: watch::Sender<LogIndex>,
     topics: TopicWatches,
+    keys: KeyWatches,
     snapshots: SnapshotStore,
     recent: RecentRequests,
     digests: Digests,
@@ -71,6 +73,7 @@ impl StateStore {
             current: RwLock::new(current),
             applied_index,
             topics: TopicWatches::default(),
+            keys: KeyWatches::default(),
             snapshots,
             recent,
             digests: Digests::default(),
@@ -157,6 +160,11 @@ impl StateStore {
         &self.topics
     }
 
+    /// Notifications about keys. They are sent once [`StateStore::snapshot`] shows the change.
+    pub fn keys(&self) -> &KeyWatches {
+        &self.keys
+    }
+
     /// Records that somebody waits for an entry to be applied.
     pub(crate) fn record_wait(&self) {
         self.responses_since_wait.store(0, Ordering::Relaxed);
@@ -166,7 +174,9 @@ impl StateStore {
     /// be called once for each response to the leader.
     pub(crate) fn commits_can_wait(&self) -> bool {
         let responses = self.responses_since_wait.fetch_add(1, Ordering::Relaxed);
-        responses >= RESPONSES_WITHOUT_WAIT && !self.topics.has_receivers()
+        responses >= RESPONSES_WITHOUT_WAIT
+            && !self.topics.has_receivers()
+            && !self.keys.has_receivers()
     }
 
     /// The requests that were applied recently.
@@ -241,6 +251,7 @@ impl StateStore {
         let index = applied.index();
         self.show(Current::at(generation, applied));
         self.topics.notify(ops, index);
+        self.keys.notify(ops);
         Ok(())
     }
 
@@ -274,6 +285,7 @@ impl StateStore {
         let index = current.applied.index();
         self.show(current);
         self.topics.notify_all(index);
+        self.keys.notify_all();
         old.mark_replaced();
         Ok(())
     }

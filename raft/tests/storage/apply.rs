@@ -1,6 +1,7 @@
 //! Tests of the effects of log entries: expectations, atomicity, versions, idempotency and node
 //! ids. The effects must not depend on how entries are grouped into batches.
 
+mod changes;
 mod jobs;
 mod last_writes;
 

@@ -42,6 +42,7 @@ impl Claim {
             user: user.name.clone(),
             issued_at: issue_time(user, self.began),
             credentials: Some(credentials(user)),
+            expires_at: None,
             ip: Some(client.to_string()),
         })
     }

@@ -1,7 +1,7 @@
 //! Implements HMAC with SHA-256, the only algorithm of our tokens, for the `jsonwebtoken` crate.
 //!
-//! The providers that come with the crate also contain RSA and elliptic curves. Duet needs neither,
-//! and this RSA has a known weakness (RUSTSEC-2023-0071).
+//! The providers that come with the crate also contain RSA and elliptic curves. That RSA has a
+//! known weakness (RUSTSEC-2023-0071), so [`public_keys`] verifies the tokens of providers.
 
 use hmac::{Hmac, KeyInit, Mac};
 use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils};
@@ -10,7 +10,9 @@ use jsonwebtoken::signature::{self, Signer, Verifier};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey};
 use sha2::Sha256;
 
-/// Signs and verifies with HS256, and refuses every other algorithm.
+use super::public_keys;
+
+/// Signs with HS256. Verifies it, and the algorithms of [`public_keys`].
 pub static PROVIDER: CryptoProvider = CryptoProvider {
     signer_factory: signer,
     verifier_factory: verifier,
@@ -34,7 +36,10 @@ fn signer(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>
 }
 
 fn verifier(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>> {
-    Ok(Box::new(Hs256::new(*algorithm, key.try_get_as_bytes()?)?))
+    match algorithm {
+        Algorithm::HS256 => Ok(Box::new(Hs256::new(*algorithm, key.try_get_as_bytes()?)?)),
+        _ => public_keys::verifier(*algorithm, key),
+    }
 }
 
 impl Signer<Vec<u8>> for Hs256 {

@@ -163,3 +163,29 @@ impl Handler for Setup {
         service.setup(request, context.call).await
     }
 }
+
+/// Returns a ticket, with which a browser opens the stream of a table.
+pub struct Ticket;
+
+impl Handler for Ticket {
+    const OPERATION: &'static Operation = &Operation {
+        number: 48,
+        name: "ticket",
+        summary: "Get a short-lived ticket for the URL of a table's stream",
+        routes: &[Route::post(paths::AUTH_TICKET)],
+        access: Access::AnyUser,
+        served_by: ServedBy::ThisNode,
+        retry: Retry::Always,
+    };
+    type Service = AuthService;
+    type Request = NoBody;
+    type Reply = wire::TicketResponse;
+
+    async fn run(
+        service: &AuthService,
+        _: NoBody,
+        context: CallContext<'_>,
+    ) -> HandlerResult<wire::TicketResponse> {
+        Ok(service.ticket(context.call).await?)
+    }
+}

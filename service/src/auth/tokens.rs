@@ -8,6 +8,7 @@ use types::schema::{Role, User};
 use types::{Error, ErrorCode, Result};
 
 use super::hs256;
+use crate::call::Caller;
 
 /// Value of the `iss` claim.
 const ISSUER: &str = "duet";
@@ -15,8 +16,10 @@ const ISSUER: &str = "duet";
 pub const ACCESS_SECONDS: i64 = 3_600;
 /// Lifetime of a refresh token, in seconds.
 pub const REFRESH_SECONDS: i64 = 7 * 24 * 3_600;
+/// Time for which a ticket can open streams, in seconds.
+const TICKET_SECONDS: i64 = 60;
 /// Grace period after a token has expired, in seconds. It allows for differences between clocks.
-const LEEWAY_SECONDS: i64 = 5;
+pub const LEEWAY_SECONDS: i64 = 5;
 /// Number of tokens whose claims are kept, each with about 500 bytes.
 const VERIFIED_MAX: usize = 4_096;
 
@@ -28,6 +31,8 @@ pub enum TokenType {
     Access,
     /// Can only be exchanged for new tokens.
     Refresh,
+    /// Can only open the stream of a table. It is sent in a URL.
+    Ticket,
 }
 
 /// The claims of a token.
@@ -48,6 +53,24 @@ pub struct Claims {
     /// The [`credentials`] that the token was issued for, or none for tokens of earlier versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<u64>,
+    /// In a ticket: the time until which its streams run, or none for ever.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub streams_until: Option<i64>,
+}
+
+impl From<Claims> for Caller {
+    fn from(claims: Claims) -> Caller {
+        Caller {
+            user: claims.sub,
+            issued_at: claims.iat,
+            credentials: claims.credentials,
+            expires_at: match claims.token_type {
+                TokenType::Ticket => claims.streams_until,
+                _ => Some(claims.exp.saturating_add(LEEWAY_SECONDS)),
+            },
+            ip: None,
+        }
+    }
 }
 
 /// Issues and checks the tokens of one cluster.
@@ -89,6 +112,7 @@ impl Tokens {
         let seconds = match token_type {
             TokenType::Access => ACCESS_SECONDS,
             TokenType::Refresh => REFRESH_SECONDS,
+            TokenType::Ticket => TICKET_SECONDS,
         };
         let exp = now + seconds;
         let claims = Claims {
@@ -99,9 +123,29 @@ impl Tokens {
             role: user.role,
             token_type,
             credentials: Some(credentials(user)),
+            streams_until: None,
         };
-        jsonwebtoken::encode(&Header::new(Algorithm::HS256), &claims, &self.encoding)
-            .map(|token| (token, exp))
+        self.sign(&claims)
+    }
+
+    /// Issues a ticket and returns it with its time of expiry. It is revoked together with the
+    /// caller's token, and its streams end when that expires.
+    pub fn ticket(&self, caller: &Caller, role: Role, now: i64) -> Result<(String, i64)> {
+        self.sign(&Claims {
+            sub: caller.user.clone(),
+            iss: ISSUER.into(),
+            iat: caller.issued_at,
+            exp: (now + TICKET_SECONDS).min(caller.expires_at.unwrap_or(i64::MAX)),
+            role,
+            token_type: TokenType::Ticket,
+            credentials: caller.credentials,
+            streams_until: caller.expires_at,
+        })
+    }
+
+    fn sign(&self, claims: &Claims) -> Result<(String, i64)> {
+        jsonwebtoken::encode(&Header::new(Algorithm::HS256), claims, &self.encoding)
+            .map(|token| (token, claims.exp))
             .map_err(|e| {
                 Error::new(
                     ErrorCode::InternalError,
@@ -168,6 +212,7 @@ mod tests {
             password_hash: String::new(),
             scram: None,
             tokens_valid_from: 0,
+            api_keys: Vec::new(),
             created_at: 0,
             updated_at: 0,
         }

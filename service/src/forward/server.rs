@@ -232,6 +232,7 @@ fn call_of(forwarded: ForwardedCall) -> Option<Call> {
         user: forwarded.user,
         issued_at: forwarded.issued_at,
         credentials: forwarded.credentials,
+        expires_at: None,
         ip,
     });
     let remaining = forwarded.remaining_ms.min(limits::DEADLINE_MAX_MS);

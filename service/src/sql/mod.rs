@@ -49,7 +49,7 @@ use self::locks::Locks;
 use self::open::OpenTransactions;
 pub use self::render::result as rendered;
 use self::sessions::LockSessions;
-use self::threads::StatementThreads;
+pub(crate) use self::threads::StatementThreads;
 use super::access::Accounts;
 use super::call::Caller;
 use super::consensus::{Consensus, View};
@@ -79,7 +79,7 @@ pub struct SqlService {
     topics: TopicService,
     jobs: JobService,
     contention: Contention,
-    threads: StatementThreads,
+    threads: Arc<StatementThreads>,
     /// Threads for results that are sent while the query runs.
     streams: StatementThreads,
     open: OpenTransactions,
@@ -109,7 +109,7 @@ impl SqlService {
             topics,
             jobs,
             contention: Contention::default(),
-            threads: StatementThreads::new(Arc::clone(&memory)),
+            threads: Arc::new(StatementThreads::new(Arc::clone(&memory))),
             streams: StatementThreads::of_streams(memory),
             open: OpenTransactions::new(locks.clone()),
             sessions: LockSessions::new(consensus.clone(), locks.clone()),
@@ -117,6 +117,11 @@ impl SqlService {
             consensus,
             metrics,
         }
+    }
+
+    /// Returns the threads for slow statements.
+    pub(crate) fn threads(&self) -> Arc<StatementThreads> {
+        Arc::clone(&self.threads)
     }
 
     /// Returns the background jobs.
@@ -142,7 +147,7 @@ impl SqlService {
 }
 
 /// Turns a panic during the evaluation of a statement into INTERNAL_ERROR for that statement.
-async fn catch_panic<T>(run: impl Future<Output = sql::Result<T>>) -> sql::Result<T> {
+pub(crate) async fn catch_panic<T>(run: impl Future<Output = sql::Result<T>>) -> sql::Result<T> {
     // Only caches outlive the panic, and they are consistent after every step.
     let outcome = AssertUnwindSafe(run).catch_unwind().await;
     outcome.unwrap_or_else(|_| {

@@ -234,6 +234,20 @@ impl StatementSession {
             .adopt_load(state, current, table, &session, load)
     }
 
+    /// Checks a subscription, see [`sql::QueryEngine::live_query`].
+    pub fn live_query(
+        &self,
+        state: &Arc<dyn Snapshot>,
+        select: &sql::LiveSelect,
+    ) -> sql::Result<(sql::LiveQuery, Vec<storage::KeyRange>)> {
+        // The condition runs in no statement, so it cannot take numbers from sequences.
+        let session = Session {
+            sequences: None,
+            ..self.for_planner(&**state)?
+        };
+        self.planner.engine().live_query(state, select, &session)
+    }
+
     /// Returns a file that the user may read through a table. `owner` is the user to whom the row
     /// belongs, if that is another user.
     pub fn readable_file(

@@ -203,6 +203,7 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
         "ACK" => topics::ack(tokens),
         "NACK" => topics::nack(tokens),
         "EXTEND" => topics::extend(tokens),
+        "FENCE" => topics::fence(tokens).map(Statement::Fence),
         "REDRIVE" => topics::redrive(tokens),
         "PUBLISH" => queues::publish(tokens),
         "RESET" => topics::reset(tokens),

@@ -13,8 +13,8 @@ use super::options::{OptionValue, Options};
 use super::queues;
 use super::tokens::{Tokens, invalid};
 use crate::statement::{
-    Ack, AckTarget, AddSource, Consume, CreateTopic, DropGroup, DropSource, Extend, Given, Nack,
-    Redrive, ResetGroup, Retention, SetRetention, Statement,
+    Ack, AckTarget, AddSource, Consume, CreateTopic, DropGroup, DropSource, Extend, Fence, Given,
+    Nack, Redrive, ResetGroup, Retention, SetRetention, Statement,
 };
 
 // ---- CREATE, DROP, CLEAR, ALTER TOPIC --------------------------------------------------------
@@ -261,12 +261,25 @@ pub(super) fn nack(tokens: &mut Tokens<'_>) -> Result<Statement> {
     }))
 }
 
-pub(super) fn extend(tokens: &mut Tokens<'_>) -> Result<Statement> {
+/// Parses `topic GROUP group LEASE id`.
+pub(super) fn fence(tokens: &mut Tokens<'_>) -> Result<Fence> {
     let topic = tokens.qualified_name("a topic")?;
     tokens.expect_words(&["GROUP"])?;
     let group = tokens.given_string("a group name")?;
     tokens.expect_words(&["LEASE"])?;
-    let lease_id = tokens.given_string("a lease id")?;
+    Ok(Fence {
+        topic,
+        group,
+        lease_id: tokens.given_string("a lease id")?,
+    })
+}
+
+pub(super) fn extend(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let Fence {
+        topic,
+        group,
+        lease_id,
+    } = fence(tokens)?;
     let mut options = Options::parse(tokens)?;
     let lease_seconds = queues::given_number(&mut options, "lease_seconds")?;
     options.none_left("lease_seconds")?;

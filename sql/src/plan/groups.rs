@@ -1,8 +1,8 @@
-//! Plans ACK, NACK, EXTEND and RESET CONSUMER GROUP as one command each, and DROP CONSUMER GROUP,
-//! which deletes the group's keys.
+//! Plans ACK, NACK, EXTEND, FENCE and RESET CONSUMER GROUP as one command each, and DROP CONSUMER
+//! GROUP, which deletes the group's keys.
 
 use storage::keys::{queues as queue_keys, topics as keys};
-use types::command::{Ack, CommandKind, Expectation, Extend, Nack, Position, ResetGroup};
+use types::command::{Ack, CommandKind, Expectation, Extend, Fence, Nack, Position, ResetGroup};
 use types::ids::{Offset, PartitionId};
 use types::limits::{
     ACK_OFFSETS_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS, NACK_DELAY_MAX_MS, NAME_MAX_BYTES,
@@ -115,6 +115,20 @@ pub(super) fn extend(context: &Context<'_>, extend: &statement::Extend) -> Resul
         group,
         lease_id,
         lease_ms,
+    }));
+    Ok(draft.into_plan(Answer::done(message))?)
+}
+
+pub(super) fn fence(context: &Context<'_>, fence: &statement::Fence) -> Result<Plan> {
+    let topic = context.consumed_topic(&fence.topic, "FENCE")?;
+    let lease_id = name(context, "lease id", &fence.lease_id)?;
+    let message = format!("Fenced by lease {lease_id}");
+    let mut draft = Draft::default();
+    draft.expect(still_exists(&topic));
+    draft.command(CommandKind::Fence(Fence {
+        topic_id: topic.record.id,
+        group: name(context, "group name", &fence.group)?,
+        lease_id,
     }));
     Ok(draft.into_plan(Answer::done(message))?)
 }

@@ -239,6 +239,7 @@ impl Planner {
             Statement::Ack(ack) => groups::ack(context, ack),
             Statement::Nack(nack) => groups::nack(context, nack),
             Statement::Extend(extend) => groups::extend(context, extend),
+            Statement::Fence(fence) => groups::fence(context, fence),
             Statement::Publish(publish) => publish::plan_as(context, publish, "").await,
             Statement::Redrive(redrive) => redrive::plan(context, redrive),
             Statement::DefineGroup(define) => queues::define(context, define),

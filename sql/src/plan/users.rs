@@ -55,6 +55,7 @@ pub(super) fn create(context: &Context<'_>, create: &CreateUser) -> Result<Plan>
         password_hash,
         scram,
         tokens_valid_from: next_second(now),
+        api_keys: Vec::new(),
         created_at: now,
         updated_at: now,
     };

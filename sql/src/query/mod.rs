@@ -16,6 +16,7 @@
 //! - [`engine`] runs SELECT through DataFusion on a snapshot, and [`planning`] creates its plans.
 //! - [`lookup`] answers a simple SELECT of few rows without DataFusion. [`plain_select`] recognises
 //!   such queries, and [`conditions`] their conditions.
+//! - [`live`] checks the queries of subscriptions, and tests single rows for them.
 //! - [`locking`] runs queries with FOR UPDATE, and [`locked_tables`] finds their tables.
 //! - [`describe`] determines the types of a query's parameters without running it.
 //! - [`eval`] evaluates expressions over the rows of one table, for UPDATE SET, WHERE, RETURNING
@@ -50,6 +51,7 @@ mod incomplete_rows;
 mod join_lookups;
 mod joined;
 mod limits;
+mod live;
 mod locked_tables;
 mod locking;
 mod lookup;
@@ -84,6 +86,7 @@ pub use eval::CompiledExpr;
 pub(crate) use explained::plan_as_rows;
 pub use joined::{Joined, JoinedColumns, JoinedRow, has_window};
 pub use limits::disk::QueryDisk;
+pub use live::{LiveFilter, LiveQuery, LiveRow, LiveSelect};
 pub use locked_tables::LockedTable;
 pub use new_tables::Declared;
 pub use over_rows::Relation;

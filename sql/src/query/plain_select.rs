@@ -99,6 +99,12 @@ impl<'a> PlainSelect<'a> {
         })
     }
 
+    /// Returns the SELECT if the query has no alias of its table, ORDER BY, LIMIT or locks.
+    pub fn without_clauses(&self) -> Option<&'a Select> {
+        let has_order = !self.order_by.is_empty() || self.limit != RowLimit::default();
+        (self.alias.is_none() && !has_order && !self.has_locks).then_some(self.select)
+    }
+
     /// Finds the columns of the query in its table. Returns None if the query does more than
     /// comparing columns with constants, sorting by columns and returning them.
     pub fn selected<'t>(&self, table: &'t Table, params: &[Param]) -> Option<Selected<'t>> {

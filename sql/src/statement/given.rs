@@ -124,6 +124,7 @@ impl Statement {
                     optional(options.lease_seconds.as_ref(), NUMBER),
                 ]
             }
+            Statement::Fence(fence) => vec![fence.group.param(TEXT), fence.lease_id.param(TEXT)],
             Statement::Extend(extend) => vec![
                 extend.group.param(TEXT),
                 extend.lease_id.param(TEXT),

@@ -42,6 +42,17 @@ pub struct Extend {
     pub lease_seconds: Option<Given<u64>>,
 }
 
+/// A FENCE statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fence {
+    /// The topic.
+    pub topic: QualifiedName,
+    /// GROUP: the name of the consumer group.
+    pub group: Given<String>,
+    /// LEASE: the id of the lease.
+    pub lease_id: Given<String>,
+}
+
 /// A PUBLISH statement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Publish {

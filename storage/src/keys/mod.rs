@@ -29,6 +29,10 @@
 //! | UniqueIndex | 22 | table id, index id (u32), owner, values | version, primary key |
 //! | RowTime | 23 | table id, time of the last write (i64), owner, primary key | version |
 //! | Schedule | 24 | table id, topic id, see [`schedules`] | version, see [`schedules`] |
+//! | ChangeLog | 25 | table id | see `topics::changes` |
+//! | Change | 26 | table id, period (version), owner, version | see `topics::changes` |
+//! | Change | 26 | table id, period (version) | size of the period's changes (u64) |
+//! | LastChange | 27 | table id, owner | version |
 //! | Message | 30 | topic id, partition (u32), offset (u64) | see `topics::message` |
 //! | Tail | 31 | topic id, partition (u32) | earliest, next offset, bytes, two chains (u64 each) |
 //! | DeadLetter | 32 | topic id, partition (u32), offset (u64) | `types::queue::DeadLetterMark` |
@@ -44,8 +48,8 @@
 //! | Idempotency | 50 | actor, key, ordinal (u32) | see `raft::apply::idempotency` |
 //! | IdempotencyAge | 51 | wall time (i64), actor, key, ordinal (u32) | empty |
 //!
-//! The table id in the keys of rows, index entries and row times is the table's storage id. It
-//! differs from the id of the table after a statement that has rewritten all rows.
+//! The table id in the keys of rows, index entries, row times and changes is the table's storage
+//! id. It differs from the id of the table after a statement that has rewritten all rows.
 //!
 //! [`encoding`] describes the values in the keys of rows and index entries. Other numbers are
 //! big-endian, so that the order of bytes is the order of numbers. Names are encoded by
@@ -57,6 +61,7 @@
 //! The number of a kind never changes and is never reused. `tests/frozen_keys.rs` checks the bytes.
 
 pub mod catalog;
+pub mod changes;
 pub mod encoding;
 pub mod log;
 pub mod meta;
@@ -121,6 +126,12 @@ pub enum Kind {
     RowTime = 23,
     /// Rows whose messages are not due yet, and rows that a backfill has sent.
     Schedule = 24,
+    /// The records of the change logs of tables that clients follow.
+    ChangeLog = 25,
+    /// The changes in these logs.
+    Change = 26,
+    /// The last change of each owner in these logs.
+    LastChange = 27,
     /// Messages.
     Message = 30,
     /// The first and next offsets of partitions.
@@ -165,7 +176,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 38] = [
+    pub const ALL: [Kind; 41] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -190,6 +201,9 @@ impl Kind {
         Kind::UniqueIndex,
         Kind::RowTime,
         Kind::Schedule,
+        Kind::ChangeLog,
+        Kind::Change,
+        Kind::LastChange,
         Kind::Message,
         Kind::Tail,
         Kind::DeadLetter,
@@ -222,8 +236,9 @@ impl Kind {
             | Kind::UniqueIndex
             | Kind::RowTime
             | Kind::Schedule
+            | Kind::LastChange
             | Kind::QueueIndex => Family::Rows,
-            Kind::Message | Kind::Redriven => Family::Messages,
+            Kind::Message | Kind::Redriven | Kind::Change => Family::Messages,
             _ => Family::Meta,
         }
     }
@@ -252,6 +267,7 @@ impl Kind {
                 | Kind::Grant
                 | Kind::Type
                 | Kind::Queue
+                | Kind::ChangeLog
         )
     }
 
@@ -271,7 +287,7 @@ pub enum Family {
     Meta,
     /// Rows, and the indexes of rows and messages.
     Rows,
-    /// Messages. They are appended in order, and deleted in ranges.
+    /// Messages and changes. They are appended in order, and deleted in ranges.
     Messages,
 }
 

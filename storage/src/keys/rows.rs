@@ -160,7 +160,7 @@ pub fn split_row_time(key: &[u8]) -> Result<(WallTimeUs, &[u8]), MalformedKey> {
     Ok((written_at, rest))
 }
 
-fn put_owner(key: &mut Vec<u8>, owner: Option<&str>) {
+pub(super) fn put_owner(key: &mut Vec<u8>, owner: Option<&str>) {
     match owner {
         None => key.push(0),
         Some(name) => {

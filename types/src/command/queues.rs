@@ -59,3 +59,17 @@ pub struct DeadLetterId {
     #[prost(uint64, tag = "2")]
     pub offset: Offset,
 }
+
+/// Refuses its Envelope unless a lease is live and holds messages. It works in every group.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Fence {
+    /// The topic.
+    #[prost(uint32, tag = "1")]
+    pub topic_id: TopicId,
+    /// The group's name.
+    #[prost(string, tag = "2")]
+    pub group: String,
+    /// Id of the lease.
+    #[prost(string, tag = "3")]
+    pub lease_id: String,
+}

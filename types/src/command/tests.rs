@@ -154,3 +154,17 @@ fn the_bytes_of_the_verdict_of_a_nack_are_frozen() {
     };
     assert_eq!(nack.encode_to_vec(), [0x3a, 1, b'e', 0x40, 1, 0x48, 1]);
 }
+
+#[test]
+fn the_bytes_of_fence_are_frozen() {
+    let fence = CommandKind::Fence(Fence {
+        topic_id: 1,
+        group: "g".to_owned(),
+        lease_id: "l".to_owned(),
+    });
+    assert_eq!(fence.apply_version(), 11);
+    assert_eq!(
+        Command::from(fence).encode_to_vec(),
+        [0xaa, 1, 8, 8, 1, 0x12, 1, b'g', 0x1a, 1, b'l']
+    );
+}

@@ -35,12 +35,6 @@ const NEEDS: &[Need] = &[
         present: || on_path(&["systemd-analyze"]),
     },
     Need {
-        what: "openssl",
-        why: "the runbook creates certificates with it",
-        packages: Packages::named("openssl"),
-        present: || on_path(&["openssl"]),
-    },
-    Need {
         what: "curl",
         why: "the walkthrough sends requests with it",
         packages: Packages::named("curl"),

@@ -272,10 +272,18 @@ pub fn ensure_unit_tests() -> Result<()> {
     ensure_all(COUNTING_NEEDS)
 }
 
+/// The program that creates keys and certificates for tests.
+const KEY_NEEDS: &[Need] = &[Need {
+    what: "openssl",
+    why: "tests create keys and certificates with it",
+    packages: Packages::named("openssl"),
+    present: || on_path(&["openssl"]),
+}];
+
 /// Installs what the cluster tests of the gate need.
 pub fn ensure_cluster_tests() -> Result<()> {
     ensure_lab()?;
-    let mut needs = [CLOCK_NEEDS, REFERENCE_NEEDS, DRIVER_NEEDS].into_iter();
+    let mut needs = [CLOCK_NEEDS, REFERENCE_NEEDS, DRIVER_NEEDS, KEY_NEEDS].into_iter();
     needs.try_for_each(ensure_all)
 }
 

@@ -16,6 +16,7 @@
 //! - [`backups`] (W11): backups during writes, one of which is restored into a new cluster
 //! - [`constraints`] (W12): foreign keys, unique values, and indexes that are built during writes
 //! - [`queues`] (W13): order by key, dead letters and scheduled messages
+//! - [`subscribers`] (W14): copies of tables that follow their changes from node to node
 
 pub mod backups;
 pub mod bank;
@@ -32,6 +33,7 @@ pub mod queues;
 pub mod register;
 pub mod rows;
 pub mod sessions;
+pub mod subscribers;
 pub mod swaps;
 pub mod tail;
 
@@ -48,11 +50,12 @@ use crate::{Cluster, User};
 
 /// All optional workloads, in the order in which they start and stop. [`rows`] is not in the list,
 /// because it is part of every run. Its acknowledged writes show whether the cluster works.
-const KINDS: [&[Kind]; 14] = [
+const KINDS: [&[Kind]; 15] = [
     changes::KINDS,
     groups::KINDS,
     leases::KINDS,
     queues::KINDS,
+    subscribers::KINDS,
     lists::KINDS,
     bank::KINDS,
     register::KINDS,

@@ -41,6 +41,7 @@ const KEYWORDS: &[&str] = &[
     "ALTER CONSUMER GROUP",
     "DELIVER AT",
     "EXTEND",
+    "FENCE",
     "PUBLISH INTO",
     "REDRIVE",
     "COUNT(*)",

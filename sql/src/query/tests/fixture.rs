@@ -393,6 +393,7 @@ pub fn with_catalog(database: &Database, table: &Table) {
             password_hash: "$argon2id$secret".to_owned(),
             scram: Some(ScramVerifier("SCRAM-SHA-256$secret".to_owned())),
             tokens_valid_from: 0,
+            api_keys: Vec::new(),
             created_at: NOW,
             updated_at: NOW,
         };

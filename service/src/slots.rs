@@ -7,12 +7,13 @@
 
 use std::net::IpAddr;
 
-use service::share::{self, NoShare, Share, Shares};
 use types::limits::{
     ANONYMOUS_REQUESTS_MAX, BODIES_MAX_BYTES, BODY_SMALL_BYTES, FILES_IN_FLIGHT_MAX_BYTES,
-    REQUESTS_IN_FLIGHT_MAX,
+    REQUESTS_IN_FLIGHT_MAX, SOCKETS_STARTING_MAX, SUBSCRIPTIONS_MAX,
 };
 use types::{Error, ErrorCode, Result};
+
+use crate::share::{self, NoShare, Share, Shares};
 
 /// The slots for requests. Clones are cheap and share the slots.
 #[derive(Clone)]
@@ -23,6 +24,9 @@ pub struct Slots {
     bodies: Shares<String>,
     /// Slots for the memory of files that are being sent or received, one for each byte.
     files: Shares<String>,
+    /// Slots for WebSockets, and for those whose user is not known yet.
+    sockets: Shares<String>,
+    new_sockets: Shares<IpAddr>,
 }
 
 /// The slot of one request. Dropping it makes the slot free again.
@@ -50,6 +54,8 @@ impl Default for Slots {
             addresses: Shares::new(ANONYMOUS_REQUESTS_MAX),
             bodies: Shares::new(BODIES_MAX_BYTES),
             files: Shares::new(FILES_IN_FLIGHT_MAX_BYTES),
+            sockets: Shares::new(SUBSCRIPTIONS_MAX),
+            new_sockets: Shares::new(SOCKETS_STARTING_MAX),
         }
     }
 }
@@ -75,7 +81,20 @@ impl Slots {
         Ok(Slot::Anonymous { _share: share })
     }
 
-    /// Returns the number of slots in use.
+    /// Takes a slot for a WebSocket of this user. Returns the errors of [`Slots::of_user`].
+    pub fn of_socket(&self, user: &str) -> Result<Share<String>> {
+        let share = self.sockets.take(user.to_owned());
+        share.map_err(|none| refused(none, "user"))
+    }
+
+    /// Takes a slot for a WebSocket that has not logged in. Returns the errors of
+    /// [`Slots::of_user`].
+    pub fn of_new_socket(&self, ip: IpAddr) -> Result<Share<IpAddr>> {
+        let share = self.new_sockets.take(share::address(ip));
+        share.map_err(|none| refused(none, "address"))
+    }
+
+    /// Returns the number of slots that requests use.
     pub fn taken(&self) -> usize {
         self.users.taken() + self.addresses.taken()
     }

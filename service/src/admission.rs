@@ -1,0 +1,178 @@
+//! Admits the requests of all protocols to the services: it waits until the node can serve them,
+//! finds their user, and gives them a slot. The node listens before it belongs to a cluster and has
+//! recovered its state, so early requests wait here.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use tokio::sync::watch;
+use types::{Error, ErrorCode, Result};
+
+use crate::auth::Login;
+use crate::auth::tokens::TokenType;
+use crate::call::Caller;
+use crate::cluster::{ClusterHealth, ClusterStatus};
+use crate::dispatch::Dispatcher;
+use crate::handler::Handler;
+use crate::operation::{Access, Operation};
+use crate::readiness::Readiness;
+use crate::slots::{Slot, Slots};
+
+/// The reason why a node without services serves no request.
+pub const STARTING: &str = "this node is starting";
+
+/// A node whose services have started.
+pub trait Started {
+    /// Serves calls.
+    fn dispatcher(&self) -> &Dispatcher;
+    /// Tells whether the node is ready.
+    fn readiness(&self) -> &Readiness;
+}
+
+/// Admits requests to a node of the type `N`.
+pub struct Admission<N> {
+    node: watch::Sender<Option<Arc<N>>>,
+    slots: Slots,
+}
+
+/// The proof of a request's user.
+#[derive(Clone, Copy)]
+pub enum Credential<'a> {
+    /// A token or an API key.
+    Bearer(&'a str),
+    /// A ticket. Only streams may accept one.
+    Ticket(&'a str),
+}
+
+/// A request that brings its own credential.
+pub struct Arrival<'a> {
+    /// The requested operation.
+    pub operation: &'static Operation,
+    /// The credential, or the reason why there is none. Not all operations need one.
+    pub credential: Result<Credential<'a>>,
+    /// The client's address.
+    pub ip: IpAddr,
+    /// True if the client accepts the state of this node, however old it is.
+    pub is_local: bool,
+    /// Time at which the client stops waiting.
+    pub deadline: Instant,
+}
+
+/// A request that may be served.
+pub struct Admitted<N> {
+    /// The node that serves it.
+    pub node: Arc<N>,
+    /// Its user, if the operation needs one.
+    pub caller: Option<Caller>,
+    /// Its slot. Hold it until the response is ready.
+    pub slot: Slot,
+}
+
+impl<N> Default for Admission<N> {
+    fn default() -> Admission<N> {
+        Admission {
+            node: watch::Sender::new(None),
+            slots: Slots::default(),
+        }
+    }
+}
+
+impl<N: Started> Admission<N> {
+    /// Returns the limits on concurrent requests.
+    pub fn slots(&self) -> &Slots {
+        &self.slots
+    }
+
+    /// Starts admitting requests, including those that are waiting.
+    pub fn open(&self, node: N) {
+        self.node.send_replace(Some(Arc::new(node)));
+    }
+
+    /// Returns the node, or none while it is starting.
+    pub fn node(&self) -> Option<Arc<N>> {
+        self.node.borrow().clone()
+    }
+
+    /// Waits until the services have started. Returns CLUSTER_UNAVAILABLE at the deadline.
+    pub async fn opened(&self, deadline: Instant) -> Result<Arc<N>> {
+        if let Some(node) = self.node() {
+            return Ok(node);
+        }
+        let mut node = self.node.subscribe();
+        let opened = node.wait_for(Option::is_some);
+        let opened = tokio::time::timeout_at(deadline.into(), opened).await;
+        let node = opened.ok().and_then(Result::ok).and_then(|n| n.clone());
+        node.ok_or_else(|| Error::new(ErrorCode::ClusterUnavailable, STARTING))
+    }
+
+    /// Authenticates and admits a request.
+    ///
+    /// # Errors
+    /// CLUSTER_UNAVAILABLE at the deadline, OVERLOADED or RATE_LIMIT_EXCEEDED without a slot, and
+    /// those of the credential.
+    pub async fn admit(&self, arrival: Arrival<'_>) -> Result<Admitted<N>> {
+        let (operation, ip, deadline) = (arrival.operation, arrival.ip, arrival.deadline);
+        let token = (operation.access != Access::Anyone).then(|| {
+            arrival.credential.map(|credential| match credential {
+                Credential::Ticket(ticket) => (ticket, TokenType::Ticket),
+                Credential::Bearer(token) if operation.access == Access::RefreshToken => {
+                    (token, TokenType::Refresh)
+                }
+                Credential::Bearer(token) => (token, TokenType::Access),
+            })
+        });
+        // Most tokens are checked at once, and need no slot for that.
+        if let Some(token) = &token
+            && let Some(node) = self.node().filter(|node| node.readiness().is_recovered())
+        {
+            let (token, token_type) = token.clone()?;
+            if let Some(caller) = node.dispatcher().auth().known_caller(token, token_type, ip) {
+                return self.of_user(node, caller?);
+            }
+        }
+        let slot = self.slots.of_address(ip)?;
+        let node = self.opened(deadline).await?;
+        // Health checks must not wait. Recovery needs a leader, and operators need the status most
+        // when there is none.
+        let is_for_status = [Login::OPERATION, ClusterStatus::OPERATION].contains(&operation);
+        if operation != ClusterHealth::OPERATION && !(is_for_status && arrival.is_local) {
+            node.readiness().recovered(deadline).await?;
+        }
+        let Some((token, token_type)) = token.transpose()? else {
+            let caller = None;
+            return Ok(Admitted { node, caller, slot });
+        };
+        let auth = node.dispatcher().auth();
+        // Box this future, because few requests get here.
+        let caller = Box::pin(auth.caller(token, token_type, ip, deadline)).await?;
+        self.of_user(node, caller)
+    }
+
+    fn of_user(&self, node: Arc<N>, caller: Caller) -> Result<Admitted<N>> {
+        Ok(Admitted {
+            slot: self.slots.of_user(&caller.user)?,
+            caller: Some(caller),
+            node,
+        })
+    }
+
+    /// Admits a request on a connection that has its user, or that is logging in if there is none.
+    ///
+    /// # Errors
+    /// CLUSTER_UNAVAILABLE at the deadline, and OVERLOADED or RATE_LIMIT_EXCEEDED without a slot.
+    pub async fn admit_in_session(
+        &self,
+        user: Option<&str>,
+        ip: IpAddr,
+        deadline: Instant,
+    ) -> Result<(Arc<N>, Slot)> {
+        let slot = match user {
+            Some(user) => self.slots.of_user(user)?,
+            None => self.slots.of_address(ip)?,
+        };
+        let node = self.opened(deadline).await?;
+        node.readiness().recovered(deadline).await?;
+        Ok((node, slot))
+    }
+}

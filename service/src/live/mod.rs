@@ -1,0 +1,25 @@
+//! Live rows: a subscriber gets the rows of one table at one log index, and then every change in
+//! commit order (`docs/adr/0035-live-rows.md`).
+//!
+//! A [`Subscription`] reads the state of its node when its client asks for more, so it never delays
+//! a writer, and any node can continue it. [`subscriber`] checks its rights, [`begin`] decides
+//! where it starts, [`read`] returns its next events, and
+//! [`logs`] keeps the change logs that it reads.
+
+mod begin;
+mod events;
+mod logs;
+mod position;
+mod read;
+mod service;
+mod subscriber;
+mod subscription;
+
+pub use sql::LiveSelect;
+
+pub use self::begin::Start;
+pub use self::events::{Column, Event, Events, Row};
+pub use self::logs::Follow;
+pub use self::position::{EventId, EventIds};
+pub use self::service::LiveService;
+pub use self::subscription::{FOLLOW_ROWS, FollowQuery, SubscribeRequest, Subscription};

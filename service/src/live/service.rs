@@ -1,0 +1,99 @@
+//! The parts that all subscriptions of a node share.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures::FutureExt;
+use sql::Catalog;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use types::Result;
+use types::limits::{LIVE_MEMORY_MAX_BYTES, STATEMENT_INLINE_STEPS, SUBSCRIPTIONS_MAX};
+
+use crate::access::Accounts;
+use crate::consensus::Consensus;
+use crate::readiness::Readiness;
+use crate::share::Shares;
+use crate::sql::{Planning, StatementThreads, catch_panic};
+
+/// Number of renewals of change logs that a node asks for at once. All subscribers of a table
+/// notice at the same time that one is due.
+const RENEWALS_MAX: usize = 16;
+
+/// Serves subscriptions to rows. Clones are cheap.
+#[derive(Clone)]
+pub struct LiveService(Arc<Shared>);
+
+/// The contents of a [`LiveService`].
+pub struct Shared {
+    pub(super) consensus: Consensus,
+    pub(super) accounts: Accounts,
+    pub(super) catalog: Catalog,
+    pub(super) planning: Planning,
+    pub(super) readiness: Readiness,
+    /// One slot for each subscription.
+    pub(super) places: Shares<String>,
+    /// One slot for each byte of events that are not sent yet.
+    pub(super) memory: Shares<String>,
+    threads: Arc<StatementThreads>,
+    /// Limits the renewals of change logs that are in flight.
+    renewals: Arc<Semaphore>,
+}
+
+impl std::ops::Deref for LiveService {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
+}
+
+impl LiveService {
+    /// Creates the service. Slow conditions run on `threads`, in turn with the user's statements.
+    pub(crate) fn new(
+        consensus: Consensus,
+        accounts: Accounts,
+        catalog: Catalog,
+        planning: Planning,
+        readiness: Readiness,
+        threads: Arc<StatementThreads>,
+    ) -> LiveService {
+        LiveService(Arc::new(Shared {
+            consensus,
+            accounts,
+            catalog,
+            planning,
+            readiness,
+            places: Shares::new(SUBSCRIPTIONS_MAX),
+            memory: Shares::new(LIVE_MEMORY_MAX_BYTES),
+            threads,
+            renewals: Arc::new(Semaphore::new(RENEWALS_MAX)),
+        }))
+    }
+
+    /// Returns the number of open subscriptions.
+    pub fn subscriptions(&self) -> usize {
+        self.places.taken()
+    }
+
+    /// Returns the permission to ask for a renewal, or none if there are enough in flight.
+    pub(super) fn renewal_turn(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.renewals).try_acquire_owned().ok()
+    }
+
+    /// Runs `work` at once if it is quick, and otherwise again on its own thread. It must have no
+    /// side effects.
+    pub(super) async fn evaluate<T: Send + 'static>(
+        &self,
+        user: &str,
+        deadline: Instant,
+        work: impl Fn() -> sql::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let here = || catch_panic(async { work() }).now_or_never();
+        if let Some(Some(done)) = sql::work::briefly(STATEMENT_INLINE_STEPS, here) {
+            return self.consensus.planned(done);
+        }
+        let work = catch_panic(async move { work() });
+        let done = Box::pin(self.threads.run(user, deadline, work)).await?;
+        self.consensus.planned(done)
+    }
+}

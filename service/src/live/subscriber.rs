@@ -1,0 +1,313 @@
+//! The user and the query of a subscription. They outlive its resets, and decide what it may read.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use raft::KeyWatch;
+use sql::{LiveSelect, Permissions};
+use storage::KeyRange;
+use storage::keys::{Kind, catalog, changes as change_keys, meta};
+use topics::changes::{self, ChangeLog, upkeep};
+use types::ids::{LogIndex, Version};
+use types::limits::{DEADLINE_DEFAULT_MS, LIVE_FIRST_ROWS_MAX_MS};
+use types::{Error, ErrorCode, Result};
+
+use super::begin::{REDEFINED, Start};
+use super::events::{Column, Events, OVERHEAD_BYTES};
+use super::logs::{Follow, FollowRequest};
+use super::position::EventIds;
+use super::read::{FirstRows, Followed, Found, TOO_OLD};
+use super::service::LiveService;
+use crate::auth::founding;
+use crate::call::{Call, Caller};
+use crate::consensus::View;
+use crate::handler::{CallContext, Calls, Handler};
+use crate::share::{NoShare, Share};
+use crate::sql::RequestState;
+
+/// Pause before a subscription looks again for memory for its events.
+const MEMORY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The parts of a subscription that outlive a reset.
+pub struct Subscriber {
+    pub service: LiveService,
+    calls: Arc<dyn Calls>,
+    pub caller: Caller,
+    select: Arc<LiveSelect>,
+    pub start: Start,
+    _place: Share<String>,
+}
+
+/// The parts of a subscription since its last reset.
+pub struct Progress {
+    pub followed: Arc<Followed>,
+    pub ids: EventIds,
+    pub opened_at: LogIndex,
+    /// The reason of a reset that the subscriber has not got yet.
+    pub reset: Option<&'static str>,
+    /// True if the subscription has to begin again.
+    pub is_over: bool,
+    pub loading: Option<Loading>,
+    /// All changes up to this position are in earlier events, or in the first rows.
+    pub position: Version,
+    /// The earliest position that stands for the same rows as `position`, if that is still to be
+    /// announced without reading changes first.
+    pub ready_at_once: Option<Version>,
+    pub is_ready: bool,
+    /// True if the last read has reached the end of the changes.
+    pub is_idle: bool,
+    pub watch: KeyWatch,
+}
+
+/// The first rows while they are sent, and the time by which that must end.
+pub struct Loading {
+    pub rows: FirstRows,
+    pub until: Instant,
+    _memory: Share<String>,
+}
+
+impl Progress {
+    /// Lets the subscription begin again. Returns no events.
+    pub fn end(&mut self, reason: &'static str) -> Option<Events> {
+        (self.reset, self.is_over, self.loading) = (Some(reason), true, None);
+        None
+    }
+}
+
+impl Subscriber {
+    /// Takes a place for a subscription of the caller.
+    pub fn new(
+        service: &LiveService,
+        context: &CallContext<'_>,
+        select: LiveSelect,
+        start: Start,
+    ) -> Result<Subscriber> {
+        let caller = context.call.caller()?.clone();
+        let place = service.places.take(caller.user.clone());
+        Ok(Subscriber {
+            _place: place.map_err(|none| refused(none, "subscriptions"))?,
+            service: service.clone(),
+            calls: context.calls.detached(),
+            select: Arc::new(select),
+            start,
+            caller,
+        })
+    }
+
+    /// Checks the query, starts the change log if it is off, and finds the first rows.
+    pub async fn begin(&self, mut view: View, start: Start, deadline: Instant) -> Result<Progress> {
+        let (service, user) = (&self.service, &self.caller.user);
+        let (query, ranges, log) = loop {
+            let call = self.call(Vec::new(), deadline);
+            let session = (service.planning).session(&view, &call, &RequestState::default())?;
+            let (state, select) = (Arc::clone(&view.state), Arc::clone(&self.select));
+            let check = move || session.live_query(&state, &select);
+            let (query, ranges) = service.evaluate(user, deadline, check).await?;
+            let log = ChangeLog::load(&*view.state, query.table.record.storage_id());
+            if let Some(log) = service.consensus.stored(log)?.filter(|log| log.is_on) {
+                break (query, ranges, log);
+            }
+            let reply = self.calls.serve(self.follow(&query, deadline)).await?;
+            let reply = reply.into_result()?;
+            view = service.consensus.view_at(reply.index, deadline).await?;
+        };
+        let table = &query.table;
+        let owner = query.owner.as_deref();
+        let mut keys = vec![
+            change_keys::last_change(table.record.storage_id(), owner),
+            table.key.clone(),
+            catalog::user(user),
+        ];
+        keys.extend(owner.is_none().then(|| Kind::Grant.prefix()));
+        let watch = service.consensus.raft().key_watch(keys);
+        let columns = Column::all(&query);
+        let followed = Arc::new(Followed { query, columns });
+        let cluster = service.consensus.checked(founding::cluster(&*view.state))?;
+        let cluster = cluster.map(|record| record.cluster_id).unwrap_or_default();
+        let ids = EventIds::of([&*cluster, user].into_iter().chain(self.select.texts()));
+        // A restore writes the record of the cluster anew.
+        let founded = service.consensus.stored(view.state.get(&meta::cluster()))?;
+        let founded = founded.as_deref().and_then(Version::split);
+        let valid_from = self.valid_from(&view, &followed)?.unwrap_or_default();
+        let valid_from = valid_from.max(founded.map_or(valid_from, |(version, _)| version));
+        let beginning = start.beginning(&view, &log, valid_from, ids)?;
+
+        let (state, wanted) = (Arc::clone(&view.state), beginning.rows);
+        let of_rows = Arc::clone(&followed);
+        let list = move || wanted.keys(&of_rows.query, &*state, &ranges);
+        let ranges = service.evaluate(user, deadline, list).await?;
+        let is_current = beginning.position == Version::end_of(view.index);
+        let earliest = self.earliest(&view, &log, valid_from, &followed)?;
+        Ok(Progress {
+            followed,
+            ids,
+            opened_at: view.index,
+            reset: beginning.reset,
+            is_over: false,
+            loading: self.loading(view, ranges)?,
+            position: beginning.position,
+            ready_at_once: is_current.then_some(earliest),
+            is_ready: false,
+            is_idle: false,
+            watch,
+        })
+    }
+
+    fn loading(&self, view: View, ranges: Vec<KeyRange>) -> Result<Option<Loading>> {
+        if ranges.is_empty() {
+            return Ok(None);
+        }
+        let bytes = ranges
+            .iter()
+            .map(|keys| 2 * keys.start.len() + OVERHEAD_BYTES);
+        let memory = self.memory(bytes.sum());
+        Ok(Some(Loading {
+            _memory: memory.map_err(|none| refused(none, "unsent rows"))?,
+            until: Instant::now() + Duration::from_millis(LIVE_FIRST_ROWS_MAX_MS),
+            rows: FirstRows {
+                view,
+                ranges: ranges.into(),
+                next: (0, None),
+            },
+        }))
+    }
+
+    /// Checks the user's rights in a state. Returns the change log and the result of
+    /// [`Subscriber::valid_from`], or the reason for which the subscription must begin again.
+    pub fn check(
+        &self,
+        view: &View,
+        progress: &Progress,
+    ) -> Result<Result<(ChangeLog, Version), &'static str>> {
+        if self.time_left().is_zero() {
+            return Err(Error::new(ErrorCode::TokenExpired, "the token has expired"));
+        }
+        let valid_from = self.valid_from(view, &progress.followed)?;
+        let Some(valid_from) = valid_from.filter(|from| *from <= progress.position) else {
+            return Ok(Err(REDEFINED));
+        };
+        let table = progress.followed.query.table.record.storage_id();
+        let log = ChangeLog::load(&*view.state, table);
+        Ok(match self.service.consensus.stored(log)? {
+            Some(log) if log.is_on && log.started() <= progress.position => Ok((log, valid_from)),
+            _ => Err(TOO_OLD),
+        })
+    }
+
+    /// Returns the position since which the table has had its definition, and the user has been
+    /// allowed to read it. Earlier changes may show rows that were never the user's to see. Returns
+    /// none if the table was dropped.
+    ///
+    /// # Errors
+    /// TOKEN_EXPIRED or PERMISSION_DENIED if the user may not read the table.
+    fn valid_from(&self, view: &View, followed: &Followed) -> Result<Option<Version>> {
+        let (service, state) = (&self.service, &*view.state);
+        let (consensus, catalog) = (&service.consensus, &service.catalog);
+        let user = service.accounts.account(state, &self.caller)??;
+        let table = catalog.table_by_id(state, followed.query.table.record.id);
+        let Some(table) = consensus.stored(table)? else {
+            return Ok(None);
+        };
+        let permissions = Permissions::of_user(state, catalog, &user.name, user.role);
+        let since = consensus.planned(permissions.may_read_since(&table.record))?;
+        Ok(Some(since.max(table.version)))
+    }
+
+    /// Returns the earliest position that stands for the subscriber's rows in a state, and that can
+    /// be resumed.
+    pub fn earliest(
+        &self,
+        view: &View,
+        log: &ChangeLog,
+        valid_from: Version,
+        followed: &Followed,
+    ) -> Result<Version> {
+        let last = changes::last(&*view.state, log.table, followed.query.owner.as_deref());
+        let last = self.service.consensus.stored(last)?;
+        let started = log.was_stopped().then(|| log.started());
+        Ok(last
+            .max(started)
+            .map_or(valid_from, |at| at.max(valid_from)))
+    }
+
+    /// Renews the change log in the background, if that is due. A later read tries again if it
+    /// fails.
+    pub fn renew(&self, log: &ChangeLog, followed: &Followed) {
+        if upkeep::needs_follow(Some(log), self.service.consensus.raft().now().wall_time) {
+            let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
+            let (calls, call) = (
+                Arc::clone(&self.calls),
+                self.follow(&followed.query, deadline),
+            );
+            let Some(turn) = self.service.renewal_turn() else {
+                return;
+            };
+            tokio::spawn(async move {
+                if let Err(error) = calls.serve(call).await {
+                    tracing::debug!(%error, "renewing a change log failed");
+                }
+                drop(turn);
+            });
+        }
+    }
+
+    fn follow(&self, query: &sql::LiveQuery, deadline: Instant) -> Call {
+        let table_id = query.table.record.id;
+        // Serialization cannot fail, because the type has only a number.
+        let body = serde_json::to_vec(&FollowRequest { table_id }).unwrap_or_default();
+        self.call(body, deadline)
+    }
+
+    fn call(&self, body: Vec<u8>, deadline: Instant) -> Call {
+        Call {
+            caller: Some(self.caller.clone()),
+            deadline,
+            ..Call::new(Follow::OPERATION, body.into())
+        }
+    }
+
+    /// Returns the events with their memory. If there is too little, waits a moment and returns
+    /// none, and the read must be repeated.
+    pub async fn events(&self, found: Found, progress: &Progress) -> Option<Events> {
+        let Ok(memory) = self.memory(found.bytes) else {
+            drop(found);
+            tokio::time::sleep(MEMORY_PAUSE).await;
+            return None;
+        };
+        Some(Events {
+            events: found.events,
+            columns: Arc::clone(&progress.followed.columns),
+            ids: progress.ids,
+            memory,
+        })
+    }
+
+    fn memory(&self, bytes: usize) -> Result<Share<String>, NoShare> {
+        let mut share = self.service.memory.take(self.caller.user.clone())?;
+        share.grow_to(bytes)?;
+        Ok(share)
+    }
+
+    /// Returns the time until the caller's token expires.
+    pub fn time_left(&self) -> Duration {
+        let Some(expires_at) = self.caller.expires_at else {
+            return Duration::MAX;
+        };
+        let now = self.service.consensus.raft().now().wall_time;
+        let left = expires_at.saturating_mul(1_000_000).saturating_sub(now);
+        Duration::from_micros(left.try_into().unwrap_or(0))
+    }
+}
+
+fn refused(none: NoShare, what: &str) -> Error {
+    match none {
+        NoShare::AllTaken => Error::new(
+            ErrorCode::Overloaded,
+            format!("this node has too many {what}; try again later"),
+        ),
+        NoShare::HasMany(_) => Error::new(
+            ErrorCode::RateLimitExceeded,
+            format!("the user has too many {what} on this node; close some subscriptions"),
+        ),
+    }
+}

@@ -1,0 +1,215 @@
+//! A subscription to the rows of a table. It checks the rights of its user before every read, in
+//! the state that it reads.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use sql::LiveSelect;
+use types::ids::{LogIndex, Version};
+use types::limits::{DEADLINE_DEFAULT_MS, STREAM_PAUSE_MS};
+use types::{Error, ErrorCode, Result};
+use utoipa::IntoParams;
+
+use super::begin::Start;
+use super::events::{Column, Event, Events};
+use super::read::{Found, Reached};
+use super::service::LiveService;
+use super::subscriber::{Progress, Subscriber};
+use crate::consensus::too_late;
+use crate::handler::{CallContext, OpensStream};
+use crate::operation::{Access, Operation, Retry, Route, ServedBy};
+
+/// Longest time between two reads of an idle subscription, which keep the change log on.
+const IDLE_MAX: Duration = Duration::from_mins(10);
+
+/// Follows the rows of a table, see [`SubscribeRequest`].
+pub const FOLLOW_ROWS: &Operation = &Operation {
+    number: 46,
+    name: "table_stream",
+    summary: "Stream the rows of a table and their changes as server-sent events",
+    routes: &[Route::get(api::paths::TABLE_STREAM).query::<FollowQuery>()],
+    access: Access::AnyUser,
+    served_by: ServedBy::ThisNode,
+    retry: Retry::IfNotApplied,
+};
+
+/// Query parameters of the stream of a table.
+#[derive(Default, IntoParams)]
+pub struct FollowQuery {
+    /// Names of columns, with commas between them. Default: all.
+    pub columns: Option<String>,
+    /// A condition in SQL. Default: all rows.
+    #[param(rename = "where")]
+    pub condition: Option<String>,
+    /// Begin with only this many rows, the last in the order of the primary key.
+    pub last: Option<usize>,
+    /// The same as the header `Last-Event-ID`, which overrides it.
+    pub last_event_id: Option<String>,
+    /// A ticket, in place of the header `Authorization`.
+    pub ticket: Option<String>,
+}
+
+/// A request for rows and their changes. Its errors are NOT_FOUND, FORBIDDEN, INVALID_INPUT and
+/// INVALID_SQL, and RATE_LIMIT_EXCEEDED or OVERLOADED if there are too many subscriptions.
+#[derive(Clone, Debug)]
+pub struct SubscribeRequest {
+    /// The table, the columns and the condition.
+    pub select: LiveSelect,
+    /// The first events.
+    pub start: Start,
+}
+
+impl OpensStream for SubscribeRequest {
+    const OPERATION: &'static Operation = FOLLOW_ROWS;
+    type Service = LiveService;
+    type Stream = Subscription;
+
+    async fn open(self, service: &LiveService, context: CallContext<'_>) -> Result<Subscription> {
+        self.start.check()?;
+        let call = context.call;
+        let subscriber = Subscriber::new(service, &context, self.select, self.start)?;
+        let view = service.consensus.linearizable_view(call.deadline).await?;
+        let begun = subscriber.begin(view, self.start, call.deadline);
+        Ok(Subscription {
+            progress: begun.await.map_err(forbidden)?,
+            subscriber,
+        })
+    }
+}
+
+/// An open subscription. A node has a limited number of them.
+pub struct Subscription {
+    subscriber: Subscriber,
+    progress: Progress,
+}
+
+impl Subscription {
+    /// Returns the log index at which the subscription began.
+    pub fn opened_at(&self) -> LogIndex {
+        self.progress.opened_at
+    }
+
+    /// Returns the columns of the next rows.
+    pub fn columns(&self) -> Arc<[Column]> {
+        Arc::clone(&self.progress.followed.columns)
+    }
+
+    /// Waits for the next events. Dropping the future may lose events.
+    ///
+    /// # Errors
+    /// Those of the request, TOKEN_EXPIRED, those of the condition for a row, and
+    /// CLUSTER_UNAVAILABLE if this node gets no more changes.
+    pub async fn next(&mut self) -> Result<Events> {
+        loop {
+            if self.progress.is_idle {
+                self.wait().await?;
+            }
+            // Box this future, because most subscriptions are idle.
+            if let Some(events) = Box::pin(self.read()).await.map_err(forbidden)? {
+                return Ok(events);
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Waits until there may be changes, or until the token expires.
+    async fn wait(&self) -> Result<()> {
+        // A busy table wakes the subscription with every write. Let some of them gather.
+        tokio::time::sleep(Duration::from_millis(STREAM_PAUSE_MS)).await;
+        let left = self.subscriber.time_left().min(IDLE_MAX);
+        tokio::select! {
+            biased;
+            _ = tokio::time::timeout(left, self.progress.watch.changed()) => Ok(()),
+            error = self.subscriber.service.readiness.left_behind() => Err(error),
+        }
+    }
+
+    /// Reads once. Returns none if that gives no events.
+    async fn read(&mut self) -> Result<Option<Events>> {
+        let Subscription {
+            subscriber,
+            progress,
+        } = self;
+        let (service, user) = (&subscriber.service, &subscriber.caller.user);
+        let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
+        let view = service.consensus.local_view();
+        let mut found = Found::default();
+        progress.is_idle = false;
+        if let Some(reason) = progress.reset {
+            found.push(Event::Reset(reason));
+            let events = subscriber.events(found, progress).await;
+            progress.reset.take_if(|_| events.is_some());
+            return Ok(events);
+        }
+        if progress.is_over {
+            let start = subscriber.start.afresh();
+            *progress = subscriber.begin(view, start, deadline).await?;
+            return Ok(None);
+        }
+        let (log, valid_from) = match subscriber.check(&view, progress)? {
+            Ok(checked) => checked,
+            Err(reason) => return Ok(progress.end(reason)),
+        };
+        let followed = Arc::clone(&progress.followed);
+        if let Some(loading) = &progress.loading {
+            if Instant::now() > loading.until {
+                return Err(too_late("the first rows were not received in time"));
+            }
+            let rows = loading.rows.clone();
+            let read = move || followed.rows(&rows);
+            let (found, left) = service.evaluate(user, deadline, read).await?;
+            let Some(events) = subscriber.events(found, progress).await else {
+                return Ok(None);
+            };
+            match (&mut progress.loading, left) {
+                (Some(loading), Some(left)) => loading.rows = left,
+                _ => progress.loading = None,
+            }
+            return Ok(events.unless_empty());
+        }
+        let position = progress.position;
+        let mut reached = Reached::Part(position);
+        let mut ready = progress.ready_at_once.map(|earliest| (position, earliest));
+        if ready.is_none() {
+            subscriber.renew(&log, &followed);
+            let (state, read_log) = (Arc::clone(&view.state), log.clone());
+            let read = move || followed.changes(&*state, &read_log, position);
+            (found, reached) = service.evaluate(user, deadline, read).await?;
+        }
+        if matches!(reached, Reached::End) && !progress.is_ready {
+            let earliest = subscriber.earliest(&view, &log, valid_from, &progress.followed)?;
+            ready = Some((Version::end_of(view.index), earliest));
+        }
+        if let Some((position, earliest)) = ready {
+            found.push(Event::Ready { position, earliest });
+        }
+        let Some(events) = subscriber.events(found, progress).await else {
+            return Ok(None);
+        };
+        progress.ready_at_once = None;
+        progress.is_ready |= ready.is_some();
+        match reached {
+            Reached::Part(position) => progress.position = position,
+            Reached::End => {
+                progress.position = Version::end_of(view.index);
+                progress.is_idle = true;
+            }
+            Reached::Reset(reason) => drop(progress.end(reason)),
+        }
+        Ok(events.unless_empty())
+    }
+}
+
+impl Events {
+    fn unless_empty(self) -> Option<Events> {
+        (!self.events.is_empty()).then_some(self)
+    }
+}
+
+/// Gives a missing privilege the code that routes other than SQL have for it.
+fn forbidden(mut error: Error) -> Error {
+    if error.code == ErrorCode::PermissionDenied {
+        error.code = ErrorCode::Forbidden;
+    }
+    error
+}

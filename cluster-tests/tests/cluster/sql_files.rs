@@ -59,7 +59,7 @@ async fn check_part(name: &str) {
 
 #[tokio::test]
 async fn examples_of_the_sql_reference_have_their_results() {
-    let scripts = ["docs/sql.md", "docs/topics.md"].map(|name| {
+    let scripts = ["docs/sql.md", "docs/topics.md", "docs/live.md"].map(|name| {
         let script = examples(&std::fs::read_to_string(repository().join(name)).unwrap());
         assert!(!script.is_empty(), "{name} has no examples");
         (name.to_owned(), script)

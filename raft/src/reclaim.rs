@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use types::limits::RECLAIM_MIN_BYTES;
 
 use crate::compaction::trigger_snapshot;
@@ -19,11 +20,23 @@ use crate::state_machine::StateStore;
 /// Time between two attempts to free space.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Frees space whenever the disk is full. The task is aborted when the node stops.
+/// Starts a task that frees space whenever the disk is full. It is aborted when the node stops.
 ///
-/// If an engine fails, its error goes to `failure`. No write may come that would notice it, for
-/// example while the node waits for a snapshot.
-pub(crate) async fn run(
+/// If an engine fails, its error goes to the returned channel, which stops the node. The next write
+/// would stop it too, but a node that waits for a snapshot makes no writes.
+pub(crate) fn start(
+    core: &Core,
+    log: &LogHandle,
+    store: &Arc<StateStore>,
+    disk: &watch::Receiver<Disk>,
+) -> (watch::Sender<Option<Fatal>>, JoinHandle<()>) {
+    let (core, log, store) = (core.clone(), log.clone(), Arc::clone(store));
+    let failure = watch::Sender::new(None);
+    let task = tokio::spawn(run(core, log, store, disk.clone(), failure.clone()));
+    (failure, task)
+}
+
+async fn run(
     core: Core,
     log: LogHandle,
     store: Arc<StateStore>,

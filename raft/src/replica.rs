@@ -134,9 +134,7 @@ impl Replica {
             clock: clock.clone(),
             transfers: transfers.clone(),
         });
-        let failure = watch::Sender::new(None);
-        let (space, failed) = (disk.clone(), failure.clone());
-        let reclaim = reclaim::run(core.clone(), log.clone(), store.clone(), space, failed);
+        let (failure, reclaim_task) = reclaim::start(&core, &log, &store, &disk);
         let archiver = Arc::new(ArchiverNeeds::new(store.clone(), clock.clone()));
         let compaction =
             compaction::run(core.clone(), log.clone(), disk, archiver.clone(), retention);
@@ -148,7 +146,7 @@ impl Replica {
             tokio::spawn(ClockCheck::new(&own, &peers).run()),
             tokio::spawn(maintain_membership(changes.clone())),
             tokio::spawn(compaction),
-            tokio::spawn(reclaim),
+            reclaim_task,
             tokio::spawn(monitor.run(leadership.clone())),
         ];
         Ok(Replica {

@@ -103,13 +103,17 @@ impl Trusted {
         deadline: Instant,
     ) -> Result<Caller> {
         let (trusted, asked) = (Arc::clone(self), Some(Instant::now()));
-        // The update goes on without this request, since others may wait for it.
-        let update = tokio::spawn(async move {
-            let mut turn = trusted.updated.lock().await;
+        let update = async move {
+            // Wait here and not in the task, so that no task is left for each request that gave up.
+            let mut turn = Arc::clone(&trusted.updated).lock_owned().await;
             if *turn < asked {
-                trusted.update(&mut turn).await;
+                // The update goes on without this request, since others may wait for it.
+                let task = tokio::spawn(async move { trusted.update(&mut turn).await });
+                if let Err(error) = task.await {
+                    tracing::error!(%error, "updating the keys of an identity provider panicked");
+                }
             }
-        });
+        };
         let is_late = tokio::time::timeout_at(deadline.into(), update)
             .await
             .is_err();

@@ -91,6 +91,7 @@ async fn run(
     let (start, batch_size) = start(wanted.options)?;
     let select = LiveSelect::Sql(wanted.sql);
     let mut subscription = Box::pin(client.open(SubscribeRequest { select, start })).await?;
+    // Double the index, so that later changes of the subscription have a `_seq` too.
     if messages::seq(Version::end_of(subscription.opened_at().saturating_mul(2))).is_none() {
         let message = "the log indexes of this cluster are too large; use server-sent events";
         return Err(End::Refused("UNSUPPORTED", message.to_owned()));

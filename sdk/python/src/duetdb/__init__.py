@@ -1,0 +1,53 @@
+"""SQL, live rows and workers for the database Duet.
+
+`Client` blocks, and `AsyncClient` is the same for asyncio.
+"""
+
+from ._client import AsyncClient, AsyncTransaction
+from ._errors import (
+    AuthenticationError,
+    ConstraintViolation,
+    Error,
+    LeaseLost,
+    NotFound,
+    PermissionDenied,
+    Reject,
+    RetryLater,
+    Unavailable,
+    UniqueViolation,
+    WriteConflict,
+)
+from ._job import AsyncJob
+from ._live import Change
+from ._sql import Result
+from ._sync import Client, Job, Transaction, Worker
+from ._values import File, Json, Row, Upload
+from ._worker import AsyncWorker
+
+__all__ = [
+    "AsyncClient",
+    "AsyncJob",
+    "AsyncTransaction",
+    "AsyncWorker",
+    "AuthenticationError",
+    "Change",
+    "Client",
+    "ConstraintViolation",
+    "Error",
+    "File",
+    "Job",
+    "Json",
+    "LeaseLost",
+    "NotFound",
+    "PermissionDenied",
+    "Reject",
+    "Result",
+    "RetryLater",
+    "Row",
+    "Transaction",
+    "Unavailable",
+    "UniqueViolation",
+    "Upload",
+    "Worker",
+    "WriteConflict",
+]

@@ -1,0 +1,192 @@
+"""The client for asyncio."""
+
+import os
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from ssl import SSLContext
+from typing import Self, TypedDict, Unpack
+
+from . import _live
+from ._api import Api, new_key
+from ._errors import Error, WriteConflict
+from ._job import AsyncJob
+from ._live import Change, Query
+from ._options import check_options
+from ._sql import Params, Result, statement
+from ._transport import Request, Token, Transport
+from ._values import File, Row, Upload
+from ._worker import AsyncWorker, WorkerOptions
+
+
+class ClientOptions(TypedDict, total=False):
+    """A client's settings. Credentials default to DUET_TOKEN, or DUET_USER and DUET_PASSWORD."""
+
+    user: str
+    password: str
+    #: An API key or a token, or a function that returns a new token whenever it is called.
+    token: Token
+    #: The namespace of unqualified names.
+    namespace: str
+    #: The deadline of a statement in seconds. Default: 30.
+    timeout: float
+    #: The seconds after a request's first failure in which it is repeated. Default: 30.
+    retry_for: float
+    #: The certificates for `https`.
+    ssl: SSLContext
+
+
+class SqlOptions(TypedDict, total=False):
+    """The settings of one statement."""
+
+    #: The content of each `FILE('name')` in the statement.
+    files: Mapping[str, Upload]
+    #: Runs the statement on the rows of this user.
+    as_user: str
+    #: Makes the write take effect once within 24 hours, also if the program runs it again.
+    idempotency_key: str
+    timeout: float
+
+
+def _urls(url: str | Sequence[str] | None) -> list[str]:
+    url = os.environ.get("DUET_URL", "http://127.0.0.1:8080") if url is None else url
+    urls = [each.strip().rstrip("/") for each in (url.split(",") if isinstance(url, str) else url)]
+    if not urls or not all(each.startswith(("http://", "https://")) for each in urls):
+        raise ValueError(f"expected URLs such as http://127.0.0.1:8080, but got {url!r}")
+    return urls
+
+
+def _credentials(options: ClientOptions) -> tuple[str, str] | Token:
+    is_given = any(options.get(name) for name in ("user", "password", "token"))
+    if token := options.get("token") if is_given else os.environ.get("DUET_TOKEN"):
+        return token
+    user = options.get("user") or os.environ.get("DUET_USER")
+    password = options.get("password") or os.environ.get("DUET_PASSWORD")
+    if not (user and password):
+        raise ValueError(
+            "no credentials: pass user and password, or token, "
+            "or set DUET_USER and DUET_PASSWORD, or DUET_TOKEN"
+        )
+    return user, password
+
+
+def _key(key: str | None) -> dict[str, str]:
+    return new_key() if key is None else {"Idempotency-Key": key}
+
+
+class AsyncClient:
+    """A client of a cluster, for one event loop. `url` names any nodes, by default DUET_URL."""
+
+    def __init__(
+        self, url: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]
+    ) -> None:
+        check_options(options, ClientOptions)
+        timeout, retry_for = options.get("timeout", 30), options.get("retry_for", 30)
+        credentials = _credentials(options)
+        transport = Transport(_urls(url), credentials, timeout, retry_for, options.get("ssl"))
+        self._api = Api(transport, options.get("namespace"))
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Closes the connections."""
+        await self._api.transport.close()
+
+    async def sql(self, sql: str, params: Params = (), **options: Unpack[SqlOptions]) -> Result:
+        """Runs a statement with the values of `$1`, `$2` and so on. A write takes effect once.
+
+        Without parameters, `sql` can have several statements. The result is that of the last.
+        """
+        check_options(options, SqlOptions)
+        body = statement(sql, params, options.get("as_user"))
+        key = _key(options.get("idempotency_key"))
+        if files := options.get("files"):
+            return Result((await self._api.upload(body, files, key))[-1])
+        return Result((await self._api.sql(body, key, timeout=options.get("timeout")))[-1])
+
+    async def batch(
+        self, statements: Iterable[tuple[str, Params]], *, idempotency_key: str | None = None
+    ) -> list[Result]:
+        """Commits statements together in one request, which survives a change of leader."""
+        body = {"statements": [statement(sql, params) for sql, params in statements]}
+        if not body["statements"]:
+            return []
+        return [Result(each) for each in await self._api.sql(body, _key(idempotency_key))]
+
+    def transaction(self) -> "AsyncTransaction":
+        """Returns a transaction for `async with`, which commits unless the block raises."""
+        return AsyncTransaction(self._api)
+
+    async def download(self, table: str, file: File, *, as_user: str | None = None) -> bytes:
+        """Returns the content of a file in a row of this table."""
+        return await self._api.download(table, file, as_user)
+
+    def follow(
+        self, table: str, *, after: str | None = None, **query: Unpack[Query]
+    ) -> AsyncGenerator[Change, None]:
+        """Yields the rows of a table and then every change. It resumes by itself."""
+        check_options(query, Query)
+        return _live.follow(self._api, table, query, after)
+
+    def live(self, table: str, **query: Unpack[Query]) -> AsyncGenerator[list[Row], None]:
+        """Yields all rows of a table, at first and after each change. It resumes by itself."""
+        check_options(query, Query)
+        return _live.live(self._api, table, query)
+
+    def worker(
+        self,
+        topic: str,
+        group: str,
+        handler: Callable[[AsyncJob], Awaitable[None]],
+        **options: Unpack[WorkerOptions],
+    ) -> AsyncWorker:
+        """Returns a worker that calls `handler` for each message once it runs."""
+        return AsyncWorker(self._api, topic, group, handler, **options)
+
+
+class AsyncTransaction:
+    """A transaction that stays open between statements. Repeat it after WriteConflict."""
+
+    def __init__(self, api: Api) -> None:
+        self._api = api
+        self._headers: dict[str, str] = {}
+        # A statement without a response may have run, so the transaction must not commit.
+        self._is_in_doubt = False
+
+    async def __aenter__(self) -> Self:
+        opened = await self._api.transport.json(Request("POST", "/v1/api/transactions"))
+        self._headers = {"Duet-Transaction": opened["transaction_id"]}
+        self._is_in_doubt = False
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        headers, self._headers = self._headers, {}
+        if kind is None and not self._is_in_doubt:
+            results = await self._api.sql({"sql": "COMMIT"}, headers, repeat="unless_conflict")
+            if results[0].get("message") != "ROLLBACK":
+                return
+        else:
+            # If this fails, the transaction expires.
+            with suppress(Error):
+                await self._api.sql({"sql": "ROLLBACK"}, headers, repeat="if_not_sent", timeout=3)
+        if kind is None:
+            message = "the transaction was rolled back, because one of its statements has failed"
+            raise Error(message, "ROLLED_BACK")
+
+    async def sql(self, sql: str, params: Params = (), *, as_user: str | None = None) -> Result:
+        """Runs a statement in the transaction."""
+        if not self._headers:
+            raise RuntimeError("the transaction is not open; use it inside its `with` block")
+        body = statement(sql, params, as_user)
+        try:
+            results = await self._api.sql(body, self._headers, repeat="if_not_sent")
+        except BaseException as error:
+            self._is_in_doubt |= not isinstance(error, Error) or error.maybe_applied
+            if isinstance(error, Error) and error.maybe_applied:
+                message = f"the transaction was rolled back, and can be repeated: {error}"
+                raise WriteConflict(message, "WRITE_CONFLICT", retryable=True) from error
+            raise
+        return Result(results[-1])

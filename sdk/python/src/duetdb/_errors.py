@@ -1,0 +1,115 @@
+"""Errors of requests, and exceptions with which a handler returns its message."""
+
+from typing import Any
+
+import httpx
+
+
+class Error(Exception):
+    """A request has failed. `code` is one of the codes in docs/errors.md."""
+
+    def __init__(
+        self,
+        message: str,
+        code: str = "",
+        *,
+        retryable: bool = False,
+        maybe_applied: bool = False,
+        details: dict[str, int] | None = None,
+    ) -> None:
+        super().__init__(message)
+        self.code = code
+        #: True if the same request may succeed later.
+        self.retryable = retryable
+        #: True if the request may have taken effect.
+        self.maybe_applied = maybe_applied
+        #: The `statement`, `line` and `column` of the error, as far as they are known.
+        self.details = details or {}
+
+
+class AuthenticationError(Error):
+    """The credentials are missing, wrong or expired."""
+
+
+class PermissionDenied(Error):
+    """The user may not do this."""
+
+
+class NotFound(Error):
+    """A table, topic or file does not exist."""
+
+
+class ConstraintViolation(Error):
+    """A row violates a constraint of its table."""
+
+
+class UniqueViolation(ConstraintViolation):
+    """A primary or unique key exists already."""
+
+
+class WriteConflict(Error):
+    """The transaction was not committed, and can be repeated."""
+
+
+class LeaseLost(Error):
+    """The worker no longer holds the message."""
+
+
+class Unavailable(Error):
+    """No node has served the request in time. Check `maybe_applied`."""
+
+
+class Reject(Exception):
+    """Raised by a handler: the group gives the message up without another attempt."""
+
+
+class RetryLater(Exception):
+    """Raised by a handler: the message returns after `seconds`, and this attempt does not count."""
+
+    def __init__(self, seconds: float) -> None:
+        if not seconds >= 0:
+            raise ValueError(f"the delay must not be negative, but is {seconds}")
+        super().__init__(seconds)
+        self.seconds = seconds
+
+
+_CLASSES: dict[str, type[Error]] = {
+    "MISSING_AUTHORIZATION": AuthenticationError,
+    "TOKEN_EXPIRED": AuthenticationError,
+    "INVALID_CREDENTIALS": AuthenticationError,
+    "PERMISSION_DENIED": PermissionDenied,
+    "FORBIDDEN": PermissionDenied,
+    "NOT_FOUND": NotFound,
+    "TABLE_NOT_FOUND": NotFound,
+    "UNIQUE_VIOLATION": UniqueViolation,
+    "NOT_NULL_VIOLATION": ConstraintViolation,
+    "CHECK_VIOLATION": ConstraintViolation,
+    "FOREIGN_KEY_VIOLATION": ConstraintViolation,
+    "WRITE_CONFLICT": WriteConflict,
+    "LEASE_LOST": LeaseLost,
+}
+
+
+def from_body(body: dict[str, Any]) -> Error:
+    """Returns the error in a body, which has any of the three forms that nodes send."""
+    fields = body["error"] if isinstance(body["error"], dict) else body
+    code, retryable = fields["code"], fields["retryable"]
+    return _CLASSES.get(code, Unavailable if retryable else Error)(
+        fields.get("message") or fields["error"],
+        code,
+        retryable=retryable,
+        maybe_applied=fields["maybe_applied"],
+        details=fields.get("details"),
+    )
+
+
+def from_response(response: httpx.Response) -> Error:
+    """Returns the error in a response, which may come from a proxy instead of a node."""
+    try:
+        return from_body(response.json())
+    except (ValueError, KeyError, TypeError):
+        status = response.status_code
+        message = f"{response.url} responded with HTTP {status}: {response.text[:200]!r}"
+        if status >= 500 or status == 429:
+            return Unavailable(message, retryable=True, maybe_applied=status >= 500)
+        return Error(message)

@@ -1,0 +1,72 @@
+"""The event loop in which blocking clients send their requests."""
+
+import asyncio
+import os
+import threading
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import TypeVar
+
+T = TypeVar("T")
+
+
+class _Background:
+    """An event loop in a thread of its own, which starts when it is first needed."""
+
+    def __init__(self) -> None:
+        self.forget()
+
+    def forget(self) -> None:
+        """Starts afresh, because a forked process has none of its parent's threads."""
+        self._lock = threading.Lock()
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def loop(self) -> asyncio.AbstractEventLoop:
+        with self._lock:
+            if self._loop is None:
+                self._loop = asyncio.new_event_loop()
+                threading.Thread(target=self._loop.run_forever, name="duetdb", daemon=True).start()
+            return self._loop
+
+
+background = _Background()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=background.forget)
+
+
+def wait(work: Awaitable[T]) -> T:
+    """Blocks until the work has ended. KeyboardInterrupt cancels it."""
+
+    async def run() -> T:
+        return await work
+
+    future = asyncio.run_coroutine_threadsafe(run(), background.loop())
+    try:
+        return future.result()
+    finally:
+        future.cancel()
+
+
+async def in_thread(function: Callable[[], None]) -> None:
+    """Runs a function in a thread that does not keep the process alive.
+
+    A thread cannot be interrupted, so the first cancellation still waits for it.
+    """
+    loop = asyncio.get_running_loop()
+    ended = asyncio.Event()
+    failures: list[BaseException] = []
+
+    def run() -> None:
+        try:
+            function()
+        except BaseException as failure:
+            failures.append(failure)
+        loop.call_soon_threadsafe(ended.set)
+
+    threading.Thread(target=run, name="duetdb handler", daemon=True).start()
+    with suppress(asyncio.CancelledError):
+        await ended.wait()
+    await ended.wait()
+    for failure in failures:
+        # SystemExit would end the loop, and with it every client of the process.
+        raise failure if isinstance(failure, Exception) else RuntimeError(repr(failure))

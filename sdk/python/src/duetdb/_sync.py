@@ -1,0 +1,197 @@
+"""The blocking client. It runs the client for asyncio in a background thread."""
+
+import inspect
+import os
+import sys
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Sequence
+from typing import Self, TypeVar, Unpack
+
+from ._client import AsyncClient, AsyncTransaction, ClientOptions, SqlOptions
+from ._job import AsyncJob, Message
+from ._live import Change, Query
+from ._loop import background, in_thread, wait
+from ._signals import stop_at_signals
+from ._sql import Params, Result
+from ._values import File, Row
+from ._worker import AsyncWorker, WorkerOptions
+
+T = TypeVar("T")
+
+
+def _blocking(items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
+    try:
+        while True:
+            yield wait(anext(items))
+    except StopAsyncIteration:
+        return
+    except GeneratorExit:
+        # The garbage collector may run this in the loop's own thread, so do not wait.
+        if not sys.is_finalizing():
+            loop = background.loop()
+            loop.call_soon_threadsafe(loop.create_task, items.aclose())
+        raise
+
+
+class Transaction:
+    """A transaction that stays open between statements. Repeat it after WriteConflict."""
+
+    def __init__(self, transaction: AsyncTransaction) -> None:
+        self._transaction = transaction
+
+    def __enter__(self) -> Self:
+        wait(self._transaction.__aenter__())
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        wait(self._transaction.__aexit__(kind))
+
+    def sql(self, sql: str, params: Params = (), *, as_user: str | None = None) -> Result:
+        """Runs a statement in the transaction."""
+        return wait(self._transaction.sql(sql, params, as_user=as_user))
+
+
+class Job(Message):
+    """A message that a handler is working on. Once it is cancelled, its methods raise LeaseLost."""
+
+    def __init__(self, job: AsyncJob) -> None:
+        super().__init__(**vars(job._message))
+        self._job = job
+
+    @property
+    def cancelled(self) -> bool:
+        """True if the lease is lost or the worker has run out of time. The handler should end."""
+        return self._job._lease.is_lost
+
+    def write(self, sql: str, params: Params = (), *, as_user: bool = True) -> None:
+        """Adds a statement to the transaction that acknowledges the message.
+
+        It runs as the message's user. SHARED tables need `as_user=False`.
+        """
+        self._job.write(sql, params, as_user=as_user)
+
+    def query(self, sql: str, params: Params = ()) -> Result:
+        """Runs a query now, as the message's user. It does not see the job's writes."""
+        return wait(self._job.query(sql, params))
+
+    def download(self, file: File, table: str | None = None) -> bytes:
+        """Returns the content of a file of the message's user, by default in its table."""
+        return wait(self._job.download(file, table))
+
+    def stream(self, tokens: Iterable[str], into: str, *, question: object = None) -> str:
+        """Appends tokens to the table `into` as they arrive, and returns the whole text.
+
+        Each row names the `question`, by default the column `id` of the message.
+        """
+        writer = self._job._writer(into, question)
+        try:
+            for token in tokens:
+                wait(writer.add(token))
+            return wait(writer.finish())
+        finally:
+            wait(writer.aclose())
+
+
+class Worker:
+    """A member of a consumer group. `Client.worker` creates it."""
+
+    def __init__(self, worker: AsyncWorker) -> None:
+        self._worker = worker
+
+    def run(self, *, signals: bool = True) -> None:
+        """Works until `stop`, SIGTERM or SIGINT. It outlasts outages of the cluster.
+
+        Raises an error that no retry can cure, such as an unknown topic.
+        """
+        loop = background.loop()
+
+        # `self.stop` takes a lock, which a signal handler must not do.
+        def stop() -> None:
+            loop.call_soon_threadsafe(self._worker.stop)
+
+        with stop_at_signals(stop, signals):
+            wait(self._worker.run(signals=False))
+
+    def stop(self) -> None:
+        """Takes no more messages, and lets the handlers finish. A second call cancels them."""
+        background.loop().call_soon_threadsafe(self._worker.stop)
+
+
+class Client:
+    """A client of a cluster, for any threads. `url` names any nodes, by default DUET_URL."""
+
+    def __init__(
+        self, url: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]
+    ) -> None:
+        self._create: Callable[[], AsyncClient] = lambda: AsyncClient(url, **options)
+        self._of_process = (os.getpid(), self._create())
+
+    @property
+    def _client(self) -> AsyncClient:
+        # A forked process must not use its parent's connections.
+        if self._of_process[0] != os.getpid():
+            self._inherited = self._of_process
+            self._of_process = (os.getpid(), self._create())
+        return self._of_process[1]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connections."""
+        wait(self._client.close())
+
+    def sql(self, sql: str, params: Params = (), **options: Unpack[SqlOptions]) -> Result:
+        """Runs a statement with the values of `$1`, `$2` and so on. A write takes effect once.
+
+        Without parameters, `sql` can have several statements. The result is that of the last.
+        """
+        return wait(self._client.sql(sql, params, **options))
+
+    def batch(
+        self, statements: Iterable[tuple[str, Params]], *, idempotency_key: str | None = None
+    ) -> list[Result]:
+        """Commits statements together in one request, which survives a change of leader."""
+        return wait(self._client.batch(list(statements), idempotency_key=idempotency_key))
+
+    def transaction(self) -> Transaction:
+        """Returns a transaction for `with`, which commits unless the block raises."""
+        return Transaction(self._client.transaction())
+
+    def download(self, table: str, file: File, *, as_user: str | None = None) -> bytes:
+        """Returns the content of a file in a row of this table."""
+        return wait(self._client.download(table, file, as_user=as_user))
+
+    def follow(
+        self, table: str, *, after: str | None = None, **query: Unpack[Query]
+    ) -> Generator[Change, None, None]:
+        """Yields the rows of a table and then every change. It resumes by itself."""
+        return _blocking(self._client.follow(table, after=after, **query))
+
+    def live(self, table: str, **query: Unpack[Query]) -> Generator[list[Row], None, None]:
+        """Yields all rows of a table, at first and after each change. It resumes by itself."""
+        return _blocking(self._client.live(table, **query))
+
+    def worker(
+        self,
+        topic: str,
+        group: str,
+        handler: Callable[[Job], None],
+        **options: Unpack[WorkerOptions],
+    ) -> Worker:
+        """Returns a worker that calls `handler` for each message, each time in a new thread."""
+
+        def call(job: AsyncJob) -> None:
+            result: object = handler(Job(job))  # type: ignore[func-returns-value]
+            if inspect.isawaitable(result) or inspect.isgenerator(result):
+                # Its body has not run, so the message must not be acknowledged.
+                raise TypeError("the handler must be a plain function; see AsyncClient")
+
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError("the handler is async; use AsyncClient")
+        worker = self._client.worker(
+            topic, group, lambda job: in_thread(lambda: call(job)), **options
+        )
+        return Worker(worker)

@@ -1,0 +1,67 @@
+"""Writes the tokens of an answer to a table while the model produces them."""
+
+import asyncio
+import time
+from collections.abc import Iterator
+
+from ._errors import LeaseLost
+from ._lease import Lease
+from ._sql import qualified, statement
+
+# Each write is a commit, so let some tokens gather.
+_PAUSE_SECONDS = 0.04
+# A row has at most 1 MiB.
+_ROW_CHARACTERS = 100_000
+
+
+class TokenWriter:
+    """Keeps one write in flight, and puts the tokens that arrive meanwhile into the next row."""
+
+    def __init__(self, lease: Lease, table: str, question: object, numbers: Iterator[int]) -> None:
+        self._lease = lease
+        self._question = question
+        # The numbers belong to the lease, so that a second stream continues the first.
+        self._numbers = numbers
+        self._sql = f"""INSERT INTO {qualified(lease.api.name(table))} (question, attempt, n, text)
+                        VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING"""
+        self._tokens: list[str] = []
+        self._unsent = ""
+        self._next_write_at = 0.0
+        self._writing: asyncio.Task[None] | None = None
+
+    async def add(self, token: str) -> None:
+        """Adds a token without waiting. Raises the error of an earlier write."""
+        if not isinstance(token, str):
+            raise TypeError(f"a token must be a str, not {type(token).__name__}")
+        self._lease.check()
+        self._tokens.append(token)
+        self._unsent += token
+        if self._writing and self._writing.done():
+            self._writing.result()
+            self._writing = None
+        self._writing = self._writing or asyncio.create_task(self._write())
+
+    async def finish(self) -> str:
+        """Waits for the last write, and returns the whole text."""
+        if self._writing:
+            await self._writing
+        return "".join(self._tokens)
+
+    async def aclose(self) -> None:
+        """Stops writing."""
+        if self._writing:
+            self._writing.cancel()
+            await asyncio.gather(self._writing, return_exceptions=True)
+
+    async def _write(self) -> None:
+        lease = self._lease
+        while self._unsent:
+            await asyncio.sleep(max(0, self._next_write_at - time.monotonic()))
+            self._next_write_at = time.monotonic() + _PAUSE_SECONDS
+            text, self._unsent = self._unsent[:_ROW_CHARACTERS], self._unsent[_ROW_CHARACTERS:]
+            params = [self._question, lease.id, next(self._numbers), text]
+            try:
+                await lease.write(statement(self._sql, params, lease.message.get("user")))
+            except LeaseLost:
+                lease.is_lost = True
+                raise

@@ -1,0 +1,152 @@
+"""Converts between Python's values and the JSON of parameters and cells."""
+
+import json
+import math
+from collections.abc import Callable, Mapping
+from dataclasses import asdict, dataclass, fields
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from pathlib import Path
+from typing import Any, TypeAlias
+from uuid import UUID
+
+Row: TypeAlias = dict[str, Any]
+Decoder: TypeAlias = Callable[[Any], Any]
+
+
+@dataclass(frozen=True)
+class Json:
+    """A parameter that is sent as JSON. A dict is JSON anyway, but a list is an SQL array."""
+
+    value: Any
+
+
+@dataclass(frozen=True)
+class File:
+    """The value of a FILE column. `download` returns the content."""
+
+    id: str
+    sub: str
+    name: str
+    size: int
+    mime: str
+    sha256: str
+
+
+@dataclass(frozen=True)
+class Upload:
+    """A file for `FILE('…')`. A path gives the default name, and the name the default type."""
+
+    content: bytes | Path
+    name: str | None = None
+    mime: str | None = None
+
+
+def encode(value: object) -> tuple[Any, str | None]:
+    """Returns a parameter as JSON, and its SQL type if the JSON does not show it."""
+    match value:
+        case Enum():
+            return encode(value.value)
+        case float() if not math.isfinite(value):
+            return json.dumps(value), "DOUBLE"
+        case float():
+            return value, "DOUBLE"
+        case None | int() | str():
+            return value, None
+        case Decimal():
+            return str(value), "NUMERIC"
+        case datetime() if value.utcoffset() is None:
+            return value.isoformat(), "TIMESTAMP"
+        case datetime():
+            return value.astimezone(UTC).isoformat(), "TIMESTAMPTZ"
+        case date():
+            return value.isoformat(), "DATE"
+        case time():
+            return value.isoformat(), "TIME" if value.utcoffset() is None else None
+        case timedelta():
+            return f"{value.days} days {value.seconds}.{value.microseconds:06} seconds", "INTERVAL"
+        case UUID():
+            return str(value), "UUID"
+        case bytes() | bytearray() | memoryview():
+            return "\\x" + value.hex(), "BYTES"
+        case File():
+            return json.dumps(asdict(value)), None
+        case Json():
+            return json.dumps(value.value, allow_nan=False, ensure_ascii=False), None
+        case Mapping():
+            return encode(Json(dict(value)))
+        case list() | tuple():
+            return [encode(element)[0] for element in value], None
+    raise TypeError(f"a parameter cannot have the type {type(value).__name__}")
+
+
+def _file(text: str) -> File:
+    cell = json.loads(text)
+    return File(**{field.name: cell[field.name] for field in fields(File)})
+
+
+_DECODERS: dict[str, Decoder] = {
+    "BigInt": int,
+    "Float": float,
+    "Double": float,
+    "Numeric": Decimal,
+    "Timestamp": lambda text: datetime.fromisoformat(text).replace(tzinfo=None),
+    "DateTime": datetime.fromisoformat,
+    "Date": date.fromisoformat,
+    "Time": time.fromisoformat,
+    "Uuid": UUID,
+    "Bytes": bytes,
+    "Json": json.loads,
+    "File": _file,
+}
+# The type of the elements, by PostgreSQL's object id of the array type.
+_ELEMENTS = {
+    199: "Json",
+    1001: "Bytes",
+    1016: "BigInt",
+    1021: "Float",
+    1022: "Double",
+    1115: "Timestamp",
+    1182: "Date",
+    1183: "Time",
+    1185: "DateTime",
+    1231: "Numeric",
+    2951: "Uuid",
+    3807: "Json",
+}
+
+
+def _decode(name: str, cell: Any) -> Any:
+    decode = _DECODERS.get(name)
+    if cell is None or decode is None:
+        return cell
+    # Bytes are a list of numbers. Every other list is an array.
+    is_bytes = name == "Bytes" and isinstance(cell, list) and all(isinstance(n, int) for n in cell)
+    if isinstance(cell, list) and not is_bytes:
+        return [_decode(name, element) for element in cell]
+    if not (is_bytes or isinstance(cell, str) or decode is float):
+        return cell
+    try:
+        return decode(cell)
+    except (ValueError, ArithmeticError, TypeError, KeyError):
+        # Python has no such value, as for the date `infinity`.
+        return cell
+
+
+def decoder(column: Mapping[str, Any], *, in_payload: bool = False) -> Decoder:
+    """Returns the function that converts the cells of a column. Payloads have JSON inline."""
+    name = column["data_type"] if isinstance(column["data_type"], str) else "Numeric"
+    if name == "Array":
+        element = _ELEMENTS.get(column.get("pg_type", 0), "Text")
+        return lambda cell: (
+            [_decode(element, each) for each in cell] if isinstance(cell, list) else cell
+        )
+    if name == "Json" and in_payload:
+        name = "Text"
+    return lambda cell: _decode(name, cell)
+
+
+def decode_row(row: Mapping[str, Any], decoders: Mapping[str, Decoder]) -> Row:
+    """Converts the cells of a row. Those of unknown columns stay as they are."""
+    return {name: decoders[name](cell) if name in decoders else cell for name, cell in row.items()}

@@ -20,6 +20,8 @@ log = logging.getLogger("duetdb")
 # A stopping worker waits for its polls, because an abandoned one may have leased a message.
 _POLL_SECONDS = 2
 _POLLS_MAX = 4
+# The loss of one node is not worth a warning.
+_QUIET_FAILURES = 2
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -57,6 +59,7 @@ class AsyncWorker:
         self._polls = asyncio.Semaphore(_POLLS_MAX)
         self._stopping = asyncio.Event()
         self._out_of_time = asyncio.Event()
+        self._has_reported_outage = False
         self._error: Exception | None = None
 
     def stop(self) -> None:
@@ -98,12 +101,13 @@ class AsyncWorker:
                     self._error = self._error or error
                     self._stopping.set()
                     return
-                if failures == 0:
+                if failures >= _QUIET_FAILURES and not self._has_reported_outage:
+                    self._has_reported_outage = True
                     log.warning("cannot consume %s, trying again: %s", self._topic, error)
                 await asyncio.sleep(backoff(failures))
                 failures += 1
                 continue
-            failures = 0
+            failures, self._has_reported_outage = 0, False
             if lease and self._stopping.is_set():
                 await self._release(lease, RetryLater(0))
             elif lease:

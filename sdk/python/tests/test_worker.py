@@ -1,0 +1,211 @@
+import asyncio
+import os
+import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from queue import Queue
+
+import pytest
+
+import duetdb
+from duetdb import AsyncClient, Upload
+from harness import WAIT, until
+
+ASK = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $1)"
+REPLY = "INSERT INTO messages (chat_id, author, body) VALUES ('', 'agent', $1) -- a comment"
+
+
+def answers(db, **options):
+    sql = "SELECT body FROM messages WHERE author = 'agent' ORDER BY body"
+    return [row["body"] for row in db.sql(sql, **options)]
+
+
+def group(root, ns, name="agent"):
+    sql = "SELECT * FROM system.consumer_groups WHERE topic_id = $1 AND group_id = $2"
+    return root.sql(sql, [f"{ns}.questions", name])[0]
+
+
+@contextmanager
+def running(worker):
+    with ThreadPoolExecutor(1) as thread:
+        run = thread.submit(worker.run)
+        try:
+            yield
+        finally:
+            worker.stop()
+            run.result(WAIT)
+
+
+def test_a_job_reads_streams_and_writes_as_its_user(root, alice, ns):
+    root.sql("CREATE TABLE usage (name TEXT)")
+    other = "o'brien\\"
+    sql = """INSERT INTO messages (chat_id, author, body, attachment)
+             VALUES ('a', 'user', '', FILE('f'))"""
+    alice.sql(sql, files={"f": Upload(b"from alice")})
+    root.sql(sql, files={"f": Upload(b"from another")}, as_user=other)
+    seen = threading.Event()
+
+    def model(job):
+        yield job.download(job.row["attachment"]).decode()
+        assert seen.wait(WAIT)
+        yield f", {len(job.query('SELECT * FROM messages'))} row"
+        yield "é" * 250_000
+
+    def answer(job):
+        job.write(REPLY, [job.stream(model(job), "tokens")[:19]])
+        job.write("INSERT INTO usage VALUES ($1)", [job.user], as_user=False)
+
+    with running(root.worker("questions", "agent", answer)):
+        assert next(filter(None, alice.live("tokens")))[0]["text"] == "from alice"
+        assert answers(alice) == []
+        seen.set()
+        until(lambda: group(root, ns)["lag"] == 0)
+    assert answers(alice) == ["from alice, 1 rowéé"]
+    assert answers(root, as_user=other) == ["from another, 1 row"]
+    tokens = "".join(row["text"] for row in alice.sql("SELECT text FROM tokens ORDER BY n"))
+    assert tokens == "from alice, 1 row" + "é" * 250_000
+    assert {row["name"] for row in root.sql("SELECT * FROM usage")} == {"alice", other}
+
+
+def test_a_failure_discards_the_writes_and_returns_the_message(root, alice, ns):
+    delays = iter([True] * 4 + [False])
+
+    def answer(job):
+        job.write(REPLY, [f"{job.row['body']} {job.attempt}"])
+        match job.row["body"]:
+            case "error":
+                raise ValueError("no model \ud800")
+            case "exit":
+                raise SystemExit(3)
+            case "reject":
+                raise duetdb.Reject("never")
+            case "parameter":
+                job.write(REPLY)
+            case "query":
+                job.query(REPLY, ["too early"])
+            case "later" if next(delays):
+                raise duetdb.RetryLater(0.01)
+
+    expected = {
+        "error": (3, "ValueError: no model"),
+        "exit": (3, "SystemExit"),
+        "reject": (1, "never"),
+        "parameter": (3, "number of parameters"),
+        "query": (3, "job.write"),
+    }
+    alice.batch((ASK, [body]) for body in [*expected, "later"])
+    letters = {}
+    with (
+        running(root.worker("questions", "agent", answer)),
+        running(root.worker("dead", "g", lambda job: letters.update({job.key: job.dead_letter}))),
+    ):
+        until(lambda: group(root, ns)["lag"] == 0 and len(letters) == len(expected))
+    assert answers(alice) == ["later 1"]
+    for key, (deliveries, text) in expected.items():
+        assert letters[key]["deliveries"] == deliveries
+        assert text in letters[key]["error"]
+
+
+def test_a_group_without_a_backoff_does_not_retry_at_once(root, alice):
+    alice.sql(ASK, ["a"])
+    times = Queue()
+
+    def fail(job):
+        times.put(root.sql("SELECT now() AS now")[0]["now"])
+        raise ValueError
+
+    with running(root.worker("questions", "plain", fail)):
+        first, second = times.get(timeout=WAIT), times.get(timeout=WAIT)
+    assert (second - first).total_seconds() > 0.9
+
+
+def test_leases_are_extended_and_concurrency_is_limited(root, alice, ns):
+    alice.batch((ASK, [body]) for body in "abc")
+    root.sql(f"CREATE CONSUMER GROUP 'clock' ON {ns}.questions")
+    began, go_on = Queue(), threading.Event()
+
+    def answer(job):
+        began.put(job.attempt)
+        assert go_on.wait(WAIT)
+        job.write(REPLY, [job.row["body"]])
+
+    with running(root.worker("questions", "agent", answer, concurrency=2, lease_seconds=3)):
+        assert [began.get(timeout=WAIT), began.get(timeout=WAIT)] == [1, 1]
+        # Wait until a later and longer lease has expired.
+        root.sql(f"CONSUME FROM {ns}.questions GROUP 'clock' WITH (lease_seconds = 4)")
+        until(lambda: group(root, ns, "clock")["in_flight"] == 0)
+        assert (group(root, ns)["in_flight"], began.qsize()) == (2, 0)
+        go_on.set()
+        until(lambda: group(root, ns)["lag"] == 0)
+    assert (answers(alice), group(root, ns)["redelivered"]) == (["a", "b", "c"], 0)
+
+
+def test_a_lost_lease_cancels_the_handler(root, alice, ns):
+    reset = f"RESET CONSUMER GROUP 'agent' ON {ns}.questions TO LATEST"
+    outcomes = []
+
+    def answer(job):
+        job.write(REPLY, ["too late"])
+        root.sql(reset)
+        until(lambda: job.cancelled)
+        with pytest.raises(duetdb.LeaseLost):
+            job.stream(["too late"], "tokens")
+        outcomes.append("noticed")
+
+    async def main():
+        async with AsyncClient(namespace=ns) as db:
+
+            async def answer(job):
+                await db.sql(reset)
+                try:
+                    await asyncio.Event().wait()
+                except asyncio.CancelledError:
+                    outcomes.append("cancelled")
+                    worker.stop()
+                    raise
+
+            worker = db.worker("questions", "agent", answer, lease_seconds=2)
+            await asyncio.wait_for(worker.run(), WAIT)
+
+    alice.sql(ASK, ["a"])
+    with running(root.worker("questions", "agent", answer, lease_seconds=2, concurrency=1)):
+        until(lambda: outcomes)
+    alice.sql(ASK, ["b"])
+    asyncio.run(main())
+    assert outcomes == ["noticed", "cancelled"]
+    assert answers(alice) == alice.sql("SELECT * FROM tokens") == []
+
+
+def test_sigterm_lets_handlers_finish_within_their_grace(root, alice, ns):
+    alice.batch((ASK, [body]) for body in ["quick", "slow", "waiting"])
+    both, end = threading.Barrier(2), threading.Event()
+
+    def answer(job):
+        both.wait(WAIT)
+        if job.row["body"] == "quick":
+            os.kill(os.getpid(), signal.SIGTERM)
+            until(worker._worker._stopping.is_set)
+        else:
+            end.wait(WAIT)
+        job.write(REPLY, [job.row["body"]])
+
+    worker = root.worker("questions", "agent", answer, concurrency=2, grace_seconds=2)
+    worker.run()
+    end.set()
+    assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+    assert answers(alice) == ["quick"]
+    left = root.sql(f"CONSUME FROM {ns}.questions GROUP 'agent' WITH (payload_format = 'json')")
+    assert sorted((row["key"], row["deliveries"]) for row in left) == [("slow", 1), ("waiting", 1)]
+
+
+def test_a_worker_that_cannot_work_says_why(root, alice):
+    async def asynchronous(job):
+        pass
+
+    with pytest.raises(duetdb.NotFound):
+        root.worker("missing", "agent", print).run()
+    with pytest.raises(duetdb.PermissionDenied):
+        alice.worker("questions", "agent", print).run()
+    with pytest.raises(TypeError, match="AsyncClient"):
+        root.worker("questions", "agent", asynchronous)

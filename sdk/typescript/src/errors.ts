@@ -1,0 +1,137 @@
+// Errors of requests, and errors with which a handler returns its message.
+
+interface Flags {
+  retryable?: boolean;
+  maybeApplied?: boolean;
+  details?: Record<string, number>;
+  cause?: unknown;
+}
+
+/** A request has failed. */
+export class DuetError extends Error {
+  override name = "DuetError";
+  /** One of the codes in docs/errors.md. */
+  readonly code: string;
+  /** True if the same request may succeed later. */
+  readonly retryable: boolean;
+  /** True if the request may have taken effect. */
+  maybeApplied: boolean;
+  /** The `statement`, `line` and `column` of the error, as far as they are known. */
+  readonly details: Record<string, number>;
+
+  constructor(message: string, code = "", flags: Flags = {}) {
+    super(message, flags.cause === undefined ? {} : { cause: flags.cause });
+    this.code = code;
+    this.retryable = flags.retryable ?? false;
+    this.maybeApplied = flags.maybeApplied ?? false;
+    this.details = flags.details ?? {};
+  }
+}
+
+/** The credentials are missing, wrong or expired. */
+export class AuthenticationError extends DuetError {
+  override name = "AuthenticationError";
+}
+
+/** The user may not do this. */
+export class PermissionDenied extends DuetError {
+  override name = "PermissionDenied";
+}
+
+/** A table, topic or file does not exist. */
+export class NotFound extends DuetError {
+  override name = "NotFound";
+}
+
+/** A row violates a constraint of its table. */
+export class ConstraintViolation extends DuetError {
+  override name = "ConstraintViolation";
+}
+
+/** A primary or unique key exists already. */
+export class UniqueViolation extends ConstraintViolation {
+  override name = "UniqueViolation";
+}
+
+/** The transaction was not committed, and can be repeated. */
+export class WriteConflict extends DuetError {
+  override name = "WriteConflict";
+}
+
+/** The worker no longer holds the message. */
+export class LeaseLost extends DuetError {
+  override name = "LeaseLost";
+}
+
+/** No node has served the request in time. Check `maybeApplied`. */
+export class Unavailable extends DuetError {
+  override name = "Unavailable";
+}
+
+/** Thrown by a handler: the group gives the message up without another attempt. */
+export class Reject extends Error {
+  override name = "Reject";
+}
+
+/** Thrown by a handler: the message returns after a delay, and this attempt does not count. */
+export class RetryLater extends Error {
+  override name = "RetryLater";
+
+  constructor(readonly seconds: number) {
+    super(`the message returns after ${seconds} s`);
+    if (!(seconds >= 0)) throw new RangeError(`the delay must not be negative, but is ${seconds}`);
+  }
+}
+
+const CLASSES: Record<string, typeof DuetError> = {
+  MISSING_AUTHORIZATION: AuthenticationError,
+  TOKEN_EXPIRED: AuthenticationError,
+  INVALID_CREDENTIALS: AuthenticationError,
+  PERMISSION_DENIED: PermissionDenied,
+  FORBIDDEN: PermissionDenied,
+  NOT_FOUND: NotFound,
+  TABLE_NOT_FOUND: NotFound,
+  UNIQUE_VIOLATION: UniqueViolation,
+  NOT_NULL_VIOLATION: ConstraintViolation,
+  CHECK_VIOLATION: ConstraintViolation,
+  FOREIGN_KEY_VIOLATION: ConstraintViolation,
+  WRITE_CONFLICT: WriteConflict,
+  LEASE_LOST: LeaseLost,
+};
+
+interface ErrorBody {
+  error?: string | ErrorBody;
+  message?: string;
+  code: string;
+  retryable?: boolean;
+  maybe_applied?: boolean;
+  details?: Record<string, number>;
+}
+
+/** Returns the error in a body with any of the three forms that nodes send, or undefined. */
+export function fromBody(text: string): DuetError | undefined {
+  try {
+    const body = JSON.parse(text) as ErrorBody;
+    const fields = typeof body.error === "object" ? body.error : body;
+    const { code, retryable, maybe_applied: maybeApplied, details } = fields;
+    if (maybeApplied === undefined) return undefined;
+    const Class = CLASSES[code] ?? (retryable ? Unavailable : DuetError);
+    const message = fields.message ?? (fields.error as string);
+    return new Class(message, code, { retryable, maybeApplied, details });
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the error in a response, which may come from a proxy instead of a node. */
+export async function fromResponse(response: Response): Promise<DuetError> {
+  const { status, url } = response;
+  const text = await response.text();
+  const message = `${url} responded with HTTP ${status}: ${JSON.stringify(text.slice(0, 200))}`;
+  return (
+    fromBody(text) ??
+    (status >= 500 || status === 429
+      ? new Unavailable(message, "", { retryable: true, maybeApplied: status >= 500 })
+      : new DuetError(message))
+  );
+}

@@ -1,0 +1,25 @@
+// SQL, live rows and workers for the database Duet, in Node.js and browsers.
+
+export { currentAnswer, type TokenRow } from "./answers.js";
+export { Client, type ClientOptions, type SqlOptions } from "./client.js";
+export {
+  AuthenticationError,
+  ConstraintViolation,
+  DuetError,
+  LeaseLost,
+  NotFound,
+  PermissionDenied,
+  Reject,
+  RetryLater,
+  Unavailable,
+  UniqueViolation,
+  WriteConflict,
+} from "./errors.js";
+export type { Change, FollowOptions, Query } from "./follow.js";
+export type { Job } from "./job.js";
+export type { LiveOptions, LiveRows, LiveState } from "./live.js";
+export type { DeadLetter } from "./lease.js";
+export type { Params, Result } from "./sql.js";
+export type { Transaction } from "./transaction.js";
+export { json, type FileCell, type Row } from "./values.js";
+export type { Worker, WorkerOptions } from "./worker.js";

@@ -1,0 +1,102 @@
+// The list of chats and the open one. Everything that they show is a live row.
+
+import { AuthenticationError, currentAnswer, type Client, type TokenRow } from "duetdb";
+import { useLiveRows } from "duetdb/react";
+import { useEffect, useSyncExternalStore, type ReactNode } from "react";
+
+import type { Message } from "../src/shared.js";
+import { Composer } from "./composer.js";
+import { Exchange } from "./exchange.js";
+
+interface Props {
+  db: Client;
+  user: string;
+  model: string | null;
+  onLogOut: () => void;
+}
+
+const STATUS = {
+  loading: "Connecting",
+  live: "Live",
+  reconnecting: "Reconnecting",
+  failed: "Offline",
+};
+
+function onHashChange(listener: () => void): () => void {
+  addEventListener("hashchange", listener);
+  return () => removeEventListener("hashchange", listener);
+}
+
+export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
+  const chatId = useSyncExternalStore(onHashChange, () => location.hash.slice(1) || "first");
+  const messages = useLiveRows<Message>(db, "chat.messages", { last: 2000 });
+  const tokens = useLiveRows<TokenRow>(db, "chat.tokens");
+  const error = messages.error ?? tokens.error;
+  useEffect(() => {
+    if (error instanceof AuthenticationError) onLogOut();
+  }, [error, onLogOut]);
+
+  const answers = new Map(messages.rows.map((row) => [row.reply_to, row]));
+  const everyQuestion = messages.rows.filter((row) => row.author === "user");
+  const questions = everyQuestion.filter((row) => row.chat_id === chatId);
+  const waiting = questions.filter((row) => !answers.has(row.id));
+  // The first question of a chat is its title, and the chat with the latest question comes first.
+  const chats = [...new Map(everyQuestion.toReversed().map((row) => [row.chat_id, row])).values()];
+
+  async function send(body: string, file: File | undefined): Promise<void> {
+    const sql = `INSERT INTO chat.messages (chat_id, author, body, attachment)
+                 VALUES ($1, 'user', $2, ${file ? "FILE('file')" : "NULL"})`;
+    await db.sql(sql, [chatId, body], { files: file && { file } });
+  }
+
+  async function stop(): Promise<void> {
+    const ids = waiting.map((row) => row.id);
+    await db.sql("UPDATE chat.messages SET stopped = true WHERE id = ANY($1::text[])", [ids]);
+  }
+
+  return (
+    <div className="layout">
+      <aside>
+        <h1 className="brand">Duet chat</h1>
+        <button onClick={() => (location.hash = crypto.randomUUID())}>New chat</button>
+        <nav aria-label="Chats">
+          {chats.map((row) => (
+            <a key={row.chat_id} href={`#${row.chat_id}`} aria-current={row.chat_id === chatId}>
+              {row.body || row.attachment?.name}
+            </a>
+          ))}
+        </nav>
+        <footer>
+          <span>{user}</span>
+          <button className="quiet" onClick={onLogOut}>
+            Log out
+          </button>
+        </footer>
+      </aside>
+      <main>
+        <header>
+          <span>{model ?? "No model: the worker echoes"}</span>
+          <span role="status" className={`status ${messages.status}`}>
+            {STATUS[messages.status]}
+          </span>
+        </header>
+        <div className="scroll">
+          <div className="conversation" role="log">
+            {messages.status === "live" && questions.length === 0 && (
+              <p className="empty">
+                Ask anything. Then reload the page or kill a node during the answer: it goes on.
+              </p>
+            )}
+            {questions.map((question) => {
+              const answer = answers.get(question.id);
+              const text = answer?.body ?? currentAnswer(tokens.rows, question.id);
+              return <Exchange key={question.id} {...{ db, question, answer, text }} />;
+            })}
+            {error && <p role="alert">{error.message}</p>}
+          </div>
+        </div>
+        <Composer onSend={send} onStop={waiting.length > 0 ? stop : undefined} />
+      </main>
+    </div>
+  );
+}

@@ -1,0 +1,77 @@
+// The field in which the user writes a question.
+
+import { useRef, useState, type KeyboardEvent, type ReactNode } from "react";
+
+interface Props {
+  onSend: (body: string, file: File | undefined) => Promise<void>;
+  /** Given while an answer is missing. */
+  onStop: (() => Promise<void>) | undefined;
+}
+
+export function Composer({ onSend, onStop }: Props): ReactNode {
+  const [body, setBody] = useState("");
+  const [file, setFile] = useState<File>();
+  const [isSending, setSending] = useState(false);
+  const [problem, setProblem] = useState("");
+  const picker = useRef<HTMLInputElement>(null);
+  const canSend = !isSending && Boolean(body.trim() || file);
+
+  function run(action: () => Promise<void>): void {
+    setProblem("");
+    action().catch((error: Error) => setProblem(error.message));
+  }
+
+  // The text stays in the field until the cluster has it.
+  async function send(): Promise<void> {
+    setSending(true);
+    await onSend(body.trim(), file).finally(() => setSending(false));
+    setBody("");
+    setFile(undefined);
+  }
+
+  function onKeyDown(event: KeyboardEvent): void {
+    if (event.key !== "Enter" || event.shiftKey || event.nativeEvent.isComposing) return;
+    event.preventDefault();
+    if (canSend) run(send);
+  }
+
+  return (
+    <div className="composer">
+      {problem && <p role="alert">{problem}</p>}
+      <textarea
+        aria-label="Message"
+        placeholder="Write a message"
+        rows={1}
+        value={body}
+        readOnly={isSending}
+        onChange={(event) => setBody(event.target.value)}
+        onKeyDown={onKeyDown}
+        autoFocus
+      />
+      <div className="actions">
+        <input
+          ref={picker}
+          type="file"
+          hidden
+          onChange={({ target }) => {
+            setFile(target.files?.[0]);
+            target.value = "";
+          }}
+        />
+        {file ? (
+          <button className="file" title="Remove" onClick={() => setFile(undefined)}>
+            {file.name} ×
+          </button>
+        ) : (
+          <button className="quiet" onClick={() => picker.current?.click()}>
+            Attach a file
+          </button>
+        )}
+        {onStop && <button onClick={() => run(onStop)}>Stop</button>}
+        <button className="primary" disabled={!canSend} onClick={() => run(send)}>
+          Send
+        </button>
+      </div>
+    </div>
+  );
+}

@@ -1,0 +1,70 @@
+// A question and its answer.
+
+import type { Client, FileCell } from "duetdb";
+import { useEffect, useState, type ReactNode } from "react";
+
+import type { Message } from "../src/shared.js";
+
+interface Props {
+  db: Client;
+  question: Message;
+  answer: Message | undefined;
+  /** The answer, or as much of it as the worker has streamed. */
+  text: string;
+}
+
+const PREVIEW_MAX_BYTES = 10_000_000;
+
+export function Exchange({ db, question, answer, text }: Props): ReactNode {
+  return (
+    <>
+      <article className="question">
+        {question.attachment && <Attachment db={db} file={question.attachment} />}
+        {question.body && <p>{question.body}</p>}
+      </article>
+      <article className="answer" aria-busy={!answer}>
+        <p>{text}</p>
+        {answer?.stopped && <small>Stopped</small>}
+        {answer?.error && <small role="alert">No answer: {answer.error}</small>}
+      </article>
+    </>
+  );
+}
+
+function Attachment({ db, file }: { db: Client; file: FileCell }): ReactNode {
+  const [preview, setPreview] = useState<string>();
+  const [problem, setProblem] = useState("");
+
+  useEffect(() => {
+    // An SVG could run scripts if it were opened in a tab of its own.
+    if (!/^image\/(png|jpeg|gif|webp)$/.test(file.mime) || file.size > PREVIEW_MAX_BYTES) return;
+    const url = db.download("chat.messages", file).then((content) => URL.createObjectURL(content));
+    // Without a preview, the button still downloads the file.
+    url.then(setPreview, () => setPreview(undefined));
+    return () =>
+      void url.then(
+        (made) => URL.revokeObjectURL(made),
+        () => undefined,
+      );
+  }, [db, file]);
+
+  async function save(): Promise<void> {
+    const content = await db.download("chat.messages", file);
+    const href = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));
+    Object.assign(document.createElement("a"), { href, download: file.name }).click();
+    URL.revokeObjectURL(href);
+  }
+
+  return (
+    <>
+      {preview && <img src={preview} alt={file.name} />}
+      <button
+        className="file"
+        onClick={() => void save().catch((error: Error) => setProblem(error.message))}
+      >
+        {file.name} <small>{Math.ceil(file.size / 1024)} KiB</small>
+      </button>
+      {problem && <small role="alert">{problem}</small>}
+    </>
+  );
+}

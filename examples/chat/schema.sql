@@ -1,0 +1,25 @@
+CREATE NAMESPACE chat;
+
+-- Each user sees only their own rows. An answer names its question in `reply_to`.
+CREATE USER TABLE chat.messages (
+  id TEXT PRIMARY KEY DEFAULT ULID(),
+  chat_id TEXT NOT NULL,
+  author TEXT NOT NULL,
+  body TEXT NOT NULL,
+  reply_to TEXT,
+  attachment FILE,
+  stopped BOOLEAN NOT NULL DEFAULT false,
+  error TEXT
+);
+CREATE INDEX ON chat.messages (chat_id);
+
+-- The parts of the answers that are being written.
+CREATE STREAM TABLE chat.tokens (
+  question TEXT, attempt TEXT, n INT, text TEXT, PRIMARY KEY (question, attempt, n)
+) WITH (TTL_SECONDS = 600);
+
+CREATE TOPIC chat.questions;
+CREATE TOPIC chat.dead;
+ALTER TOPIC chat.questions ADD SOURCE chat.messages ON INSERT WHERE author = 'user' KEY (chat_id);
+CREATE CONSUMER GROUP 'agent' ON chat.questions
+  WITH (dead_letter = 'chat.dead', max_deliveries = 3, ordered_by_key = true, fair_by = 'user');

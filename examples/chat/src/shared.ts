@@ -1,0 +1,26 @@
+// What the page, the worker and the launcher have in common.
+
+import type { FileCell } from "duetdb";
+
+/** A row of `chat.messages`. */
+export interface Message {
+  id: string;
+  chat_id: string;
+  author: "user" | "agent";
+  body: string;
+  reply_to: string | null;
+  attachment: FileCell | null;
+  stopped: boolean;
+  error: string | null;
+}
+
+/** The content of `/config.json`. */
+export interface Config {
+  nodes: string[];
+  /** The name of the model, or null if the worker only echoes. */
+  model: string | null;
+}
+
+/** The accounts of the example, whose nodes only this machine can reach. */
+export const USERS = ["alice", "bob"];
+export const PASSWORD = "correct horse";

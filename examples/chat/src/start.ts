@@ -1,0 +1,45 @@
+// Starts three nodes, the worker and the page. Ctrl-C stops them and removes their data.
+
+import { randomUUID } from "node:crypto";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+
+import { startCluster } from "./cluster.js";
+import { model } from "./model.js";
+import { Processes } from "./processes.js";
+import { PASSWORD, USERS } from "./shared.js";
+import { serveSite } from "./site.js";
+
+const directory = mkdtempSync(join(tmpdir(), "duet-chat-"));
+const processes = new Processes((message) => void end(message));
+
+async function end(failure?: string): Promise<never> {
+  await processes.stop();
+  if (failure) console.error(`${failure}\nThe logs of the nodes are in ${directory}`);
+  else rmSync(directory, { recursive: true, force: true });
+  process.exit(failure ? 1 : 0);
+}
+
+async function start(): Promise<void> {
+  const { nodes, root } = await startCluster(processes, directory);
+  await root.sql(readFileSync(new URL("../schema.sql", import.meta.url), "utf8"));
+  for (const user of USERS) await root.sql(`CREATE USER ${user} WITH PASSWORD '${PASSWORD}'`);
+  const secret = randomUUID();
+  await root.sql(`CREATE USER worker WITH PASSWORD '${secret}' ROLE service`);
+
+  const worker = fileURLToPath(new URL("worker.ts", import.meta.url));
+  processes.start("the worker", [process.execPath, ...process.execArgv, worker], {
+    DUET_URL: nodes.join(","),
+    DUET_USER: "worker",
+    DUET_PASSWORD: secret,
+  });
+  const url = await serveSite(Number(process.env.PORT ?? 3000), { nodes, model });
+  console.log(model ? `The model is ${model}.` : "OPENAI_BASE_URL is not set: the worker echoes.");
+  console.log("Try `kill -9` on any of these processes during an answer.");
+  console.log(`Open ${url} and log in as ${USERS.join(" or ")}, with the password "${PASSWORD}".`);
+}
+
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => void end());
+await start().catch((error: unknown) => end(String(error)));

@@ -33,6 +33,7 @@ mod rows;
 mod send;
 mod sql;
 mod topics;
+mod worker;
 
 pub use api;
 pub use backup::{BackupStream, Part};
@@ -44,6 +45,7 @@ pub use options::{Answer, RequestOptions, Safety};
 pub use reqwest::Body;
 pub use rows::{ArrowParts, RowLines};
 pub use types::file::FileReference;
+pub use worker::{Failure, Job, TokenWriter, Worker, WorkerOptions};
 
 use std::sync::Arc;
 

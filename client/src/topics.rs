@@ -19,7 +19,7 @@ use crate::send::{Call, json};
 use crate::{Client, Error};
 
 /// Returns options with a new idempotency key, so that the request can be retried and applies once.
-fn once() -> RequestOptions {
+pub(crate) fn once() -> RequestOptions {
     RequestOptions::idempotent(new_key())
 }
 

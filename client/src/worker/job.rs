@@ -1,0 +1,142 @@
+//! What a handler gets: one message, and the means to answer it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::sql::DataType;
+use api::topics::Op;
+use api::workers::DeadLetter;
+use api::{ResultSet, SqlRequest};
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::lease::{Lease, lock, may_pass, qualified, statement};
+use super::tokens::TokenWriter;
+use crate::{Error, FileReference};
+
+/// For this long, a worker does not notice a new BIGINT column.
+const COLUMNS_KEPT: Duration = Duration::from_secs(10);
+
+/// A message that a handler is working on.
+#[derive(Debug)]
+pub struct Job {
+    /// The row, in which a BIGINT is a number. For the payload `'diff'` it has `before` and
+    /// `after`, and for a published message it is the payload.
+    pub row: Value,
+    /// The table of the row, or none for a published message.
+    pub table: Option<String>,
+    /// The owner of the row, or none for a SHARED table.
+    pub user: Option<String>,
+    /// The change of the row.
+    pub op: Op,
+    /// The message key.
+    pub key: Option<String>,
+    /// The number of this attempt, from 1.
+    pub attempt: u32,
+    /// The origin and last error of a dead letter.
+    pub dead_letter: Option<DeadLetter>,
+    lease: Arc<Lease>,
+}
+
+impl Job {
+    pub(super) async fn decode(lease: Arc<Lease>) -> Result<Job, Error> {
+        let message = &lease.message;
+        let mut row = message.payload.clone();
+        let table = row["_table"].as_str().map(str::to_owned);
+        if let (Some(table), Some(cells)) = (&table, row.as_object_mut()) {
+            cells.remove("_table");
+            let is_diff = cells.remove("_deleted").is_none() && cells.contains_key("after");
+            let columns = integer_columns(&lease, table).await?;
+            match is_diff {
+                true => cells.values_mut().for_each(|side| parse(side, &columns)),
+                false => parse(&mut row, &columns),
+            }
+        }
+        Ok(Job {
+            row,
+            table,
+            user: message.user.clone(),
+            op: message.op,
+            key: message.key.clone(),
+            attempt: message.deliveries,
+            dead_letter: message.dead_letter.clone(),
+            lease,
+        })
+    }
+
+    /// Returns the row as a type of the caller.
+    pub fn row_as<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
+        T::deserialize(&self.row)
+    }
+
+    /// Adds a statement to the transaction that acknowledges the message. It runs as the message's
+    /// user.
+    pub fn write(&self, sql: &str, params: Vec<Value>) {
+        lock(&self.lease.writes).push(self.lease.as_user(sql, params));
+    }
+
+    /// Like [`Job::write`], but runs as the worker's own user, as SHARED tables require.
+    pub fn write_as_worker(&self, sql: &str, params: Vec<Value>) {
+        lock(&self.lease.writes).push(statement(sql.to_owned(), params));
+    }
+
+    /// Runs a query now, as the message's user. It does not see the job's writes. It must not
+    /// write, because it may be repeated.
+    pub async fn query(&self, sql: &str, params: Vec<Value>) -> Result<ResultSet, Error> {
+        let query = self.lease.as_user(sql, params);
+        let request = SqlRequest {
+            params: query.params,
+            ..SqlRequest::new(query.sql)
+        };
+        let mut response = self.lease.read(&request).await?;
+        Ok(response.results.pop().unwrap_or_default())
+    }
+
+    /// Returns the content of a file in the message's row.
+    pub async fn download(&self, file: &FileReference) -> Result<Vec<u8>, Error> {
+        let name = self.table.as_deref().and_then(|name| name.split_once('.'));
+        let (namespace, table) =
+            name.ok_or_else(|| Error::Configuration("the message has no table".into()))?;
+        let (client, user) = (&self.lease.group.client, self.user.as_deref());
+        client.download(namespace, table, file, user).await
+    }
+
+    /// Returns a writer that appends the tokens of the answer to `question` to the table `into`.
+    pub fn stream(&self, into: &str, question: impl Into<Value>) -> TokenWriter {
+        TokenWriter::start(Arc::clone(&self.lease), into, question.into())
+    }
+}
+
+/// Converts these cells of a row from strings to numbers.
+fn parse(row: &mut Value, columns: &[String]) {
+    for column in columns {
+        if let Some(cell) = row.get_mut(column)
+            && let Some(Ok(number)) = cell.as_str().map(str::parse::<i64>)
+        {
+            *cell = number.into();
+        }
+    }
+}
+
+/// Returns the names of a table's BIGINT columns, or none if the worker cannot see the table.
+async fn integer_columns(lease: &Lease, table: &str) -> Result<Vec<String>, Error> {
+    let known = &lease.group.integer_columns;
+    if let Some((until, columns)) = lock(known).get(table)
+        && Instant::now() < *until
+    {
+        return Ok(columns.clone());
+    }
+    let request = SqlRequest::new(format!("SELECT * FROM {} LIMIT 0", qualified(table)));
+    let results = match lease.read(&request).await {
+        Ok(response) => response.results,
+        Err(error) if may_pass(&error) => return Err(error),
+        Err(_) => return Ok(Vec::new()),
+    };
+    let schema = results.into_iter().flat_map(|result| result.schema);
+    let integers = schema.filter(|column| column.data_type == DataType::BigInt);
+    let columns: Vec<String> = integers.map(|column| column.name).collect();
+    let entry = (Instant::now() + COLUMNS_KEPT, columns.clone());
+    lock(known).insert(table.to_owned(), entry);
+    Ok(columns)
+}

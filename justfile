@@ -16,7 +16,7 @@ test *args:
 verify:
     cargo xtask verify
 
-# Format, and apply clippy's suggestions.
+# Format, and apply the linters' suggestions.
 fix:
     cargo xtask fix
 

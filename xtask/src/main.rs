@@ -9,6 +9,7 @@ mod dist;
 mod readme;
 mod releases;
 mod rocksdb;
+mod sdk;
 mod setup;
 mod steps;
 mod test;
@@ -28,6 +29,7 @@ usage: cargo xtask COMMAND
 
   setup                 install missing tools, or print the command that does, and compile RocksDB
   demo [ARGS]           build, then run `duet demo ARGS`
+  chat                  build, then start the example in examples/chat
   test [--fast|--full] [-- FILTER]
                         build, then run the tests of the gate; --fast leaves out those that start a
                         cluster, --full runs all tests (needs root); FILTER is passed to nextest
@@ -53,7 +55,7 @@ usage: cargo xtask COMMAND
   record-release COMMIT write the data, backups and interface of a release to cluster-tests/releases
   readme                run the commands of README.md and docs/walkthrough.md
   verify                check formatting, lints and house rules without changing files
-  fix                   format, and apply clippy's suggestions
+  fix                   format, and apply the linters' suggestions
   tidy                  check the house rules only
   ci                    run verify and test without changing Cargo.lock
 ";
@@ -116,6 +118,10 @@ fn run(command: &str, args: &[String]) -> Result<()> {
         "demo" => {
             prepare(&workspace)?;
             demo(&workspace, args)?;
+        }
+        "chat" => {
+            prepare(&workspace)?;
+            sdk::chat(&workspace)?;
         }
         "test" => {
             let options = test::Options::parse(args)?;
@@ -241,6 +247,7 @@ fn verify(workspace: &Workspace, steps: &mut Steps) -> Result<()> {
     let lints = [LINTED, &["--", "-D", "warnings"]].concat();
     steps.run("tidy", || tidy::run(workspace.root()))?;
     steps.run("formatting", || workspace.cargo("fmt", &format))?;
+    steps.run("Python and TypeScript", || sdk::check(workspace.root()))?;
     steps.run("compilers and RocksDB", || prepare(workspace))?;
     steps.run("clippy", || workspace.build("clippy", &lints))
 }
@@ -250,7 +257,8 @@ fn fix(workspace: &Workspace) -> Result<()> {
     cargo::ensure_component("clippy", "clippy")?;
     // Without this flag, clippy refuses to change files with uncommitted changes.
     workspace.build("clippy", &[LINTED, &["--fix", "--allow-dirty"]].concat())?;
-    workspace.cargo("fmt", &["--all"])
+    workspace.cargo("fmt", &["--all"])?;
+    sdk::fix(workspace.root())
 }
 
 fn ci(workspace: &Workspace, steps: &mut Steps) -> Result<()> {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cargo::{self, Workspace};
 use crate::steps::{self, Steps};
-use crate::{Usage, readme, releases, setup};
+use crate::{Usage, readme, releases, sdk, setup};
 
 /// Environment variable with the path of the server's binary, for the tests in `cluster-tests`.
 const DUET_BIN: &str = "DUET_BIN";
@@ -25,6 +25,8 @@ const OPTIMISED: [&str; 4] = [
     "profile.dev.package.node.opt-level=1",
     "profile.dev.package.validit.debug-assertions=false",
 ];
+/// Environment variable with the Python that has the packages for the tests of the SDKs.
+const DUET_TEST_PYTHON: &str = "DUET_TEST_PYTHON";
 /// Environment variable with the number of tests that run at the same time.
 const THREADS: &str = "NEXTEST_TEST_THREADS";
 /// Number of tests in the list of the slowest.
@@ -112,15 +114,20 @@ pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Resul
 /// Installs the tools that a tier needs. Returns the variables with which tests find them.
 fn install(workspace: &Workspace, tier: Tier) -> Result<Variables> {
     setup::ensure_unit_tests()?;
-    if tier != Tier::Fast {
-        setup::ensure_cluster_tests()?;
-    }
-    if tier != Tier::Full {
+    if tier == Tier::Fast {
         return Ok(Vec::new());
     }
-    let path = env::var_os("PATH").unwrap_or_default();
-    let path = iter::once(setup::full::ensure(workspace.root())?).chain(env::split_paths(&path));
-    Ok(vec![("PATH", env::join_paths(path)?)])
+    setup::ensure_cluster_tests()?;
+    let python = sdk::install(workspace.root())?.join("python");
+    sdk::build(workspace.root())?;
+    let mut variables = vec![(DUET_TEST_PYTHON, python.into())];
+    if tier == Tier::Full {
+        let path = env::var_os("PATH").unwrap_or_default();
+        let programs = setup::full::ensure(workspace.root())?;
+        let path = iter::once(programs).chain(env::split_paths(&path));
+        variables.push(("PATH", env::join_paths(path)?));
+    }
+    Ok(variables)
 }
 
 fn optimised_server(workspace: &Workspace) -> Result<Pinned> {

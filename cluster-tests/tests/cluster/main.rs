@@ -73,6 +73,7 @@ mod row_expiry;
 mod runaway_queries;
 mod runbook;
 mod scheduled_backups;
+mod sdk;
 mod seed;
 mod sequences;
 mod snapshots;

@@ -1,13 +1,11 @@
 //! Installs the programs that only the full tier of tests runs.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use super::{Need, PEER_NEEDS, Packages, ensure_all, on_path, succeeds};
-use crate::{cargo, rocksdb};
+use super::{Need, PEER_NEEDS, Packages, ensure_all, on_path, python, succeeds};
 
 /// File with the versions of the programs from PyPI, relative to the workspace.
 const REQUIREMENTS: &str = "cluster-tests/requirements.txt";
@@ -47,13 +45,10 @@ const NEEDS: &[Need] = &[
         present: || on_path(&["dpkg-shlibdeps"]),
     },
     Need {
-        what: "Python's module venv",
-        why: "it holds a server for S3 and a checker for Kubernetes",
-        packages: Packages {
-            apt: "python3-venv",
-            ..Packages::named("python3")
-        },
-        present: || succeeds(Command::new("python3").args(["-c", "import ensurepip"])),
+        what: "Chromium",
+        why: "a test uses the example in it",
+        packages: Packages::named("chromium"),
+        present: || on_path(&["chromium", "chromium-browser", "google-chrome"]),
     },
 ];
 
@@ -61,16 +56,5 @@ const NEEDS: &[Need] = &[
 pub fn ensure(root: &Path) -> Result<PathBuf> {
     ensure_all(NEEDS)?;
     ensure_all(PEER_NEEDS)?;
-    let environment = rocksdb::cache_dir()?.join("python");
-    let (programs, installed) = (environment.join("bin"), environment.join("installed"));
-    let wanted = fs::read(root.join(REQUIREMENTS)).context(REQUIREMENTS)?;
-    if !fs::read(&installed).is_ok_and(|installed| installed == wanted) {
-        let mut create = Command::new("python3");
-        cargo::run(create.args(["-m", "venv", "--clear"]).arg(&environment))?;
-        let mut pip = Command::new(programs.join("pip"));
-        pip.args(["install", "--quiet", "--no-compile", "--requirement"]);
-        cargo::run(pip.arg(root.join(REQUIREMENTS)))?;
-        fs::write(&installed, wanted)?;
-    }
-    Ok(programs)
+    python::environment("python", &root.join(REQUIREMENTS))
 }

@@ -4,6 +4,7 @@
 //! Cargo itself checks the version of Rust (`rust-version` in Cargo.toml).
 
 pub mod full;
+pub mod python;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -148,6 +149,19 @@ const REFERENCE_NEEDS: &[Need] = &[Need {
     present: || on_path(&["initdb"]) || version_has("/usr/lib/postgresql", "bin/initdb"),
 }];
 
+const NPM_NEEDS: &[Need] = &[Need {
+    what: "npm",
+    why: "it installs the tools for TypeScript, and drivers for JavaScript",
+    packages: Packages {
+        apt: "npm",
+        dnf: "nodejs-npm",
+        pacman: "npm",
+        apk: "npm",
+        brew: "node",
+    },
+    present: || on_path(&["npm"]),
+}];
+
 /// Tools that the tests of PostgreSQL's drivers need.
 const DRIVER_NEEDS: &[Need] = &[
     Need {
@@ -161,18 +175,6 @@ const DRIVER_NEEDS: &[Need] = &[
             brew: "python",
         },
         present: || on_path(&["pip3"]),
-    },
-    Need {
-        what: "npm",
-        why: "cluster tests run drivers for JavaScript",
-        packages: Packages {
-            apt: "npm",
-            dnf: "nodejs-npm",
-            pacman: "npm",
-            apk: "npm",
-            brew: "node",
-        },
-        present: || on_path(&["npm"]),
     },
     Need {
         what: "a Java compiler",
@@ -264,6 +266,11 @@ pub fn ensure_reference() -> Result<()> {
     ensure_all(REFERENCE_NEEDS)
 }
 
+/// Installs npm, and with it Node.js.
+pub fn ensure_npm() -> Result<()> {
+    ensure_all(NPM_NEEDS)
+}
+
 /// Installs what the tests without clusters need.
 pub fn ensure_unit_tests() -> Result<()> {
     if !cargo::has_subcommand("nextest") {
@@ -283,6 +290,7 @@ const KEY_NEEDS: &[Need] = &[Need {
 /// Installs what the cluster tests of the gate need.
 pub fn ensure_cluster_tests() -> Result<()> {
     ensure_lab()?;
+    ensure_npm()?;
     let mut needs = [CLOCK_NEEDS, REFERENCE_NEEDS, DRIVER_NEEDS, KEY_NEEDS].into_iter();
     needs.try_for_each(ensure_all)
 }
@@ -329,6 +337,7 @@ pub fn report() {
         NEEDS,
         CLOCK_NEEDS,
         REFERENCE_NEEDS,
+        NPM_NEEDS,
         DRIVER_NEEDS,
         COUNTING_NEEDS,
     ]

@@ -1,0 +1,115 @@
+//! Runs the tests of the SDKs, which are written in their own languages, with three nodes.
+//!
+//! The tests find the nodes in `DUET_URL`, and `root` in `DUET_USER` and `DUET_PASSWORD`. To inject
+//! a fault, they connect to the port `DUET_TEST_CONTROL` and send one line: `kill`, `start`,
+//! `pause` or `resume` with the position of a node, or `leader`. The response is that position.
+
+mod rust;
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use cluster_tests::{Cluster, ROOT_PASSWORD, binary};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::Command;
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+fn pytest(path: &str) -> Command {
+    let python = std::env::var_os("DUET_TEST_PYTHON");
+    let mut pytest = Command::new(python.expect("run this test with `cargo xtask test`"));
+    pytest.args(["-m", "pytest", path]).current_dir(root());
+    pytest
+}
+
+fn node(directory: &str) -> Command {
+    let files = std::fs::read_dir(root().join(directory)).unwrap();
+    let files = files.map(|file| file.unwrap().path());
+    let tests: Vec<PathBuf> = files
+        .filter(|file| file.to_string_lossy().ends_with(".test.js"))
+        .collect();
+    assert!(!tests.is_empty(), "{directory} has no tests");
+    let mut node = Command::new("node");
+    // The files share one cluster, whose nodes they kill.
+    node.args(["--test", "--test-concurrency=1", "--test-reporter=spec"]);
+    node.args(tests).current_dir(root());
+    node
+}
+
+async fn run_with_cluster(mut command: Command) {
+    let mut cluster = Cluster::start(3).await;
+    let control = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = control.local_addr().unwrap().port();
+    let mut tests = command
+        .env("DUET_URL", cluster.urls().join(","))
+        .env("DUET_USER", "root")
+        .env("DUET_PASSWORD", ROOT_PASSWORD)
+        .env("DUET_TEST_CONTROL", port.to_string())
+        .env_remove("DUET_TOKEN")
+        // In UTC, a time that is read in the wrong zone would not be noticed.
+        .env("TZ", "America/New_York")
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let status = loop {
+        tokio::select! {
+            status = tests.wait() => break status.unwrap(),
+            accepted = control.accept() => inject(&mut cluster, accepted.unwrap().0).await,
+        }
+    };
+    assert!(status.success(), "{status}");
+}
+
+async fn inject(cluster: &mut Cluster, connection: TcpStream) {
+    let (mut connection, mut line) = (BufReader::new(connection), String::new());
+    connection.read_line(&mut line).await.unwrap();
+    let (fault, at) = match line.trim().split_once(' ') {
+        Some((fault, at)) => (fault, at.parse().unwrap()),
+        None => (line.trim(), cluster.leader().await),
+    };
+    match fault {
+        "leader" => {}
+        "kill" => cluster.nodes_mut()[at].kill9(),
+        "start" => cluster.restart(&[at]).await,
+        "pause" => cluster.nodes()[at].pause(),
+        "resume" => cluster.nodes()[at].resume(),
+        other => panic!("unknown fault {other:?}"),
+    }
+    let response = at.to_string();
+    connection.write_all(response.as_bytes()).await.unwrap();
+}
+
+#[tokio::test]
+async fn python() {
+    run_with_cluster(pytest("sdk/python/tests")).await;
+}
+
+#[tokio::test]
+async fn typescript() {
+    run_with_cluster(node("sdk/typescript/test")).await;
+}
+
+#[tokio::test]
+#[ignore = "kills workers 50 times and the leader 5 times"]
+async fn every_prompt_has_one_answer_despite_kills() {
+    run_with_cluster(pytest("sdk/tests/test_kills.py")).await;
+}
+
+#[tokio::test]
+#[ignore = "builds and installs packages"]
+async fn installed_packages_run_the_guide() {
+    run_with_cluster(pytest("sdk/tests/test_packages.py")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn the_chat_example_in_a_browser() {
+    let mut tests = node("examples/chat/test");
+    tests.env("DUET_BIN", binary::duet()).kill_on_drop(true);
+    let status = tests.status().await.unwrap();
+    assert!(status.success(), "{status}");
+}

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use types::ErrorCode;
 
-use super::Failure;
+use super::failure::Failure;
 use crate::topics::once;
 use crate::{Client, Error, RequestOptions};
 

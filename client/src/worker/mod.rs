@@ -1,5 +1,6 @@
 //! A worker: runs a handler for each message of a consumer group.
 
+mod failure;
 mod job;
 mod lease;
 mod tokens;
@@ -12,6 +13,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use types::ErrorCode;
 
+pub use self::failure::Failure;
 pub use self::job::Job;
 use self::lease::{Group, Lease, PAUSE, may_pass};
 pub use self::tokens::TokenWriter;
@@ -39,23 +41,6 @@ impl Default for WorkerOptions {
             lease_seconds: 15,
             grace: Duration::from_secs(25),
         }
-    }
-}
-
-/// The reason why a handler returns its message. `?` converts any error to [`Failure::Error`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// The attempt has failed with this text, and the message returns after a backoff.
-    Error(String),
-    /// The group gives the message up without another attempt.
-    Reject(String),
-    /// The message returns after this time, and the attempt does not count.
-    RetryLater(Duration),
-}
-
-impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> From<E> for Failure {
-    fn from(error: E) -> Failure {
-        Failure::Error(error.into().to_string())
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::Failure;
+use super::failure::Failure;
 use super::lease::{Lease, qualified};
 use crate::Error;
 

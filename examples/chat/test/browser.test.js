@@ -3,25 +3,16 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { on, once } from "node:events";
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { delimiter, join } from "node:path";
 import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 
-import { chromium } from "playwright-core";
+import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
 
 const PNG =
   "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg==";
-
-function launchBrowser() {
-  const executablePath = ["chromium", "chromium-browser", "google-chrome"]
-    .flatMap((name) => process.env.PATH.split(delimiter).map((dir) => join(dir, name)))
-    .find(existsSync);
-  assert(executablePath, "Chromium is not on the path");
-  return chromium.launch({ executablePath });
-}
 
 /** Starts the example. `pids` has the latest process of each name. */
 async function startExample(variables) {

@@ -153,7 +153,9 @@ def test_a_write_whose_response_is_lost_takes_effect_once(root, ns, tmp_path):
     with lossy_client(ns, b"INSERT") as db:
         assert db.sql("INSERT INTO t (name) VALUES ('plain') RETURNING name") == [{"name": "plain"}]
         db.batch([("INSERT INTO t (name) VALUES ($1)", ["batch"])])
-        files = {"f": Upload(tmp_path / "a.txt")}
+        files = {"f": Upload(str(tmp_path / "a.txt"))}
+        with pytest.raises(FileNotFoundError):
+            db.sql("SELECT FILE('f')", files={"f": Upload(str(tmp_path / "missing"))})
         db.sql("INSERT INTO t VALUES ($1, FILE('f'))", ["file"], files=files)
         with pytest.raises(duetdb.Error, match="was committed"):
             db.sql("INSERT INTO t (name) VALUES ('large') RETURNING repeat(name, 20000)")

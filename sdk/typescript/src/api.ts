@@ -50,6 +50,7 @@ export class Api {
     if (statement.params) form.set("params", JSON.stringify(statement.params));
     if (this.namespace) form.set("namespace_id", this.namespace);
     for (const [name, file] of Object.entries(files)) {
+      if (!(file instanceof Blob)) throw new TypeError(`the file ${name} must be a Blob or a File`);
       form.set(`file:${name}`, file, (file as Partial<File>).name ?? name);
     }
     return this.#results(form, options);

@@ -3,6 +3,7 @@
 import { Api, once } from "./api.js";
 import { batches, type Change, type FollowOptions } from "./follow.js";
 import { LiveRows, type LiveOptions } from "./live.js";
+import { checkNames } from "./options.js";
 import { variable } from "./platform.js";
 import { result, statement, type Params, type Result } from "./sql.js";
 import { transact, type Transaction } from "./transaction.js";
@@ -32,6 +33,19 @@ export interface SqlOptions {
   signal?: AbortSignal;
 }
 
+export interface RequestOptions {
+  /** The JSON body of a POST. Without one, the request is a GET. */
+  body?: object;
+  headers?: Record<string, string>;
+  /** Sends no token, as a login needs. */
+  anonymous?: boolean;
+  timeoutSeconds?: number;
+  retrySeconds?: number;
+  signal?: AbortSignal;
+}
+
+const LOGIN = ["user", "password", "token", "refreshToken"] as const;
+
 function urls(url: string | readonly string[]): string[] {
   const all = typeof url === "string" ? url.split(",") : Array.from(url);
   if (all.length === 0 || !all.every((each) => /^\s*https?:\/\/./.test(each))) {
@@ -59,6 +73,7 @@ export class Client {
 
   /** `url` names any nodes, by default DUET_URL. */
   constructor(url?: string | readonly string[], options: ClientOptions = {}) {
+    checkNames(options, ...LOGIN, "namespace", "timeoutSeconds", "retrySeconds");
     const { timeoutSeconds = 30, retrySeconds = 30, namespace } = options;
     const nodes = urls(url ?? variable("DUET_URL") ?? "http://127.0.0.1:8080");
     const transport = new Transport(nodes, credentials(options), { timeoutSeconds, retrySeconds });
@@ -76,6 +91,7 @@ export class Client {
    * parameters, `sql` can have several statements. The result is that of the last.
    */
   async sql<R = Row>(sql: string, params?: Params, options: SqlOptions = {}): Promise<Result<R>> {
+    checkNames(options, "files", "asUser", "idempotencyKey", "timeoutSeconds", "signal");
     const { files, asUser, idempotencyKey, timeoutSeconds, signal } = options;
     const body = statement(sql, params, asUser);
     const request = { headers: once(idempotencyKey), timeoutSeconds, signal };
@@ -86,8 +102,10 @@ export class Client {
   /** Commits statements together in one request. */
   async batch(
     statements: readonly (readonly [sql: string, params?: Params])[],
-    { idempotencyKey, ...options }: Omit<SqlOptions, "files" | "asUser"> = {},
+    settings: Omit<SqlOptions, "files" | "asUser"> = {},
   ): Promise<Result[]> {
+    checkNames(settings, "idempotencyKey", "timeoutSeconds", "signal");
+    const { idempotencyKey, ...options } = settings;
     if (statements.length === 0) return [];
     const body = statements.map(([sql, params]) => statement(sql, params));
     const results = await this.#api.sql(body, { ...options, headers: once(idempotencyKey) });
@@ -103,21 +121,32 @@ export class Client {
   }
 
   /** Returns the content of a file in a row of this table. */
-  download(
+  async download(
     table: string,
     file: FileCell,
     options: Pick<SqlOptions, "asUser" | "signal"> = {},
   ): Promise<Blob> {
+    checkNames(options, "asUser", "signal");
     return this.#api.download(table, file, options.asUser, options.signal);
+  }
+
+  /** Calls any route of docs/http.md with this client's token and retries. Returns its JSON. */
+  async request<T>(path: string, { anonymous, ...options }: RequestOptions = {}): Promise<T> {
+    // Any other text could change the host to which the token is sent.
+    if (!path.startsWith("/")) throw new TypeError("the path must begin with a slash");
+    const headers = { ...(options.body && once()), ...options.headers };
+    return this.#api.transport.json<T>({ ...options, path, headers, isLogin: anonymous });
   }
 
   /** Yields the rows of a table and then every change. It resumes by itself. */
   async *follow<R = Row>(table: string, options: FollowOptions = {}): AsyncGenerator<Change<R>> {
+    checkNames(options, "where", "columns", "last", "after", "signal");
     for await (const changes of batches<R>(this.#api, table, options)) yield* changes;
   }
 
   /** Returns a copy of the rows of a table, which stays up to date. */
   live<R = Row>(table: string, options: LiveOptions = {}): LiveRows<R> {
+    checkNames(options, "where", "columns", "last", "whileHidden");
     return new LiveRows(this.#api, table, options);
   }
 
@@ -128,6 +157,7 @@ export class Client {
     handler: Handler<R>,
     options: WorkerOptions = {},
   ): Worker<R> {
+    checkNames(options, "concurrency", "leaseSeconds", "graceSeconds", "onError");
     return new Worker(this.#api, this.#api.name(topic), group, handler, options);
   }
 }

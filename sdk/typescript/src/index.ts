@@ -1,7 +1,7 @@
 // SQL, live rows and workers for the database Duet, in Node.js and browsers.
 
 export { currentAnswer, type TokenRow } from "./answers.js";
-export { Client, type ClientOptions, type SqlOptions } from "./client.js";
+export { Client, type ClientOptions, type RequestOptions, type SqlOptions } from "./client.js";
 export {
   AuthenticationError,
   ConstraintViolation,

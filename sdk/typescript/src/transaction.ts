@@ -2,6 +2,7 @@
 
 import type { Api } from "./api.js";
 import { DuetError, WriteConflict } from "./errors.js";
+import { checkNames } from "./options.js";
 import { result, statement, type Params, type Result } from "./sql.js";
 import type { Row } from "./values.js";
 import { backoff, now, pause } from "./waiting.js";
@@ -50,6 +51,7 @@ async function attempt<T>(api: Api, work: (transaction: Transaction) => Promise<
   const transaction: Transaction = {
     async sql<R>(sql: string, params?: Params, options?: { asUser?: string }) {
       if (!isOpen) throw new Error("the transaction has ended");
+      checkNames(options ?? {}, "asUser");
       const body = statement(sql, params, options?.asUser);
       const running = latest.then(() => api.sql(body, { headers, repeat: "never" })).catch(doubt);
       latest = running.catch(() => undefined);

@@ -23,12 +23,16 @@ export interface Column {
 
 /** Returns a parameter for a JSON column. An object is JSON anyway, but an array is an SQL array. */
 export function json(value: unknown): string {
-  return JSON.stringify(value);
+  return JSON.stringify(value, (_, part: unknown) =>
+    typeof part === "bigint" ? String(part) : part,
+  );
 }
 
 /** Returns a parameter as JSON, and its SQL type if the JSON does not show it. */
 export function encode(value: unknown): [cell: unknown, type: string | null] {
   if (typeof value === "number" && !Number.isFinite(value)) return [String(value), "DOUBLE"];
+  // JSON has the shortest digits of a double, which as an integer are another number.
+  if (Number.isInteger(value) && !Number.isSafeInteger(value)) return [value, "DOUBLE"];
   if (value === null || ["boolean", "number", "string"].includes(typeof value)) {
     return [value, null];
   }

@@ -148,3 +148,24 @@ test("writes go on when their node hangs", async (t) => {
   await alice.sql(sql, [], { timeoutSeconds: 1 });
   assert.equal((await alice.sql("SELECT * FROM messages")).rowCount, 1);
 });
+
+test("nothing that a program passes is ignored or changed silently", async () => {
+  const db = new Client(URLS);
+  await assert.rejects(db.sql("SELECT 1", [], { as_user: "bob" }), /unknown option as_user/);
+  await assert.rejects(db.batch([["SELECT 1"]], { asUser: "bob" }), /unknown option asUser/);
+  const { rows } = await db.sql("SELECT $1::bigint AS n, $2::json AS j", [
+    2 ** 62,
+    { n: 2n ** 70n },
+  ]);
+  assert.deepEqual(rows, [{ n: 2n ** 62n, j: { n: String(2n ** 70n) } }]);
+});
+
+test("any route can be called", async () => {
+  const db = new Client(URLS);
+  assert.equal((await db.request("/v1/api/auth/me")).user.id, "root");
+  await assert.rejects(
+    db.request("/v1/api/auth/me", { anonymous: true }),
+    duet.AuthenticationError,
+  );
+  await assert.rejects(db.request("v1/api/auth/me"), TypeError);
+});

@@ -6,6 +6,7 @@ import uuid
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from json import dumps
+from os import PathLike
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -85,7 +86,9 @@ class Api:
 
 
 def _part(part: str, file: Upload, opened: ExitStack) -> tuple[str, Any, str]:
-    source = file.content
+    if not isinstance(file, Upload):
+        raise TypeError(f"the file {part!r} must be an Upload, not {type(file).__name__}")
+    source = Path(file.content) if isinstance(file.content, str | PathLike) else file.content
     name = file.name or (source.name if isinstance(source, Path) else part)
     mime = file.mime or mimetypes.guess_type(name)[0] or "application/octet-stream"
     # httpx reads an open file from its start in each attempt.

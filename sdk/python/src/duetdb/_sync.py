@@ -189,6 +189,8 @@ class Client:
                 # Its body has not run, so the message must not be acknowledged.
                 raise TypeError("the handler must be a plain function; see AsyncClient")
 
+        if inspect.isgeneratorfunction(handler):
+            raise TypeError("the handler is a generator; pass its tokens to job.stream")
         if inspect.iscoroutinefunction(handler):
             raise TypeError("the handler is async; use AsyncClient")
         worker = self._client.worker(

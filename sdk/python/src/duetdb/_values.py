@@ -36,9 +36,9 @@ class File:
 
 @dataclass(frozen=True)
 class Upload:
-    """A file for `FILE('…')`. A path gives the default name, and the name the default type."""
+    """Bytes or a path for `FILE('…')`. A path gives the default name, and the name the type."""
 
-    content: bytes | Path
+    content: bytes | str | Path
     name: str | None = None
     mime: str | None = None
 

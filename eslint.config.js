@@ -6,7 +6,7 @@ import typescript from "typescript-eslint";
 
 export default defineConfig(
   // The programs of PostgreSQL's drivers are written as their users would write them.
-  globalIgnores(["**/dist", "target", "cluster-tests"]),
+  globalIgnores(["**/dist", "console/built", "target", "cluster-tests"]),
   js.configs.recommended,
   {
     files: ["**/*.{ts,tsx}"],
@@ -16,6 +16,6 @@ export default defineConfig(
       "@typescript-eslint/explicit-function-return-type": ["error", { allowExpressions: true }],
     },
   },
-  { files: ["**/*.tsx"], extends: [hooks.configs.flat.recommended] },
+  { files: ["**/*.tsx", "console/src/**/*.ts"], extends: [hooks.configs.flat.recommended] },
   { files: ["**/*.js"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
 );

@@ -147,6 +147,36 @@ impl MemberRole {
     }
 }
 
+/// Response of `GET /v1/api/cluster/doctor`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Diagnosis {
+    /// The problems, the worst first.
+    pub findings: Vec<Finding>,
+    /// The last complete backup; null if there was none.
+    #[schema(required)]
+    pub last_backup: Option<LastBackup>,
+}
+
+/// A problem and its solution.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Finding {
+    /// The problem.
+    pub what: String,
+    /// The steps that solve it.
+    pub todo: String,
+}
+
+/// A complete backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LastBackup {
+    /// Time at which it was complete.
+    pub finished_at: String,
+    /// Last log index that it contains.
+    pub log_index: u64,
+    /// Size before compression; 0 if it is unknown.
+    pub bytes: u64,
+}
+
 /// Body of `POST /v1/api/cluster/members`, which makes the node at an address a member. A node that
 /// waits to join is invited, and a member that has moved gets its new address. Any other node is
 /// refused. Repeating the request changes nothing.

@@ -64,6 +64,8 @@ pub const OPENAPI: &str = "/openapi.json";
 pub const CLUSTER: &str = "/v1/api/cluster";
 /// Returns the health of the cluster, in the form that KalamDB's tools read.
 pub const CLUSTER_HEALTH: &str = "/v1/api/cluster/health";
+/// Returns the problems of the cluster, and its last backup.
+pub const CLUSTER_DOCTOR: &str = "/v1/api/cluster/doctor";
 /// Adds a member.
 pub const CLUSTER_MEMBERS: &str = "/v1/api/cluster/members";
 /// Removes a member.

@@ -12,7 +12,7 @@ use types::{Error, ErrorCode, Result};
 use crate::auth::Login;
 use crate::auth::tokens::TokenType;
 use crate::call::Caller;
-use crate::cluster::{ClusterHealth, ClusterStatus};
+use crate::cluster::{ClusterHealth, ClusterStatus, Doctor};
 use crate::dispatch::Dispatcher;
 use crate::handler::Handler;
 use crate::operation::{Access, Operation};
@@ -135,7 +135,12 @@ impl<N: Started> Admission<N> {
         let node = self.opened(deadline).await?;
         // Health checks must not wait. Recovery needs a leader, and operators need the status most
         // when there is none.
-        let is_for_status = [Login::OPERATION, ClusterStatus::OPERATION].contains(&operation);
+        let is_for_status = [
+            Login::OPERATION,
+            ClusterStatus::OPERATION,
+            Doctor::OPERATION,
+        ]
+        .contains(&operation);
         if operation != ClusterHealth::OPERATION && !(is_for_status && arrival.is_local) {
             node.readiness().recovered(deadline).await?;
         }

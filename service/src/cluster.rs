@@ -3,12 +3,14 @@
 use api::cluster as wire;
 use api::paths;
 use raft::{MemberStatus, MembershipError, Raft};
+use types::cell::timestamp_text;
 use types::ids::NodeId;
 use types::schema::Role;
 use types::{Error, ErrorCode, Result};
 
 use super::call::{Call, CallFailure, Reply};
 use super::consensus::{Consensus, stopping, too_late};
+use super::findings::findings;
 use super::handler::{CallContext, ClientRequest, Handler, HandlerResult, Json, NoBody, Request};
 use super::operation::{Access, BodyFrom, Operation, Retry, Route, ServedBy};
 
@@ -109,6 +111,46 @@ impl Handler for ClusterHealth {
             nodes: nodes.collect(),
         };
         Ok(Reply::json(&body, raft.applied())?)
+    }
+}
+
+/// Returns the findings of `duet cluster doctor`, and the last backup.
+pub struct Doctor;
+
+impl Handler for Doctor {
+    const OPERATION: &'static Operation = &Operation {
+        number: 53,
+        name: "doctor",
+        summary: "Get the problems of the cluster, and its last backup",
+        routes: &[Route::get(paths::CLUSTER_DOCTOR)],
+        access: ADMIN,
+        served_by: ServedBy::ThisNode,
+        retry: Retry::IfNotApplied,
+    };
+    type Service = ClusterService;
+    type Request = NoBody;
+    type Reply = wire::Diagnosis;
+
+    async fn run(
+        service: &ClusterService,
+        _: NoBody,
+        _: CallContext<'_>,
+    ) -> HandlerResult<wire::Diagnosis> {
+        let findings = findings(&service.report(Role::Dba).await?);
+        let view = service.consensus.local_view();
+        let last = service
+            .consensus
+            .checked(crate::backup::last(&*view.state))?;
+        let last_backup = last.map(|record| wire::LastBackup {
+            finished_at: timestamp_text(record.finished_at),
+            log_index: record.log_index,
+            bytes: record.bytes,
+        });
+        let body = wire::Diagnosis {
+            findings,
+            last_backup,
+        };
+        Ok(Reply::json(&body, view.index)?)
     }
 }
 
@@ -335,8 +377,12 @@ impl ClusterService {
         self.consensus.raft()
     }
 
-    /// Returns the cluster's status as far as a user with this role may see it.
     async fn status(&self, role: Role) -> Result<Reply<wire::ClusterStatus>> {
+        Reply::json(&self.report(role).await?, self.raft().applied())
+    }
+
+    /// Returns the cluster's status as far as a user with this role may see it.
+    async fn report(&self, role: Role) -> Result<wire::ClusterStatus> {
         let status = self.raft().status().await;
         let shown = match role {
             Role::User | Role::Service => client_member,
@@ -349,14 +395,13 @@ impl ClusterService {
             .filter(|_| role >= Role::Dba);
         let now = self.raft().now().wall_time;
         let age_s = |at: i64| u64::try_from(now.saturating_sub(at) / 1_000_000).unwrap_or(0);
-        let body = wire::ClusterStatus {
+        Ok(wire::ClusterStatus {
             cluster_id: status.cluster_id,
             leader_id: status.leader,
             term: status.term,
             members: status.members.iter().map(shown).collect(),
             archived_seconds_ago: archive.map(|record| age_s(record.finished_at)),
-        };
-        Reply::json(&body, self.raft().applied())
+        })
     }
 
     /// Runs a membership change and waits for it until the call's deadline. A change that has

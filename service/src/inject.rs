@@ -1,16 +1,20 @@
 //! Gives the planner what it must not create itself, because its result may depend only on its
 //! inputs: unique ids and facts about the cluster.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use rand::RngExt;
-use sql::query::{ClusterRow, GroupRow, SystemFacts, TopicOffsetRow};
+use sql::query::{ActivityRow, ActivityScope, ClusterRow, GroupRow, SystemFacts, TopicOffsetRow};
 use sql::{Catalog, Entropy};
 use storage::Read;
 use topics::groups::GroupPosition;
 use types::ids::{NodeId, WallTimeUs};
+
+use crate::dispatch::Dispatcher;
+use crate::sql::{Inspection, Inspector};
 
 /// Generates unique ids. A process must have only one generator, because two could create the same
 /// snowflake id.
@@ -86,6 +90,7 @@ pub struct ClusterFacts {
     catalog: Catalog,
     rows: Mutex<Arc<Vec<ClusterRow>>>,
     started_at: WallTimeUs,
+    inspector: Inspector,
 }
 
 impl ClusterFacts {
@@ -96,8 +101,29 @@ impl ClusterFacts {
         ClusterFacts {
             catalog,
             rows: Mutex::default(),
+            inspector: Inspector::default(),
             started_at: WallTimeUs::try_from(since.as_micros()).unwrap_or(WallTimeUs::MAX),
         }
+    }
+
+    /// Lets queries ask the members for their activity, until the runtime ends.
+    pub fn ask_through(&self, raft: raft::Raft, dispatcher: Dispatcher) {
+        self.inspector.start(raft, Arc::new(dispatcher));
+    }
+
+    /// Returns the URLs of the members for clients.
+    pub fn urls(&self) -> Vec<String> {
+        self.rows
+            .lock()
+            .iter()
+            .map(|row| row.api_addr.clone())
+            .collect()
+    }
+
+    fn silent_members(&self) -> BTreeSet<NodeId> {
+        let rows = self.rows.lock();
+        let silent = rows.iter().filter(|row| row.status == "unreachable");
+        silent.map(|row| row.node_id).collect()
     }
 
     /// Replaces the rows that queries see.
@@ -116,6 +142,22 @@ impl SystemFacts for ClusterFacts {
 
     fn started_at(&self) -> WallTimeUs {
         self.started_at
+    }
+
+    fn activity(&self, scope: &ActivityScope) -> types::Result<Vec<ActivityRow>> {
+        let (scope, cancel) = (scope.clone(), None);
+        let asked = self
+            .inspector
+            .ask(Inspection { scope, cancel }, self.silent_members());
+        Ok(asked?.rows)
+    }
+
+    fn cancel(&self, pid: i32, scope: &ActivityScope) -> types::Result<bool> {
+        let (scope, cancel) = (scope.clone(), Some(pid));
+        let asked = self
+            .inspector
+            .ask(Inspection { scope, cancel }, self.silent_members());
+        Ok(asked?.is_cancelled)
     }
 
     fn cluster(&self) -> Vec<ClusterRow> {

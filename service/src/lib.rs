@@ -25,6 +25,7 @@ pub mod digest;
 pub mod dispatch;
 pub mod fatal;
 pub mod files;
+pub mod findings;
 pub mod forward;
 pub mod handler;
 pub mod inject;

@@ -9,14 +9,15 @@ use crate::auth::{AuthStatus, Login, Logout, Me, Refresh, Setup, Ticket};
 use crate::backup::RecordBackup;
 use crate::call::{Call, CallFailure, Reply};
 use crate::cluster::{
-    AddMember, ClusterHealth, ClusterStatus, Drain, Promote, RemoveMember, Snapshot, TransferLeader,
+    AddMember, ClusterHealth, ClusterStatus, Doctor, Drain, Promote, RemoveMember, Snapshot,
+    TransferLeader,
 };
 use crate::digest::Digest;
 use crate::handler::{CallContext, ClientRequest, Handler, Request, Schemas, schemas};
 use crate::live::Follow;
 use crate::operation::Operation;
 use crate::services::Services;
-use crate::sql::{BeginLoad, BeginTransaction, Describe, HoldSession, HoldTemporary, Sql};
+use crate::sql::{BeginLoad, BeginTransaction, Describe, HoldSession, HoldTemporary, Inspect, Sql};
 use crate::topics::{Ack, Claim, Consume, Extend, LatestOffsets, Nack, Release};
 
 /// An operation and the function that runs it.
@@ -68,6 +69,8 @@ pub static ALL: &[Entry] = &[
     entry::<CreateKey>(),
     entry::<ListKeys>(),
     entry::<RevokeKey>(),
+    internal::<Inspect>(),
+    entry::<Doctor>(),
 ];
 
 const fn entry<H: Handler<Request: ClientRequest, Reply: ToSchema>>() -> Entry
@@ -205,6 +208,8 @@ mod tests {
             (49, "create_api_key"),
             (50, "list_api_keys"),
             (51, "revoke_api_key"),
+            (52, "inspect"),
+            (53, "doctor"),
         ];
         assert!(numbers.starts_with(&frozen), "{numbers:?}");
     }

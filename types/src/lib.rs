@@ -27,6 +27,7 @@ pub mod schema;
 pub mod sequence;
 pub mod state_time;
 pub mod temporary;
+pub mod units;
 pub mod user_type;
 pub mod value;
 

@@ -961,3 +961,16 @@ pub const PROVIDER_KEYS_FRESH_MS: u64 = 300_000;
 /// Age up to which a provider's keys are used while it cannot be reached. Beyond: 503
 /// `CLUSTER_UNAVAILABLE` for its users.
 pub const PROVIDER_KEYS_STALE_MS: u64 = 24 * 3_600_000;
+
+/// Duration from which a finished statement is listed in `system.activity`.
+pub const SLOW_STATEMENT_MS: u64 = 1_000;
+/// Slow statements that a node remembers. Beyond: it forgets the oldest.
+pub const SLOW_STATEMENTS_MAX: usize = 100;
+/// Longest text of a statement in `system.activity`. Beyond: it is cut off.
+pub const ACTIVITY_TEXT_MAX_BYTES: usize = KIB;
+/// Running statements that `system.activity` lists for a node. Beyond: the newest are left out.
+pub const ACTIVITY_ROWS_MAX: usize = 500;
+/// Time for a node to report its activity or to cancel a statement. Beyond: it is left out.
+pub const ACTIVITY_WAIT_MS: u64 = 2_000;
+/// Queries that wait to ask the members for their activity. Beyond: 503 `OVERLOADED`.
+pub const ACTIVITY_QUESTIONS_MAX: usize = 64;

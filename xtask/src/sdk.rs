@@ -33,7 +33,8 @@ pub fn build(root: &Path) -> Result<()> {
     cargo::run(&mut npm(root, &script))
 }
 
-/// Runs the linters and formatters on all code, and the type checkers on the source.
+/// Runs the linters and formatters on all code, and the type checkers on the source. Checks that
+/// the console's built files are current.
 pub fn check(root: &Path) -> Result<()> {
     let programs = install(root)?;
     python(&programs, root, "ruff", &["format", "--check", "--quiet"])?;
@@ -42,7 +43,7 @@ pub fn check(root: &Path) -> Result<()> {
     cargo::run(&mut npm(root, &["run", "--silent", "check"]))
 }
 
-/// Formats the code, and applies the linters' suggestions.
+/// Formats the code, applies the linters' suggestions, and builds the console.
 pub fn fix(root: &Path) -> Result<()> {
     let programs = install(root)?;
     python(&programs, root, "ruff", &["format", "--quiet"])?;

@@ -6,6 +6,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic fails the test, as intended")]
 
 mod ack_repeats;
+mod activity;
 mod addresses;
 mod advisory_locks;
 mod api_keys;
@@ -16,6 +17,7 @@ mod chaos;
 mod client_commands;
 mod clocks;
 mod concurrent_writers;
+mod console;
 mod consume_answers;
 mod controls;
 mod crash;

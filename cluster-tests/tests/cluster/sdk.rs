@@ -3,6 +3,7 @@
 //! The tests find the nodes in `DUET_URL`, and `root` in `DUET_USER` and `DUET_PASSWORD`. To inject
 //! a fault, they connect to the port `DUET_TEST_CONTROL` and send one line: `kill`, `start`,
 //! `pause` or `resume` with the position of a node, or `leader`. The response is that position.
+//! `start` takes several nodes, because one alone may have no quorum.
 
 mod rust;
 
@@ -25,7 +26,7 @@ fn pytest(path: &str) -> Command {
     pytest
 }
 
-fn node(directory: &str) -> Command {
+pub fn node(directory: &str) -> Command {
     let files = std::fs::read_dir(root().join(directory)).unwrap();
     let files = files.map(|file| file.unwrap().path());
     let tests: Vec<PathBuf> = files
@@ -39,8 +40,11 @@ fn node(directory: &str) -> Command {
     node
 }
 
-async fn run_with_cluster(mut command: Command) {
-    let mut cluster = Cluster::start(3).await;
+async fn run_with_cluster(command: Command) {
+    run_with(Cluster::start(3).await, command).await;
+}
+
+pub async fn run_with(mut cluster: Cluster, mut command: Command) {
     let control = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = control.local_addr().unwrap().port();
     let mut tests = command
@@ -67,14 +71,17 @@ async fn run_with_cluster(mut command: Command) {
 async fn inject(cluster: &mut Cluster, connection: TcpStream) {
     let (mut connection, mut line) = (BufReader::new(connection), String::new());
     connection.read_line(&mut line).await.unwrap();
-    let (fault, at) = match line.trim().split_once(' ') {
-        Some((fault, at)) => (fault, at.parse().unwrap()),
-        None => (line.trim(), cluster.leader().await),
+    let mut words = line.split_whitespace();
+    let fault = words.next().unwrap();
+    let all: Vec<usize> = words.map(|at| at.parse().unwrap()).collect();
+    let at = match all.first() {
+        Some(at) => *at,
+        None => cluster.leader().await,
     };
     match fault {
         "leader" => {}
         "kill" => cluster.nodes_mut()[at].kill9(),
-        "start" => cluster.restart(&[at]).await,
+        "start" => cluster.restart(&all).await,
         "pause" => cluster.nodes()[at].pause(),
         "resume" => cluster.nodes()[at].resume(),
         other => panic!("unknown fault {other:?}"),

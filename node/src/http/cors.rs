@@ -54,9 +54,11 @@ impl Origins {
     }
 
     /// Returns a layer that answers preflight requests and marks the responses that pages of these
-    /// origins can read.
-    pub fn layer(self) -> CorsLayer {
-        let origins = AllowOrigin::predicate(move |origin, _| self.contain(origin));
+    /// origins, and of those that `members` returns, can read.
+    pub fn layer(self, members: impl Fn() -> Vec<String> + Send + Sync + 'static) -> CorsLayer {
+        let origins = AllowOrigin::predicate(move |origin, _| {
+            self.contain(origin) || members().iter().any(|member| member.as_str() == origin)
+        });
         CorsLayer::new()
             .allow_origin(origins)
             .allow_methods([Method::GET, Method::POST, Method::DELETE])
@@ -73,6 +75,22 @@ impl Origins {
             .max_age(PREFLIGHT_MAX_AGE)
             .vary([header::ORIGIN])
     }
+}
+
+/// Returns the origin of a node's URL as browsers write it. Returns none for a URL with a path,
+/// whose origin also has other pages, and for one that could change the meaning of a header.
+pub fn origin_of(url: &str) -> Option<String> {
+    let url = url.trim_end_matches('/').to_ascii_lowercase();
+    let (scheme, authority) = url.split_once("://")?;
+    let default_port = match scheme {
+        "http" => ":80",
+        "https" => ":443",
+        _ => return None,
+    };
+    let authority = authority.strip_suffix(default_port).unwrap_or(authority);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || ".-_:[]".contains(c);
+    let is_origin = !authority.is_empty() && authority.chars().all(is_plain);
+    is_origin.then(|| format!("{scheme}://{authority}"))
 }
 
 fn is_loopback(origin: &HeaderValue) -> bool {
@@ -95,6 +113,24 @@ mod tests {
 
     fn allows(origins: &Origins, origin: &str) -> bool {
         origins.contain(&HeaderValue::from_str(origin).expect("is a header value"))
+    }
+
+    #[test]
+    fn only_a_plain_url_has_an_origin() {
+        for (url, origin) in [
+            (
+                "http://DB-1.example:8080/",
+                Some("http://db-1.example:8080"),
+            ),
+            ("https://db.example:443", Some("https://db.example")),
+            ("http://[::1]:8080", Some("http://[::1]:8080")),
+            ("https://example.com/duet", None),
+            ("http://a; script-src *", None),
+            ("http://*", None),
+            ("javascript://a", None),
+        ] {
+            assert_eq!(origin_of(url).as_deref(), origin, "{url}");
+        }
     }
 
     #[test]

@@ -14,12 +14,14 @@ use service::counters::Metrics;
 use service::dispatch::Dispatcher;
 use service::files::Submitted;
 use service::handler::Handler;
+use service::inject::ClusterFacts;
 use service::operation::{ErrorShape, QueryBody};
 use service::readiness::Readiness;
 use service::slots::Slot;
 use types::{Error, ErrorCode, limits};
 
 use super::call::{Incoming, closing, discard, read_body, response};
+use super::cors::origin_of;
 use super::form;
 use crate::metrics::{self, Scrape};
 
@@ -31,6 +33,8 @@ pub struct Edge {
     pub readiness: Readiness,
     /// Renders `/metrics`.
     pub scrape: Scrape,
+    /// Knows the URLs of the members.
+    pub facts: Arc<ClusterFacts>,
     /// Id of this node.
     pub node_id: u64,
 }
@@ -94,6 +98,15 @@ impl Front {
             Some(edge) => edge.readiness.missing(),
             None => Some(STARTING.into()),
         }
+    }
+
+    /// Returns the origins of the members, whose consoles can call this node.
+    pub fn member_origins(&self) -> Vec<String> {
+        let urls = self
+            .edge()
+            .map(|edge| edge.facts.urls())
+            .unwrap_or_default();
+        urls.iter().filter_map(|url| origin_of(url)).collect()
     }
 
     /// Returns true if the node is stopping.

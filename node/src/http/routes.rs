@@ -52,11 +52,13 @@ pub fn router(front: Front, origins: Origins) -> Router {
             routes = add(routes, operation, route);
         }
     }
+    let members = front.clone();
     routes
+        .merge(super::console::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_method)
         .layer(from_fn_with_state(front.clone(), close_while_stopping))
-        .layer(origins.layer())
+        .layer(origins.layer(move || members.member_origins()))
         .with_state(front)
 }
 

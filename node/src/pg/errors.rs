@@ -2,7 +2,7 @@
 
 use pgwire::error::{ErrorInfo, PgWireError};
 use pgwire::messages::response::NoticeResponse;
-use service::sql::{DEADLOCK, LOCK_NOT_FREE, LOCK_TIMED_OUT, LOCKS_LOST, TABLES_LOST};
+use service::sql::{CANCELLED, DEADLOCK, LOCK_NOT_FREE, LOCK_TIMED_OUT, LOCKS_LOST, TABLES_LOST};
 use types::{Error, ErrorCode};
 
 use super::{states, violations};
@@ -217,6 +217,7 @@ fn of_execution(message: &str) -> &'static str {
         return state;
     }
     let starts: &[(&str, &str)] = &[
+        (CANCELLED, "57014"),
         ("current transaction is aborted", "25P02"),
         ("division by zero", "22012"),
         ("currval ", "55000"),

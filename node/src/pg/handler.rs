@@ -44,6 +44,7 @@ use types::limits::{BODY_SMALL_BYTES, PG_MEMORY_MAX_BYTES};
 use super::calls::create_public;
 use super::login::Login;
 use super::prepared::{Prepared, Preparer};
+use super::process_ids::ProcessIds;
 use super::results::{Outcome, ResultRows, described_fields};
 use super::session::{Session, session};
 use super::session_state::SessionState;
@@ -78,7 +79,9 @@ impl Handler {
             front,
             without_tls,
             memory: Shares::new(PG_MEMORY_MAX_BYTES),
-            startup: AuthDriver::new(Parameters).with_connection_manager(connections),
+            startup: AuthDriver::new(Parameters)
+                .with_pid_secret_key_generator(Arc::new(ProcessIds::default()))
+                .with_connection_manager(connections),
             public: OnceCell::new(),
         }
     }

@@ -21,6 +21,7 @@ mod named;
 mod numeric;
 mod parameters;
 mod prepared;
+mod process_ids;
 mod results;
 mod server;
 mod session;

@@ -141,6 +141,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         &metrics,
     );
     forwarded.serve_with(dispatcher.clone(), tokio::runtime::Handle::current());
+    facts.ask_through(raft.clone(), dispatcher.clone());
     rpc_service.attach(&raft);
 
     let (service, stop) = (background.backups(), stopping.subscribe());
@@ -160,6 +161,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         dispatcher,
         readiness: readiness.clone(),
         scrape,
+        facts: Arc::clone(&facts),
         node_id: identity.node_id,
     });
     tokio::spawn(facts::keep(raft.clone(), facts));

@@ -8,6 +8,7 @@ use types::ids::LogIndex;
 use types::limits::RESULT_MAX_BYTES;
 use types::{Error, ErrorCode, Result};
 
+use super::activity::Running;
 use super::evaluate::Evaluation;
 use super::locks::OwnedLocks;
 use super::open::Held;
@@ -26,6 +27,7 @@ pub struct StatementBatch<'a> {
     pub(super) call: &'a Call,
     pub(super) statements: &'a Parsed,
     request: &'a BoundStatement,
+    pub(super) running: &'a Running,
     pub(super) state: &'a mut RequestState,
     /// Read index of the request. It is taken when it is first needed.
     fresh_from: Option<LogIndex>,
@@ -49,6 +51,7 @@ impl<'a> StatementBatch<'a> {
         call: &'a Call,
         statements: &'a Parsed,
         request: &'a BoundStatement,
+        running: &'a Running,
         state: &'a mut RequestState,
     ) -> StatementBatch<'a> {
         StatementBatch {
@@ -56,6 +59,7 @@ impl<'a> StatementBatch<'a> {
             call,
             statements,
             request,
+            running,
             state,
             fresh_from: None,
             results: Vec::with_capacity(statements.len()),
@@ -89,7 +93,7 @@ impl<'a> StatementBatch<'a> {
         }
         let mut next = self.counted(0, self.results.len());
         while next < self.statements.len() {
-            next = match self.step(next).await {
+            next = match self.step_unless_cancelled(next).await {
                 Ok(after) => self.counted(next, after),
                 Err((at, failure)) => return Err(self.failed(at, failure)),
             };
@@ -128,6 +132,19 @@ impl<'a> StatementBatch<'a> {
             self.service.metrics.statement_done(statement.kind());
         }
         after
+    }
+
+    async fn step_unless_cancelled(&mut self, at: usize) -> Result<usize, (usize, CallFailure)> {
+        let running = self.running;
+        let error = tokio::select! {
+            biased;
+            done = self.step(at) => return done,
+            error = running.cancelled() => error,
+        };
+        if let Some(id) = &self.call.session.transaction {
+            self.service.open.release_cancelled(id);
+        }
+        Err((at, error.into()))
     }
 
     /// Runs the statement at `at`, or the transaction that begins there. Returns the position of

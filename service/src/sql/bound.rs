@@ -36,6 +36,16 @@ pub struct BoundPart {
 }
 
 impl BoundStatement {
+    /// Returns a statement without parameters.
+    pub(super) fn of_text(text: String) -> BoundStatement {
+        BoundStatement {
+            text,
+            params: Vec::new(),
+            namespace: None,
+            parts: Vec::new(),
+        }
+    }
+
     /// Converts a request from JSON.
     ///
     /// # Errors

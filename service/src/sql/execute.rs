@@ -144,7 +144,7 @@ impl SqlService {
     async fn execute(
         &self,
         mut state: RequestState,
-        request: &BoundStatement,
+        request: &Arc<BoundStatement>,
         call: &Call,
     ) -> HandlerResult<SqlResponse> {
         let statements = self
@@ -175,7 +175,9 @@ impl SqlService {
         if needs_leader && !self.consensus.raft().leadership().is_leader {
             return Err(CallFailure::NotLeader);
         }
-        StatementBatch::new(self, call, &statements, request, &mut state)
+        let now = self.consensus.raft().now().wall_time;
+        let running = self.activity.begin(call, request, &statements, now)?;
+        StatementBatch::new(self, call, &statements, request, &running, &mut state)
             .run()
             .await
     }

@@ -7,6 +7,7 @@
 //! while its query runs (`streamed.rs`). In all these cases, `planning.rs` checks the client's
 //! account and passes the statement to the planner.
 
+mod activity;
 mod advisory;
 mod background;
 mod batch;
@@ -18,6 +19,7 @@ mod evaluate;
 mod execute;
 mod hold_session;
 mod hold_temporary;
+mod inspect;
 mod locks;
 mod open;
 mod params;
@@ -44,6 +46,7 @@ use types::limits::STATEMENT_MEMORY_MAX_BYTES;
 use types::schema::User;
 use types::{Error, ErrorCode, Result};
 
+use self::activity::Activity;
 use self::contention::Contention;
 use self::locks::Locks;
 use self::open::OpenTransactions;
@@ -57,11 +60,13 @@ use super::jobs::JobService;
 use super::topics::TopicService;
 use crate::counters::Metrics;
 
+pub use self::activity::CANCELLED;
 pub use self::bound::BoundStatement;
 pub use self::describe::{Describe, DescribeRequest, Described};
 pub use self::execute::Sql;
 pub use self::hold_session::{HoldSession, HoldSessionRequest, SessionHeld, SessionStep};
 pub use self::hold_temporary::{HoldTemporary, HoldTemporaryRequest, TemporaryHeld};
+pub(crate) use self::inspect::{Inspect, Inspection, Inspector};
 pub use self::locks::{DEADLOCK, LOCK_NOT_FREE, LOCK_TIMED_OUT};
 pub use self::open::{BeginLoad, BeginTransaction, LoadRequest};
 pub(crate) use self::planning::{Planning, RequestState};
@@ -82,6 +87,7 @@ pub struct SqlService {
     threads: Arc<StatementThreads>,
     /// Threads for results that are sent while the query runs.
     streams: StatementThreads,
+    activity: Activity,
     open: OpenTransactions,
     locks: Locks,
     sessions: LockSessions,
@@ -111,6 +117,7 @@ impl SqlService {
             contention: Contention::default(),
             threads: Arc::new(StatementThreads::new(Arc::clone(&memory))),
             streams: StatementThreads::of_streams(memory),
+            activity: Activity::new(consensus.raft().node_id()),
             open: OpenTransactions::new(locks.clone()),
             sessions: LockSessions::new(consensus.clone(), locks.clone()),
             locks,

@@ -19,10 +19,11 @@ use types::ids::LogIndex;
 use types::limits::{RESULT_PART_BYTES, RESULT_STALL_MAX_MS, RESULT_STREAM_MAX_MS};
 use types::{Error, ErrorCode, Result};
 
+use super::activity;
 use super::execute::Sql;
 use super::planning::{RequestState, StatementSession};
 use super::threads::Running;
-use super::{SqlService, catch_panic, invalid, params};
+use super::{BoundStatement, SqlService, catch_panic, invalid, params};
 use crate::call::Call;
 use crate::consensus::{Consensus, stopping};
 use crate::counters::Metrics;
@@ -93,6 +94,9 @@ impl SqlService {
             request.params.as_deref().unwrap_or_default(),
             &request.param_types,
         )?;
+        let text = Arc::new(BoundStatement::of_text(request.sql));
+        let now = self.consensus.raft().now().wall_time;
+        let listed = self.activity.begin(call, &text, &statements, now)?;
         let view = self.consensus.view_for(call).await?;
         let state = RequestState {
             namespace: request.namespace_id,
@@ -112,7 +116,10 @@ impl SqlService {
         // `work` sends the result itself, so ignore what the thread returns.
         let started = self.streams.start(&user.name, call.deadline, work, drop);
         let running = started.await?;
-        let first = running.wait_for(call.deadline, made.recv()).await;
+        let first = tokio::select! {
+            first = running.wait_for(call.deadline, made.recv()) => first,
+            error = listed.cancelled() => Err(error),
+        };
         let first = match first.map(|part| part.unwrap_or_else(unfinished)) {
             Ok(ResultPart::Failed(error)) | Err(error) => {
                 self.metrics.statement_failed(Some(kind), error.code);
@@ -123,6 +130,7 @@ impl SqlService {
         let (client, parts) = mpsc::channel(1);
         let relay = Relay {
             running,
+            listed,
             made,
             client,
             rows_timeout,
@@ -301,6 +309,7 @@ fn names(columns: &[ResultColumn]) -> Result<Vec<String>> {
 /// the result if the query has no more rows in time.
 struct Relay {
     running: Running,
+    listed: activity::Running,
     /// The parts that the query returns.
     made: mpsc::Receiver<ResultPart>,
     client: mpsc::Sender<ResultPart>,
@@ -337,9 +346,11 @@ impl Relay {
             }
             let deadline = (Instant::now() + self.rows_timeout).min(until);
             let next = tokio::select! {
+                biased;
+                error = self.listed.cancelled() => Err(error),
+                () = &mut stop => Err(stopping()),
                 next = self.running.wait_for(deadline, self.made.recv()) => next,
                 () = self.client.closed() => return,
-                () = &mut stop => Err(stopping()),
             };
             part = match next {
                 Ok(next) => next.unwrap_or_else(unfinished),

@@ -220,6 +220,7 @@ impl StatementBatch<'_> {
         }
         let envelope = self.envelope(&mut planned, term, last);
         let envelope = envelope.map_err(|e| at_end(e.into()))?;
+        self.running.begin_commit();
         let proposed = service.consensus.propose(envelope, self.call.deadline);
         let (index, outcome) = proposed.await.map_err(at_end)?;
         drop(in_flight);

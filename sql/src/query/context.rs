@@ -498,6 +498,13 @@ impl ContextProvider for QueryContext<'_> {
             let function = functions::constant(name, DataType::DateTime, &started_at);
             return function.ok().map(Arc::new);
         }
+        if name == functions::cancel::NAME
+            && let Some(source) = &self.source
+        {
+            self.depends_on_session.store(true, Ordering::Relaxed);
+            let function = functions::cancel::function(source.facts, self.session);
+            return Some(Arc::new(function));
+        }
         if let Some(function) = session_function(name, self.session, self.entropy) {
             self.depends_on_session.store(true, Ordering::Relaxed);
             return function.ok().map(Arc::new);

@@ -111,7 +111,10 @@ pub(crate) use syntax::using::constraint as join_constraint;
 pub use syntax::{params, row_subqueries};
 pub(crate) use system::rows::access_level;
 pub use system::rows::column_default;
-pub use system::{ClusterRow, GroupRow, SystemFacts, TopicOffsetRow, table_columns, table_names};
+pub use system::{
+    ActivityRow, ActivityScope, ClusterRow, GroupRow, SystemFacts, TopicOffsetRow, table_columns,
+    table_names,
+};
 pub use tables::keys::key_of_result;
 pub use tables::stored_rows::{corrupt, owner};
 pub use values::array_text::to_text as array_text;

@@ -129,12 +129,14 @@ pub fn run(root: &Path) -> Result<()> {
 
 /// Directory of fuzzing inputs, which may contain any bytes.
 const CORPUS: &str = "fuzz/corpus/";
+/// Directory of the console's generated files.
+const BUILT: &str = "console/built/";
 
 /// Returns the text files of the repository. Files that are not UTF-8 are skipped.
 fn load(root: &Path) -> Result<Vec<File>> {
     let mut files = Vec::new();
     let sources = cargo::source_files(root)?.into_iter();
-    for path in sources.filter(|path| !path.starts_with(CORPUS)) {
+    for path in sources.filter(|path| !path.starts_with(CORPUS) && !path.starts_with(BUILT)) {
         let bytes = fs::read(root.join(&path)).with_context(|| format!("cannot read {path}"))?;
         if let Ok(text) = String::from_utf8(bytes) {
             files.push(File { path, text });

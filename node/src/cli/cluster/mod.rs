@@ -1,7 +1,6 @@
 //! `duet cluster`: shows and changes the members of a cluster.
 
 mod doctor;
-mod findings;
 #[cfg(test)]
 mod fixture;
 mod recover;

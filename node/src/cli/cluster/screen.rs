@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use client::Client;
 use client::api::cluster::{ClusterStatus, Member};
+use service::findings::{Votes, findings};
 
-use super::findings::{Votes, findings};
 use crate::cli::error::CliError;
 use crate::cli::output::{Cell, in_units, table};
 

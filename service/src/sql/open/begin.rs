@@ -56,10 +56,9 @@ impl Handler for BeginTransaction {
         let now = service.consensus.raft().now().wall_time;
         let (consensus, deadline, index) = (service.consensus.clone(), call.deadline, view.index);
         let requested = tokio::spawn(async move { consensus.linearizable_view(deadline).await });
-        let begun =
-            service
-                .open
-                .begin(&caller.user, (view, term), requested, now, isolation, delay);
+        let begun = service
+            .open
+            .begin(call, (view, term), requested, now, isolation, delay);
         let transaction_id = begun?;
         if let Some(in_session) = in_session {
             in_session.finish(&Ok(()));

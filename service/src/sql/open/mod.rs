@@ -10,6 +10,7 @@
 //! SERIALIZABLE transaction, this includes everything that it has read.
 
 mod begin;
+mod idle;
 mod load;
 mod moves;
 mod run;
@@ -36,8 +37,10 @@ use types::{Error, ErrorCode, Result};
 
 pub use self::begin::BeginTransaction;
 pub use self::load::{BeginLoad, LoadRequest};
+use crate::call::{Call, Caller};
 use crate::consensus::{Consensus, View, too_late};
 use crate::share::{Share, Shares};
+use crate::sql::activity::pid_of;
 use crate::sql::locks::{LockMark, Locks, OwnedLocks};
 
 /// Interval at which a request checks whether a cancelled statement still reads the state.
@@ -58,6 +61,8 @@ pub struct OpenTransaction {
     pub failed: bool,
     /// True if a statement has read or changed the state. The isolation level is fixed then.
     pub has_run: bool,
+    /// The text of the last request, for `system.activity`.
+    last_query: String,
     /// The numbers that the transaction's statements took from sequences, for `currval` and
     /// `lastval`.
     pub sequences: Arc<SequenceSession>,
@@ -316,8 +321,8 @@ fn exclusive(state: &mut Arc<Batch>) -> Result<&mut Batch> {
 pub fn not_open() -> Error {
     Error::new(
         ErrorCode::WriteConflict,
-        "the transaction is not open: it has ended, it was idle for too long, or the leader has \
-         changed; nothing of it was committed, so start it again",
+        "the transaction is not open: it has ended, it was cancelled or idle for too long, or the \
+         leader has changed; nothing of it was committed, so start it again",
     )
 }
 
@@ -360,6 +365,10 @@ pub struct OpenTransactions {
 struct Entry {
     /// The user who began the transaction. Nobody else can use it.
     user: String,
+    ip: Option<String>,
+    /// The process id in `system.activity`.
+    pid: i32,
+    began: Instant,
     term: Term,
     transaction: Slot,
     /// Rolls the transaction back after a timeout.
@@ -401,7 +410,7 @@ impl OpenTransactions {
     /// RATE_LIMIT_EXCEEDED if the user has too many open transactions.
     pub fn begin(
         &self,
-        user: &str,
+        call: &Call,
         (view, term): (View, Term),
         requested: JoinHandle<Result<View>>,
         now: WallTimeUs,
@@ -409,6 +418,7 @@ impl OpenTransactions {
         delay: TransferDelay,
     ) -> Result<String> {
         let requested = Task(requested);
+        let Caller { user, ip, .. } = call.caller()?;
         self.forget_before(term);
         let slot = self.slots.take(user.to_owned()).map_err(|_| {
             Error::new(
@@ -427,6 +437,7 @@ impl OpenTransactions {
             now,
             namespace: None,
             failed: false,
+            last_query: "BEGIN".into(),
             sequences: Arc::default(),
             grants,
             loaded,
@@ -446,6 +457,9 @@ impl OpenTransactions {
         };
         let entry = Entry {
             user: user.to_owned(),
+            ip: ip.clone(),
+            pid: pid_of(call, Some(&id)),
+            began: Instant::now(),
             term,
             transaction: Arc::new(AsyncMutex::new(Some(transaction))),
             _expiry: Task(tokio::spawn(self.clone().expire(id.clone()))),
@@ -526,6 +540,7 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
+    use crate::handler::Handler;
 
     #[tokio::test]
     async fn no_task_outlives_its_transaction() {
@@ -540,7 +555,15 @@ mod tests {
             Isolation::default(),
             raft::TransferDelays::default().take().await,
         );
-        let begun = transactions.begin("alice", (view, 1), requested, 0, level, delay);
+        let mut call = Call::new(BeginTransaction::OPERATION, bytes::Bytes::new());
+        call.caller = Some(Caller {
+            user: "alice".into(),
+            issued_at: 0,
+            credentials: None,
+            expires_at: None,
+            ip: None,
+        });
+        let begun = transactions.begin(&call, (view, 1), requested, 0, level, delay);
         let metrics = Handle::current().metrics();
         assert_eq!(metrics.num_alive_tasks(), 2);
         transactions.remove(&begun.expect("has room"));

@@ -85,7 +85,8 @@ impl StatementBatch<'_> {
             }
             return self.committed(stored.index, &stored.messages).map(Some);
         }
-        if let Some(open) = self.open.as_deref().and_then(Option::as_ref) {
+        if let Some(open) = self.open.as_deref_mut().and_then(Option::as_mut) {
+            open.last_query = self.running.text();
             open.sequences.remember(&self.call.session.numbers);
             self.state.sequences = Arc::clone(&open.sequences);
         }
@@ -330,6 +331,7 @@ impl StatementBatch<'_> {
         // This task outlives the request. Until the outcome is known, it holds the transaction, and
         // a second COMMIT waits for it. Other transactions wait for its locks.
         let (consensus, open) = (service.consensus.clone(), service.open.clone());
+        self.running.begin_commit();
         let committing = tokio::spawn(async move {
             let deadline = Instant::now() + Duration::from_millis(DEADLINE_MAX_MS);
             let outcome = consensus.propose_until_known(envelope, deadline).await;

@@ -14,6 +14,7 @@
 
 pub mod arithmetic;
 pub mod average;
+pub mod cancel;
 mod clock;
 pub mod collected;
 mod exact_variance;

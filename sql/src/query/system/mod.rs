@@ -4,6 +4,7 @@
 //! [`schemas`], [`constraints`] and [`grants`] contain some of the tables, [`audit`] contains the
 //! largest of them, and [`rows`] converts their rows to Arrow.
 
+mod activity;
 mod audit;
 mod constraints;
 mod grants;
@@ -24,6 +25,8 @@ use types::schema::{Role, TableKind};
 use types::temporary::is_temporary;
 use types::value::{DataType, Value};
 
+use activity::{ACTIVITY, activity};
+pub use activity::{ActivityRow, ActivityScope};
 use audit::{AUDIT_LOG, AuditLog};
 use constraints::{CONSTRAINTS, constraints};
 use grants::{GRANTS, grants};
@@ -50,6 +53,17 @@ pub trait SystemFacts: Send + Sync {
 
     /// Returns the time at which the server was started.
     fn started_at(&self) -> WallTimeUs;
+
+    /// Returns the activity of all members that respond. Blocks while it waits for them.
+    fn activity(&self, _scope: &ActivityScope) -> types::Result<Vec<ActivityRow>> {
+        Ok(Vec::new())
+    }
+
+    /// Cancels a statement or an idle transaction on any member, and returns true if there is one.
+    /// Blocks while it waits for the members.
+    fn cancel(&self, _pid: i32, _scope: &ActivityScope) -> types::Result<bool> {
+        Ok(false)
+    }
 }
 
 /// A row of `system.cluster`.
@@ -181,7 +195,8 @@ const JOBS: Columns = &[
 ];
 
 /// All system tables, sorted by name.
-const SYSTEM_TABLES: [(&str, Columns); 15] = [
+const SYSTEM_TABLES: [(&str, Columns); 16] = [
+    ("activity", ACTIVITY),
     ("audit_log", AUDIT_LOG),
     ("cluster", CLUSTER),
     ("columns", COLUMNS),
@@ -253,6 +268,12 @@ pub fn table(
         "consumer_groups" => consumer_groups(read, catalog, &**facts, session),
         "cluster" => Ok(cluster(facts, session)),
         "jobs" => jobs(read, catalog),
+        "activity" => {
+            let scope = ActivityScope::of(session);
+            let rows = activity::ask(&**facts, &scope);
+            let rows = rows.map_err(|error| DataFusionError::External(Box::new(error)))?;
+            activity(rows, read, catalog, &scope)
+        }
         "audit_log" => return Ok(Some(Arc::new(AuditLog::new(Arc::clone(snapshot))))),
         _ => return Ok(None),
     };

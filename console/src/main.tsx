@@ -1,0 +1,118 @@
+// The frame around the pages. The part of the URL after `#` selects one.
+
+import { render, type VNode } from "preact";
+import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
+
+import { ActivityPage } from "./activity";
+import { ClusterPage } from "./cluster";
+import { Login } from "./login";
+import { logOut, resume, type Session } from "./session";
+import { SqlPage } from "./sql/page";
+import { TopicsPage } from "./topics/page";
+import { Reporter, type Report } from "./ui/action";
+import { Failure } from "./ui/states";
+
+const PAGES = [
+  { path: "topics", title: "Topics", Page: TopicsPage },
+  { path: "cluster", title: "Cluster", Page: ClusterPage },
+  { path: "sql", title: "SQL", Page: SqlPage },
+  { path: "activity", title: "Activity", Page: ActivityPage },
+] as const;
+const THEME = "duet.theme";
+
+function route(): string[] {
+  try {
+    return location.hash.split("/").slice(1).map(decodeURIComponent);
+  } catch {
+    return [];
+  }
+}
+
+function setTheme(theme: string): void {
+  document.documentElement.dataset.theme = theme;
+  localStorage.setItem(THEME, theme);
+}
+
+/** Keeps the frame usable if a page has a defect. */
+function Guard({ children }: { children: VNode }): VNode {
+  const [error] = useErrorBoundary() as [unknown, () => void];
+  return error ? <Failure error={error}>Reload the page.</Failure> : children;
+}
+
+function Frame({ session, onLogOut }: { session: Session; onLogOut: () => void }): VNode {
+  const [[path, id], setRoute] = useState(route);
+  const [report, setReport] = useState<Report>();
+  const main = useRef<HTMLElement>(null);
+  const page = PAGES.find((each) => each.path === path) ?? PAGES[0];
+  useEffect(() => {
+    function navigated(): void {
+      setRoute(route());
+      setReport(undefined);
+      main.current?.focus({ preventScroll: true });
+      scrollTo(0, 0);
+    }
+    addEventListener("hashchange", navigated);
+    return () => removeEventListener("hashchange", navigated);
+  }, []);
+  useEffect(() => void (document.title = `${id ?? page.title} · Duet`), [id, page]);
+  return (
+    <Reporter.Provider value={setReport}>
+      <header>
+        <span class="brand">
+          <img src="icon.svg" alt="" /> Duet
+        </span>
+        <nav aria-label="Pages">
+          {PAGES.map((each) => (
+            <a href={`#/${each.path}`} aria-current={each === page ? "page" : undefined}>
+              {each.title}
+            </a>
+          ))}
+        </nav>
+        <select
+          aria-label="Theme"
+          value={document.documentElement.dataset.theme}
+          onChange={(event) => setTheme(event.currentTarget.value)}
+        >
+          <option value="system">System theme</option>
+          <option value="light">Light</option>
+          <option value="dark">Dark</option>
+        </select>
+        <span>
+          {session.user} <span class="badge">{session.role}</span>
+        </span>
+        <button onClick={onLogOut}>Log out</button>
+      </header>
+      <main ref={main} tabIndex={-1}>
+        <Guard key={page.path}>
+          <page.Page session={session} id={id} />
+        </Guard>
+      </main>
+      <div class="report" role="status">
+        {report && (
+          <div class={`notice ${report.isFailure ? "bad" : "good"}`}>
+            <span class="text">{report.text}</span>
+            <button onClick={() => setReport(undefined)}>Close</button>
+          </div>
+        )}
+      </div>
+    </Reporter.Provider>
+  );
+}
+
+/** Shows the pages if the tab has a session, and otherwise the form for logging in. */
+function show(hasExpired = false): void {
+  let isCurrent = true;
+  function end(hasExpired: boolean): void {
+    if (!isCurrent) return;
+    isCurrent = false;
+    logOut();
+    show(hasExpired);
+  }
+  const session = resume(() => end(true));
+  const root = document.getElementById("console") ?? document.body;
+  if (session) render(<Frame session={session} onLogOut={() => end(false)} />, root);
+  else render(<Login hasExpired={hasExpired} onDone={() => show()} />, root);
+}
+
+document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? "system";
+show();

@@ -1,0 +1,86 @@
+// Logs in, and keeps the tokens for as long as the tab is open.
+
+import { AuthenticationError, Client, type RequestOptions } from "duetdb";
+
+export interface Session {
+  db: Client;
+  user: string;
+  role: string;
+  /** True if the page can call all members, and not only the node that it came from. */
+  reachesMembers: boolean;
+}
+
+interface Stored {
+  access_token: string;
+  refresh_token: string;
+  user: { id: string; role: string };
+  nodes: string[];
+}
+
+const KEY = "duet.session";
+/** With this header, a node responds from its own state, also without a quorum. */
+export const LOCAL = { "Duet-Consistency": "local" };
+/** For changes, which should outlast a failover. */
+export const PATIENT = { timeoutSeconds: 30, retrySeconds: 30 } satisfies RequestOptions;
+
+export function isAdmin({ role }: Session): boolean {
+  return role === "dba" || role === "system";
+}
+
+/**
+ * Returns the page's own node, and then the other members. Behind a proxy or a tunnel, the browser
+ * may not reach the members' URLs, so they are left out.
+ */
+function nodes(members: string[]): string[] {
+  const plain = (url: string): string => new URL(url.replace("//localhost", "//127.0.0.1")).origin;
+  const valid = members.filter((url) => URL.canParse(url));
+  const others = valid.filter((url) => plain(url) !== plain(location.origin));
+  return [location.origin, ...(others.length < valid.length ? others : [])];
+}
+
+export async function logIn(user: string, password: string): Promise<void> {
+  const db = new Client(location.origin, { user, password, timeoutSeconds: 10, retrySeconds: 0 });
+  const login = { body: { user, password }, headers: LOCAL, anonymous: true };
+  const tokens = await db.request<Stored>("/v1/api/auth/login", login);
+  const health = await db.request<{ nodes: { api_addr: string }[] }>("/v1/api/cluster/health", {
+    anonymous: true,
+  });
+  const stored = { ...tokens, nodes: nodes(health.nodes.map((node) => node.api_addr)) };
+  sessionStorage.setItem(KEY, JSON.stringify(stored));
+}
+
+export function logOut(): void {
+  sessionStorage.removeItem(KEY);
+}
+
+/** Returns the session of this tab, if there is one. Calls `onEnd` when its tokens are refused. */
+export function resume(onEnd: () => void): Session | undefined {
+  const text = sessionStorage.getItem(KEY);
+  if (text === null) return undefined;
+  const stored = JSON.parse(text) as Stored;
+  let isRefused = false;
+
+  /** The client asks again only if a node has refused the token. */
+  async function token(): Promise<string> {
+    try {
+      if (isRefused) {
+        const headers = { Authorization: `Bearer ${stored.refresh_token}` };
+        const refresh = { body: {}, headers, anonymous: true };
+        const tokens = await db.request<Stored>("/v1/api/auth/refresh", refresh);
+        // The user may have logged out meanwhile.
+        const isCurrent = sessionStorage.getItem(KEY) === JSON.stringify(stored);
+        Object.assign(stored, tokens);
+        if (isCurrent) sessionStorage.setItem(KEY, JSON.stringify(stored));
+      }
+      isRefused = true;
+      return stored.access_token;
+    } catch (error) {
+      if (error instanceof AuthenticationError) onEnd();
+      throw error;
+    }
+  }
+
+  const db = new Client(stored.nodes, { token, timeoutSeconds: 5, retrySeconds: 4 });
+  const { id: user, role } = stored.user;
+  return { db, user, role, reachesMembers: stored.nodes.length > 1 };
+}

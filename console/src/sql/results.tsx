@@ -1,0 +1,71 @@
+// The result of a statement, page by page.
+
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+
+import { count } from "../text";
+import { Long, Table, type Column } from "../ui/table";
+import { FETCHED_ROWS, type Result } from "./statement";
+
+const PAGE_ROWS = 50;
+const NUMBERS = /^"(SmallInt|Int|BigInt|Float|Double|Numeric)"|^\{"Decimal"/;
+
+interface Props {
+  result: Result;
+  /** The number of the query's rows before these. */
+  offset: number;
+  /** The number of the first row to show, counted from the query's first. */
+  first: number;
+  hasMore: boolean;
+  /** Runs the query again for a row that is not among these. */
+  onFetch: (offset: number, first: number) => void;
+}
+
+function Cell({ value }: { value: unknown }): VNode {
+  if (value === null) return <span class="badge">NULL</span>;
+  return <Long text={typeof value === "string" ? value : JSON.stringify(value)} />;
+}
+
+export function Rows({ result, offset, hasMore, onFetch, ...props }: Props): VNode {
+  const [first, setFirst] = useState(props.first);
+  const { schema, rows = [], message, row_count } = result;
+  if (!schema) return <p class="notice good text">{message ?? `${count(row_count)} rows`}</p>;
+  const end = offset + rows.length;
+  const shown = rows.slice(first - offset, first - offset + PAGE_ROWS);
+  const columns = schema.map(({ name, data_type }, at): Column<unknown[]> => {
+    const kind = NUMBERS.test(JSON.stringify(data_type)) ? "number" : undefined;
+    return { title: name, kind, cell: (row) => <Cell value={row[at]} /> };
+  });
+
+  function go(row: number): void {
+    if (row >= offset && row < end) setFirst(row);
+    else onFetch(row - (row % FETCHED_ROWS), row);
+  }
+
+  const range = `Rows ${count(first + 1)} to ${count(first + shown.length)}`;
+  return (
+    <>
+      <div class="toolbar">
+        <span>
+          {shown.length === 0
+            ? "No rows"
+            : `${range} of ${hasMore ? "more than " : ""}${count(end)}`}
+        </span>
+        {end > PAGE_ROWS && (
+          <>
+            <button disabled={first === 0} onClick={() => go(first - PAGE_ROWS)}>
+              Previous
+            </button>
+            <button
+              disabled={first + PAGE_ROWS >= end && !hasMore}
+              onClick={() => go(first + PAGE_ROWS)}
+            >
+              Next
+            </button>
+          </>
+        )}
+      </div>
+      <Table label="Result" columns={columns} rows={shown} keyOf={(_, at) => first + at} />
+    </>
+  );
+}

@@ -1,0 +1,231 @@
+//! The statements that run on this node, and the latest slow ones.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use futures::task::AtomicWaker;
+use parking_lot::Mutex;
+use sql::query::{ActivityRow, ActivityScope};
+use sql::{Parsed, Statement};
+use types::ids::{NodeId, WallTimeUs};
+use types::limits::{
+    ACTIVITY_ROWS_MAX, ACTIVITY_TEXT_MAX_BYTES, SLOW_STATEMENT_MS, SLOW_STATEMENTS_MAX,
+};
+use types::{Error, ErrorCode, Result};
+
+use super::BoundStatement;
+use crate::call::Call;
+
+/// PostgreSQL's text for a cancelled statement.
+pub const CANCELLED: &str = "canceling statement due to user request";
+
+/// Returns the process id of a call: that of its PostgreSQL connection. Over HTTP, it is derived
+/// from the id of the open transaction, or of the request.
+pub(super) fn pid_of(call: &Call, transaction: Option<&str>) -> i32 {
+    if call.session.backend_pid != 0 {
+        return call.session.backend_pid;
+    }
+    let transaction = transaction.and_then(|id| ulid::Ulid::from_string(id).ok());
+    // The last bytes of a ULID are random.
+    let [.., a, b, c, d] = transaction.map_or(call.request, |id| id.to_bytes());
+    (i32::from_be_bytes([a, b, c, d]) & i32::MAX).max(1)
+}
+
+/// Returns a duration in milliseconds.
+pub(super) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The statements of this node. Clones are cheap.
+#[derive(Clone)]
+pub(super) struct Activity(Arc<Lists>);
+
+struct Lists {
+    node_id: NodeId,
+    next: AtomicU64,
+    /// The requests in the order of their arrival.
+    running: Mutex<BTreeMap<u64, Arc<Listed>>>,
+    slow: Mutex<VecDeque<ActivityRow>>,
+}
+
+struct Listed {
+    pid: i32,
+    user: String,
+    ip: Option<String>,
+    request: Arc<BoundStatement>,
+    statements: Parsed,
+    in_transaction: bool,
+    began: Instant,
+    started_at: WallTimeUs,
+    is_cancelled: AtomicBool,
+    waker: AtomicWaker,
+}
+
+/// Lists a request until it is dropped.
+pub(super) struct Running {
+    lists: Arc<Lists>,
+    number: u64,
+    listed: Arc<Listed>,
+    /// True if the current statement may have been proposed.
+    is_committing: AtomicBool,
+}
+
+impl Activity {
+    pub fn new(node_id: NodeId) -> Activity {
+        Activity(Arc::new(Lists {
+            node_id,
+            next: AtomicU64::new(0),
+            running: Mutex::default(),
+            slow: Mutex::default(),
+        }))
+    }
+
+    /// Lists a request that begins at the time `now`.
+    pub fn begin(
+        &self,
+        call: &Call,
+        request: &Arc<BoundStatement>,
+        statements: &Parsed,
+        now: WallTimeUs,
+    ) -> Result<Running> {
+        let (caller, transaction) = (call.caller()?, call.session.transaction.as_deref());
+        let listed = Arc::new(Listed {
+            pid: pid_of(call, transaction),
+            user: caller.user.clone(),
+            ip: caller.ip.clone(),
+            request: Arc::clone(request),
+            statements: Arc::clone(statements),
+            in_transaction: transaction.is_some(),
+            began: Instant::now(),
+            started_at: now,
+            is_cancelled: AtomicBool::new(false),
+            waker: AtomicWaker::new(),
+        });
+        let number = self.0.next.fetch_add(1, Ordering::Relaxed);
+        self.0.running.lock().insert(number, Arc::clone(&listed));
+        Ok(Running {
+            lists: Arc::clone(&self.0),
+            number,
+            listed,
+            is_committing: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns the running statements, and then the slow ones that have finished.
+    pub fn rows(&self, scope: &ActivityScope) -> Vec<ActivityRow> {
+        let running: Vec<Arc<Listed>> = {
+            let all = self.0.running.lock();
+            let visible = all.values().filter(|listed| scope.includes(&listed.user));
+            visible.take(ACTIVITY_ROWS_MAX).cloned().collect()
+        };
+        let mut rows: Vec<_> = running.iter().map(|of| of.row(self.0.node_id)).collect();
+        let slow = self.0.slow.lock();
+        rows.extend(slow.iter().filter(|row| scope.includes(&row.user)).cloned());
+        rows
+    }
+
+    /// Cancels the requests with this process id. Returns false if there is none.
+    pub fn cancel(&self, pid: i32, scope: &ActivityScope) -> bool {
+        let mut is_found = false;
+        for listed in self.0.running.lock().values() {
+            if listed.pid == pid && scope.includes(&listed.user) {
+                listed.is_cancelled.store(true, Ordering::Release);
+                listed.waker.wake();
+                is_found = true;
+            }
+        }
+        is_found
+    }
+}
+
+impl Listed {
+    fn row(&self, node_id: NodeId) -> ActivityRow {
+        ActivityRow {
+            pid: Some(self.pid),
+            node_id,
+            user: self.user.clone(),
+            ip: self.ip.clone(),
+            state: "active".into(),
+            query: self.text(),
+            started_at: self.started_at,
+            duration_ms: millis(self.began.elapsed()),
+            in_transaction: self.in_transaction,
+        }
+    }
+
+    /// Returns the beginning of the text. For a request that may contain a password, it returns
+    /// only the kinds of the statements.
+    fn text(&self) -> String {
+        let is_secret =
+            |of: &Statement| matches!(of, Statement::CreateUser(_) | Statement::AlterUser(_));
+        let parts = &self.request.parts;
+        let texts: Vec<&str> = match self.statements.iter().any(is_secret) {
+            true => self.statements.iter().map(Statement::kind).collect(),
+            false if parts.is_empty() => vec![&self.request.text],
+            false => parts.iter().map(|part| part.text.as_str()).collect(),
+        };
+        let mut shown = String::new();
+        for (at, text) in texts.into_iter().enumerate() {
+            shown.push_str(if at == 0 { "" } else { "; " });
+            let room = ACTIVITY_TEXT_MAX_BYTES.saturating_sub(shown.len());
+            shown.push_str(&text[..text.floor_char_boundary(room)]);
+            if text.len() > room {
+                shown.push('…');
+                break;
+            }
+        }
+        shown
+    }
+}
+
+impl Running {
+    /// Returns the text that `system.activity` shows.
+    pub fn text(&self) -> String {
+        self.listed.text()
+    }
+
+    /// Notes that the current statement is about to be proposed. It cannot be cancelled any more,
+    /// because its client could not tell whether it was committed.
+    pub fn begin_commit(&self) {
+        self.is_committing.store(true, Ordering::Relaxed);
+    }
+
+    /// Waits until the request is cancelled, and returns its error. Call this for each statement,
+    /// in the task that runs the statement.
+    pub fn cancelled(&self) -> impl Future<Output = Error> {
+        self.is_committing.store(false, Ordering::Relaxed);
+        poll_fn(|context| {
+            self.listed.waker.register(context.waker());
+            let is_cancelled = self.listed.is_cancelled.load(Ordering::Acquire);
+            match is_cancelled && !self.is_committing.load(Ordering::Relaxed) {
+                true => Poll::Ready(Error::new(ErrorCode::SqlExecutionError, CANCELLED)),
+                false => Poll::Pending,
+            }
+        })
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.lists.running.lock().remove(&self.number);
+        // A CONSUME that waits for messages is not slow.
+        let is_consume = |of: &Statement| matches!(of, Statement::Consume(_));
+        if millis(self.listed.began.elapsed()) < SLOW_STATEMENT_MS
+            || self.listed.statements.iter().any(is_consume)
+        {
+            return;
+        }
+        let row = ActivityRow {
+            pid: None,
+            state: "finished".into(),
+            ..self.listed.row(self.lists.node_id)
+        };
+        let mut slow = self.lists.slow.lock();
+        slow.truncate(SLOW_STATEMENTS_MAX - 1);
+        slow.push_front(row);
+    }
+}

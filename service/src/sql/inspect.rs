@@ -1,0 +1,164 @@
+//! Asks all members for their activity, or to cancel a statement.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use raft::Raft;
+use serde::{Deserialize, Serialize};
+use sql::query::{ActivityRow, ActivityScope};
+use tokio::sync::mpsc;
+use types::ids::NodeId;
+use types::limits::{ACTIVITY_QUESTIONS_MAX, ACTIVITY_WAIT_MS};
+use types::{Error, ErrorCode, Result};
+
+use super::SqlService;
+use crate::call::{Call, Reply};
+use crate::consensus::stopping;
+use crate::handler::{CallContext, Calls, Handler, HandlerResult, Json};
+use crate::operation::{Access, Operation, Retry, ServedBy};
+
+/// Returns the activity of one node, or cancels a statement there.
+pub struct Inspect;
+
+/// The request of [`Inspect`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Inspection {
+    /// The statements that the asking session may see.
+    pub scope: ActivityScope,
+    /// The process id to cancel, or none for a list.
+    pub cancel: Option<i32>,
+}
+
+/// The response of [`Inspect`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Inspected {
+    /// The activity.
+    pub rows: Vec<ActivityRow>,
+    /// True if the process id was found.
+    pub is_cancelled: bool,
+}
+
+impl Handler for Inspect {
+    const OPERATION: &'static Operation = &Operation {
+        number: 52,
+        name: "inspect",
+        summary: "List or cancel the statements of a node",
+        // Only members can call an operation without routes, and they have checked the user.
+        routes: &[],
+        access: Access::Anyone,
+        served_by: ServedBy::ThisNode,
+        retry: Retry::IfNotApplied,
+    };
+    type Service = SqlService;
+    type Request = Json<Inspection>;
+    type Reply = Inspected;
+
+    async fn run(
+        service: &SqlService,
+        Json(Inspection { scope, cancel }): Json<Inspection>,
+        _: CallContext<'_>,
+    ) -> HandlerResult<Inspected> {
+        let raft = service.consensus.raft();
+        service.open.forget_before(raft.leadership().term);
+        let mut inspected = Inspected::default();
+        match cancel {
+            Some(pid) => {
+                inspected.is_cancelled =
+                    service.activity.cancel(pid, &scope) || service.open.end_idle(pid, &scope);
+            }
+            None => {
+                inspected.rows = service.activity.rows(&scope);
+                inspected
+                    .rows
+                    .extend(service.open.idle(raft.node_id(), &scope));
+            }
+        }
+        Ok(Reply::json(&inspected, 0)?)
+    }
+}
+
+struct Question {
+    inspection: Inspection,
+    /// The members that are known not to respond.
+    silent: BTreeSet<NodeId>,
+    answer: SyncSender<Inspected>,
+}
+
+/// Passes questions from the threads of statements to a task that asks the members.
+pub struct Inspector {
+    questions: mpsc::Sender<Question>,
+    waiting: Mutex<Option<mpsc::Receiver<Question>>>,
+}
+
+impl Default for Inspector {
+    fn default() -> Inspector {
+        let (questions, waiting) = mpsc::channel(ACTIVITY_QUESTIONS_MAX);
+        let waiting = Mutex::new(Some(waiting));
+        Inspector { questions, waiting }
+    }
+}
+
+impl Inspector {
+    /// Blocks until all members except `silent` have responded, or their time has passed.
+    ///
+    /// # Errors
+    /// OVERLOADED if too many questions wait, and CLUSTER_UNAVAILABLE if the node stops.
+    pub fn ask(&self, inspection: Inspection, silent: BTreeSet<NodeId>) -> Result<Inspected> {
+        let (answer, answered) = sync_channel(1);
+        let question = Question {
+            inspection,
+            silent,
+            answer,
+        };
+        self.questions.try_send(question).map_err(|_| {
+            let message = "too many statements ask for the activity of the cluster; try again";
+            Error::new(ErrorCode::Overloaded, message)
+        })?;
+        answered.recv().map_err(|_| stopping())
+    }
+
+    /// Starts the task that answers the questions.
+    pub fn start(&self, raft: Raft, calls: Arc<dyn Calls>) {
+        let Some(mut waiting) = self.waiting.lock().take() else {
+            return;
+        };
+        tokio::spawn(async move {
+            while let Some(question) = waiting.recv().await {
+                // Each question blocks the thread of a statement, which limits these tasks.
+                tokio::spawn(answer(question, raft.clone(), Arc::clone(&calls)));
+            }
+        });
+    }
+}
+
+async fn answer(question: Question, raft: Raft, calls: Arc<dyn Calls>) {
+    // Serialization cannot fail, because this type has only plain fields.
+    let body = serde_json::to_vec(&question.inspection).unwrap_or_default();
+    let call = Call {
+        deadline: Instant::now() + Duration::from_millis(ACTIVITY_WAIT_MS),
+        ..Call::new(Inspect::OPERATION, body.into())
+    };
+    let mut members = raft.member_addresses();
+    members.retain(|id, _| !question.silent.contains(id));
+    let ask = |id: NodeId| match id == raft.node_id() {
+        true => calls.serve(call.clone()),
+        false => calls.serve_at(id, &call),
+    };
+    let mut all = Inspected::default();
+    for reply in join_all(members.into_keys().map(ask))
+        .await
+        .into_iter()
+        .flatten()
+    {
+        if let Ok(one) = serde_json::from_slice::<Inspected>(&reply.body) {
+            all.rows.extend(one.rows);
+            all.is_cancelled |= one.is_cancelled;
+        }
+    }
+    // The statement may have ended.
+    drop(question.answer.send(all));
+}

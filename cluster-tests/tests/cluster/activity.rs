@@ -1,4 +1,4 @@
-//! `system.activity` and `pg_cancel_backend`. Each statement is seen and cancelled from other nodes.
+//! `system.activity` and `pg_cancel_backend`, which work across nodes.
 
 use std::time::Duration;
 

@@ -103,7 +103,7 @@ export function ActivityPage({ session }: { session: Session }): VNode {
             title="Running statements"
             rows={inState("active")}
             action={action(
-              "Cancel",
+              "Cancel statement",
               "Cancel this statement?",
               "Its client gets an error, unless the statement is already being committed.",
             )}

@@ -122,7 +122,8 @@ function adminColumns({ db }: Session, onDone: () => void): Column<Member>[] {
         onDone={onDone}
       >
         <p>
-          It gives up the leadership and reports that it is not ready. Only a restart ends this.
+          It gives up the leadership and reports that it is not ready. Only a restart ends this. If
+          another voter is down, writes may stop during that restart.
         </p>
       </Action>
     </>
@@ -189,7 +190,8 @@ function Findings({ diagnosis }: { diagnosis?: Diagnosis }): VNode {
   if (diagnosis.findings.length === 0) {
     return (
       <p class="notice good">
-        Votes, reachability, lag, disks, files, backups, certificates, versions and clocks are fine.
+        There is no problem with votes, reachability, lag, disks, files, certificates, versions or
+        clocks, and no backup has failed.
       </p>
     );
   }

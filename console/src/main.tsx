@@ -15,7 +15,7 @@ import { Failure } from "./ui/states";
 const PAGES = [
   { path: "topics", title: "Topics", Page: TopicsPage },
   { path: "cluster", title: "Cluster", Page: ClusterPage },
-  { path: "sql", title: "SQL", Page: SqlPage },
+  { path: "sql", title: "SQL" },
   { path: "activity", title: "Activity", Page: ActivityPage },
 ] as const;
 const THEME = "duet.theme";
@@ -83,9 +83,17 @@ function Frame({ session, onLogOut }: { session: Session; onLogOut: () => void }
         <button onClick={onLogOut}>Log out</button>
       </header>
       <main ref={main} tabIndex={-1}>
-        <Guard key={page.path}>
-          <page.Page session={session} id={id} />
-        </Guard>
+        {page.path !== "sql" && (
+          <Guard key={page.path}>
+            <page.Page session={session} id={id} />
+          </Guard>
+        )}
+        {/* This page stays, so that a statement and its outcome outlast a visit to another. */}
+        <div hidden={page.path !== "sql"}>
+          <Guard>
+            <SqlPage session={session} isShown={page.path === "sql"} />
+          </Guard>
+        </div>
       </main>
       <div class="report" role="status">
         {report && (

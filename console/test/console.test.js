@@ -26,7 +26,7 @@ async function picture(page, name) {
   if (SCREENSHOTS) await page.screenshot({ path: join(SCREENSHOTS, `${name}.png`) });
 }
 
-const shows = (page, text) => page.getByText(text).first().waitFor();
+const shows = (page, text) => page.getByText(text).filter({ visible: true }).first().waitFor();
 
 async function confirm(page, within, label) {
   await press(within, label);
@@ -72,6 +72,7 @@ test("a poison message is found by its error, and redriven by keyboard", async (
   await letter.getByRole("button", { name: "Redrive" }).press("Enter");
   await until(() => handled.length === 3);
   await page.getByRole("status").getByText(/\b1\b/).waitFor();
+  await letter.getByText("redriven").waitFor();
   await picture(page, "dead-letters");
   await confirm(page, page, "Redrive all");
   await page.getByRole("status").getByText(/\b0\b/).waitFor();
@@ -133,7 +134,7 @@ test("markup in names, cells, payloads and errors stays text", async (t) => {
   async function hasText(table, times) {
     const found = page.getByRole("table", { name: table });
     await until(async () => (await found.innerText()).split(MARKUP).length === times + 1);
-    assert.equal(await page.locator("main img, main b").count(), 0);
+    assert.equal(await page.locator("main img[src], main b").count(), 0);
   }
   await go(page, `${ns}.questions`);
   await hasText("Consumer groups", 1);
@@ -157,6 +158,15 @@ test("the editor completes names, marks errors, pages results and runs as a user
   await page.getByText(`${ns}.messages`).click();
   await page.getByRole("textbox", { name: "SQL" }).pressSequentially(`SELECT ${ns}.messages.rep`);
   await page.getByRole("option", { name: "reply_to" }).waitFor();
+  for (const [text, name] of [
+    [`SELECT 1 FROM ${ns}.messages WHERE bo`, "body"],
+    ["SELECT 1 FROM system.act", "activity"],
+    [`REDRIVE ${ns}.de`, "dead"],
+  ]) {
+    await page.keyboard.press("Control+a");
+    await page.keyboard.type(text);
+    await page.getByRole("option", { name, exact: true, selected: true }).waitFor();
+  }
 
   const pager = page.locator(".toolbar").last();
   await runSql(
@@ -165,9 +175,13 @@ test("the editor completes names, marks errors, pages results and runs as a user
   );
   await shows(page, "Rows 1 to 50 of more than 1,000");
   await picture(page, "sql");
-  for (let first = 51; first <= 1051; first += 50) {
+  await press(pager, "Next");
+  await shows(page, "Rows 51 to 100");
+  await page.getByLabel("Go to row").fill("1000");
+  await page.keyboard.press("Enter");
+  for (const first of ["951", "1,001"]) {
+    await shows(page, `Rows ${first} to`);
     await press(pager, "Next");
-    await shows(page, `Rows ${first.toLocaleString("en-US")} to`);
   }
   await shows(page, "Rows 1,051 to 1,060 of 1,060");
   const cells = await rows(page, "Result").last().getByRole("cell").allInnerTexts();
@@ -199,8 +213,13 @@ test("the editor completes names, marks errors, pages results and runs as a user
   await press(page, "Run");
   await shows(page, "No rows");
   await runSql(page, "SELECT pg_sleep(60)");
+  await go(page, "Activity");
+  await rows(page, "Running statements", "pg_sleep(60)").waitFor();
+  await go(page, "SQL");
   await press(page, "Stop");
   await shows(page, "Stopped.");
+  await go(page, "Activity");
+  await shows(page, "No statement is running");
 });
 
 test("a statement is cancelled, and a transaction rolled back", async (t) => {
@@ -214,7 +233,7 @@ test("a statement is cancelled, and a transaction rolled back", async (t) => {
   await picture(page, "activity");
   await confirm(page, rows(page, "Idle transactions", ns), "Roll back");
   await shows(page, "No transaction waits");
-  await confirm(page, rows(page, "Running statements", "pg_sleep(28)"), "Cancel");
+  await confirm(page, rows(page, "Running statements", "pg_sleep(28)"), "Cancel statement");
   await sleeping;
 });
 

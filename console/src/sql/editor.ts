@@ -1,8 +1,8 @@
 // The editor, with colours, completion and marks for errors.
 
-import { autocompletion } from "@codemirror/autocomplete";
+import { autocompletion, type CompletionSource } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
-import { PostgreSQL, sql, type SQLNamespace } from "@codemirror/lang-sql";
+import { PostgreSQL } from "@codemirror/lang-sql";
 import { bracketMatching, HighlightStyle, syntaxHighlighting } from "@codemirror/language";
 import { setDiagnostics } from "@codemirror/lint";
 import { Compartment } from "@codemirror/state";
@@ -28,23 +28,33 @@ const THEME = EditorView.theme({
   ".cm-lintRange-error": { backgroundImage: "none", textDecoration: "underline wavy var(--bad)" },
 });
 
+/** A browser that replaces a selection copies its colour to an inline style, which is forbidden. */
+const REPLACING = EditorView.domEventHandlers({
+  beforeinput({ inputType, data }, view) {
+    if (inputType !== "insertText" || !data || view.state.selection.main.empty) return false;
+    view.dispatch(view.state.replaceSelection(data), { userEvent: "input.type" });
+    return true;
+  },
+});
+
 export class Editor {
   readonly #view: EditorView;
-  readonly #language = new Compartment();
+  readonly #completion = new Compartment();
 
-  constructor(host: HTMLElement, doc: string, onRun: () => void) {
+  constructor(host: HTMLElement, onRun: () => void) {
     // In a shadow root, the editor needs no inline style sheet, which the policy forbids too.
     const root = host.attachShadow({ mode: "open" });
     const run = { key: "Mod-Enter", run: () => (onRun(), true) };
     const extensions = [
       keymap.of([run, ...defaultKeymap, ...historyKeymap]),
-      this.#language.of(sql({ dialect: PostgreSQL })),
+      PostgreSQL.language,
+      this.#completion.of([]),
       EditorView.contentAttributes.of({ "aria-label": "SQL" }),
       placeholder("SELECT * FROM system.tables"),
-      syntaxHighlighting(COLOURS),
-      [autocompletion({ icons: false }), bracketMatching(), history(), lineNumbers(), THEME],
+      [syntaxHighlighting(COLOURS), REPLACING],
+      [bracketMatching(), history(), lineNumbers(), THEME],
     ];
-    this.#view = new EditorView({ doc, extensions, root, parent: root });
+    this.#view = new EditorView({ extensions, root, parent: root });
   }
 
   get text(): string {
@@ -57,14 +67,9 @@ export class Editor {
     this.#view.focus();
   }
 
-  complete(schema: SQLNamespace): void {
-    const config = {
-      dialect: PostgreSQL,
-      schema,
-      defaultSchema: "public",
-      upperCaseKeywords: true,
-    };
-    this.#view.dispatch({ effects: this.#language.reconfigure(sql(config)) });
+  complete(override: CompletionSource[]): void {
+    const effects = this.#completion.reconfigure(autocompletion({ icons: false, override }));
+    this.#view.dispatch({ effects });
   }
 
   unmark(): void {

@@ -1,56 +1,62 @@
 // The page on which users write and run SQL.
 
-import { DuetError, type Client } from "duetdb";
+import { DuetError } from "duetdb";
 import type { VNode } from "preact";
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 
-import type { Session } from "../session";
+import { isAdmin, type Session } from "../session";
 import { duration } from "../text";
 import { usePoll } from "../ui/poll";
 import { Empty, Failure, Progress } from "../ui/states";
+import { completion } from "./completion";
 import { Editor } from "./editor";
 import { locate } from "./errors";
+import { loadNames } from "./names";
 import { Rows } from "./results";
 import { run, type Outcome, type Run } from "./statement";
-import { completions, loadTables, Tables } from "./tables";
+import { Tables } from "./tables";
 
 type State =
   | { is: "new" | "stopped" }
   | { is: "running"; control: AbortController }
-  | { is: "failed"; error: unknown }
+  | { is: "failed"; request: Run; error: unknown }
   | { is: "done"; request: Run; first: number; outcome: Outcome };
 
-/** The text of each session while another page is shown. It can contain passwords. */
-const drafts = new WeakMap<Client, string>();
+const AS_USER = "As user takes a single statement, on USER and STREAM tables.";
 
-function remains(error: unknown): string {
+function remains(error: unknown, { asUser }: Run): string {
   if (!(error instanceof DuetError)) return "";
   if (error.maybeApplied) return "It may have taken effect, so check before you repeat it.";
+  if (asUser) return AS_USER;
   const { statement = 0, line } = error.details;
   // After a syntax error, no statement has run.
   if (statement === 0 || line !== undefined) return "";
   return `Statement ${statement + 1} has failed. Earlier ones stay committed, unless they are in its transaction.`;
 }
 
-export function SqlPage({ session: { db, role } }: { session: Session }): VNode {
+export function SqlPage({ session, isShown }: { session: Session; isShown: boolean }): VNode {
+  const { db, role } = session;
+  const [asUser, setAsUser] = useState("");
   const host = useRef<HTMLDivElement>(null);
   const form = useRef<HTMLFormElement>(null);
   const editorRef = useRef<Editor | undefined>(undefined);
   const [state, setState] = useState<State>({ is: "new" });
-  const tables = usePoll(useCallback((signal: AbortSignal) => loadTables(db, signal), [db]));
+  const load = useCallback(
+    (signal: AbortSignal) => (isShown ? loadNames(db, signal) : Promise.resolve(undefined)),
+    [db, isShown],
+  );
+  const names = usePoll(load);
+  // Only administrators see all accounts.
+  const isUnknown =
+    isAdmin(session) && asUser !== "" && names.data?.users.includes(asUser) === false;
 
   useEffect(() => {
     if (!host.current) return;
-    const made = new Editor(host.current, drafts.get(db) ?? "", () =>
-      form.current?.requestSubmit(),
-    );
+    const made = new Editor(host.current, () => form.current?.requestSubmit());
     editorRef.current = made;
-    return () => {
-      drafts.set(db, made.text);
-      made.destroy();
-    };
-  }, [db]);
-  useEffect(() => editorRef.current?.complete(completions(tables.data ?? [])), [tables.data]);
+    return () => made.destroy();
+  }, []);
+  useEffect(() => names.data && editorRef.current?.complete(completion(names.data)), [names.data]);
 
   async function start(request: Run, first: number): Promise<void> {
     if (state.is === "running") return;
@@ -66,15 +72,14 @@ export function SqlPage({ session: { db, role } }: { session: Session }): VNode 
         const editor = editorRef.current;
         if (at !== undefined && editor?.text === request.text) editor.mark(at, message);
       }
-      setState(control.signal.aborted ? { is: "stopped" } : { is: "failed", error });
+      setState(control.signal.aborted ? { is: "stopped" } : { is: "failed", request, error });
     }
-    tables.refresh();
+    names.refresh();
   }
 
   function submit(event: SubmitEvent): void {
     event.preventDefault();
-    const asUser = new FormData(form.current ?? undefined).get("user") as string | null;
-    void start({ text: editorRef.current?.text ?? "", asUser: asUser?.trim() ?? "", offset: 0 }, 0);
+    void start({ text: editorRef.current?.text ?? "", asUser, offset: 0 }, 0);
   }
 
   return (
@@ -95,9 +100,15 @@ export function SqlPage({ session: { db, role } }: { session: Session }): VNode 
               )}
               {role !== "user" && (
                 <label>
-                  As user <input name="user" placeholder="yourself" autocomplete="off" />
+                  As user{" "}
+                  <input
+                    placeholder="yourself"
+                    autocomplete="off"
+                    onInput={(event) => setAsUser(event.currentTarget.value.trim())}
+                  />
                 </label>
               )}
+              {isUnknown && <span class="badge warn">No local account has this name</span>}
               <span class="quiet" role="status">
                 {state.is === "running" && "Running…"}
                 {state.is === "done" && `Done in ${duration(state.outcome.tookMs)}`}
@@ -114,7 +125,9 @@ export function SqlPage({ session: { db, role } }: { session: Session }): VNode 
               Stopped. A write may have taken effect, so check before you repeat it.
             </p>
           )}
-          {state.is === "failed" && <Failure error={state.error}>{remains(state.error)}</Failure>}
+          {state.is === "failed" && (
+            <Failure error={state.error}>{remains(state.error, state.request)}</Failure>
+          )}
           {state.is === "done" &&
             state.outcome.results.map((result) => (
               <Rows
@@ -127,9 +140,9 @@ export function SqlPage({ session: { db, role } }: { session: Session }): VNode 
             ))}
         </div>
         <aside aria-label="Tables">
-          <Progress of={tables} />
-          {tables.data && (
-            <Tables tables={tables.data} onQuery={(sql) => editorRef.current?.insert(sql)} />
+          <Progress of={names} />
+          {names.data && (
+            <Tables tables={names.data.tables} onQuery={(sql) => editorRef.current?.insert(sql)} />
           )}
         </aside>
       </div>

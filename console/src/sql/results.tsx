@@ -21,8 +21,12 @@ interface Props {
   onFetch: (offset: number, first: number) => void;
 }
 
-function Cell({ value }: { value: unknown }): VNode {
+function Cell({ value, type }: { value: unknown; type: unknown }): VNode {
   if (value === null) return <span class="badge">NULL</span>;
+  if (type === "Bytes" && Array.isArray(value)) {
+    const digits = value.map((byte: number) => byte.toString(16).padStart(2, "0"));
+    return <Long text={`\\x${digits.join("")}`} />;
+  }
   return <Long text={typeof value === "string" ? value : JSON.stringify(value)} />;
 }
 
@@ -34,12 +38,17 @@ export function Rows({ result, offset, hasMore, onFetch, ...props }: Props): VNo
   const shown = rows.slice(first - offset, first - offset + PAGE_ROWS);
   const columns = schema.map(({ name, data_type }, at): Column<unknown[]> => {
     const kind = NUMBERS.test(JSON.stringify(data_type)) ? "number" : undefined;
-    return { title: name, kind, cell: (row) => <Cell value={row[at]} /> };
+    return { title: name, kind, cell: (row) => <Cell value={row[at]} type={data_type} /> };
   });
 
   function go(row: number): void {
     if (row >= offset && row < end) setFirst(row);
     else onFetch(row - (row % FETCHED_ROWS), row);
+  }
+
+  function jump(row: number): void {
+    const at = Math.min(row, hasMore ? Number.MAX_SAFE_INTEGER : end) - 1;
+    if (at >= 0) go(at - (at % PAGE_ROWS));
   }
 
   const range = `Rows ${count(first + 1)} to ${count(first + shown.length)}`;
@@ -51,7 +60,7 @@ export function Rows({ result, offset, hasMore, onFetch, ...props }: Props): VNo
             ? "No rows"
             : `${range} of ${hasMore ? "more than " : ""}${count(end)}`}
         </span>
-        {end > PAGE_ROWS && (
+        {(end > PAGE_ROWS || first > 0) && (
           <>
             <button disabled={first === 0} onClick={() => go(first - PAGE_ROWS)}>
               Previous
@@ -62,6 +71,14 @@ export function Rows({ result, offset, hasMore, onFetch, ...props }: Props): VNo
             >
               Next
             </button>
+            <label>
+              Go to row
+              <input
+                type="number"
+                min={1}
+                onChange={(event) => jump(event.currentTarget.valueAsNumber)}
+              />
+            </label>
           </>
         )}
       </div>

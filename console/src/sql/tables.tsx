@@ -1,52 +1,12 @@
-// The tables and columns that the user may read.
+// The list of tables and columns beside the editor.
 
-import type { SQLNamespace } from "@codemirror/lang-sql";
-import type { Client } from "duetdb";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 
 import { quoted } from "../text";
-
-interface Column {
-  namespace_id: string;
-  table_name: string;
-  column_name: string;
-  data_type: string;
-  is_primary_key: boolean;
-}
-
-export interface TableInfo {
-  namespace: string;
-  name: string;
-  columns: Column[];
-}
+import type { TableInfo } from "./names";
 
 const SHOWN_MAX = 200;
-
-export async function loadTables(db: Client, signal: AbortSignal): Promise<TableInfo[]> {
-  const sql = "SELECT * FROM system.columns ORDER BY namespace_id, table_name, ordinal_position";
-  const { rows } = await db.sql<Column>(sql, [], { signal });
-  const tables = Map.groupBy(rows, (row) => quoted(row.namespace_id, row.table_name));
-  return [...tables.values()].map((columns) => {
-    return {
-      namespace: columns[0]?.namespace_id ?? "",
-      name: columns[0]?.table_name ?? "",
-      columns,
-    };
-  });
-}
-
-/** Returns the names for the editor's completion. */
-export function completions(tables: TableInfo[]): SQLNamespace {
-  const entry = ({ name, columns }: TableInfo): [string, string[]] => [
-    name,
-    columns.map((column) => column.column_name),
-  ];
-  const namespaces = [...Map.groupBy(tables, (table) => table.namespace)];
-  return Object.fromEntries(
-    namespaces.map(([name, all]) => [name, Object.fromEntries(all.map(entry))]),
-  );
-}
 
 export function Tables(props: { tables: TableInfo[]; onQuery: (sql: string) => void }): VNode {
   const [filter, setFilter] = useState("");

@@ -150,7 +150,13 @@ export function Groups(props: TopicProps): VNode {
     { title: "Oldest waiting", kind: "number", cell: (of) => of.lag > 0 && duration(of.oldestMs) },
     { title: "Redelivered", kind: "number", cell: (group) => count(group.redelivered) },
     { title: "Given up", kind: "number", cell: (group) => <DeadLetters {...group} /> },
-    { title: "Actions", kind: "actions", cell: (group) => <Actions {...props} group={group} /> },
   ];
+  if (props.session.role !== "user") {
+    columns.push({
+      title: "Actions",
+      kind: "actions",
+      cell: (group) => <Actions {...props} group={group} />,
+    });
+  }
   return <Table label="Consumer groups" columns={columns} rows={groups} keyOf={(of) => of.name} />;
 }

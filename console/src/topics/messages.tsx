@@ -37,7 +37,30 @@ function Origin({ dead_letter: letter }: Message): VNode | null {
   );
 }
 
-function columns({ session, topic, onChange }: TopicProps, messages: Message[]): Column<Message>[] {
+/** The letters that were redriven from this tab. The server does not list the others. */
+const redriven = new Set<string>();
+
+function Redrive({
+  session,
+  topic,
+  onChange,
+  message,
+}: TopicProps & { message: Message }): VNode | null {
+  const { partition_id, offset, timestamp_ms } = message;
+  const sql = `REDRIVE ${topic.sqlName} PARTITION ${partition_id} OFFSETS (${offset})`;
+  // A topic that is created again begins with the same offsets.
+  const key = `${sql} ${timestamp_ms}`;
+  if (redriven.has(key)) return <span class="badge good">redriven</span>;
+  if (session.role === "user") return null;
+  async function run(): Promise<string> {
+    const report = await change(session, sql);
+    redriven.add(key);
+    return report;
+  }
+  return <Action label="Redrive" run={run} onDone={onChange} />;
+}
+
+function columns(props: TopicProps, messages: Message[]): Column<Message>[] {
   const first: Column<Message>[] = [
     { title: "Offset", kind: "number", cell: (message) => message.offset },
     { title: "Time", cell: (message) => <time>{time(message.timestamp_ms)}</time> },
@@ -51,8 +74,6 @@ function columns({ session, topic, onChange }: TopicProps, messages: Message[]):
     cell: (message) => <Payload payload={message.payload} />,
   };
   if (!messages.some((message) => message.dead_letter)) return [...first, payload];
-  const redrive = ({ partition_id, offset }: Message): Promise<string> =>
-    change(session, `REDRIVE ${topic.sqlName} PARTITION ${partition_id} OFFSETS (${offset})`);
   return [
     ...first,
     { title: "Error", kind: "wide", cell: (message) => <Origin {...message} /> },
@@ -60,10 +81,7 @@ function columns({ session, topic, onChange }: TopicProps, messages: Message[]):
     {
       title: "Actions",
       kind: "actions",
-      cell: (message) =>
-        message.dead_letter && (
-          <Action label="Redrive" run={() => redrive(message)} onDone={onChange} />
-        ),
+      cell: (message) => message.dead_letter && <Redrive {...props} message={message} />,
     },
   ];
 }
@@ -88,20 +106,23 @@ export function Messages(props: TopicProps): VNode {
             >
               {topic.partitions.map((range, at) => (
                 <option value={at}>
-                  {at}: {count(size([range]))} messages
+                  {at} (messages: {count(size([range]))})
                 </option>
               ))}
             </select>
           </label>
         )}
-        {topic.hasDeadLetters && filled >= 0 && (
+        {topic.hasDeadLetters && filled >= 0 && session.role !== "user" && (
           <Action
             label="Redrive all"
             question={`Redrive all dead letters of ${topic.id}?`}
             run={() => change(session, `REDRIVE ${topic.sqlName}`)}
             onDone={onChange}
           >
-            <p>Each returns to the group that failed, unless it was redriven before.</p>
+            <p>
+              In every partition, each returns to the group that failed, unless it was redriven
+              before.
+            </p>
           </Action>
         )}
       </div>

@@ -33,7 +33,9 @@ const COLUMNS: Column<Topic>[] = [
     kind: "number",
     cell: ({ groups }) => (
       <>
-        {groups.some((group) => group.isPaused) && <span class="badge warn">paused</span>}{" "}
+        {groups.some((group) => group.isPaused) && (
+          <span class="badge warn">{groups.filter((group) => group.isPaused).length} paused</span>
+        )}{" "}
         {groups.length}
       </>
     ),
@@ -123,6 +125,8 @@ function Details(props: { session: Session; topic: Topic; onChange: () => void }
       <h2>Sources</h2>
       {sources.length > 0 ? (
         <Table label="Sources" columns={SOURCES} rows={sources} keyOf={(_, at) => at} />
+      ) : hasDeadLetters ? (
+        <Empty>Groups of other topics send their dead letters here.</Empty>
       ) : (
         <Empty>
           No table feeds this topic. Add one with{" "}

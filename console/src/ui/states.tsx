@@ -6,7 +6,8 @@ import type { ComponentChildren, VNode } from "preact";
 import type { Polled } from "./poll";
 
 function advice(error: unknown): ComponentChildren {
-  if (error instanceof PermissionDenied) return "Log in as a user with more rights.";
+  if (error instanceof PermissionDenied && /requires|for table/.test(error.message))
+    return "Log in as a user with more rights.";
   if (error instanceof DuetError && error.code === "NO_RESPONSE") {
     return "Check that the node runs, or open the console of another node.";
   }

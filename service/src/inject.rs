@@ -154,9 +154,10 @@ impl SystemFacts for ClusterFacts {
 
     fn cancel(&self, pid: i32, scope: &ActivityScope) -> types::Result<bool> {
         let (scope, cancel) = (scope.clone(), Some(pid));
+        // Ask all members, because one that was silent a moment ago may run the statement.
         let asked = self
             .inspector
-            .ask(Inspection { scope, cancel }, self.silent_members());
+            .ask(Inspection { scope, cancel }, BTreeSet::new());
         Ok(asked?.is_cancelled)
     }
 

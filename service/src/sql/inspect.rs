@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-use futures::future::join_all;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use raft::Raft;
 use serde::{Deserialize, Serialize};
@@ -103,7 +104,8 @@ impl Default for Inspector {
 }
 
 impl Inspector {
-    /// Blocks until all members except `silent` have responded, or their time has passed.
+    /// Blocks until all members except `silent` have responded, one has cancelled the statement,
+    /// or their time has passed.
     ///
     /// # Errors
     /// OVERLOADED if too many questions wait, and CLUSTER_UNAVAILABLE if the node stops.
@@ -149,14 +151,15 @@ async fn answer(question: Question, raft: Raft, calls: Arc<dyn Calls>) {
         false => calls.serve_at(id, &call),
     };
     let mut all = Inspected::default();
-    for reply in join_all(members.into_keys().map(ask))
-        .await
-        .into_iter()
-        .flatten()
+    let mut replies: FuturesUnordered<_> = members.into_keys().map(ask).collect();
+    while !all.is_cancelled
+        && let Some(reply) = replies.next().await
     {
-        if let Ok(one) = serde_json::from_slice::<Inspected>(&reply.body) {
+        if let Ok(reply) = reply
+            && let Ok(one) = serde_json::from_slice::<Inspected>(&reply.body)
+        {
             all.rows.extend(one.rows);
-            all.is_cancelled |= one.is_cancelled;
+            all.is_cancelled = one.is_cancelled;
         }
     }
     // The statement may have ended.

@@ -186,6 +186,20 @@ impl Cluster {
             node.ready().await;
         }
         self.wait_for_voters(self.nodes.len()).await;
+        if self.nodes.len() > 1 {
+            self.wait_for_last_change().await;
+        }
+    }
+
+    /// A node votes as soon as its promotion begins. Until that ends, the earlier voters need a
+    /// quorum too, so a test must not stop one. Promoting a voter only waits for that end.
+    async fn wait_for_last_change(&self) {
+        let client = self.client();
+        wait::until("the membership is final", JOIN_MAX, async || {
+            let leader = client.cluster_status().await.ok()?.leader_id?;
+            client.promote_member(leader).await.ok().map(drop)
+        })
+        .await;
     }
 
     /// Creates a cluster without starting its nodes.

@@ -5,9 +5,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::lab::namespaces::RPC_PORT;
 use crate::lab::relays::Seat;
@@ -413,9 +413,17 @@ impl Node {
         std::fs::remove_dir_all(self.data_dir()).expect("the temporary directory can be removed");
     }
 
-    /// Pauses the process with SIGSTOP.
+    /// Pauses the process with SIGSTOP, and waits until all its threads have stopped. One that
+    /// waits for a stalled disk cannot stop, so the wait ends after a second.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
+        let pid = Pid::from_child(self.process.as_ref().expect("the node is running"));
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let since = Instant::now();
+        while matches!(waitid(WaitId::Pid(pid), options), Ok(None)) && since.elapsed().as_secs() < 1
+        {
+            std::thread::yield_now();
+        }
     }
 
     /// Sends SIGHUP, so that the process reads its certificates again.

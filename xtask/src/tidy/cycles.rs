@@ -26,13 +26,14 @@ struct Source<'a> {
 pub fn check(files: &[File]) -> Vec<Finding> {
     let mut crates: BTreeMap<&str, BTreeMap<Module, Source<'_>>> = BTreeMap::new();
     for file in files.iter().filter(|file| file.is_rust()) {
-        let inner = file.path.strip_prefix(file.top()).unwrap_or_default();
+        let directory = file.crate_directory();
+        let inner = file.path.strip_prefix(directory).unwrap_or_default();
         let Some(inner) = inner.strip_prefix("/src/") else {
             continue;
         };
         let of_tests = inner.ends_with("tests.rs") || inner.starts_with("bin/");
         if !of_tests {
-            let modules = crates.entry(file.top()).or_default();
+            let modules = crates.entry(directory).or_default();
             modules.insert(module_of(inner), Source::read(file));
         }
     }

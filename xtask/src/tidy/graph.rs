@@ -2,46 +2,57 @@
 
 use super::{File, Finding};
 
-/// Each crate with the crates that it may use, as in ARCHITECTURE.md, lowest layer first.
-const LAYERS: &[(&str, &[&str])] = &[
-    ("heap", &[]),
-    ("types", &[]),
-    ("storage", &["types"]),
-    ("topics", &["types", "storage"]),
-    ("sql", &["heap", "types", "storage"]),
-    ("raft", &["types", "storage", "topics"]),
-    ("api", &["types"]),
-    ("client", &["types", "api"]),
+/// The directory of each crate with the crates that it may use, as in ARCHITECTURE.md, lowest layer
+/// first. The name of a crate is its directory, with `-` for `/`.
+const LAYERS: &[(&str, &str)] = &[
+    ("heap", ""),
+    ("types", ""),
+    ("storage", "types"),
+    ("topics", "types storage"),
+    ("sql/syntax", "heap types"),
+    ("sql/catalog", "heap types storage sql-syntax"),
+    ("sql/functions", "types storage sql-syntax sql-catalog"),
     (
-        "service",
-        &["types", "storage", "topics", "sql", "raft", "api"],
+        "sql/query",
+        "heap types storage sql-syntax sql-catalog sql-functions",
     ),
+    (
+        "sql",
+        "heap types storage sql-syntax sql-catalog sql-functions sql-query",
+    ),
+    ("raft", "types storage topics"),
+    ("api", "types"),
+    ("client", "types api"),
+    ("service", "types storage topics sql raft api"),
+    ("node/pg", "types sql api service"),
     (
         "node",
-        &[
-            "heap", "types", "storage", "topics", "sql", "raft", "api", "client", "service",
-        ],
+        "heap types storage topics sql raft api client service node-pg",
     ),
-    ("cluster-tests", &["api", "client"]),
-    ("bench", &["api", "client"]),
-    (
-        "fuzz",
-        &["types", "storage", "topics", "sql", "raft", "api"],
-    ),
-    ("xtask", &[]),
+    ("cluster-tests", "api client"),
+    ("bench", "api client"),
+    ("fuzz", "types storage topics sql raft api"),
+    ("xtask", ""),
 ];
 
-/// Libraries with the only crate that may use them. An entry also applies to related libraries,
+/// Directory of the programs that test drivers. They are not part of the workspace.
+const DRIVERS: &str = "cluster-tests/drivers/";
+
+/// Libraries with the only crates that may use them. An entry also applies to related libraries,
 /// such as `openraft-macros` for `openraft`.
-const CONFINED: &[(&str, &str)] = &[
-    ("rocksdb", "storage"),
-    ("librocksdb-sys", "storage"),
-    ("openraft", "raft"),
-    ("sqlparser", "sql"),
-    ("datafusion", "sql"),
-    ("arrow", "sql"),
-    ("parquet", "sql"),
-    ("axum", "node"),
+const CONFINED: &[(&str, &[&str])] = &[
+    ("rocksdb", &["storage"]),
+    ("librocksdb-sys", &["storage"]),
+    ("openraft", &["raft"]),
+    (
+        "sqlparser",
+        &["sql/syntax", "sql/functions", "sql/query", "sql"],
+    ),
+    ("datafusion", &["sql/functions", "sql/query"]),
+    ("arrow", &["sql/functions", "sql/query"]),
+    ("parquet", &["sql/query"]),
+    ("pgwire", &["node/pg", "node"]),
+    ("axum", &["node"]),
 ];
 
 /// Crates that must be synchronous and deterministic.
@@ -52,7 +63,7 @@ const IMPURE: &[&str] = &["tokio", "futures", "async-trait", "tonic", "hyper", "
 pub fn check(files: &[File]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in files {
-        if file.path == format!("{}/Cargo.toml", file.top()) {
+        if file.path.ends_with("/Cargo.toml") && !file.path.starts_with(DRIVERS) {
             manifest(file, &mut findings);
         } else if file.is_rust() {
             uses(file, &mut findings);
@@ -62,7 +73,7 @@ pub fn check(files: &[File]) -> Vec<Finding> {
 }
 
 fn manifest(file: &File, findings: &mut Vec<Finding>) {
-    let name = file.top();
+    let name = file.crate_directory();
     let Some((_, allowed)) = LAYERS.iter().find(|(layer, _)| *layer == name) else {
         findings.push(file.finding(
             0,
@@ -71,13 +82,16 @@ fn manifest(file: &File, findings: &mut Vec<Finding>) {
         return;
     };
     for (line, dependency) in dependencies(file) {
-        let ours = LAYERS.iter().any(|(layer, _)| *layer == dependency);
-        if ours && !allowed.contains(&dependency.as_str()) {
+        let is_named = |(layer, _): &(&str, &str)| layer.replace('/', "-") == dependency;
+        if LAYERS.iter().any(is_named) && !allowed.split(' ').any(|used| used == dependency) {
             let message = format!("`{name}` must not depend on `{dependency}`");
             findings.push(file.finding(line, message));
         }
-        if let Some(owner) = owner(&dependency).filter(|owner| *owner != name) {
-            let message = format!("only `{owner}` may depend on `{dependency}`");
+        if let Some(owners) = owners(&dependency).filter(|owners| !owners.contains(&name)) {
+            let message = format!(
+                "only `{}` may depend on `{dependency}`",
+                owners.join("`, `")
+            );
             findings.push(file.finding(line, message));
         }
         if PURE.contains(&name) && IMPURE.contains(&dependency.as_str()) {
@@ -90,7 +104,7 @@ fn manifest(file: &File, findings: &mut Vec<Finding>) {
     }
 }
 
-fn owner(dependency: &str) -> Option<&'static str> {
+fn owners(dependency: &str) -> Option<&'static [&'static str]> {
     let beside = |library: &str| {
         let rest = dependency.strip_prefix(library);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
@@ -98,7 +112,7 @@ fn owner(dependency: &str) -> Option<&'static str> {
     CONFINED
         .iter()
         .find(|(library, _)| beside(library))
-        .map(|(_, owner)| *owner)
+        .map(|(_, owners)| *owners)
 }
 
 /// Returns all dependencies in a manifest with their lines. A renamed dependency counts under its
@@ -144,9 +158,10 @@ fn uses(file: &File, findings: &mut Vec<Finding>) {
         if line.trim_start().starts_with("//") {
             continue;
         }
-        for (library, owner) in CONFINED {
-            if file.top() != *owner && file.top() != "xtask" && mentions_path(line, library) {
-                let message = format!("only `{owner}` may use `{library}`");
+        for (library, owners) in CONFINED {
+            let name = file.crate_directory();
+            if !owners.contains(&name) && name != "xtask" && mentions_path(line, library) {
+                let message = format!("only `{}` may use `{library}`", owners.join("`, `"));
                 findings.push(file.finding(number, message));
             }
         }
@@ -209,6 +224,20 @@ mod tests {
             &check_one("util/Cargo.toml", "[package]\n"),
             &["crate `util` is missing"],
         );
+    }
+
+    #[test]
+    fn a_nested_crate_has_rules_of_its_own() {
+        let text = "[dependencies]\nsql-query.workspace = true\n";
+        let says = ["`sql/syntax` must not depend on `sql-query`"];
+        assert_findings(&check_one("sql/syntax/Cargo.toml", text), &says);
+        assert_findings(&check_one("sql/Cargo.toml", text), &[]);
+        let says = ["crate `sql/util` is missing"];
+        assert_findings(&check_one("sql/util/Cargo.toml", text), &says);
+        let text = "use datafusion::common::Result;\n";
+        let says = ["may use `datafusion`"];
+        assert_findings(&check_one("sql/syntax/src/a.rs", text), &says);
+        assert_findings(&check_one("sql/query/src/a.rs", text), &[]);
     }
 
     #[test]

@@ -36,6 +36,13 @@ impl File {
         self.path.split_once('/').map_or("", |(top, _)| top)
     }
 
+    /// Returns the directory of the file's crate, which may be inside that of another crate.
+    fn crate_directory(&self) -> &str {
+        let ends = ["/src/", "/Cargo.toml"];
+        let split = ends.iter().find_map(|end| self.path.split_once(end));
+        split.map_or(self.top(), |(directory, _)| directory)
+    }
+
     fn is_rust(&self) -> bool {
         self.path.ends_with(".rs")
     }

@@ -16,7 +16,7 @@ use types::limits;
 
 use self::files::FileLimits;
 use self::tls::{HttpFiles, RpcFiles};
-use crate::cli::backup::schedule::Schedule;
+use crate::backup::schedule::Schedule;
 use crate::data_dir;
 use crate::http::Origins;
 use crate::tls::HttpTls;

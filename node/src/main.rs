@@ -7,6 +7,7 @@
 #![recursion_limit = "256"]
 
 mod accept;
+mod backup;
 mod cli;
 mod config;
 mod data_dir;
@@ -15,7 +16,7 @@ mod documents;
 mod http;
 mod logging;
 mod metrics;
-mod pg;
+mod pg_listener;
 mod private;
 mod serve;
 mod tls;

@@ -15,6 +15,7 @@ use crate::call::Caller;
 use crate::cluster::{ClusterHealth, ClusterStatus, Doctor};
 use crate::dispatch::Dispatcher;
 use crate::handler::Handler;
+use crate::inject::ClusterFacts;
 use crate::operation::{Access, Operation};
 use crate::readiness::Readiness;
 use crate::slots::{Slot, Slots};
@@ -22,17 +23,21 @@ use crate::slots::{Slot, Slots};
 /// The reason why a node without services serves no request.
 pub const STARTING: &str = "this node is starting";
 
-/// A node whose services have started.
-pub trait Started {
+/// Everything that serves requests after the node has joined a cluster.
+pub struct Edge {
     /// Serves calls.
-    fn dispatcher(&self) -> &Dispatcher;
+    pub dispatcher: Dispatcher,
     /// Tells whether the node is ready.
-    fn readiness(&self) -> &Readiness;
+    pub readiness: Readiness,
+    /// Knows the URLs of the members.
+    pub facts: Arc<ClusterFacts>,
+    /// Id of this node.
+    pub node_id: u64,
 }
 
-/// Admits requests to a node of the type `N`.
-pub struct Admission<N> {
-    node: watch::Sender<Option<Arc<N>>>,
+/// Admits requests to a node.
+pub struct Admission {
+    node: watch::Sender<Option<Arc<Edge>>>,
     slots: Slots,
 }
 
@@ -60,17 +65,17 @@ pub struct Arrival<'a> {
 }
 
 /// A request that may be served.
-pub struct Admitted<N> {
+pub struct Admitted {
     /// The node that serves it.
-    pub node: Arc<N>,
+    pub node: Arc<Edge>,
     /// Its user, if the operation needs one.
     pub caller: Option<Caller>,
     /// Its slot. Hold it until the response is ready.
     pub slot: Slot,
 }
 
-impl<N> Default for Admission<N> {
-    fn default() -> Admission<N> {
+impl Default for Admission {
+    fn default() -> Admission {
         Admission {
             node: watch::Sender::new(None),
             slots: Slots::default(),
@@ -78,24 +83,24 @@ impl<N> Default for Admission<N> {
     }
 }
 
-impl<N: Started> Admission<N> {
+impl Admission {
     /// Returns the limits on concurrent requests.
     pub fn slots(&self) -> &Slots {
         &self.slots
     }
 
     /// Starts admitting requests, including those that are waiting.
-    pub fn open(&self, node: N) {
+    pub fn open(&self, node: Edge) {
         self.node.send_replace(Some(Arc::new(node)));
     }
 
     /// Returns the node, or none while it is starting.
-    pub fn node(&self) -> Option<Arc<N>> {
+    pub fn node(&self) -> Option<Arc<Edge>> {
         self.node.borrow().clone()
     }
 
     /// Waits until the services have started. Returns CLUSTER_UNAVAILABLE at the deadline.
-    pub async fn opened(&self, deadline: Instant) -> Result<Arc<N>> {
+    pub async fn opened(&self, deadline: Instant) -> Result<Arc<Edge>> {
         if let Some(node) = self.node() {
             return Ok(node);
         }
@@ -111,7 +116,7 @@ impl<N: Started> Admission<N> {
     /// # Errors
     /// CLUSTER_UNAVAILABLE at the deadline, OVERLOADED or RATE_LIMIT_EXCEEDED without a slot, and
     /// those of the credential.
-    pub async fn admit(&self, arrival: Arrival<'_>) -> Result<Admitted<N>> {
+    pub async fn admit(&self, arrival: Arrival<'_>) -> Result<Admitted> {
         let (operation, ip, deadline) = (arrival.operation, arrival.ip, arrival.deadline);
         let token = (operation.access != Access::Anyone).then(|| {
             arrival.credential.map(|credential| match credential {
@@ -124,10 +129,10 @@ impl<N: Started> Admission<N> {
         });
         // Most tokens are checked at once, and need no slot for that.
         if let Some(token) = &token
-            && let Some(node) = self.node().filter(|node| node.readiness().is_recovered())
+            && let Some(node) = self.node().filter(|node| node.readiness.is_recovered())
         {
             let (token, token_type) = token.clone()?;
-            if let Some(caller) = node.dispatcher().auth().known_caller(token, token_type, ip) {
+            if let Some(caller) = node.dispatcher.auth().known_caller(token, token_type, ip) {
                 return self.of_user(node, caller?);
             }
         }
@@ -142,19 +147,19 @@ impl<N: Started> Admission<N> {
         ]
         .contains(&operation);
         if operation != ClusterHealth::OPERATION && !(is_for_status && arrival.is_local) {
-            node.readiness().recovered(deadline).await?;
+            node.readiness.recovered(deadline).await?;
         }
         let Some((token, token_type)) = token.transpose()? else {
             let caller = None;
             return Ok(Admitted { node, caller, slot });
         };
-        let auth = node.dispatcher().auth();
+        let auth = node.dispatcher.auth();
         // Box this future, because few requests get here.
         let caller = Box::pin(auth.caller(token, token_type, ip, deadline)).await?;
         self.of_user(node, caller)
     }
 
-    fn of_user(&self, node: Arc<N>, caller: Caller) -> Result<Admitted<N>> {
+    fn of_user(&self, node: Arc<Edge>, caller: Caller) -> Result<Admitted> {
         Ok(Admitted {
             slot: self.slots.of_user(&caller.user)?,
             caller: Some(caller),
@@ -171,13 +176,13 @@ impl<N: Started> Admission<N> {
         user: Option<&str>,
         ip: IpAddr,
         deadline: Instant,
-    ) -> Result<(Arc<N>, Slot)> {
+    ) -> Result<(Arc<Edge>, Slot)> {
         let slot = match user {
             Some(user) => self.slots.of_user(user)?,
             None => self.slots.of_address(ip)?,
         };
         let node = self.opened(deadline).await?;
-        node.readiness().recovered(deadline).await?;
+        node.readiness.recovered(deadline).await?;
         Ok((node, slot))
     }
 }

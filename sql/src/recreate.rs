@@ -12,22 +12,17 @@
 mod additions;
 mod foreign_keys;
 mod left_out;
-mod names;
 mod objects;
 mod schema;
-mod texts;
-mod views;
 
+use sql_catalog::catalog::Catalog;
+use sql_catalog::failure::Result;
 use storage::Read;
 
 pub use self::additions::Addition;
 pub use self::foreign_keys::NewForeignKey;
-pub use self::names::{FullName, identifier};
 pub use self::objects::{NewTable, Selection};
-pub(crate) use self::texts::{Relation, TypeNames, expression, query};
-pub(crate) use self::views::{current_query, former_columns};
-use crate::catalog::Catalog;
-use crate::failure::Result;
+pub use sql_query::definitions::names::{FullName, identifier};
 
 /// The statements that create the selected tables again, and the objects that they leave out.
 #[derive(Clone, Debug)]

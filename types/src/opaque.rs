@@ -37,7 +37,7 @@ pub struct Definition {
     /// PostgreSQL's name of arrays with such elements, and their object id.
     pub array: (&'static str, u32),
     /// The rows of `pg_type` for the type and its arrays, in the format of
-    /// `sql/src/query/pg_catalog/types.txt`.
+    /// `sql/query/src/pg_catalog/types.txt`.
     pub pg_type: &'static str,
     /// The object ids and names of the functions that these rows name, one in each line.
     pub pg_proc: &'static str,

@@ -6,6 +6,9 @@ use std::path::PathBuf;
 use types::ErrorCode;
 use unicode_width::UnicodeWidthStr;
 
+use crate::backup::error::BackupError;
+pub use crate::backup::error::is_temporary;
+
 /// Exit code if the server refused a request or something failed on this machine.
 const EXIT_FAILED: u8 = 1;
 /// Exit code for an invalid command line, as clap uses.
@@ -83,6 +86,16 @@ pub enum CliError {
     Demo(String),
 }
 
+impl From<BackupError> for CliError {
+    fn from(error: BackupError) -> CliError {
+        match error {
+            BackupError::Usage(message) => CliError::Usage(message),
+            BackupError::Client(error) => CliError::Client(error),
+            other => CliError::Backup(other.to_string()),
+        }
+    }
+}
+
 impl CliError {
     /// Returns the error of a request whose statements are `text`. Shows the position of the error
     /// in the text, if the server has reported it.
@@ -132,15 +145,6 @@ impl CliError {
     /// Returns true if the program that reads our output has ended.
     pub fn is_closed_pipe(&self) -> bool {
         matches!(self, CliError::Terminal(error) if error.kind() == io::ErrorKind::BrokenPipe)
-    }
-}
-
-/// Returns true if the same request may succeed later.
-pub fn is_temporary(error: &client::Error) -> bool {
-    match error {
-        client::Error::Unreachable { .. } | client::Error::Unknown(_) => true,
-        client::Error::Refused(refused) => refused.retryable,
-        client::Error::Configuration(_) => false,
     }
 }
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::{ConfigError, ServeArgs, bad};
-use crate::cli::backup::schedule::Schedule;
-use crate::cli::backup::{check_key, check_target};
+use crate::backup::schedule::Schedule;
+use crate::backup::seal::check as check_key;
+use crate::backup::target::check as check_target;
 
 /// Default time between two backups, in seconds.
 const INTERVAL_SECONDS: u64 = 86_400;

@@ -1,22 +1,20 @@
 //! Turns HTTP requests into admitted calls, and their replies into responses.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use api::headers::Consistency;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::response::Response;
-use service::admission::{Admission, Arrival, Credential, STARTING, Started};
+pub use service::admission::Edge;
+use service::admission::{Admission, Arrival, Credential, STARTING};
 use service::call::{Call, Reply};
 use service::cluster::{self, ClusterHealth};
 use service::counters::Metrics;
-use service::dispatch::Dispatcher;
 use service::files::Submitted;
 use service::handler::Handler;
-use service::inject::ClusterFacts;
 use service::operation::{ErrorShape, QueryBody};
-use service::readiness::Readiness;
 use service::slots::Slot;
 use types::{Error, ErrorCode, limits};
 
@@ -25,36 +23,14 @@ use super::cors::origin_of;
 use super::form;
 use crate::metrics::{self, Scrape};
 
-/// Everything that serves requests after the node has joined a cluster.
-pub struct Edge {
-    /// Serves calls.
-    pub dispatcher: Dispatcher,
-    /// Tells whether the node is ready.
-    pub readiness: Readiness,
-    /// Renders `/metrics`.
-    pub scrape: Scrape,
-    /// Knows the URLs of the members.
-    pub facts: Arc<ClusterFacts>,
-    /// Id of this node.
-    pub node_id: u64,
-}
-
-impl Started for Edge {
-    fn dispatcher(&self) -> &Dispatcher {
-        &self.dispatcher
-    }
-
-    fn readiness(&self) -> &Readiness {
-        &self.readiness
-    }
-}
-
 /// The state that all handlers share. Clones are cheap.
 #[derive(Clone)]
 pub struct Front(Arc<Shared>);
 
 struct Shared {
-    admission: Admission<Edge>,
+    admission: Arc<Admission>,
+    /// Renders `/metrics`, once the node has started.
+    scrape: OnceLock<Scrape>,
     /// Counters of requests.
     metrics: Arc<Metrics>,
 }
@@ -74,14 +50,21 @@ impl Front {
     /// on.
     pub fn new(metrics: Arc<Metrics>) -> Front {
         Front(Arc::new(Shared {
-            admission: Admission::default(),
+            admission: Arc::default(),
+            scrape: OnceLock::new(),
             metrics,
         }))
     }
 
     /// Returns the admission, which all protocols share.
-    pub fn admission(&self) -> &Admission<Edge> {
+    pub fn admission(&self) -> &Arc<Admission> {
         &self.0.admission
+    }
+
+    /// Starts to serve requests and all metrics.
+    pub fn open(&self, edge: Edge, scrape: Scrape) {
+        self.0.scrape.get_or_init(|| scrape);
+        self.0.admission.open(edge);
     }
 
     fn edge(&self) -> Option<Arc<Edge>> {
@@ -119,8 +102,8 @@ impl Front {
     /// # Errors
     /// INTERNAL_ERROR if the state cannot be read, which also stops the node.
     pub async fn metrics(&self) -> Result<Arc<str>, Error> {
-        match self.edge() {
-            Some(edge) => edge.scrape.render().await,
+        match self.0.scrape.get() {
+            Some(scrape) => scrape.render().await,
             None => Ok(metrics::before_start(&self.0.metrics, self.admission().slots()).into()),
         }
     }

@@ -3,7 +3,7 @@
 use types::schema::BackupRecord;
 
 use super::text::{Family, Text};
-use crate::cli::backup::schedule::Scheduled;
+use crate::backup::schedule::Scheduled;
 
 const FINISHED: Family = Family::gauge(
     "duet_backup_finished_seconds",

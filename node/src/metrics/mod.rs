@@ -31,7 +31,7 @@ use types::{Error, ErrorCode};
 
 use self::requests::InFlight;
 use self::text::Text;
-use crate::cli::backup::schedule::Scheduled;
+use crate::backup::schedule::Scheduled;
 
 pub use self::text::CONTENT_TYPE;
 

@@ -9,8 +9,8 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::error::ServeError;
-use crate::cli::backup::failures::{Failures, Task};
-use crate::cli::backup::schedule::{self, Schedule, Scheduled};
+use crate::backup::failures::{Failures, Task};
+use crate::backup::schedule::{self, Schedule, Scheduled};
 use crate::config::Config;
 
 /// Starts the backups, if the configuration has a schedule. They end when the node stops.

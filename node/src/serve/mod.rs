@@ -44,7 +44,7 @@ use crate::disk;
 use crate::documents::OverHttp;
 use crate::http::{self, Edge, Front, HttpListener};
 use crate::metrics::{Scrape, Sources};
-use crate::pg::PgListener;
+use crate::pg_listener::PgListener;
 use crate::tls::reload::Listeners;
 use crate::tls::{self, Acceptor};
 
@@ -112,7 +112,11 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     );
     let stopping = watch::Sender::new(false);
     if let Some(pg) = pg {
-        tokio::spawn(pg.serve(front.clone(), config.pg_without_tls, stopping.subscribe()));
+        tokio::spawn(pg.serve(
+            Arc::clone(front.admission()),
+            config.pg_without_tls,
+            stopping.subscribe(),
+        ));
     }
     tls.reload.start().map_err(|e| signals(&e))?;
     // Other nodes may ask for this node's identity before it belongs to a cluster.
@@ -157,13 +161,13 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         requests: front.admission().slots().clone(),
     });
     background.start();
-    front.admission().open(Edge {
+    let edge = Edge {
         dispatcher,
         readiness: readiness.clone(),
-        scrape,
         facts: Arc::clone(&facts),
         node_id: identity.node_id,
-    });
+    };
+    front.open(edge, scrape);
     tokio::spawn(facts::keep(raft.clone(), facts));
     let founded = tokio::spawn(bootstrap_if_founder(
         consensus.clone(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use node_pg::run_as_root;
 use rand::distr::{Alphanumeric, SampleString};
 use service::auth::founding::ROOT;
 use service::auth::passwords::Hashes;
@@ -11,7 +12,6 @@ use super::ServeError;
 use crate::config::Config;
 use crate::data_dir::{self, DataDir, DataDirError};
 use crate::http::Front;
-use crate::pg::run_as_root;
 
 /// Length of a generated password, in characters. It has 142 random bits.
 const GENERATED_CHARS: usize = 24;
@@ -100,7 +100,7 @@ pub async fn reset(
     };
     let quoted = password.replace('\'', "''");
     let statement = format!("ALTER USER {ROOT} SET PASSWORD '{quoted}'");
-    while let Err(error) = run_as_root(front, statement.clone()).await {
+    while let Err(error) = run_as_root(front.admission(), statement.clone()).await {
         if !error.retryable() && !error.maybe_applied {
             let message = format!("cannot reset the password of root: {error}");
             return Err(ServeError::new(message));

@@ -221,7 +221,7 @@ impl StatementBatch<'_> {
         index: LogIndex,
     ) -> Result<Fragment, CallFailure> {
         let rows = Rows {
-            columns: locks.columns(),
+            columns: sql::answer::lock_columns(locks),
             rows: vec![outcome.values],
         };
         let json = render::result(&Answer::Rows(rows), &self.caller()?.user, self.room())?;

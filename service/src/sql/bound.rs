@@ -4,7 +4,7 @@ use api::SqlRequest;
 use api::workers::SqlBody;
 use serde_json::Value as Json;
 use sql::Param;
-use sql::query::cast;
+use sql::values::cast;
 use types::cell::to_text;
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 use types::value::{DataType, Value};

@@ -77,7 +77,7 @@ impl SqlService {
             tokio::task::yield_now().await;
         }
         let statement = evaluation.statements.get(evaluation.at);
-        let steps_min = statement.map_or(0, Statement::steps_min);
+        let steps_min = statement.map_or(0, sql::steps_min);
         // The future of a statement is large. Pin it on the stack here, and on the heap below. As a
         // part of this future, it would be copied several times.
         let here = || {

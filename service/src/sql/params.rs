@@ -44,7 +44,7 @@ fn typed(number: usize, value: Value, name: &str) -> Result<Param> {
             )));
         }
     };
-    sql::query::cast(value, data_type)
+    sql::values::cast(value, data_type)
 }
 
 fn param(number: usize, json: &str) -> Result<Param> {
@@ -66,7 +66,7 @@ fn param(number: usize, json: &str) -> Result<Param> {
         })?,
         Some(b'[') => {
             let elements = elements(json, 1).ok_or_else(not_one)?;
-            Value::Text(sql::query::array_text(&elements)?)
+            Value::Text(sql::values::array_text::to_text(&elements)?)
         }
         _ => return Err(not_one()),
     })

@@ -3,15 +3,14 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use sql_syntax::names::fold;
+use sql_syntax::visitors::{has_subquery, visit_mut};
+use sqlparser::ast::{
     Expr, ObjectName, SelectItem, SelectItemQualifiedWildcardKind, TableFactor, TableWithJoins,
     VisitMut, VisitorMut, WildcardAdditionalOptions,
 };
 use types::schema::Table;
 use types::{Error, ErrorCode, Result};
-
-use crate::names::fold;
-use crate::visitors::{has_subquery, visit_mut};
 
 /// Removes the alias of a table from expressions: `a.column` becomes `column`. This is possible
 /// only in a statement without subqueries that names no other relation.

@@ -13,7 +13,20 @@ mod types_of_columns;
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident};
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::work;
+use sql_functions::time_zone;
+use sql_query::StoredRow;
+use sql_syntax::names::fold;
+use sql_syntax::parse;
+use sql_syntax::statement::{
+    AlterTable, ColumnDefinition, ForeignKeyConstraint, IdentityChange, RelationKind, TableChange,
+    TableConstraint,
+};
+use sql_syntax::visitors::visit_expressions_mut;
+use sqlparser::ast::{Expr, Ident};
 use storage::keys::{catalog as keys, rows as row_keys};
 use types::command::Expectation;
 use types::ids::JobId;
@@ -37,19 +50,6 @@ use super::prepared::first_violation;
 use super::references::Enforcer;
 use super::whole::{self, Large};
 use super::{column_sequences, foreign_keys, indexes, jobs, sequences, temporary, type_users};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::{Failure, Result};
-use crate::names::fold;
-use crate::parse;
-use crate::query::StoredRow;
-use crate::statement::{
-    AlterTable, ColumnDefinition, ForeignKeyConstraint, IdentityChange, RelationKind, TableChange,
-    TableConstraint,
-};
-use crate::time_zone;
-use crate::visitors::visit_expressions_mut;
-use crate::work;
 
 pub(super) fn plan(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
     if let Some(plan) = sequences::alter_as_relation(context, alter)? {

@@ -1,6 +1,10 @@
 //! The assignments of SET, in UPDATE, ON CONFLICT DO UPDATE and MERGE.
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_query::CompiledExpr;
+use sql_syntax::names::SEQUENCE_FUNCTIONS;
+use sql_syntax::parse;
+use sql_syntax::statement::{Assignment, InsertValue};
+use sqlparser::ast::Expr;
 use types::limits::ROWS_PER_STATEMENT_MAX_BYTES;
 use types::schema::{Column, DefaultExpr, Table, TableKind};
 use types::value::Value;
@@ -9,10 +13,6 @@ use types::{Error, ErrorCode};
 use super::columns::{column_position, is_always_identity};
 use super::context::failed;
 use super::rows::RowWriter;
-use crate::names::SEQUENCE_FUNCTIONS;
-use crate::parse;
-use crate::query::CompiledExpr;
-use crate::statement::{Assignment, InsertValue};
 
 /// The compiled assignments of SET.
 pub(super) struct Assignments {

@@ -7,6 +7,10 @@
 use std::sync::Arc;
 
 use prost::Message;
+use sql_catalog::catalog::{Found, PROVISIONAL_INDEX, unchanged};
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_query::{Chunk, ChunkSize, StoredRow, corrupt, rows_from};
 use storage::keys::{catalog as keys, rows};
 use types::command::{CommandKind, Publish, Published};
 use types::ids::{JobId, Version};
@@ -20,10 +24,6 @@ use super::jobs::{self, StepResult};
 use super::rows::RowWriter;
 use super::schedules::{self, keys_of, row_of};
 use super::whole::{self, Large};
-use crate::catalog::{Found, PROVISIONAL_INDEX, unchanged};
-use crate::failure::Result;
-use crate::query::{Chunk, ChunkSize, StoredRow, corrupt, rows_from};
-use crate::work;
 
 /// Sends the rows for the last route of a table, or starts the job that does so.
 pub(super) fn begin(

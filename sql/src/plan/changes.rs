@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use sql_query::StoredRow;
 use types::cell::to_text;
 use types::ids::WallTimeUs;
 use types::limits::{KEY_MAX_BYTES, ROWS_PER_STATEMENT_MAX};
 use types::schema::Table;
 use types::value::Value;
 use types::{Error, ErrorCode};
-
-use crate::query::StoredRow;
 
 /// A change of one row.
 pub(super) enum RowChange {

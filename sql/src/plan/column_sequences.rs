@@ -2,6 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use sql_catalog::catalog::{Found, sequence_position, versioned};
+use sql_catalog::failure::Result;
+use sql_catalog::sequences::split_name;
+use sql_syntax::names::{QualifiedName, check_new, full_name, generated};
+use sql_syntax::parse::{default_sequences, rename_sequences};
+use sql_syntax::statement::{CreateTable, SequenceKind, SequenceOptions};
 use storage::keys::catalog as keys;
 use types::command::{AdvanceSequence, CommandKind, Expectation};
 use types::ids::{ColumnId, JobId, NamespaceId, TableId};
@@ -13,12 +19,6 @@ use types::{Error, ErrorCode};
 
 use super::context::{Context, failed, invalid};
 use super::draft::{Draft, json};
-use crate::catalog::{Found, sequence_position, versioned};
-use crate::failure::Result;
-use crate::names::{QualifiedName, check_new, full_name, generated};
-use crate::parse::{default_sequences, rename_sequences};
-use crate::sequences::split_name;
-use crate::statement::{CreateTable, SequenceKind, SequenceOptions};
 
 /// The first version of apply that supports sequences.
 const SEQUENCE_VERSION: u32 = 5;

@@ -1,6 +1,17 @@
 //! The columns in the definition of a table, and the values of their defaults.
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_functions::time_zone;
+use sql_functions::values::assignment::assign;
+use sql_functions::values::cast_pairs::is_assignable;
+use sql_functions::values::enums;
+use sql_query::CompiledExpr;
+use sql_syntax::names::{SYSTEM_COLUMNS, check_new};
+use sql_syntax::parse;
+use sql_syntax::statement::ColumnDefinition;
+use sql_syntax::visitors::has_subquery;
+use sqlparser::ast::Expr;
 use types::ids::ColumnId;
 use types::limits::TABLE_EXPRESSION_MAX_BYTES;
 use types::schema::{Column, DefaultExpr, Role, Table};
@@ -12,15 +23,6 @@ use super::expressions::generated_text;
 use super::prepared::Prepared;
 use super::type_texts::{cast_type, names_user_type};
 use super::type_users::{set_type, with_namespaces};
-use crate::failure::Result;
-use crate::names::{SYSTEM_COLUMNS, check_new};
-use crate::parse;
-use crate::query::is_assignable;
-use crate::query::{CompiledExpr, assign, enums};
-use crate::session::Session;
-use crate::statement::ColumnDefinition;
-use crate::time_zone;
-use crate::visitors::has_subquery;
 
 /// Fields that payloads of messages contain in addition to the columns.
 const PAYLOAD_FIELDS: [&str; 2] = ["_table", "_deleted"];

@@ -6,6 +6,10 @@
 use std::sync::Arc;
 
 use serde::Serialize;
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_syntax::names::QualifiedName;
+use sql_syntax::statement::{Commented, SetComment};
 use storage::keys::catalog as keys;
 use types::Error;
 use types::ids::NamespaceId;
@@ -17,10 +21,6 @@ use super::context::{Context, failed, invalid, no_column, not_found};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::type_users::{self, no_type};
 use super::{column_sequences, indexes, jobs, temporary};
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::statement::{Commented, SetComment};
 
 /// The first version of apply whose builds keep comments when they change a definition.
 const COMMENTS_VERSION: u32 = 10;

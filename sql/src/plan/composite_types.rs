@@ -3,6 +3,14 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::user_types::used_types;
+use sql_functions::values::composites::{Shape, column_of};
+use sql_syntax::names::check_new;
+use sql_syntax::statement::{
+    AlterComposite, AttributeChange, AttributeDefinition, CreateComposite,
+};
 use storage::keys::catalog as keys;
 use types::limits::COLUMNS_MAX;
 use types::schema::{Column, Role};
@@ -14,12 +22,6 @@ use super::draft::{Draft, Plan};
 use super::enum_types::{altered, audit, described};
 use super::type_texts::part_with;
 use super::type_users::{self, check_new_type, find, no_type, put_new};
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::check_new;
-use crate::query::composites::{Shape, column_of};
-use crate::statement::{AlterComposite, AttributeChange, AttributeDefinition, CreateComposite};
-use crate::user_types::used_types;
 
 pub(super) fn create(context: &Context<'_>, create: &CreateComposite) -> Result<Plan> {
     context.require(Role::Dba, "CREATE TYPE")?;

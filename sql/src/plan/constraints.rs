@@ -1,6 +1,10 @@
 //! Constraints in the definition of a table, the names of constraints and indexes, and the errors
 //! for existing rows that violate a constraint.
 
+use sql_catalog::failure::Result;
+use sql_syntax::names::{check_new, generated};
+use sql_syntax::parse::columns_in;
+use sql_syntax::statement::{CheckConstraint, UniqueConstraint};
 use storage::keys::catalog as keys;
 use types::limits::CHECKS_MAX;
 use types::schema::{Check, Table};
@@ -8,10 +12,6 @@ use types::{Error, ErrorCode};
 
 use super::context::{Context, failed, invalid};
 use super::expressions::{compile_check, text_in};
-use crate::failure::Result;
-use crate::names::{check_new, generated};
-use crate::parse::columns_in;
-use crate::statement::{CheckConstraint, UniqueConstraint};
 
 /// The name of a CHECK condition in error messages.
 const CHECK: &str = "check constraint";

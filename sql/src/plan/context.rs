@@ -4,20 +4,20 @@
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use sql_catalog::catalog::{Catalog, Found};
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::permissions::{NO_GROUPS, Permissions};
+use sql_catalog::sequences::SequenceCounters;
+use sql_catalog::session::{Inject, Param, Session};
+use sql_query::{QueryEngine, WithTables, is_pg_schema, is_pg_table};
+use sql_syntax::erased::Erased;
+use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE, check_new};
 use storage::{Read, Snapshot};
 use types::schema::{Namespace, Role, Table, Topic};
 use types::{Error, ErrorCode};
 
 use super::changes::ChangedRows;
 use super::prepared::PreparedTables;
-use crate::catalog::{Catalog, Found};
-use crate::erased::Erased;
-use crate::failure::{Failure, Result};
-use crate::names::{QualifiedName, SYSTEM_NAMESPACE, check_new};
-use crate::permissions::{NO_GROUPS, Permissions};
-use crate::query::{QueryEngine, WithTables, is_pg_schema, is_pg_table};
-use crate::sequences::SequenceCounters;
-use crate::session::{Inject, Param, Session};
 
 /// Plans statements. Its methods take the snapshot to plan on. Each node has one planner, and its
 /// clones share all state.
@@ -191,7 +191,7 @@ impl Context<'_> {
     /// # Errors
     /// `PERMISSION_DENIED` if the name or USE selects a system namespace.
     pub fn search_path<'n>(&'n self, name: &'n QualifiedName) -> Result<Vec<&'n str>> {
-        let mut path = name.search_path(&self.session)?;
+        let mut path = self.session.path_of(name)?;
         if name.namespace.is_some() || self.session.search_path.is_empty() {
             for namespace in &path {
                 refuse_system(namespace)?;
@@ -216,7 +216,7 @@ impl Context<'_> {
 
     /// Returns the topic with this name.
     pub fn topic(&self, name: &QualifiedName) -> Result<Found<Topic>> {
-        let namespace = name.namespace_in(&self.session)?;
+        let namespace = self.session.namespace_of(name)?;
         match self
             .catalog()
             .topic(self.snapshot(), namespace, &name.name)?

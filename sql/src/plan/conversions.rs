@@ -4,6 +4,9 @@
 
 use std::sync::Arc;
 
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_query::StoredRow;
 use types::cell::to_text;
 use types::command::Change;
 use types::schema::{Route, RowOp, Table};
@@ -12,9 +15,6 @@ use types::value::Value;
 use super::changes::RowChange;
 use super::draft::Draft;
 use super::rows::RowWriter;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::query::StoredRow;
 
 /// Returns the routes of the topics from which consumers can keep a copy of the table. A topic that
 /// receives only new rows is a queue of work, which must not get the same rows again.

@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::{Answer, ResultColumn, Rows};
+use sql_catalog::failure::Result;
+use sql_query::Declared;
+use sql_syntax::names::QualifiedName;
+use sql_syntax::statement::{ColumnDefinition, CreateTable, CreateTableAs};
 use storage::keys::catalog as keys;
 use storage::{Batch, Snapshot};
 use types::limits::ROWS_PER_STATEMENT_MAX;
@@ -14,11 +19,6 @@ use super::insert::full_row;
 use super::rows::RowWriter;
 use super::transaction::{Transaction, overlay};
 use super::{tables, temporary};
-use crate::answer::{Answer, ResultColumn, Rows};
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::query::Declared;
-use crate::statement::{ColumnDefinition, CreateTable, CreateTableAs};
 
 pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Result<Plan> {
     let (name, is_temporary) = (&create.table.name, create.table.temporary);

@@ -3,6 +3,12 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::permissions;
+use sql_query::{Keep, TargetRows, params};
+use sql_syntax::statement::Delete;
 use types::ErrorCode;
 use types::schema::{RowOp, Table};
 
@@ -13,12 +19,6 @@ use super::draft::Plan;
 use super::returning::Returning;
 use super::rows::RowWriter;
 use super::{jobs, joined, references, rewrite, view_writes};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::{Failure, Result};
-use crate::permissions;
-use crate::query::{Keep, TargetRows, params};
-use crate::statement::Delete;
 
 pub(super) async fn plan(context: &Context<'_>, delete: &Delete) -> Result<Plan> {
     let found = context.relation(&delete.table)?;

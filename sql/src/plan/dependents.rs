@@ -2,6 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_syntax::statement::DropRelations;
 use types::Error;
 use types::ids::TableId;
 use types::limits::VIEW_DEPTH_MAX;
@@ -10,11 +15,6 @@ use types::schema::{Column, Table};
 use super::context::{Context, failed, no_namespace, not_found, skipping};
 use super::draft::Draft;
 use super::edits::Edits;
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::statement::DropRelations;
-use crate::work;
 
 /// Returns the tables or views that a DROP statement names, without duplicates, and the result for
 /// the client. `kind` is `table` or `view`.
@@ -52,7 +52,7 @@ pub(super) fn named(
                 if name.namespace.is_none() && !context.session.search_path.is_empty() {
                     return Err(not_found(kind, name).into());
                 }
-                let namespace = name.namespace_in(&context.session)?;
+                let namespace = context.session.namespace_of(name)?;
                 let found = context.catalog().namespace(context.snapshot(), namespace)?;
                 return Err(match found {
                     Some(_) => not_found(kind, name),

@@ -4,7 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, TableWithJoins};
+use sql_catalog::answer::{Answer, ResultColumn, Rows, lock_columns};
+use sql_catalog::failure::Result;
+use sql_catalog::permissions;
+use sql_catalog::session::{Param, Session};
+use sql_catalog::user_types::UserTypes;
+use sql_functions::values::enums;
+use sql_query::params::{self, position};
+use sql_query::{Joined, WithTables};
+use sql_syntax::names::QualifiedName;
+use sql_syntax::statement::{
+    Assignment, ConflictAction, ExplainOptions, Given, Insert, InsertSource, InsertValue, Merge,
+    MergeAction, Statement, WithStatement,
+};
+use sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, TableWithJoins};
 use storage::Snapshot;
 use types::grant::Privilege;
 use types::interval::Interval;
@@ -17,18 +30,6 @@ use super::context::{Context, Planner, may_act_as};
 use super::execute_as::highest_param;
 use super::with::{self, Step};
 use super::{delete, insert, insert_returning, merge, update, view_writes};
-use crate::answer::{Answer, ResultColumn, Rows};
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::permissions;
-use crate::query::params::position;
-use crate::query::{Joined, WithTables, enums, params};
-use crate::session::{Param, Session};
-use crate::statement::{
-    Assignment, ConflictAction, ExplainOptions, Given, Insert, InsertSource, InsertValue, Merge,
-    MergeAction, Statement, WithStatement,
-};
-use crate::user_types::UserTypes;
 
 /// The parameters and the result of a statement.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -118,7 +119,7 @@ impl Planner {
                 }
                 self.describe_query(&context, &locks.arguments, &mut found)
                     .await?;
-                Ok(found.description(Some(locks.columns())))
+                Ok(found.description(Some(lock_columns(locks))))
             }
             Statement::Explain(query, options) => {
                 found.add_of(&context, query)?;
@@ -528,7 +529,7 @@ impl Relations<'_> {
             Some(alias) => format!("SELECT 1 FROM {namespace}.{name} AS {}", quoted(alias)),
             None => format!("SELECT 1 FROM {namespace}.{name}"),
         };
-        let mut query = crate::parse::query(&text)?;
+        let mut query = sql_syntax::parse::query(&text)?;
         let SetExpr::Select(select) = &mut *query.body else {
             let message = format!("not a SELECT: {text}");
             return Err(Error::new(ErrorCode::InternalError, message));

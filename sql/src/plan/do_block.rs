@@ -5,16 +5,16 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::work;
+use sql_syntax::statement::{DoBlock, DoStep, OTHERS, Statement};
 use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::context::Context;
 use super::draft::Plan;
 use super::references::Enforcer;
-use crate::answer::Answer;
-use crate::failure::{Failure, Result};
-use crate::statement::{DoBlock, DoStep, OTHERS, Statement};
-use crate::work;
 
 /// Parts of messages about statements that PostgreSQL would execute.
 const OWN_LIMITS: [&str; 5] = [

@@ -5,6 +5,16 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_functions::time_zone;
+use sql_query::CompiledExpr;
+use sql_syntax::names::{QualifiedName, check_new, generated};
+use sql_syntax::parse;
+use sql_syntax::statement::{
+    AlterDomain, CheckConstraint, ColumnDefinition, CreateDomain, DomainChange, DropObject,
+};
 use storage::keys::catalog as keys;
 use types::limits::{CHECKS_MAX, ROWS_AT_ONCE_MAX};
 use types::schema::{Check, DefaultExpr, Role, Table};
@@ -23,15 +33,6 @@ use super::type_users::{
     check_new_type, find, no_type, of_column, put_new, touch_type, unsupported,
 };
 use super::{jobs, whole};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::{QualifiedName, check_new, generated};
-use crate::query::CompiledExpr;
-use crate::statement::{
-    AlterDomain, CheckConstraint, ColumnDefinition, CreateDomain, DomainChange, DropObject,
-};
-use crate::{parse, time_zone};
 
 pub(super) fn create(context: &Context<'_>, create: &CreateDomain) -> Result<Plan> {
     context.require(Role::Dba, "CREATE DOMAIN")?;

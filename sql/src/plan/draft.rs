@@ -3,6 +3,10 @@
 use bytes::Bytes;
 use prost::Message;
 use serde::Serialize;
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{Found, unchanged, versioned};
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
 use storage::keys::{Kind, catalog as keys, rows};
 use storage::{KeyRange, Read};
 use types::command::{
@@ -18,10 +22,6 @@ use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::deferred::{CheckTimeChange, DeferredReference};
-use crate::answer::Answer;
-use crate::catalog::{Found, unchanged, versioned};
-use crate::failure::Result;
-use crate::session::Session;
 
 /// Bytes reserved for the other fields of an envelope: the request id, the actor, and the response
 /// that is stored with an idempotency key.

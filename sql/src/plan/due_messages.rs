@@ -2,6 +2,13 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{Found, unchanged};
+use sql_catalog::expiry::Expiry;
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_catalog::user_types::UserTypes;
+use sql_query::{StoredRow, corrupt};
 use storage::keys::rows::table_prefix;
 use storage::{Direction, KeyRange, Snapshot};
 use types::command::{CommandKind, Expectation, Publish, Published};
@@ -14,13 +21,6 @@ use super::context::{Context, Planner};
 use super::draft::{Draft, Plan};
 use super::rows::RowWriter;
 use super::schedules::{Pending, keys_of, scheduled_route};
-use crate::answer::Answer;
-use crate::catalog::{Found, unchanged};
-use crate::expiry::Expiry;
-use crate::failure::Result;
-use crate::query::{StoredRow, corrupt};
-use crate::session::Session;
-use crate::user_types::UserTypes;
 
 /// A search for the messages of one table and one topic that are due.
 pub struct DueSearch {
@@ -52,7 +52,7 @@ impl Planner {
     /// Plans the first messages that are due, if there are any.
     ///
     /// # Errors
-    /// [`crate::Failure::Refused`] if the definition of the table is invalid.
+    /// [`sql_catalog::failure::Failure::Refused`] if the definition of the table is invalid.
     pub fn due_messages(
         &self,
         read: &Arc<dyn Snapshot>,

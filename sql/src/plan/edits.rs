@@ -5,6 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use sql_catalog::catalog::{Found, queues};
+use sql_catalog::failure::Result;
+use sql_syntax::names::full_name;
+use sql_syntax::parse::default_sequences;
 use storage::keys::{Kind, catalog as keys, queues as queue_keys, rows, topics as topic_keys};
 use types::grant::GrantObject;
 use types::ids::{JobId, TableId, TopicId};
@@ -14,10 +18,6 @@ use types::sequence::Sequence;
 use super::context::{Context, failed};
 use super::draft::{Draft, json};
 use super::{column_sequences, jobs, schedules};
-use crate::catalog::{Found, queues};
-use crate::failure::Result;
-use crate::names::full_name;
-use crate::parse::default_sequences;
 
 /// A record and its new value. If `after` is `None`, the record is dropped.
 struct Edit<T> {

@@ -5,7 +5,12 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_syntax::names::QualifiedName;
+use sql_syntax::statement::{AlterType, CreateType, DropObject, LabelPlace, TypeAlteration};
+use sqlparser::ast::Expr;
 use storage::keys::catalog as keys;
 use types::enum_type::EnumType;
 use types::limits::{ENUM_LABEL_MAX_BYTES, ENUM_LABELS_MAX};
@@ -20,11 +25,6 @@ use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::jobs;
 use super::type_texts::{part_with, search};
 use super::type_users::{check_new_type, containing_type, find, no_type, put_new};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::statement::{AlterType, CreateType, DropObject, LabelPlace, TypeAlteration};
 
 pub(super) fn create(context: &Context<'_>, create: &CreateType) -> Result<Plan> {
     context.require(Role::Dba, "CREATE TYPE")?;
@@ -302,7 +302,9 @@ fn renamed(value: &Value, after: &Arc<EnumType>) -> types::Result<Option<String>
     let has_changed = types::enum_type::add_label(Some(after), &mut now) && now != *value;
     match now {
         Value::Enum(now) if has_changed => Ok(Some(now.label.clone())),
-        Value::Array(all) if has_changed => crate::query::array_text(&all).map(Some),
+        Value::Array(all) if has_changed => {
+            sql_functions::values::array_text::to_text(&all).map(Some)
+        }
         _ => Ok(None),
     }
 }

@@ -9,6 +9,9 @@ use std::collections::btree_map::Entry;
 use std::sync::PoisonError;
 
 use bytes::Bytes;
+use sql_functions::time_zone::TimeZone;
+use sql_functions::values::cast;
+use sql_query::StoredRow;
 use types::cell::to_text;
 use types::command::{RouteTarget, RowEvent};
 use types::ids::WallTimeUs;
@@ -20,8 +23,6 @@ use types::{Error, ErrorCode, row};
 
 use super::expressions::compile_in_utc;
 use super::rows::RowWriter;
-use crate::query::{StoredRow, cast};
-use crate::time_zone::TimeZone;
 
 impl RowWriter<'_> {
     /// Returns the event for a change, or `None` if no route sends a message now. The WHERE of

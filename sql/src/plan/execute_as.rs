@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{ObjectNamePart, Query, TableFactor, Visit, Visitor};
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_query::params;
+use sql_syntax::names::{QualifiedName, fold};
+use sql_syntax::statement::{
+    Assignment, ConflictAction, ExecuteAs, InsertSource, InsertValue, MergeAction, Statement,
+};
+use sql_syntax::visitors::visit;
+use sqlparser::ast::{ObjectNamePart, Query, TableFactor, Visit, Visitor};
 use types::command::Command;
 use types::{Error, ErrorCode};
 
 use super::context::{Context, may_act_as};
 use super::draft::{AuditEntry, Draft, Plan};
 use super::{delete, insert, locking, merge, publish, update};
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::{QualifiedName, fold};
-use crate::query::params;
-use crate::session::Session;
-use crate::statement::{
-    Assignment, ConflictAction, ExecuteAs, InsertSource, InsertValue, MergeAction, Statement,
-};
-use crate::visitors::visit;
 
 /// Plans the inner statement on the rows of the target user. The caller keeps their own role. Every
 /// use is audited, even if it only reads or changes nothing.

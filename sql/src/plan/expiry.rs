@@ -1,9 +1,10 @@
 //! Removes the rows of tables with a TTL after they have expired.
 //!
-//! Readers do not see expired rows ([`crate::expiry`]), so their removal only frees space. It sends
-//! no messages. The write time of each row is also stored under a key of its own. These keys sort
-//! by time, so a search reads only the oldest ones. DROP USER and TRUNCATE delete the rows of a
-//! user, but not their times. The time of a deleted row is removed when the row would have expired.
+//! Readers do not see expired rows ([`sql_catalog::expiry`]), so their removal only frees space. It
+//! sends no messages. The write time of each row is also stored under a key of its own. These keys
+//! sort by time, so a search reads only the oldest ones. DROP USER and TRUNCATE delete the rows of
+//! a user, but not their times. The time of a deleted row is removed when the row would have
+//! expired.
 //!
 //! RocksDB keeps the tombstones of removed times until compaction, and a search reads all of them.
 //! Each search therefore begins where the one before it ended.
@@ -11,6 +12,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::session::Session;
+use sql_catalog::user_types::UserTypes;
+use sql_query::{StoredRow, corrupt};
 use storage::keys::rows as keys;
 use storage::{Direction, KeyRange, Snapshot};
 use types::ErrorCode;
@@ -23,12 +30,6 @@ use super::changes::RowChange;
 use super::context::{Context, Planner};
 use super::draft::{Draft, Plan};
 use super::rows::RowWriter;
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::{Failure, Result};
-use crate::query::{StoredRow, corrupt};
-use crate::session::Session;
-use crate::user_types::UserTypes;
 
 /// Longest time between the planning and the commit of a row: a transaction can be open for
 /// [`TRANSACTION_MAX_MS`], and its COMMIT can take as long again.

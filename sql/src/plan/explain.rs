@@ -3,8 +3,14 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, Query, TableWithJoins};
 use serde_json::json;
+use sql_catalog::answer::{Answer, ResultColumn, Rows};
+use sql_catalog::failure::Result;
+use sql_catalog::permissions;
+use sql_query::{Joined, params, plan_as_rows};
+use sql_syntax::statement::{ExplainOptions, InsertSource, InsertValue, Statement};
+use sql_syntax::visitors::has_subquery;
+use sqlparser::ast::{Expr, Query, TableWithJoins};
 use types::schema::Table;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
@@ -12,12 +18,6 @@ use types::{Error, ErrorCode};
 use super::assignments::check_kind;
 use super::context::Context;
 use super::view_writes;
-use crate::answer::{Answer, ResultColumn, Rows};
-use crate::failure::Result;
-use crate::permissions;
-use crate::query::{Joined, params, plan_as_rows};
-use crate::statement::{ExplainOptions, InsertSource, InsertValue, Statement};
-use crate::visitors::has_subquery;
 
 /// Returns the plan of a statement without executing it. The caller needs the permission to write.
 pub(super) async fn answer(

@@ -4,7 +4,18 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_functions::time_zone;
+use sql_functions::values::cast_pairs::is_assignable;
+use sql_functions::values::enums;
+use sql_query::CompiledExpr;
+use sql_syntax::names::fold;
+use sql_syntax::parse::{self, columns_in};
+use sql_syntax::statement::ColumnDefinition;
+use sql_syntax::visitors::{has_subquery, visit_expressions};
+use sqlparser::ast::Expr;
 use types::limits::TABLE_EXPRESSION_MAX_BYTES;
 use types::schema::{Check, Column, Index, Route, Table};
 use types::value::DataType;
@@ -15,16 +26,6 @@ use super::context::{Context, invalid};
 use super::index_entries::PreparedIndex;
 use super::prepared::{Condition, Prepared, PreparedCheck, PreparedRoute};
 use super::type_users::with_namespaces;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::fold;
-use crate::parse::{self, columns_in};
-use crate::query::is_assignable;
-use crate::query::{CompiledExpr, enums};
-use crate::session::Session;
-use crate::statement::ColumnDefinition;
-use crate::time_zone;
-use crate::visitors::{has_subquery, visit_expressions};
 
 /// Name of a generated column's expression in error messages.
 const GENERATED: &str = "column generation expression";

@@ -9,6 +9,12 @@
 use std::sync::Arc;
 
 use prost::Message;
+use sql_catalog::catalog::{corrupt, unchanged, versioned};
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::permissions::Permissions;
+use sql_catalog::session::Session;
+use sql_catalog::uploads;
+use sql_query::owner;
 use storage::keys::catalog as keys;
 use storage::{Direction, KeyRange, Read};
 use types::file::{FileId, FileRecord, FileReference};
@@ -22,12 +28,6 @@ use types::{Error, ErrorCode};
 use super::changes::RowChange;
 use super::context::{Context, Planner, invalid, may_act_as};
 use super::draft::Draft;
-use crate::catalog::{corrupt, unchanged, versioned};
-use crate::failure::{Failure, Result};
-use crate::permissions::Permissions;
-use crate::query::owner;
-use crate::session::Session;
-use crate::uploads;
 
 /// The first version of apply whose builds know the keys of files.
 const SUPPORTED_SINCE: u32 = 5;

@@ -2,6 +2,14 @@
 
 use std::sync::Arc;
 
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_catalog::temporary::search_path;
+use sql_functions::values::enums;
+use sql_query::StoredRow;
+use sql_syntax::names::{QualifiedName, full_name, quoted};
+use sql_syntax::statement::ForeignKeyConstraint;
 use types::ids::{ColumnId, IndexId};
 use types::limits::{FOREIGN_KEYS_MAX, INDEXES_MAX, REFERENCING_TABLES_MAX};
 use types::schema::{Column, ForeignKey, Index, ReferenceAction, Table, TableKind};
@@ -14,13 +22,6 @@ use super::draft::{Draft, Plan, json};
 use super::edits::Edits;
 use super::indexes::{self, IndexBuilder};
 use super::{jobs, rewrite};
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::{QualifiedName, full_name, quoted};
-use crate::query::{StoredRow, enums};
-use crate::session::Session;
-use crate::statement::ForeignKeyConstraint;
-use crate::temporary::search_path;
 
 /// If a background job is rewriting one of the referenced tables, returns a plan that waits for the
 /// job, because a row that a new reference needs may be missing afterwards. Otherwise returns

@@ -2,6 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_syntax::statement::{ChangeGrants, GrantTargets};
 use storage::keys::catalog as keys;
 use types::grant::{Grant, GrantObject, Grantee, Privilege};
 use types::limits::GRANTS_MAX;
@@ -12,11 +17,6 @@ use super::context::{Context, failed, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::users::no_user;
 use super::{column_sequences, jobs};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::statement::{ChangeGrants, GrantTargets};
-use crate::work;
 
 /// The first version of apply whose builds know grants.
 const GRANT_VERSION: u32 = 5;

@@ -1,6 +1,10 @@
 //! Plans ACK, NACK, EXTEND, FENCE and RESET CONSUMER GROUP as one command each, and DROP CONSUMER
 //! GROUP, which deletes the group's keys.
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::group_options;
+use sql_catalog::failure::Result;
+use sql_syntax::statement::{self, AckTarget, Given};
 use storage::keys::{queues as queue_keys, topics as keys};
 use types::command::{Ack, CommandKind, Expectation, Extend, Fence, Nack, Position, ResetGroup};
 use types::ids::{Offset, PartitionId};
@@ -14,10 +18,6 @@ use types::{Error, ErrorCode};
 use super::context::{Context, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan};
 use super::topics::still_exists;
-use crate::answer::Answer;
-use crate::catalog::group_options;
-use crate::failure::Result;
-use crate::statement::{self, AckTarget, Given};
 
 pub(super) fn ack(context: &Context<'_>, ack: &statement::Ack) -> Result<Plan> {
     let topic = context.consumed_topic(&ack.topic, "ACK")?;

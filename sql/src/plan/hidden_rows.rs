@@ -1,12 +1,12 @@
 //! Keeps the values of rows that the caller cannot read out of error messages. The actions of
 //! foreign keys change such rows, because they need no permissions.
 
+use sql_catalog::failure::{Failure, Result};
 use types::grant::Privilege;
 use types::schema::Table;
 use types::{Error, ErrorCode};
 
 use super::context::Context;
-use crate::failure::{Failure, Result};
 
 /// Returns true if the caller may read the rows that `owner` has in the table.
 pub(super) fn may_read(context: &Context<'_>, table: &Table, owner: Option<&str>) -> Result<bool> {

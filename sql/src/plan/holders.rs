@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use sql_catalog::catalog::versioned;
+use sql_catalog::failure::Result;
+use sql_query::StoredRow;
 use storage::keys::rows as keys;
 
 use super::changes::RowChange;
 use super::rows::RowWriter;
-use crate::catalog::versioned;
-use crate::failure::Result;
-use crate::query::StoredRow;
 
 impl RowWriter<'_> {
     /// Returns the changes that remove expired rows whose keys are needed by new rows.

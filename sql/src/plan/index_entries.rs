@@ -3,17 +3,17 @@
 use std::iter;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, Expr, Ident, ObjectName};
+use sql_query::{CompiledExpr, key_of_result};
+use sql_syntax::names::last_part;
+use sql_syntax::parse;
+use sql_syntax::visitors::visit_expressions_mut;
+use sqlparser::ast::{self, BinaryOperator, CastKind, Expr, Ident, ObjectName};
 use storage::keys::rows as keys;
 use types::schema::{Index, Indexed, KeyOrder, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
 use super::changes::{check_key, key_detail, unique_violation};
-use crate::names::last_part;
-use crate::parse;
-use crate::query::{CompiledExpr, key_of_result};
-use crate::visitors::visit_expressions_mut;
 
 /// An index entry of a row.
 pub(super) struct IndexEntry {

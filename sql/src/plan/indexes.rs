@@ -2,7 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::versioned;
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::work;
+use sql_functions::values::enums;
+use sql_query::{StoredRow, is_internal_index};
+use sql_syntax::names::{QualifiedName, check_new, fold, generated};
+use sql_syntax::parse::columns_in;
+use sql_syntax::statement::{CreateIndex, DropObject, IndexedValue};
+use sqlparser::ast::Expr;
 use storage::keys::{Kind, catalog as keys, rows as row_keys};
 use types::command::Expectation;
 use types::ids::{ColumnId, IndexId, JobId, TableId};
@@ -19,14 +28,6 @@ use super::expressions::{compile, text_in};
 use super::index_entries::{IndexedRow, PreparedIndex, owner_and_row};
 use super::whole::{self, Large};
 use super::{foreign_keys, jobs, temporary, type_users};
-use crate::answer::Answer;
-use crate::catalog::versioned;
-use crate::failure::{Failure, Result};
-use crate::names::{QualifiedName, check_new, fold, generated};
-use crate::parse::columns_in;
-use crate::query::{StoredRow, enums, is_internal_index};
-use crate::statement::{CreateIndex, DropObject, IndexedValue};
-use crate::work;
 
 /// The name of an indexed expression in error messages.
 const EXPRESSION: &str = "index expression";
@@ -346,7 +347,7 @@ impl IndexBuilder<'_> {
     pub fn entries(&self, rows: &[StoredRow]) -> Result<Vec<Option<NewEntry>>> {
         let mut owners = Vec::with_capacity(rows.len());
         for row in rows {
-            let damaged = |_| crate::query::corrupt(self.table, &row.key);
+            let damaged = |_| sql_query::corrupt(self.table, &row.key);
             let (_, owner, _) = row_keys::split_row(&row.key).map_err(damaged)?;
             owners.push(owner);
         }
@@ -536,7 +537,7 @@ pub(super) fn table_of(
         let (table, _) = index_ids(&key, &stored)?;
         found = catalog.table_by_id(read, table)?;
     }
-    for namespace in name.search_path(&context.session)? {
+    for namespace in context.session.path_of(name)? {
         if found.is_some() {
             break;
         }

@@ -4,7 +4,18 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, SelectItem, SetExpr};
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_query::params;
+use sql_syntax::calls::is_with_part;
+use sql_syntax::column_names::item as result_item;
+use sql_syntax::names::SEQUENCE_FUNCTIONS;
+use sql_syntax::parse;
+use sql_syntax::statement::{Insert, InsertSource, InsertValue, Overriding, Statement};
+use sql_syntax::visitors::has_subquery;
+use sqlparser::ast::{Expr, SelectItem, SetExpr};
 use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::schema::{DefaultExpr, Table};
 use types::value::Value;
@@ -19,15 +30,6 @@ use super::returning::shows_query;
 use super::rows::RowWriter;
 use super::upsert::{self, Upsert};
 use super::{jobs, references, view_writes};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::SEQUENCE_FUNCTIONS;
-use crate::parse;
-use crate::query::{is_with_part, params, result_item};
-use crate::statement::{Insert, InsertSource, InsertValue, Overriding, Statement};
-use crate::visitors::has_subquery;
-use crate::work;
 
 pub(super) async fn plan(context: &Context<'_>, insert: &Insert) -> Result<Plan> {
     let found = context.relation(&insert.table)?;
@@ -132,16 +134,14 @@ async fn source_rows(
     })
 }
 
-impl Statement {
-    /// Returns a lower estimate of the steps that [`work`] counts for the statement.
-    pub fn steps_min(&self) -> usize {
-        match self {
-            Statement::Insert(insert) => match &insert.source {
-                InsertSource::Values(rows) => rows.len() * work::WRITE_STEPS,
-                InsertSource::DefaultValues | InsertSource::Query(_) => 0,
-            },
-            _ => 0,
-        }
+/// Returns a lower estimate of the steps that [`work`] counts for a statement.
+pub fn steps_min(statement: &Statement) -> usize {
+    match statement {
+        Statement::Insert(insert) => match &insert.source {
+            InsertSource::Values(rows) => rows.len() * work::WRITE_STEPS,
+            InsertSource::DefaultValues | InsertSource::Query(_) => 0,
+        },
+        _ => 0,
     }
 }
 

@@ -7,19 +7,19 @@
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Value as Literal};
+use sql_catalog::answer::Rows;
+use sql_catalog::failure::Result;
+use sql_syntax::column_names::of_expr as result_name;
+use sql_syntax::names::fold;
+use sql_syntax::statement::Insert;
+use sql_syntax::visitors::{has_subquery, visit_expressions, visit_expressions_mut};
+use sqlparser::ast::{Expr, Ident, SelectItem, Value as Literal};
 use types::schema::Table;
 use types::value::Value;
 
 use super::changes::RowChange;
 use super::context::Context;
 use super::returning::Returning;
-use crate::answer::Rows;
-use crate::failure::Result;
-use crate::names::fold;
-use crate::query::result_name;
-use crate::statement::Insert;
-use crate::visitors::{has_subquery, visit_expressions, visit_expressions_mut};
 
 const XMAX: &str = "xmax";
 

@@ -1,16 +1,16 @@
 //! The isolation level of transactions that choose none.
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::versioned;
+use sql_catalog::failure::Result;
+use sql_functions::settings::DEFAULT_ISOLATION;
+use sql_syntax::statement::Isolation;
 use storage::Read;
 use storage::keys::meta;
 use types::schema::Role;
 
 use super::context::Context;
 use super::draft::{AuditEntry, Draft, Plan};
-use crate::answer::Answer;
-use crate::catalog::versioned;
-use crate::failure::Result;
-use crate::settings::DEFAULT_ISOLATION;
-use crate::statement::Isolation;
 
 /// The version of apply whose builds obey the setting.
 const APPLY_VERSION: u32 = 11;

@@ -4,6 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prost::Message;
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{Found, versioned};
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::sequences::SequenceSession;
+use sql_catalog::session::Session;
+use sql_catalog::user_types::UserTypes;
+use sql_functions::time_zone::TimeZone;
+use sql_query::{Chunk, ChunkSize, rows_from};
 use storage::Snapshot;
 use storage::keys::catalog as keys;
 use types::command::BuiltEntry;
@@ -25,14 +33,6 @@ use super::jobs::StepResult;
 use super::prepared::first_violation;
 use super::sequences::with_changes;
 use super::{backfill, constraints, loads, references, rewrite};
-use crate::answer::Answer;
-use crate::catalog::{Found, versioned};
-use crate::failure::{Failure, Result};
-use crate::query::{Chunk, ChunkSize, rows_from};
-use crate::sequences::SequenceSession;
-use crate::session::Session;
-use crate::time_zone::TimeZone;
-use crate::user_types::UserTypes;
 
 /// The next step of a background job.
 #[derive(Debug)]

@@ -10,6 +10,9 @@
 //! Dropping the index, the column or the table also deletes the job's record. Steps expect that
 //! record to be unchanged, so no step of a dropped job is applied.
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
 use storage::keys::catalog as keys;
 use types::command::{BuiltEntry, Command, CommandKind, Idempotency};
 use types::ids::{JobId, WallTimeUs};
@@ -20,9 +23,6 @@ use types::{Error, ErrorCode};
 
 use super::context::{Context, failed};
 use super::draft::{Draft, Plan, json};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
 
 /// The result of processing some rows.
 #[derive(Default)]

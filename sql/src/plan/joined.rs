@@ -7,7 +7,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Expr, SelectItem, TableWithJoins};
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_query::{Joined, JoinedRow, StoredRow, found_key, has_window, uses_ctid};
+use sql_syntax::statement::{Delete, InsertValue, Update};
+use sql_syntax::visitors::has_subquery;
+use sqlparser::ast::{Expr, SelectItem, TableWithJoins};
 use types::value::Value;
 use types::{Error, ErrorCode};
 
@@ -20,11 +25,6 @@ use super::draft::Plan;
 use super::references;
 use super::returning::Returning;
 use super::rows::RowWriter;
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::query::{Joined, JoinedRow, StoredRow, found_key, has_window, uses_ctid};
-use crate::statement::{Delete, InsertValue, Update};
-use crate::visitors::has_subquery;
 
 /// Returns true if the UPDATE needs a query over all its relations.
 pub(super) fn needs_query(update: &Update) -> bool {

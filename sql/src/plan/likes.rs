@@ -2,7 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::failure::Result;
+use sql_catalog::sequences::split_name;
+use sql_query::definitions::names::FullName;
+use sql_query::definitions::texts;
+use sql_query::definitions::texts::TypeNames;
+use sql_query::{index_keys, is_internal_index};
+use sql_syntax::names::QualifiedName;
+use sql_syntax::parse;
+use sql_syntax::statement::{
+    CheckConstraint, ColumnDefinition, ColumnSequence, CreateIndex, CreateTable, IndexKey,
+    IndexedValue, LikeClause, LikePart, SequenceKind, SequenceOptions, UniqueConstraint,
+};
+use sqlparser::ast::Expr;
 use types::grant::Privilege;
 use types::limits::{CHECKS_MAX, COLUMNS_MAX, INDEXES_MAX};
 use types::schema::{Column, DefaultExpr, Index, Indexed, Table};
@@ -11,16 +23,6 @@ use types::{Error, ErrorCode};
 use super::column_sequences::find;
 use super::context::{Context, not_found};
 use super::draft::Draft;
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::parse;
-use crate::query::{index_keys, is_internal_index};
-use crate::recreate::{self, FullName, TypeNames};
-use crate::sequences::split_name;
-use crate::statement::{
-    CheckConstraint, ColumnDefinition, ColumnSequence, CreateIndex, CreateTable, IndexKey,
-    IndexedValue, LikeClause, LikePart, SequenceKind, SequenceOptions, UniqueConstraint,
-};
 
 /// Replaces the LIKE clauses of a statement by the columns and constraints that they copy. Returns
 /// the copied indexes that do not belong to a constraint.
@@ -299,6 +301,6 @@ impl<'a> Expressions<'a> {
 
     /// Returns the expression without the name of the table.
     fn parse(&self, text: &str) -> types::Result<Expr> {
-        parse::expression(&recreate::expression(text, self.namespace, &self.types)?)
+        parse::expression(&texts::expression(text, self.namespace, &self.types)?)
     }
 }

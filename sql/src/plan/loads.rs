@@ -11,6 +11,11 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{Found, PROVISIONAL_INDEX};
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_syntax::names::QualifiedName;
 use storage::keys::{Kind, catalog as keys, rows};
 use storage::{Direction, KeyRange, Snapshot};
 use types::command::{Change, Command, CommandKind, Expectation, Write};
@@ -24,11 +29,6 @@ use super::context::{Context, Planner, failed};
 use super::draft::{Draft, Plan, json};
 use super::job_steps::JobPlan;
 use super::jobs;
-use crate::answer::Answer;
-use crate::catalog::{Found, PROVISIONAL_INDEX};
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::session::Session;
 
 /// The load of one table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,17 +4,17 @@
 //! a limited time. The plan therefore expects that its rows are unchanged, so that the transaction
 //! fails after such a write instead of continuing with outdated rows.
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::locks::RowLock;
+use sql_catalog::{permissions, work};
+use sql_query::owner;
+use sql_syntax::statement::LockTable;
 use types::{Error, ErrorCode};
 
 use super::context::Context;
 use super::draft::Plan;
 use super::unchanged::rows_unchanged;
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::locks::RowLock;
-use crate::query::owner;
-use crate::statement::LockTable;
-use crate::{permissions, work};
 
 pub(super) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<Plan> {
     if !context.in_transaction {

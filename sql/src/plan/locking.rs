@@ -8,7 +8,16 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::locks::RowLocks;
+use sql_catalog::session::Param;
+use sql_query::{LockedTable, params};
+use sql_syntax::names::{CHANGING_FUNCTIONS, fold, last_part};
+use sql_syntax::parse;
+use sql_syntax::statement::{InsertSource, InsertValue, Statement};
+use sql_syntax::visitors::{has_locks, visit, visit_mut};
+use sqlparser::ast::{
     BinaryOperator, Expr, LimitClause, ObjectName, Query, SetExpr, Value as Literal, VisitMut,
     Visitor, VisitorMut, With,
 };
@@ -19,49 +28,6 @@ use types::{Error, ErrorCode};
 use super::context::Context;
 use super::draft::Plan;
 use super::{delete, insert, update};
-use crate::answer::Answer;
-use crate::failure::{Failure, Result};
-use crate::locks::RowLocks;
-use crate::names::{CHANGING_FUNCTIONS, fold, last_part};
-use crate::parse;
-use crate::query::{LockedTable, params};
-use crate::session::Param;
-use crate::statement::{InsertSource, InsertValue, Statement};
-use crate::visitors::{has_locks, visit, visit_mut};
-
-impl Statement {
-    /// Returns true for LOCK TABLE, and for statements that contain a query with FOR UPDATE or FOR
-    /// SHARE.
-    pub fn locks_rows(&self) -> bool {
-        match self {
-            Statement::LeaderSelect(query) => has_locks(&**query),
-            Statement::Insert(insert) => match &insert.source {
-                InsertSource::Query(query) => has_locks(&**query),
-                InsertSource::Values(rows) => rows.iter().flatten().any(|value| match value {
-                    // Most values are literals, so do not search them.
-                    InsertValue::Expr(Expr::Value(_)) | InsertValue::Default => false,
-                    InsertValue::Expr(expr) => has_locks(expr),
-                }),
-                InsertSource::DefaultValues => false,
-            },
-            Statement::Update(update) => {
-                let mut values = update.assignments.iter().map(|set| &set.value);
-                has_locks(&update.selection)
-                    || has_locks(&update.from)
-                    || values.any(|value| match value {
-                        InsertValue::Expr(expr) => has_locks(expr),
-                        InsertValue::Default => false,
-                    })
-            }
-            Statement::Delete(delete) => has_locks(&delete.selection) || has_locks(&delete.using),
-            Statement::Merge(merge) => has_locks(&merge.source) || has_locks(&merge.condition),
-            Statement::With(with) => with.statements().any(Statement::locks_rows),
-            Statement::ExecuteAs(execute) => execute.statement.locks_rows(),
-            Statement::LockTable(_) => true,
-            _ => false,
-        }
-    }
-}
 
 /// Plans a statement. If the session has a list for locks, this adds the locks of the statement to
 /// the list, and the plan expects that the locked rows are unchanged.

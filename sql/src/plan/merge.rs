@@ -4,7 +4,12 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_query::{CompiledExpr, Joined, JoinedColumns, JoinedRow, StoredRow, found_key, params};
+use sql_syntax::statement::{InsertValue, Merge, MergeAction, MergeClause};
+use sql_syntax::visitors::has_subquery;
+use sqlparser::ast::Expr;
 use types::value::Value;
 
 use super::alias::check_name;
@@ -17,11 +22,6 @@ use super::insert::{check_given, check_width, full_row, ignores};
 use super::rows::RowWriter;
 use super::subqueries::Subqueries;
 use super::{jobs, references};
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::query::{CompiledExpr, Joined, JoinedColumns, JoinedRow, StoredRow, found_key, params};
-use crate::statement::{InsertValue, Merge, MergeAction, MergeClause};
-use crate::visitors::has_subquery;
 
 pub(super) async fn plan(context: &Context<'_>, merge: &Merge) -> Result<Plan> {
     let found = context.target(&merge.table, "execute MERGE on")?;

@@ -100,6 +100,13 @@ mod tests;
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::session::{Param, Session};
+use sql_catalog::user_types::UserTypes;
+use sql_query::{RowStream, params};
+use sql_syntax::statement::Statement;
+use sql_syntax::visitors::has_subquery;
 use storage::{Read, Snapshot};
 use types::command::Command;
 use types::{Error, ErrorCode};
@@ -112,6 +119,7 @@ pub use self::describe::Description;
 pub use self::draft::Plan;
 pub use self::due_messages::{DueMessages, DueSearch};
 pub use self::expiry::{ExpirySearch, NextExpiry};
+pub use self::insert::steps_min;
 pub use self::isolation::default_isolation;
 pub use self::job_steps::{JobPlan, ReadAhead, StepInput};
 pub use self::jobs::{attach_request, job_answer};
@@ -119,13 +127,6 @@ pub use self::loaded_rows::LoadedRows;
 pub use self::loads::{Ahead, Load};
 use self::returning::shows_query;
 pub use self::transaction::{Mark, Transaction, after_rollback, overlay};
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::query::{RowStream, params};
-use crate::session::{Param, Session};
-use crate::statement::Statement;
-use crate::user_types::UserTypes;
-use crate::visitors::has_subquery;
 
 impl Planner {
     /// Plans a statement that writes.
@@ -133,7 +134,8 @@ impl Planner {
     /// `in_transaction` is true between BEGIN and COMMIT, where ACK and NACK are strict.
     ///
     /// # Errors
-    /// [`crate::Failure::Refused`] if the statement cannot be executed. It then changes nothing.
+    /// [`sql_catalog::failure::Failure::Refused`] if the statement cannot be executed. It then
+    /// changes nothing.
     pub async fn plan(
         &self,
         read: Arc<dyn Snapshot>,
@@ -272,7 +274,7 @@ impl Planner {
     /// back, because its result or error may have revealed another user's rows.
     ///
     /// # Errors
-    /// [`crate::Failure::Refused`] if the caller may not act as that user.
+    /// [`sql_catalog::failure::Failure::Refused`] if the caller may not act as that user.
     pub fn audit(
         &self,
         read: &dyn Read,
@@ -293,7 +295,7 @@ impl Planner {
     /// Executes a statement for which [`Statement::is_read`] returns true, except CONSUME.
     ///
     /// # Errors
-    /// [`crate::Failure::Refused`] if the statement cannot be executed.
+    /// [`sql_catalog::failure::Failure::Refused`] if the statement cannot be executed.
     pub async fn read(
         &self,
         read: Arc<dyn Snapshot>,
@@ -316,7 +318,8 @@ impl Planner {
     /// number is not limited. Statements other than SELECT still compute all rows at once.
     ///
     /// # Errors
-    /// [`crate::Failure::Refused`] if the statement cannot be executed, or returns no rows.
+    /// [`sql_catalog::failure::Failure::Refused`] if the statement cannot be executed, or returns
+    /// no rows.
     pub async fn stream(
         &self,
         read: Arc<dyn Snapshot>,

@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_catalog::temporary::PG_TEMP;
+use sql_syntax::names::check_new_dotted;
+use sql_syntax::statement::{CreateNamespace, DropNamespace, Statement};
 use storage::Snapshot;
 use storage::keys::catalog as keys;
 use types::grant::GrantObject;
@@ -14,12 +20,6 @@ use super::edits::Edits;
 use super::enum_types;
 use super::references::Enforcer;
 use super::temporary::remove_namespace;
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::check_new_dotted;
-use crate::session::Session;
-use crate::statement::{CreateNamespace, DropNamespace, Statement};
-use crate::temporary::PG_TEMP;
 
 /// Plans CREATE NAMESPACE. The namespace and its elements are one plan.
 pub(super) async fn create(context: &Context<'_>, create: &CreateNamespace) -> Result<Plan> {

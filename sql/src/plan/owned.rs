@@ -7,6 +7,10 @@
 
 use std::sync::Arc;
 
+use sql_catalog::catalog::{Found, unchanged, versioned};
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_query::{Keep, TargetRows};
 use storage::keys::{Kind, catalog, rows as keys};
 use storage::{Direction, KeyRange};
 use types::command::Expectation;
@@ -17,10 +21,6 @@ use super::context::Context;
 use super::draft::Draft;
 use super::rows::RowWriter;
 use super::unchanged::rows_unchanged;
-use crate::catalog::{Found, unchanged, versioned};
-use crate::failure::Result;
-use crate::query::{Keep, TargetRows};
-use crate::session::Session;
 
 /// Deletes all rows of `owner`. The draft must expect the owner's account to be unchanged.
 ///

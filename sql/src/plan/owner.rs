@@ -1,5 +1,9 @@
 //! Runs ALTER … OWNER TO, which only checks the object and the new owner.
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_syntax::names::QualifiedName;
+use sql_syntax::statement::{ChangeOwner, OwnedKind};
 use types::Error;
 use types::schema::Role;
 
@@ -7,10 +11,6 @@ use super::column_sequences;
 use super::context::{Context, failed, no_namespace, not_found, skipping};
 use super::type_users::{self, no_type};
 use super::users::no_user;
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::statement::{ChangeOwner, OwnedKind};
 
 /// Checks that the object exists, and that the new owner has the rights of an owner.
 ///

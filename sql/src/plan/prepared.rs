@@ -4,16 +4,16 @@
 use std::iter;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Expr;
 use quick_cache::sync::Cache;
+use sql_catalog::catalog::{Found, PROVISIONAL_INDEX};
+use sql_query::CompiledExpr;
+use sqlparser::ast::Expr;
 use types::Error;
 use types::ids::{TableId, Version};
 use types::schema::Table;
 use types::value::Value;
 
 use super::index_entries::{IndexEntry, IndexedRow, PreparedIndex};
-use crate::catalog::{Found, PROVISIONAL_INDEX};
-use crate::query::CompiledExpr;
 
 /// Maximum number of cached tables.
 const TABLES_MAX: usize = 10_000;

@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_query::params;
+use sql_syntax::statement::{InsertSource, InsertValue, Publish};
 use types::cell::to_text;
 use types::command::{self, CommandKind, NO_TABLE, Published, RouteTarget, RowEvent};
 use types::limits::ROW_MAX_BYTES;
@@ -15,11 +20,6 @@ use super::draft::{Draft, Plan, within_envelope};
 use super::events::check_message_key;
 use super::insert;
 use super::topics::still_exists;
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::query::params;
-use crate::statement::{InsertSource, InsertValue, Publish};
-use crate::work;
 
 /// Plans the statement. `user` is the user of the messages, or empty.
 pub(super) async fn plan_as(context: &Context<'_>, publish: &Publish, user: &str) -> Result<Plan> {

@@ -6,6 +6,12 @@
 use std::collections::BTreeSet;
 
 use prost::Message;
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{Found, group_options, queues};
+use sql_catalog::failure::Result;
+use sql_functions::values::cast;
+use sql_syntax::names::QualifiedName;
+use sql_syntax::statement::{DefineGroup, Given, GroupChanges, Pause};
 use storage::keys::{queues as keys, topics as topic_keys};
 use types::command::{ArrangeGroup, CommandKind};
 use types::ids::WallTimeUs;
@@ -17,12 +23,6 @@ use types::value::{DataType, Value};
 use super::context::{Context, failed, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::groups::{name, no_group};
-use crate::answer::Answer;
-use crate::catalog::{Found, group_options, queues};
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::query::cast;
-use crate::statement::{DefineGroup, Given, GroupChanges, Pause};
 
 pub(super) fn define(context: &Context<'_>, define: &DefineGroup) -> Result<Plan> {
     let (action, done) = match define.creation {

@@ -3,6 +3,11 @@
 use std::collections::BTreeSet;
 
 use prost::Message;
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{corrupt, queues};
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_syntax::statement::Redrive;
 use storage::keys::{Kind, queues as keys, topics::topic_prefix};
 use storage::{Direction, KeyRange, Pair};
 use types::command::{self, CommandKind, DeadLetterId, Expectation};
@@ -14,11 +19,6 @@ use types::schema::{Role, Topic};
 use super::context::{Context, invalid};
 use super::draft::{AuditEntry, Draft, Plan};
 use super::groups;
-use crate::answer::Answer;
-use crate::catalog::{corrupt, queues};
-use crate::failure::Result;
-use crate::statement::Redrive;
-use crate::work;
 
 pub(super) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<Plan> {
     context.require(Role::Service, "REDRIVE")?;

@@ -13,6 +13,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{Found, versioned};
+use sql_catalog::expiry::Expiry;
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::session::Session;
+use sql_catalog::work;
+use sql_functions::values::cast;
+use sql_query::{StoredRow, corrupt};
 use storage::keys::rows as keys;
 use storage::{Batch, Direction, KeyRange, Read, Snapshot};
 use types::command::Expectation;
@@ -31,13 +39,6 @@ use super::hidden_rows::{may_read, without_values};
 use super::jobs;
 use super::rows::RowWriter;
 use super::transaction::{Transaction, overlay};
-use crate::answer::Answer;
-use crate::catalog::{Found, versioned};
-use crate::expiry::Expiry;
-use crate::failure::{Failure, Result};
-use crate::query::{StoredRow, cast, corrupt};
-use crate::session::Session;
-use crate::work;
 
 /// Completes the plan of a statement that makes these changes to rows of `owner`: adds the changes
 /// that foreign keys cause, and checks all references.

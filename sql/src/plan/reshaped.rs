@@ -4,13 +4,12 @@
 //! topic follows a copy of the existing rows. Whatever others write between the copy and the commit
 //! would be in neither place.
 
+use sql_catalog::catalog::versioned;
 use storage::Read;
 use storage::keys::Kind;
 use types::command::Write;
 use types::ids::TableId;
 use types::schema::{Column, Table};
-
-use crate::catalog::versioned;
 
 /// A table whose definition changes in such a way.
 #[derive(Clone, Copy, Debug)]

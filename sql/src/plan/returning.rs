@@ -3,7 +3,13 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use datafusion::sql::sqlparser::ast::{Expr, SelectItem, SelectItemQualifiedWildcardKind as Kind};
+use sql_catalog::answer::{ResultColumn, Rows};
+use sql_catalog::failure::Result;
+use sql_functions::values::wire_types::of_column as column_pg_type;
+use sql_query::{CompiledExpr, JoinedColumns, Relation};
+use sql_syntax::names::fold;
+use sql_syntax::visitors::has_subquery;
+use sqlparser::ast::{Expr, SelectItem, SelectItemQualifiedWildcardKind as Kind};
 use types::schema::{Column, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
@@ -11,11 +17,6 @@ use types::{Error, ErrorCode};
 use super::alias::{Alias, relation};
 use super::context::Context;
 use super::subqueries::Subqueries;
-use crate::answer::{ResultColumn, Rows};
-use crate::failure::Result;
-use crate::names::fold;
-use crate::query::{CompiledExpr, JoinedColumns, Relation, column_pg_type};
-use crate::visitors::has_subquery;
 
 /// A compiled RETURNING clause.
 pub(super) struct Returning {

@@ -6,7 +6,16 @@
 //! statement. The rows of a large table are copied by a background job, as for an UPDATE
 //! ([`super::rewrite`]).
 
-use datafusion::sql::sqlparser::ast::{DataType as SqlType, Expr, Ident};
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_functions::values::cast::column_type;
+use sql_functions::values::cast_pairs::is_assignable;
+use sql_functions::values::enums;
+use sql_query::StoredRow;
+use sql_syntax::names::fold;
+use sql_syntax::parse::{columns_in, expression_text};
+use sql_syntax::statement::TypeChange;
+use sqlparser::ast::{DataType as SqlType, Expr, Ident};
 use storage::keys::catalog as keys;
 use types::ids::ColumnId;
 use types::job::{AddedKey, JobWork, RETYPED_KEY_VERSION, Rewrite};
@@ -23,14 +32,6 @@ use super::edits::remove_storage;
 use super::expressions::prepared;
 use super::type_users::{set_type, with_namespaces};
 use super::{column_sequences, conversions, foreign_keys, jobs, rewrite};
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::fold;
-use crate::parse::{columns_in, expression_text};
-use crate::query::cast::column_type;
-use crate::query::is_assignable;
-use crate::query::{StoredRow, enums};
-use crate::statement::TypeChange;
 
 /// The version of apply of the first build whose jobs can change types. An older leader would
 /// continue the job as an UPDATE, and lose the values that were copied before.

@@ -9,7 +9,18 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{Found, PROVISIONAL_INDEX};
+use sql_catalog::failure::Result;
+use sql_catalog::sequences::SequenceSession;
+use sql_catalog::session::{Param, Session};
+use sql_catalog::user_types::UserTypes;
+use sql_functions::time_zone;
+use sql_query::{ChunkSize, StoredRow, rows_from};
+use sql_syntax::parse::{expression, expression_text};
+use sql_syntax::statement::{Assignment, Delete, InsertValue, Update};
+use sql_syntax::visitors::has_subquery;
+use sqlparser::ast::Expr;
 use storage::keys::{catalog as keys, rows as row_keys};
 use types::ids::{ColumnId, TableId, Version, WallTimeUs};
 use types::job::{Job, JobWork, Rewrite, TIME_ZONE_VERSION};
@@ -29,17 +40,6 @@ use super::jobs::{self, StepResult};
 use super::rows::RowWriter;
 use super::type_users::with_namespaces;
 use super::{column_sequences, conversions, foreign_keys};
-use crate::answer::Answer;
-use crate::catalog::{Found, PROVISIONAL_INDEX};
-use crate::failure::Result;
-use crate::parse::{expression, expression_text};
-use crate::query::{ChunkSize, StoredRow, rows_from};
-use crate::sequences::SequenceSession;
-use crate::session::{Param, Session};
-use crate::statement::{Assignment, Delete, InsertValue, Update};
-use crate::time_zone;
-use crate::user_types::UserTypes;
-use crate::visitors::has_subquery;
 
 /// Starts a job for an UPDATE that is too large for one log entry. If a job cannot run it, returns
 /// `error`, which says that the statement is too large, together with the reason.
@@ -417,7 +417,7 @@ pub(super) fn copy(
     // Group the rows by owner, because a `RowWriter` writes only rows of one owner.
     let mut owned: Vec<(Option<String>, Vec<StoredRow>)> = Vec::new();
     for row in rows {
-        let damaged = |_| crate::query::corrupt(table, &row.key);
+        let damaged = |_| sql_query::corrupt(table, &row.key);
         let (_, owner, _) = row_keys::split_row(&row.key).map_err(damaged)?;
         match owned.last_mut() {
             Some((last, rows)) if *last == owner => rows.push(row),

@@ -1,6 +1,12 @@
 //! Plans ALTER TOPIC … ADD SOURCE and DROP SOURCE, which define the changes that become messages.
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_syntax::names::QualifiedName;
+use sql_syntax::parse;
+use sql_syntax::statement::{AddSource, DropSource};
+use sqlparser::ast::Expr;
 use types::limits::{KEY_VALUES_MAX, ROUTES_MAX};
 use types::queue::QUEUES_VERSION;
 use types::schema::{PayloadMode, Role, Route, RowOp, Table, Topic};
@@ -10,12 +16,6 @@ use super::draft::{AuditEntry, Draft, Plan, json};
 use super::expressions::{compile_route_text, expression_text};
 use super::type_users::{register, with_namespaces};
 use super::{backfill, jobs, schedules};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::parse;
-use crate::statement::{AddSource, DropSource};
 
 pub(super) fn add(context: &Context<'_>, add: &AddSource) -> Result<Plan> {
     context.require(Role::Dba, "ALTER TOPIC")?;

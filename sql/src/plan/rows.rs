@@ -8,6 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
+use sql_catalog::catalog::{Found, unchanged, versioned};
+use sql_catalog::expiry::Expiry;
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_functions::time_zone::TimeZone;
+use sql_functions::values::assignment::assign;
+use sql_functions::values::datetime;
+use sql_query::{CompiledExpr, StoredRow, owner};
 use storage::keys::{catalog, rows as keys};
 use types::command::{Change, Expectation, RowEvent};
 use types::grant::Privilege;
@@ -26,12 +34,6 @@ use super::expressions::{compile_for_session, prepared};
 use super::files;
 use super::index_entries::{IndexEntry, IndexedRow, owner_and_row};
 use super::prepared::Prepared;
-use crate::catalog::{Found, unchanged, versioned};
-use crate::expiry::Expiry;
-use crate::failure::Result;
-use crate::query::{CompiledExpr, StoredRow, assign, datetime, owner};
-use crate::time_zone::TimeZone;
-use crate::work;
 
 /// Plans changes of the rows of one table.
 pub(super) struct RowWriter<'a> {

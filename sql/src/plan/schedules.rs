@@ -7,6 +7,9 @@
 
 use std::sync::Arc;
 
+use sql_catalog::catalog::{corrupt, unchanged, versioned};
+use sql_catalog::failure::Result;
+use sql_query::StoredRow;
 use storage::Read;
 use storage::keys::rows::table_prefix;
 use storage::keys::schedules::ScheduleKeys;
@@ -18,9 +21,6 @@ use types::value::Value;
 use super::changes::RowChange;
 use super::draft::Draft;
 use super::rows::RowWriter;
-use crate::catalog::{corrupt, unchanged, versioned};
-use crate::failure::Result;
-use crate::query::StoredRow;
 
 /// The scheduled message of a row.
 #[derive(Clone, Copy)]

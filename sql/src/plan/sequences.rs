@@ -1,6 +1,14 @@
 //! Plans CREATE, ALTER and DROP SEQUENCE, and adds to other plans the numbers that they take from
 //! sequences.
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::sequences::SequenceUse;
+use sql_syntax::names::{QualifiedName, check_new, full_name};
+use sql_syntax::parse::default_sequences;
+use sql_syntax::statement::{
+    AlterSequence, AlterTable, CreateSequence, DropObject, RelationKind, TableChange,
+};
 use storage::keys::catalog as keys;
 use types::command::{AdvanceSequence, CommandKind};
 use types::schema::{DefaultExpr, Table};
@@ -14,14 +22,6 @@ use super::column_sequences::{
 use super::context::{Context, failed, no_column, no_namespace, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::{column_sequences, jobs, temporary};
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::{QualifiedName, check_new, full_name};
-use crate::parse::default_sequences;
-use crate::sequences::SequenceUse;
-use crate::statement::{
-    AlterSequence, AlterTable, CreateSequence, DropObject, RelationKind, TableChange,
-};
 
 // ---- Numbers that a statement takes ------------------------------------------------------------
 

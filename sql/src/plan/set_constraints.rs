@@ -2,6 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_syntax::names::QualifiedName;
+use sql_syntax::statement::SetConstraints;
 use types::schema::{CheckTime, Table};
 use types::{Error, ErrorCode};
 
@@ -9,11 +14,6 @@ use super::constraints::has_constraint;
 use super::context::{Context, failed};
 use super::deferred::{CheckTimeChange, ForeignKeyId};
 use super::draft::Plan;
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::statement::SetConstraints;
-use crate::work;
 
 /// Plans the statement. It has no effect outside of a transaction.
 pub(super) fn plan(context: &Context<'_>, set: &SetConstraints) -> Result<Plan> {
@@ -43,7 +43,7 @@ fn named(
     time: CheckTime,
 ) -> Result<Vec<ForeignKeyId>> {
     let (catalog, read) = (context.catalog(), context.snapshot());
-    for namespace in name.search_path(&context.session)? {
+    for namespace in context.session.path_of(name)? {
         let Some(namespace) = catalog.namespace(read, namespace)? else {
             continue;
         };

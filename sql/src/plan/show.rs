@@ -3,6 +3,14 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::{Answer, ResultColumn, Rows};
+use sql_catalog::failure::Result;
+use sql_catalog::temporary::resolve;
+use sql_catalog::work;
+use sql_functions::values::cast;
+use sql_query::{column_default, table_columns, table_names};
+use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE};
+use sql_syntax::statement::{NamedObject, Statement};
 use types::cell::to_text;
 use types::grant::Privilege;
 use types::schema::{INDEXED_EXPRESSION, Table};
@@ -11,13 +19,6 @@ use types::{Error, ErrorCode};
 
 use super::context::{Context, failed, no_column, no_namespace, not_found};
 use super::{column_sequences, indexes, owner};
-use crate::answer::{Answer, ResultColumn, Rows};
-use crate::failure::Result;
-use crate::names::{QualifiedName, SYSTEM_NAMESPACE};
-use crate::query::{cast, column_default, table_columns, table_names};
-use crate::statement::{NamedObject, Statement};
-use crate::temporary::resolve;
-use crate::work;
 
 pub(super) fn answer(context: &Context<'_>, statement: &Statement) -> Result<Answer> {
     match statement {
@@ -165,7 +166,7 @@ fn system_tables() -> Vec<Vec<Value>> {
 }
 
 fn describe(context: &Context<'_>, name: &QualifiedName) -> Result<Answer> {
-    let rows = match name.namespace_in(&context.session)? {
+    let rows = match context.session.namespace_of(name)? {
         SYSTEM_NAMESPACE => system_columns(context, name)?,
         _ => {
             let table = visible(context, name)?;

@@ -4,15 +4,15 @@
 //! get these values as additional columns, so the expressions are columns for the code that uses
 //! them.
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::answer::ResultColumn;
+use sql_catalog::failure::Result;
+use sql_query::Relation;
+use sql_syntax::visitors::has_locks;
+use sqlparser::ast::Expr;
 use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::context::Context;
-use crate::answer::ResultColumn;
-use crate::failure::Result;
-use crate::query::Relation;
-use crate::visitors::has_locks;
 
 /// Those expressions of a clause that contain subqueries.
 #[derive(Default)]

@@ -1,5 +1,10 @@
 //! Plans CREATE TABLE and DROP TABLE.
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_syntax::names::check_new_dotted;
+use sql_syntax::statement::{CreateTable, DropRelations};
 use storage::keys::catalog as keys;
 use types::ids::{ColumnId, TableId};
 use types::limits::{COLUMNS_MAX, INDEXES_MAX};
@@ -14,11 +19,6 @@ use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::edits::Edits;
 use super::foreign_keys::{add_foreign_key, referencing, wait_for_parents};
 use super::{column_sequences, constraints, expressions, indexes, likes, temporary, type_users};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::check_new_dotted;
-use crate::statement::{CreateTable, DropRelations};
 
 pub(super) fn create(context: &Context<'_>, create: &CreateTable) -> Result<Plan> {
     let (name, is_temporary) = (&create.name, create.temporary);

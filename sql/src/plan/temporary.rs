@@ -9,6 +9,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_catalog::temporary::{PG_TEMP, PREFIX};
+use sql_syntax::names::QualifiedName;
+use sql_syntax::statement::DropRelations;
 use storage::keys::{catalog as keys, rows};
 use storage::{Direction, KeyRange, Read, Snapshot};
 use types::ids::{LogIndex, NamespaceId, TableId, WallTimeUs};
@@ -23,13 +30,6 @@ use super::context::{Context, Planner};
 use super::dependents::drop_with_dependents;
 use super::draft::{Draft, Plan, json};
 use super::edits::{Edits, remove_storage};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::session::Session;
-use crate::statement::DropRelations;
-use crate::temporary::{PG_TEMP, PREFIX};
 
 // ---- Statements of the session ----------------------------------------------------------------
 
@@ -92,7 +92,7 @@ pub(super) fn namespace_for(
     let names_own = written.is_some_and(|written| written == PG_TEMP || own == Some(written));
     if !is_temporary && !names_own {
         context.require(Role::Dba, what)?;
-        return context.writable_namespace(name.namespace_in(session)?);
+        return context.writable_namespace(session.namespace_of(name)?);
     }
     if name.namespace.is_some() && !names_own {
         let message = "cannot create temporary relation in non-temporary schema";

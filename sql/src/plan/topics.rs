@@ -1,5 +1,10 @@
 //! Plans CREATE TOPIC, DROP TOPIC, CLEAR TOPIC and changes of retention.
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_syntax::names::{QualifiedName, check_new_dotted};
+use sql_syntax::statement::{CreateTopic, DropObject, SetRetention};
 use storage::keys::catalog as keys;
 use types::command::{ClearTopic, CommandKind, Expectation};
 use types::schema::{Role, Topic};
@@ -7,15 +12,10 @@ use types::schema::{Role, Topic};
 use super::context::{Context, failed, not_found, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::edits::Edits;
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::{QualifiedName, check_new_dotted};
-use crate::statement::{CreateTopic, DropObject, SetRetention};
 
 pub(super) fn create(context: &Context<'_>, create: &CreateTopic) -> Result<Plan> {
     context.require(Role::Dba, "CREATE TOPIC")?;
-    let namespace = create.name.namespace_in(&context.session)?;
+    let namespace = context.session.namespace_of(&create.name)?;
     check_new_dotted("topic name", &create.name.name)?;
     let namespace = context.writable_namespace(namespace)?;
     let qualified = format!("{}.{}", namespace.record.name, create.name.name);
@@ -52,7 +52,7 @@ pub(super) fn create(context: &Context<'_>, create: &CreateTopic) -> Result<Plan
 /// Plans DROP TOPIC. The routes to the topic are always dropped with it, even without CASCADE.
 pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     context.require(Role::Dba, "DROP TOPIC")?;
-    let namespace = drop.name.namespace_in(&context.session)?;
+    let namespace = context.session.namespace_of(&drop.name)?;
     let name = &drop.name.name;
     let Some(topic) = context
         .catalog()

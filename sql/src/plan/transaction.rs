@@ -8,6 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
+use sql_catalog::catalog::PROVISIONAL_INDEX;
+use sql_catalog::failure::Result;
+use sql_syntax::statement::Isolation;
 use storage::keys::Kind;
 use storage::{Batch, KeyRange, Read, Snapshot};
 use types::command::{Command, CommandKind, DeleteRange, Expectation, ExpectationKind, Write};
@@ -21,9 +24,6 @@ use super::draft::Plan;
 use super::read_set::ReadSet;
 use super::reshaped::{self, Reshaped};
 use super::unchanged::{key_unchanged, prefix_unchanged};
-use crate::catalog::PROVISIONAL_INDEX;
-use crate::failure::Result;
-use crate::statement::Isolation;
 
 /// The plans of a transaction so far. A single statement is a transaction too.
 ///

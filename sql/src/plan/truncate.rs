@@ -7,6 +7,12 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_catalog::permissions;
+use sql_query::owner;
+use sql_syntax::statement::Truncate;
 use storage::keys::{catalog as keys, rows};
 use storage::{Direction, KeyRange};
 use types::schema::{RowOp, Table};
@@ -17,12 +23,6 @@ use super::edits::remove_storage;
 use super::foreign_keys::referencing;
 use super::unchanged::rows_unchanged;
 use super::{column_sequences, jobs, owned};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::permissions;
-use crate::query::owner;
-use crate::statement::Truncate;
 
 /// Plans the statement. In a USER table, it deletes only the rows of the caller.
 pub(super) async fn plan(context: &Context<'_>, truncate: &Truncate) -> Result<Plan> {

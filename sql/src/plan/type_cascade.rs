@@ -1,6 +1,13 @@
 //! Plans CASCADE for statements that drop types. The columns, views, defaults, constraints and
 //! indexes that use the types are dropped first, each with a statement of its own.
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_syntax::names::QualifiedName;
+use sql_syntax::statement::{
+    AlterTable, DropNamespace, DropObject, DropRelations, RelationKind, TableChange,
+};
 use types::schema::{DefaultExpr, Role, Table};
 use types::user_type::UserType;
 use types::{Error, ErrorCode};
@@ -10,13 +17,6 @@ use super::draft::Plan;
 use super::references::Enforcer;
 use super::type_texts::{is_named_in, part_with};
 use super::{alter, domains, enum_types, indexes, namespaces, type_users, views};
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::statement::{
-    AlterTable, DropNamespace, DropObject, DropRelations, RelationKind, TableChange,
-};
-use crate::work;
 
 pub(super) fn drop_type(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     let last = |context: &Context<'_>| enum_types::drop(context, drop, "DROP TYPE");

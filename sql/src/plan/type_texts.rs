@@ -7,16 +7,13 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, DataType as SqlType, Expr, TypedString, Visit,
-};
+use sql_syntax::names::QualifiedName;
+use sql_syntax::parse;
+use sql_syntax::visitors::visit_expressions;
+use sqlparser::ast::{ArrayElemTypeDef, DataType as SqlType, Expr, TypedString, Visit};
 use types::schema::{DefaultExpr, Route, Table};
 use types::user_type::UserType;
 use types::value::DataType;
-
-use crate::names::QualifiedName;
-use crate::parse;
-use crate::visitors::visit_expressions;
 
 /// Names of PostgreSQL's types that casts accept, besides those of [`DataType`].
 const BUILT_IN: [&str; 8] = [

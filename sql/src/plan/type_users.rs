@@ -5,7 +5,14 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::{Failure, Result};
+use sql_functions::postgres::quote_ident;
+use sql_query::definitions::names::FullName;
+use sql_query::definitions::texts::TypeNames;
+use sql_syntax::names::{self, QualifiedName, check_new_dotted};
+use sql_syntax::visitors::{visit_expressions, visit_expressions_mut};
+use sqlparser::ast::{
     ArrayElemTypeDef, DataType as SqlType, Expr, Ident, ObjectNamePart, Query, TypedString,
 };
 use storage::keys::catalog as keys;
@@ -18,12 +25,6 @@ use types::{Error, ErrorCode};
 use super::context::{Context, failed};
 use super::draft::{Draft, json, touch};
 use super::type_texts::{cast_type, is_built_in, named_types};
-use crate::catalog::Found;
-use crate::failure::{Failure, Result};
-use crate::names::{self, QualifiedName, check_new_dotted};
-use crate::query::quote_ident;
-use crate::recreate::{FullName, TypeNames};
-use crate::visitors::{visit_expressions, visit_expressions_mut};
 
 /// Returns the user-defined type with this name, or `None` if it does not exist.
 pub(super) fn find(
@@ -145,7 +146,7 @@ pub(super) fn check_new_type(
     name: &QualifiedName,
 ) -> Result<Found<Namespace>> {
     check_new_dotted("type name", &name.name)?;
-    let namespace = context.writable_namespace(name.namespace_in(&context.session)?)?;
+    let namespace = context.writable_namespace(context.session.namespace_of(name)?)?;
     let (catalog, read) = (context.catalog(), context.snapshot());
     let exists = || catalog.user_type(read, &namespace.record.name, &name.name);
     if is_built_in(&name.name) || exists()?.is_some() {

@@ -1,6 +1,9 @@
 //! Expectations that a key, a prefix or a table is the same as in a snapshot.
 
 use bytes::Bytes;
+use sql_catalog::catalog::versioned;
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::work;
 use storage::keys::{meta, rows};
 use storage::{Direction, KeyRange, Read};
 use types::command::{Expectation, KEEPS_LAST_WRITES};
@@ -8,10 +11,6 @@ use types::ids::TableId;
 use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::state_time::StateTime;
 use types::{Error, ErrorCode};
-
-use crate::catalog::versioned;
-use crate::failure::{Failure, Result};
-use crate::work;
 
 /// Expects that the key has the same value as in `read`, or still has none.
 pub(super) fn key_unchanged(read: &dyn Read, key: Bytes) -> storage::Result<Expectation> {

@@ -4,7 +4,13 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::failure::Result;
+use sql_query::{CompiledExpr, StoredRow, params};
+use sql_syntax::statement::{
+    ConflictAction, ConflictTarget, IndexedValue, InsertValue, OnConflict,
+};
+use sql_syntax::visitors::has_subquery;
+use sqlparser::ast::Expr;
 use types::command::Expectation;
 use types::ids::ColumnId;
 use types::schema::{Index, Table};
@@ -19,10 +25,6 @@ use super::context::{Context, failed};
 use super::returning::relation_of;
 use super::rows::RowWriter;
 use super::subqueries::Subqueries;
-use crate::failure::Result;
-use crate::query::{CompiledExpr, StoredRow, params};
-use crate::statement::{ConflictAction, ConflictTarget, IndexedValue, InsertValue, OnConflict};
-use crate::visitors::has_subquery;
 
 /// A compiled ON CONFLICT clause.
 pub(super) struct Upsert {

@@ -2,6 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_syntax::names::check_new;
+use sql_syntax::statement::{AlterUser, CreateUser, DropUsers, UserChange};
 use storage::keys::{Kind, catalog as keys};
 use types::grant::Grantee;
 use types::ids::WallTimeUs;
@@ -13,11 +18,6 @@ use super::context::{Context, failed, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::unchanged::prefix_unchanged;
 use super::{jobs, owned};
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::check_new;
-use crate::statement::{AlterUser, CreateUser, DropUsers, UserChange};
 
 /// The account that every cluster has. It cannot be dropped, so that an administrator always
 /// exists.

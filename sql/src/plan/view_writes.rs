@@ -10,7 +10,16 @@ mod scopes;
 
 use std::borrow::Cow;
 
-use datafusion::sql::sqlparser::ast::{
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_syntax::column_names::of_expr as result_name;
+use sql_syntax::names::QualifiedName;
+use sql_syntax::statement::{
+    Assignment, ConflictAction, Delete, IndexedValue, Insert, InsertSource, InsertValue,
+    OnConflict, Statement, Update,
+};
+use sqlparser::ast::{
     BinaryOperator, Expr, Ident, ObjectName, Query, SelectItem, SelectItemQualifiedWildcardKind,
     TableWithJoins, Value as Literal, WildcardAdditionalOptions,
 };
@@ -24,15 +33,6 @@ use self::scopes::{Scopes, merges_columns};
 use super::alias::{Alias, check_names, relation};
 use super::context::Context;
 use super::draft::Plan;
-use crate::answer::Answer;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::QualifiedName;
-use crate::query::result_name;
-use crate::statement::{
-    Assignment, ConflictAction, Delete, IndexedValue, Insert, InsertSource, InsertValue,
-    OnConflict, Statement, Update,
-};
 
 /// A statement on the table of a view.
 pub(super) struct Rewritten<T> {
@@ -393,7 +393,7 @@ impl<'a> Rewriter<'a> {
     }
 
     fn add_own_columns(&mut self, items: &mut Vec<SelectItem>) -> Result<()> {
-        crate::work::allocate(self.base.columns.len() * size_of::<SelectItem>())?;
+        sql_catalog::work::allocate(self.base.columns.len() * size_of::<SelectItem>())?;
         for column in &self.base.columns {
             items.push(named(self.resolver.value(column)?, &column.name));
         }

@@ -7,7 +7,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use sql_catalog::answer::{Answer, ResultColumn};
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_catalog::temporary::search_path;
+use sql_functions::time_zone;
+use sql_functions::values::enums;
+use sql_query::definitions::names::FullName;
+use sql_query::definitions::texts;
+use sql_query::definitions::texts::Relation;
+use sql_query::{
+    Declared, has_pg_table, is_pg_schema, is_pg_table, join_constraint, params, table_columns,
+    uses_ctid,
+};
+use sql_syntax::names::{
+    QualifiedName, SYSTEM_NAMESPACE, check_new, check_new_dotted, fold, last_part,
+};
+use sql_syntax::statement::{CreateView, DropRelations};
+use sql_syntax::visitors::visit;
+use sqlparser::ast::{
     Expr, JoinConstraint, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, TableFactor,
     TableWithJoins, Visitor,
 };
@@ -23,20 +42,6 @@ use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::edits::Edits;
 use super::tables::{new_table, next_column_id};
 use super::{jobs, temporary, type_users, view_writes};
-use crate::answer::{Answer, ResultColumn};
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::{QualifiedName, SYSTEM_NAMESPACE, check_new, check_new_dotted, fold, last_part};
-use crate::query::{
-    Declared, enums, has_pg_table, is_pg_schema, is_pg_table, join_constraint, params,
-    table_columns, uses_ctid,
-};
-use crate::recreate::{self, FullName, Relation};
-use crate::session::Session;
-use crate::statement::{CreateView, DropRelations};
-use crate::temporary::search_path;
-use crate::time_zone;
-use crate::visitors::visit;
 
 pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result<Plan> {
     let own_name = create.is_recursive.then_some(create.name.name.as_str());
@@ -90,7 +95,7 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result
         check_option: create.check_option,
     };
     if !sources.later.is_empty() || !types.is_empty() {
-        view.query = recreate::query(&view, &sources.later, &types);
+        view.query = texts::query(&view, &sources.later, &types);
     }
     // A new view has no id yet, so use 0, which no existing view has.
     let id = replaced.as_ref().map_or(0, |found| found.record.id);

@@ -1,5 +1,8 @@
 //! Reads all rows of a table, of all owners, for a statement that changes its definition.
 
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::work;
+use sql_query::{ChunkSize, StoredRow, rows_from};
 use storage::keys::rows as keys;
 use types::ErrorCode;
 use types::command::Expectation;
@@ -12,9 +15,6 @@ use types::schema::Table;
 use super::context::{Context, invalid};
 use super::draft::{Draft, exceeds_envelope};
 use super::unchanged::prefix_unchanged;
-use crate::failure::{Failure, Result};
-use crate::query::{ChunkSize, StoredRow, rows_from};
-use crate::work;
 
 /// The size of a table that needs no background job.
 const SMALL: ChunkSize = ChunkSize {

@@ -11,7 +11,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{Ident, Query};
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_query::{WithTables, params};
+use sql_syntax::names::CHANGING_FUNCTIONS;
+use sql_syntax::statement::{Statement, WithPart, WithStatement};
+use sql_syntax::{parse, with_order};
+use sqlparser::ast::{Ident, Query};
 use types::{Error, ErrorCode};
 
 use super::context::Context;
@@ -19,12 +26,6 @@ use super::draft::Plan;
 use super::execute_as::{highest_param, mentions_of, tables_of};
 use super::locking;
 use super::references::Enforcer;
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::CHANGING_FUNCTIONS;
-use crate::query::{WithTables, params};
-use crate::statement::{Statement, WithPart, WithStatement};
-use crate::{parse, with_order, work};
 
 pub(super) async fn plan(context: &Context<'_>, with: &WithStatement) -> Result<Plan> {
     work::long()?;

@@ -1,12 +1,12 @@
 //! Creates the statements for views, the sources of topics, comments and grants.
 
+use sql_catalog::failure::Result;
+use sql_query::definitions::names::{FullName, identifier, identifiers, literal};
+use sql_query::definitions::{texts, views};
 use types::grant::{Grant, GrantObject, Grantee};
 use types::schema::{Check, CheckOption, Table};
 
-use super::names::{FullName, identifier, identifiers, literal};
 use super::objects::{NewNamespace, NewTable, NewTopic, Objects};
-use super::{texts, views};
-use crate::failure::Result;
 
 /// An object that the new tables do not need. Its statement can fail, because the object may depend
 /// on others that no longer exist in the cluster.

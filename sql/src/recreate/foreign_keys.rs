@@ -1,11 +1,11 @@
 //! Creates the foreign keys between the new tables.
 
+use sql_query::action_name;
+use sql_query::definitions::names::{FullName, identifier};
 use types::schema::{CheckTime, ForeignKey, ReferenceAction};
 
-use super::names::{FullName, identifier};
 use super::objects::{NewTable, Objects};
 use super::schema::column_names;
-use crate::query::action_name;
 
 /// A foreign key that must be added after all rows were inserted, because they may refer to each
 /// other.

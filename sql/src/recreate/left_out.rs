@@ -4,11 +4,11 @@
 //! out, because they would change the existing one: a row could no longer be deleted, or a topic
 //! would get the messages of two tables.
 
+use sql_catalog::failure::Result;
 use types::ids::TableId;
 use types::schema::{Table, Topic};
 
 use super::objects::Objects;
-use crate::failure::Result;
 
 /// Reason for leaving out indexes and constraints that existing rows may violate: those that were
 /// still being built or checked at the time of the backup, and those that are NOT VALID.

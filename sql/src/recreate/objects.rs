@@ -3,19 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use sql_catalog::catalog::Catalog;
+use sql_catalog::failure::Result;
+use sql_catalog::sequences::split_name;
+use sql_query::definitions::names::{FullName, identifiers, literal, missing};
+use sql_query::definitions::texts::{self, TypeNames};
+use sql_syntax::names::full_name;
+use sql_syntax::parse::default_sequences;
 use storage::Read;
 use types::ids::{TableId, TopicId, TypeId};
 use types::schema::{Column, DefaultExpr, Index, Namespace, Route, Table, Topic};
 use types::sequence::Sequence;
 use types::user_type::UserType;
-
-use super::names::{FullName, identifiers, literal, missing};
-use super::texts::{self, TypeNames};
-use crate::catalog::Catalog;
-use crate::failure::Result;
-use crate::names::full_name;
-use crate::parse::default_sequences;
-use crate::sequences::split_name;
 
 /// The tables to create again, and their new name.
 #[derive(Clone, Debug, PartialEq, Eq)]

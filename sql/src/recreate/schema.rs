@@ -2,19 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sql_catalog::catalog::sequence_position;
+use sql_catalog::failure::Result;
+use sql_functions::values::cast::column_type;
+use sql_query::definitions::names::{FullName, identifier, identifiers, literal, missing};
+use sql_query::{access_level, column_default, index_keys};
+use sql_syntax::parse::rename_sequences;
 use types::ids::{ColumnId, TypeId};
 use types::schema::{Column, DefaultExpr, Index, Table, Topic};
 use types::sequence::Sequence;
 use types::user_type::{Attribute, UserType};
 use types::value::Value;
 
-use super::names::{FullName, identifier, identifiers, literal, missing};
 use super::objects::{NewTable, Objects};
-use crate::catalog::sequence_position;
-use crate::failure::Result;
-use crate::parse::rename_sequences;
-use crate::query::cast::column_type;
-use crate::query::{access_level, column_default, index_keys};
 
 impl Objects<'_> {
     /// Returns the statements that must run before any row is inserted, in order. They also create
@@ -143,7 +143,7 @@ impl Objects<'_> {
         let user_type = column.user_type().and_then(|of| self.types.get(&of.id()));
         let of = user_type.map_or_else(
             || column_type(column),
-            |(name, _)| name.to_string() + &crate::query::enums::brackets(column),
+            |(name, _)| name.to_string() + &sql_functions::values::enums::brackets(column),
         );
         let mut text = format!("{} {of}", identifier(&column.name));
         if !column.nullable {

@@ -1,4 +1,4 @@
-"""Writes the Parquet files of other programs that a test in sql/src/query/parquet_reader.rs reads.
+"""Writes the Parquet files of other programs that a test in sql/query/src/formats/parquet_reader.rs reads.
 
 Run it with pyarrow and duckdb installed: `python make.py`.
 """

@@ -6,11 +6,12 @@ use std::io::{self, Write};
 use futures::StreamExt;
 use types::cell::timestamp_text;
 
-use super::archive::Archive;
-use super::manifest::{Backup, Backups, PartRecord};
-use super::parts;
-use super::progress;
-use super::target::Target;
+use crate::backup::archive::Archive;
+use crate::backup::error::BackupError;
+use crate::backup::manifest::{Backup, Backups, PartRecord};
+use crate::backup::parts;
+use crate::backup::progress;
+use crate::backup::target::Target;
 use crate::cli::error::CliError;
 use crate::cli::output::{Cell, in_units, table};
 
@@ -93,7 +94,7 @@ pub async fn verify(target: &Target) -> Result<(), CliError> {
 }
 
 /// Reads the archived log. Returns an error for each damaged segment.
-async fn verify_log(target: &Target) -> Result<Vec<CliError>, CliError> {
+async fn verify_log(target: &Target) -> Result<Vec<BackupError>, CliError> {
     let archive = Archive::load(target).await?;
     let checks = archive.segments.iter().map(|segment| {
         let archive = &archive;
@@ -106,12 +107,12 @@ async fn verify_log(target: &Target) -> Result<Vec<CliError>, CliError> {
         }
     });
     let checks = futures::stream::iter(checks).buffer_unordered(FILES_IN_FLIGHT);
-    let errors: Vec<Option<CliError>> = checks.collect().await;
+    let errors: Vec<Option<BackupError>> = checks.collect().await;
     Ok(errors.into_iter().flatten().collect())
 }
 
 /// Prints the errors. Fails if there are any.
-fn report(errors: &[CliError]) -> Result<(), CliError> {
+fn report(errors: &[BackupError]) -> Result<(), CliError> {
     for error in errors {
         eprintln!("{error}");
     }

@@ -1,37 +1,22 @@
 //! `duet backup` and `duet restore`: back up a whole cluster, and restore backups.
 
-mod archive;
-mod create;
-pub mod failures;
-mod follow;
 mod inspect;
-mod load;
-mod manifest;
-mod parts;
-pub(super) mod progress;
-mod prune;
-mod replay;
-pub(super) mod restore;
+pub mod restore;
 mod rows;
-mod running;
-pub mod schedule;
-mod seal;
-mod source;
 mod tables;
-mod target;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use self::failures::Failures;
-pub use self::seal::check as check_key;
-use self::source::Source;
-use self::target::Target;
-pub use self::target::check as check_target;
+use super::ask::confirm;
 use super::connection::ConnectionArgs;
 use super::error::CliError;
+use crate::backup::failures::Failures;
+use crate::backup::source::Source;
+use crate::backup::target::Target;
+use crate::backup::{create, follow, prune};
 
 /// Arguments of `duet backup`.
 #[derive(Args, Debug)]
@@ -99,7 +84,7 @@ pub async fn run(args: BackupArgs) -> Result<(), CliError> {
             let source = Source::Remote(Box::new(args.connection.client()?));
             let target = Target::create(&to)?.with_key(key)?;
             if args.follow {
-                return follow::run(&source, target, &Failures::default()).await;
+                return Ok(follow::run(&source, target, &Failures::default()).await?);
             }
             let backup = create::run(&source, &target).await?;
             writeln!(io::stdout(), "{backup}")?;
@@ -116,7 +101,21 @@ pub async fn run(args: BackupArgs) -> Result<(), CliError> {
         BackupCommand::Verify { url } => inspect::verify(&Target::open(&url)?.with_key(key)?).await,
         BackupCommand::Prune { url, keep, yes } => {
             let target = Target::open(&url)?.with_key(key)?;
-            prune::run(&target, keep as usize, yes).await
+            prune(&target, keep as usize, yes).await
         }
     }
+}
+
+/// Deletes all but the newest `keep` backups of each cluster, the parts that no backup needs, and
+/// the log from before the oldest backup. Asks for confirmation, unless `yes` is true.
+async fn prune(target: &Target, keep: usize, yes: bool) -> Result<(), CliError> {
+    let old = prune::prune(target, keep, None, |old| confirm(&old.question(), yes)).await?;
+    writeln!(
+        io::stdout(),
+        "deleted {} backups and {} parts; {} backups remain",
+        old.backups.len(),
+        old.parts.len() + old.log.len(),
+        old.kept
+    )?;
+    Ok(())
 }

@@ -22,11 +22,11 @@ use tokio::task::block_in_place;
 use types::command::APPLY_VERSION;
 use types::schema::ClusterRecord;
 
-use super::load::{choose, failed, load};
-use super::manifest::{Backup, Manifest};
-use super::replay::PointInTime;
 use super::tables;
-use super::target::Target;
+use crate::backup::load::{choose, failed, load};
+use crate::backup::manifest::{Backup, Manifest};
+use crate::backup::replay::PointInTime;
+use crate::backup::target::Target;
 use crate::cli::connection::ConnectionArgs;
 use crate::cli::error::CliError;
 use crate::cli::output::in_units;

@@ -26,8 +26,8 @@ use types::limits::{
 use types::value::Value;
 use ulid::Ulid;
 
-use super::load::failed;
-use super::progress;
+use crate::backup::load::failed;
+use crate::backup::progress;
 use crate::cli::error::{CliError, is_temporary};
 use crate::cli::output::hex;
 
@@ -158,7 +158,7 @@ impl<'a> Writer<'a> {
             Value::Null => Ok(Cell::Param(Param::from(Json::Null))),
             Value::Bytes(bytes) => Ok(Cell::Param(Param::from(Json::from(hex(bytes))))),
             Value::Array(elements) => {
-                let literal = sql::query::array_text(elements).map_err(failed)?;
+                let literal = sql::values::array_text::to_text(elements).map_err(failed)?;
                 Ok(Cell::Param(Param::from(Json::from(literal))))
             }
             value => Ok(Cell::Param(Param::from(Json::from(to_text(value))))),

@@ -21,10 +21,10 @@ use storage::chunks::ChunkStore;
 use tokio::task::block_in_place;
 use types::cell::timestamp_text;
 
-use super::load::{choose, failed, load, load_tables, selected};
-use super::replay::PointInTime;
 use super::rows::{PAUSE, Writer, persist};
-use super::target::Target;
+use crate::backup::load::{choose, failed, load, load_tables, selected};
+use crate::backup::replay::PointInTime;
+use crate::backup::target::Target;
 use crate::cli::error::{CliError, is_temporary};
 use crate::cli::topic::select;
 

@@ -50,7 +50,7 @@ pub fn bytes_text(json: &str) -> Option<String> {
 
 /// Returns the JSON of an array as a literal, such as `{1,2}`.
 pub fn array_text(json: &str, of: Elements) -> Option<String> {
-    sql::query::array_text(&elements(json, of, 1)?).ok()
+    sql::values::array_text::to_text(&elements(json, of, 1)?).ok()
 }
 
 /// Returns the elements of an array as texts, NULLs and arrays. `dimension` is 1 for the outermost

@@ -16,7 +16,7 @@ use sql::query::ParquetWriter;
 
 use super::cells::{Elements, cell_text};
 use super::{FileFormat, parse_table};
-use crate::cli::backup::progress;
+use crate::backup::progress;
 use crate::cli::connection::ConnectionArgs;
 use crate::cli::error::CliError;
 use crate::cli::output::csv_line;

@@ -11,6 +11,7 @@ use client::api::sql::{DataType, SchemaField};
 use client::api::{Param, SqlRequest};
 use client::{Client, RequestOptions};
 use indicatif::ProgressBar;
+use node_pg::CopyTable;
 use serde_json::Value;
 use sql::query::ParquetReader;
 use tokio::time::Instant;
@@ -20,10 +21,9 @@ use ulid::Ulid;
 use super::cells::{Elements, array_text, bytes_text};
 use super::rows::{BadLine, Row, Rows};
 use super::{FileFormat, parse_table};
-use crate::cli::backup::progress;
+use crate::backup::progress;
 use crate::cli::connection::ConnectionArgs;
 use crate::cli::error::{CliError, is_temporary};
-use crate::pg::CopyTable;
 
 /// Longest time without a response before the import gives up.
 const OUTAGE_MAX: Duration = Duration::from_secs(120);

@@ -9,10 +9,10 @@ pub(super) mod export;
 pub(super) mod import;
 mod rows;
 
+use node_pg::CopyTable;
 use sql::parse::CopySubject;
 
 use super::error::CliError;
-use crate::pg::CopyTable;
 
 /// Format of a file with rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]

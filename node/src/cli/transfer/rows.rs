@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use client::api::Param;
 use indicatif::ProgressBar;
+use node_pg::CopyReader;
 use pgwire::error::PgWireError;
 use serde_json::Value as Json;
 use sql::parse::{CopyFormat, CopyOptions};
@@ -15,7 +16,6 @@ use types::limits::BODY_MAX_BYTES;
 use types::value::Value;
 
 use crate::cli::output::hex;
-use crate::pg::CopyReader;
 
 /// Longest line of NDJSON. The server refuses larger requests.
 const LINE_MAX_BYTES: usize = BODY_MAX_BYTES;

@@ -134,10 +134,7 @@ fn start(options: Option<Options>) -> Result<(Start, usize), End> {
 
 impl Client {
     /// Checks the token, and admits a call of the client.
-    pub async fn admit(
-        &self,
-        call: &mut Call,
-    ) -> types::Result<Admitted<crate::http::front::Edge>> {
+    pub async fn admit(&self, call: &mut Call) -> types::Result<Admitted> {
         let admitted = self.front.admission().admit(Arrival {
             operation: call.operation,
             credential: Ok(Credential::Bearer(&self.token)),

@@ -3,20 +3,20 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::Expr;
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_syntax::names::fold;
+use sql_syntax::parse::columns_in;
+use sql_syntax::statement::TableChange;
+use sql_syntax::visitors::visit_expressions;
+use sqlparser::ast::Expr;
 use types::ids::ColumnId;
 use types::schema::{ForeignKey, Table};
 
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::fold;
-use crate::parse::columns_in;
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, Plan};
 use crate::plan::edits::Edits;
 use crate::plan::foreign_keys::referencing;
-use crate::statement::TableChange;
-use crate::visitors::visit_expressions;
 
 /// Returns true if a change drops a column of the primary key.
 pub fn drops_key_column(table: &Table, changes: &[TableChange]) -> bool {

@@ -1,5 +1,13 @@
 //! Plans ADD CONSTRAINT and DROP CONSTRAINT.
 
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_syntax::names::{QualifiedName, check_new};
+use sql_syntax::parse::columns_in;
+use sql_syntax::statement::{
+    AlterTable, CheckConstraint, CreateIndex, ForeignKeyConstraint, IndexKey, IndexedValue,
+    TableChange, TableConstraint, UniqueConstraint,
+};
 use types::ids::{ColumnId, JobId};
 use types::job::JobWork;
 use types::limits::ROWS_AT_ONCE_MAX;
@@ -7,9 +15,6 @@ use types::schema::{Check, CheckTime, Index, Table};
 use types::value::Value;
 
 use super::Edit;
-use crate::failure::Result;
-use crate::names::{QualifiedName, check_new};
-use crate::parse::columns_in;
 use crate::plan::constraints::{add_check, has_constraint, index_name, violated_by_rows};
 use crate::plan::context::{Context, failed, invalid};
 use crate::plan::draft::Plan;
@@ -21,11 +26,6 @@ use crate::plan::prepared::first_violation;
 use crate::plan::references::check_rows;
 use crate::plan::whole::Large;
 use crate::plan::{indexes, jobs};
-use crate::statement::{
-    AlterTable, CheckConstraint, CreateIndex, ForeignKeyConstraint, IndexKey, IndexedValue,
-    TableChange, TableConstraint, UniqueConstraint,
-};
-use crate::work;
 
 /// Returns the plan that creates the index for a new foreign key of a large table. A background job
 /// builds it. The statement has to be planned again after that.

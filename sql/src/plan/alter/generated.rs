@@ -1,11 +1,11 @@
 //! Plans changes of generated columns.
 
+use sql_catalog::failure::Result;
+use sql_syntax::parse::columns_in;
 use types::ids::ColumnId;
 use types::schema::Column;
 
 use super::Edit;
-use crate::failure::Result;
-use crate::parse::columns_in;
 use crate::plan::context::failed;
 
 impl Edit<'_> {

@@ -1,18 +1,18 @@
 //! Plans changes of identity columns.
 
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_syntax::names::full_name;
+use sql_syntax::statement::{ColumnSequence, IdentityChange, SequenceOptions};
 use types::Error;
 use types::schema::DefaultExpr;
 use types::sequence::Sequence;
 
 use super::Edit;
-use crate::catalog::Found;
-use crate::failure::Result;
-use crate::names::full_name;
 use crate::plan::column_sequences::{changed, owned, position_key, put_new};
 use crate::plan::context::{failed, invalid};
 use crate::plan::draft::json;
 use crate::plan::edits::Edits;
-use crate::statement::{ColumnSequence, IdentityChange, SequenceOptions};
 
 impl Edit<'_> {
     pub fn change_identity(&mut self, name: &str, change: &IdentityChange) -> Result<bool> {

@@ -6,23 +6,21 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
-};
+use sql_catalog::failure::Result;
+use sql_functions::time_zone;
+use sql_functions::values::cast_pairs::is_assignable;
+use sql_syntax::names::{OF_ONE_TYPE, fold};
+use sql_syntax::parse::{self, columns_in};
+use sql_syntax::statement::TypeChange;
+use sql_syntax::visitors::visit_expressions_mut;
+use sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 use types::ids::ColumnId;
 use types::schema::{DefaultExpr, Index, Table};
 use types::value::DataType;
 
 use super::Edit;
-use crate::failure::Result;
-use crate::names::{OF_ONE_TYPE, fold};
-use crate::parse::{self, columns_in};
 use crate::plan::context::Context;
 use crate::plan::expressions::{compile_in_utc, expression_text};
-use crate::query::is_assignable;
-use crate::statement::TypeChange;
-use crate::time_zone;
-use crate::visitors::visit_expressions_mut;
 
 impl Edit<'_> {
     /// Adds casts to the literals in the default of the column, and to those that constraints and

@@ -1,20 +1,20 @@
 //! Plans RENAME TO, RENAME CONSTRAINT and ALTER INDEX … RENAME TO.
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_syntax::names::{QualifiedName, check_new, check_new_dotted};
+use sql_syntax::parse;
+use sql_syntax::statement::{AlterTable, RelationKind, RenameIndex, TableChange, TablePart};
 use storage::keys::catalog as keys;
 use types::schema::{Index, Route};
 use types::{Error, ErrorCode};
 
 use super::Edit;
-use crate::answer::Answer;
-use crate::failure::Result;
-use crate::names::{QualifiedName, check_new, check_new_dotted};
-use crate::parse;
 use crate::plan::constraints::{has_constraint, is_index_name_taken};
 use crate::plan::context::{Context, failed, not_found, skipping};
 use crate::plan::draft::{Plan, touch};
 use crate::plan::type_texts::names_type_of_namespace;
 use crate::plan::{column_sequences, indexes, temporary};
-use crate::statement::{AlterTable, RelationKind, RenameIndex, TableChange, TablePart};
 
 /// Plans ALTER INDEX … RENAME TO as a change of the table.
 pub(in crate::plan) fn rename_index(context: &Context<'_>, rename: &RenameIndex) -> Result<Plan> {

@@ -2,6 +2,14 @@
 
 use std::sync::Arc;
 
+use sql_catalog::catalog::{Found, PROVISIONAL_INDEX};
+use sql_catalog::failure::Result;
+use sql_catalog::sequences::ended;
+use sql_catalog::work;
+use sql_functions::values::cast;
+use sql_query::StoredRow;
+use sql_syntax::parse::default_sequences;
+use sql_syntax::statement::{ColumnSequence, SequenceOptions, TableChange};
 use storage::keys::catalog as keys;
 use types::ids::Version;
 use types::row;
@@ -10,18 +18,11 @@ use types::sequence::{Sequence, SequenceOwner};
 use types::value::Value;
 
 use super::Edit;
-use crate::catalog::{Found, PROVISIONAL_INDEX};
-use crate::failure::Result;
-use crate::parse::default_sequences;
 use crate::plan::column_sequences::{default_of, new_of_column, put_new};
 use crate::plan::context::{invalid, no_namespace};
 use crate::plan::draft::within_envelope;
 use crate::plan::rows::RowWriter;
 use crate::plan::whole::{self, Large};
-use crate::query::{StoredRow, cast};
-use crate::sequences::ended;
-use crate::statement::{ColumnSequence, SequenceOptions, TableChange};
-use crate::work;
 
 impl<'a> Edit<'a> {
     /// Returns all rows, with the values that the statement has computed so far. Returns `None` if

@@ -1,18 +1,18 @@
 //! Plans ADD PRIMARY KEY, and changes that drop a primary key.
 
+use sql_catalog::failure::Result;
+use sql_syntax::statement::UniqueConstraint;
 use types::job::AddedKey;
 use types::schema::{ForeignKey, PayloadMode};
 use types::{Error, ErrorCode};
 
 use super::Edit;
-use crate::failure::Result;
 use crate::plan::constraints::{check_included, key_name};
 use crate::plan::context::failed;
 use crate::plan::dependents;
 use crate::plan::foreign_keys;
 use crate::plan::retype::Retyping;
 use crate::plan::tables::key_columns;
-use crate::statement::UniqueConstraint;
 
 impl Edit<'_> {
     /// Adds a primary key to a table that has none, or replaces the one that the statement drops.

@@ -1,19 +1,19 @@
 //! Plans ALTER COLUMN … TYPE.
 
-use datafusion::sql::sqlparser::ast::{CharacterLength, DataType as SqlType, Expr};
+use sql_catalog::failure::Result;
+use sql_syntax::names::fold;
+use sql_syntax::statement::TypeChange;
+use sqlparser::ast::{CharacterLength, DataType as SqlType, Expr};
 use storage::keys::catalog as keys;
 use types::schema::{Column, SECOND_DIGITS_MAX, TextLength};
 use types::value::DataType;
 
 use super::Edit;
-use crate::failure::Result;
-use crate::names::fold;
 use crate::plan::context::failed;
 use crate::plan::draft::json;
 use crate::plan::retype::Retyping;
 use crate::plan::type_users;
 use crate::plan::whole::{self, Large};
-use crate::statement::TypeChange;
 
 impl Edit<'_> {
     /// Changes the types of columns. Writes each row only once, even if several columns change.

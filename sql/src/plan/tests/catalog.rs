@@ -3,15 +3,15 @@
 use storage::Engine;
 use storage::keys::{Kind, topics as topic_keys};
 
+use sql_catalog::answer::Answer;
+use sql_catalog::session::Session;
 use types::ErrorCode;
 use types::cell::to_text;
 use types::schema::Role;
 use types::value::Value;
 
+use super::fixture::block_on;
 use super::fixture::{Database, NOW, assert_error, rows_of};
-use crate::answer::Answer;
-use crate::query::tests::fixture::block_on;
-use crate::session::Session;
 
 #[test]
 fn if_exists_and_if_not_exists() {
@@ -319,7 +319,7 @@ fn all_tables(database: &Database, user: &str) -> Vec<String> {
         types: None,
         temporary: None,
     };
-    let statement = crate::parse("SHOW TABLES").unwrap().remove(0);
+    let statement = sql_syntax::parse("SHOW TABLES").unwrap().remove(0);
     let state = database.storage.snapshot();
     let answer = database.planner.read(state, &statement, &session, &[]);
     let rows = rows_of(block_on(answer).unwrap()).rows;

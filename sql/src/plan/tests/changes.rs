@@ -1,12 +1,12 @@
 //! Tests ALTER TABLE with new names, new types, constraints, and several changes in one statement.
 
+use sql_catalog::work;
 use storage::keys::{Kind, rows as keys};
 use types::ErrorCode;
 use types::command::{Command, CommandKind, RequireVersion};
 use types::limits::{ROWS_AT_ONCE_MAX, STATEMENT_INLINE_STEPS};
 
 use super::fixture::{Database, assert_error};
-use crate::work;
 
 fn database() -> Database {
     let database = Database::new();

@@ -1,15 +1,15 @@
 //! Tests the description of a statement's parameters and result, which does not run the statement.
 
+use sql_catalog::failure::Failure;
+use sql_catalog::session::Session;
 use storage::Engine;
 use types::ErrorCode;
 use types::schema::Role;
 use types::value::DataType;
 
+use super::fixture::block_on;
 use super::fixture::{Database, NOW};
-use crate::failure::Failure;
 use crate::plan::Description;
-use crate::query::tests::fixture::block_on;
-use crate::session::Session;
 
 fn describe(database: &Database, role: Role, text: &str) -> Result<Description, ErrorCode> {
     let session = Session {
@@ -28,7 +28,7 @@ fn describe(database: &Database, role: Role, text: &str) -> Result<Description, 
         types: None,
         temporary: None,
     };
-    let statement = crate::parse(text).expect("is valid").remove(0);
+    let statement = sql_syntax::parse(text).expect("is valid").remove(0);
     let read = database.storage.snapshot();
     let described = database.planner.describe(read, &statement, &session, &[]);
     block_on(described).map_err(|failure| match failure {

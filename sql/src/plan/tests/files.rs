@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
+use sql_catalog::uploads::{Uploads, begin_next};
 use storage::Engine;
 use storage::keys::{Kind, catalog as keys};
 use types::ErrorCode;
@@ -12,7 +13,6 @@ use types::command::{Change, CommandKind, Write};
 use types::file::{FileId, FileRecord};
 
 use super::fixture::{Database, assert_error};
-use crate::uploads::{Uploads, begin_next};
 
 const ID: FileId = FileId {
     period: 1,

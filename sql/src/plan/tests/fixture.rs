@@ -7,6 +7,15 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use prost::Message;
+use sql_catalog::answer::{Answer, Rows};
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Failure;
+use sql_catalog::locks::RowLocks;
+use sql_catalog::sequences::SequenceSession;
+use sql_catalog::session::{Entropy, Inject, Param, PasswordHasher, Session};
+use sql_catalog::uploads::Uploads;
+use sql_query::{ClusterRow, GroupRow, QueryEngine, SystemFacts, TopicOffsetRow};
+use sql_syntax::statement::{Isolation, Statement};
 use storage::keys::meta;
 use storage::memory::MemoryEngine;
 use storage::{Batch, Direction, Durability, Engine, KeyRange, Op, Pair, Read, Snapshot};
@@ -20,17 +29,7 @@ use types::state_time::StateTime;
 use types::value::Value;
 use types::{Error, ErrorCode};
 
-use crate::answer::{Answer, Rows};
-use crate::catalog::Found;
-use crate::failure::Failure;
-use crate::locks::RowLocks;
 use crate::plan::{JobPlan, Plan, Planner, StepInput, Transaction, job_answer, overlay};
-use crate::query::tests::fixture::block_on;
-use crate::query::{ClusterRow, GroupRow, QueryEngine, SystemFacts, TopicOffsetRow};
-use crate::sequences::SequenceSession;
-use crate::session::{Entropy, Inject, Param, PasswordHasher, Session};
-use crate::statement::{Isolation, Statement};
-use crate::uploads::Uploads;
 
 pub const NOW: WallTimeUs = 1_776_513_600_000_000;
 
@@ -89,6 +88,11 @@ impl SystemFacts for NoFacts {
     fn started_at(&self) -> WallTimeUs {
         0
     }
+}
+
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().build();
+    runtime.expect("a runtime").block_on(future)
 }
 
 /// A change of a row for which apply would append messages to topics.
@@ -208,7 +212,7 @@ impl Database {
     pub fn run_with(&self, who: &str, text: &str, params: &[Param]) -> Result<Answer, Error> {
         let mut open: Option<Open> = None;
         let mut answer = Answer::done("");
-        for statement in crate::parse(text)? {
+        for statement in sql_syntax::parse(text)? {
             match (&statement, open.take()) {
                 (Statement::Begin { .. }, None) => open = Some(Open::new(self.storage.snapshot())),
                 (Statement::Commit, Some(mut open)) => {
@@ -314,7 +318,7 @@ impl Database {
 
     /// Plans one statement on the current state.
     pub fn plan(&self, who: &str, text: &str) -> Result<Plan, Error> {
-        let statement = crate::parse(text)?.remove(0);
+        let statement = sql_syntax::parse(text)?.remove(0);
         self.plan_on(self.storage.snapshot(), who, &statement, &[], false)
     }
 
@@ -341,7 +345,7 @@ impl Database {
             transaction,
             next_ordinal: 0,
         };
-        for statement in crate::parse(text).expect(text) {
+        for statement in sql_syntax::parse(text).expect(text) {
             let state = Arc::clone(&open.state);
             let plan = self.plan_on(state, who, &statement, &[], true);
             open.push(plan.expect(text));

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::work;
 use storage::keys::Kind;
 use storage::{Engine, Snapshot};
 use types::ErrorCode;
 use types::limits::STATEMENT_INLINE_STEPS;
 
 use super::fixture::{Database, assert_error};
-use crate::answer::Answer;
 use crate::plan::CurrentGrants;
-use crate::work;
 
 /// Returns a database with tables and a topic that alice may not use.
 fn database() -> Database {
@@ -169,7 +169,7 @@ fn an_open_transaction_has_only_the_current_privileges() {
     let grants = Arc::new(CurrentGrants::new(database.storage.snapshot()));
     let run = |text: &str| {
         let state = Arc::clone(&grants) as Arc<dyn Snapshot>;
-        let statement = crate::parse(text).unwrap().remove(0);
+        let statement = sql_syntax::parse(text).unwrap().remove(0);
         database.plan_on(state, "alice", &statement, &[], true)
     };
     let (select, insert) = ("SELECT id FROM t", "INSERT INTO t VALUES (2, 'two')");

@@ -1,5 +1,6 @@
 //! Tests statements about consumer groups.
 
+use sql_catalog::session::Param;
 use storage::keys::{Kind, topics as keys};
 use storage::{Direction, Durability, Engine, KeyRange, Op};
 use types::ErrorCode;
@@ -7,7 +8,6 @@ use types::command::CommandKind;
 use types::ids::Version;
 
 use super::fixture::{Database, assert_error, text};
-use crate::session::Param;
 
 /// Returns a database with a topic and keys of all kinds for each of these groups.
 fn with_groups(groups: &[&str]) -> Database {

@@ -598,7 +598,7 @@ fn a_job_stores_the_idempotency_key_of_its_request() {
         answer: "done".into(),
     };
     let mut plan = database.plan("root", "CREATE INDEX by_b ON t (b)").unwrap();
-    assert!(crate::attach_request(&mut plan.commands, Some(&once), 0).unwrap());
+    assert!(crate::plan::attach_request(&mut plan.commands, Some(&once), 0).unwrap());
     database.apply(&plan.expectations, &plan.commands).unwrap();
     let request = database.job(plan.job.unwrap()).unwrap().request.unwrap();
     assert_eq!(
@@ -606,5 +606,5 @@ fn a_job_stores_the_idempotency_key_of_its_request() {
         ("k", "done")
     );
     let mut others = vec![CommandKind::Write(types::command::Write::default()).into()];
-    assert!(!crate::attach_request(&mut others, Some(&once), 0).unwrap());
+    assert!(!crate::plan::attach_request(&mut others, Some(&once), 0).unwrap());
 }

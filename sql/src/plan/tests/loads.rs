@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use sql_catalog::session::Session;
+use sql_syntax::names::QualifiedName;
 use storage::keys::{Kind, rows};
 use storage::{Batch, Engine, Snapshot};
 use types::cell::to_text;
@@ -11,9 +13,7 @@ use types::schema::Role;
 use types::{Error, ErrorCode};
 
 use super::fixture::{Database, NOW, assert_error, rows_of};
-use crate::names::QualifiedName;
 use crate::plan::{Load, LoadedRows, Plan, StepInput, Transaction, overlay};
-use crate::session::Session;
 
 /// An open transaction. After [`Open::load`], it writes rows to the log before it commits.
 struct Open<'a> {
@@ -79,7 +79,7 @@ impl Open<'_> {
     }
 
     fn plan(&self, text: &str) -> Result<Plan, Error> {
-        let statement = crate::parse(text)?.remove(0);
+        let statement = sql_syntax::parse(text)?.remove(0);
         let state = Arc::clone(&self.state);
         self.database.plan_on(state, "root", &statement, &[], true)
     }

@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, Mutex};
 
+use sql_catalog::locks::{IfLocked, OtherLocks, RowLock, RowLocks};
 use types::ErrorCode;
 use types::ids::Version;
 
 use super::fixture::{Database, assert_error};
-use crate::locks::{IfLocked, OtherLocks, RowLock, RowLocks};
 
 /// The keys that other transactions have locked.
 #[derive(Debug, Default)]

@@ -1,11 +1,12 @@
 //! Tests that a restore creates tables which equal the original ones.
 
+use sql_catalog::failure::Failure;
+use sql_query::definitions::names::FullName;
 use storage::Engine;
 use types::ErrorCode;
 
 use super::fixture::{Database, assert_error};
-use crate::failure::Failure;
-use crate::recreate::{FullName, Recreation, Selection, recreate};
+use crate::recreate::{Recreation, Selection, recreate};
 
 const SCHEMA: &str = "
     CREATE NAMESPACE demo;

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::shares::Shares;
+use sql_catalog::work;
+use sql_functions::time_zone::TimeZone;
 use storage::keys::{Kind, rows as keys};
 use storage::{Engine, Snapshot};
 use types::ErrorCode;
@@ -13,10 +17,6 @@ use types::limits::STATEMENT_MEMORY_MAX_BYTES;
 use types::value::{INTERVAL_VERSION, Value};
 
 use super::fixture::{Database, NOW, assert_error, text};
-use crate::answer::Answer;
-use crate::shares::Shares;
-use crate::time_zone::TimeZone;
-use crate::work;
 
 /// Number of rows. Each has 3 kB, which is too much in total for one log entry.
 const ROWS: usize = 1_600;
@@ -260,7 +260,7 @@ fn a_large_delete_waits_for_an_index_build() {
 fn the_job_fails_at_the_deadline_of_its_request() {
     let database = large();
     let mut plan = database.plan("root", "DELETE FROM t WHERE n < 9").unwrap();
-    assert!(crate::attach_request(&mut plan.commands, None, NOW - 1).unwrap());
+    assert!(crate::plan::attach_request(&mut plan.commands, None, NOW - 1).unwrap());
     database.apply(&plan.expectations, &plan.commands).unwrap();
     let error = database.end_job(plan.job.unwrap()).unwrap_err();
     assert_error(&error, ErrorCode::DeadlineExceeded, "changed nothing");

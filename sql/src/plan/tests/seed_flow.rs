@@ -1,6 +1,7 @@
 //! Runs the statements of the getting-started example, and checks the keys and bytes that they
 //! write, their expectations and their messages.
 
+use sql_catalog::answer::Answer;
 use storage::Engine;
 use storage::keys::{Kind, catalog as catalog_keys, rows};
 use types::command::{Expectation, RouteTarget};
@@ -11,7 +12,6 @@ use types::schema::{PayloadMode, Table, Topic};
 use types::value::Value;
 
 use super::fixture::{Database, NOW, text};
-use crate::answer::Answer;
 
 pub const SCHEMA: &[&str] = &[
     "CREATE NAMESPACE demo",

@@ -224,7 +224,7 @@ fn transactions_with_temporary_tables_do_not_conflict() {
     }
     // The namespace of a session can be newer than the state that its transaction sees.
     database.begin_session("cid");
-    let create = crate::parse("CREATE TEMP TABLE u (id INT)")
+    let create = sql_syntax::parse("CREATE TEMP TABLE u (id INT)")
         .unwrap()
         .remove(0);
     let plan = database.plan_on(before, "cid", &create, &[], true).unwrap();

@@ -3,6 +3,9 @@
 
 use std::sync::Arc;
 
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Failure;
+use sql_catalog::work;
 use storage::keys::{Kind, rows};
 use storage::{Durability, Engine, KeyRange, Op};
 use types::ErrorCode;
@@ -11,10 +14,7 @@ use types::ids::Version;
 use types::limits::{ROWS_PER_STATEMENT_MAX, STATEMENT_INLINE_STEPS};
 
 use super::fixture::{Database, assert_error};
-use crate::answer::Answer;
-use crate::failure::Failure;
 use crate::plan::{Plan, Transaction};
-use crate::work;
 
 fn shared() -> Database {
     let database = Database::new();
@@ -96,7 +96,7 @@ fn apply_reads_a_locked_table_only_once() {
 
     // A rollback removes the expectation, so that the next LOCK TABLE adds it again.
     let snapshot = database.storage.snapshot();
-    let lock = crate::parse("LOCK TABLE t").unwrap().remove(0);
+    let lock = sql_syntax::parse("LOCK TABLE t").unwrap().remove(0);
     let plan = || database.plan_on(Arc::clone(&snapshot), "root", &lock, &[], true);
     let mut transaction = Transaction::new(Arc::clone(&snapshot));
     let mark = transaction.mark();
@@ -111,7 +111,7 @@ fn the_rows_of_locked_tables_count_as_work() {
     let database = shared();
     let is_brief = |tables: usize| {
         let text = format!("LOCK TABLE {}", vec!["t"; tables].join(", "));
-        let lock = crate::parse(&text).unwrap().remove(0);
+        let lock = sql_syntax::parse(&text).unwrap().remove(0);
         let plan = || database.plan_on(database.storage.snapshot(), "root", &lock, &[], true);
         work::briefly(STATEMENT_INLINE_STEPS, plan).is_some()
     };

@@ -1,11 +1,11 @@
 //! Tests accounts, roles and EXECUTE AS USER.
 
+use sql_catalog::session::Param;
 use storage::Engine;
 use types::ErrorCode;
 use types::schema::ScramVerifier;
 
 use super::fixture::{Database, NOW, assert_error, rows_of, text};
-use crate::session::Param;
 
 fn with_users() -> Database {
     let database = Database::seeded();
@@ -290,7 +290,7 @@ fn names_and_passwords_are_validated() {
 fn a_failed_execute_as_user_is_audited() {
     let database = with_users();
     let state = database.storage.snapshot();
-    let session = crate::session::Session {
+    let session = sql_catalog::session::Session {
         user: "agent",
         role: types::schema::Role::Service,
         effective_user: "agent",
@@ -307,7 +307,7 @@ fn a_failed_execute_as_user_is_audited() {
         temporary: None,
     };
     let line = |text: &str| {
-        let statement = crate::parse(text).expect(text).remove(0);
+        let statement = sql_syntax::parse(text).expect(text).remove(0);
         let planner = &database.planner;
         planner.audit(&*state, &statement, &session, &[])
     };

@@ -1,12 +1,12 @@
 //! Tests the results of views, the permission to read them, and objects that depend on each other.
 
+use sql_catalog::session::Session;
 use storage::Engine;
 use types::ErrorCode;
 use types::schema::Role;
 
+use super::fixture::block_on;
 use super::fixture::{Database, NOW, assert_error, rows_of};
-use crate::query::tests::fixture::block_on;
-use crate::session::Session;
 
 fn database() -> Database {
     let database = Database::new();
@@ -93,7 +93,7 @@ fn names_in_a_view_keep_their_meaning() {
         types: None,
         temporary: None,
     };
-    let statement = crate::parse("SELECT * FROM all_of_t WHERE id = 1")
+    let statement = sql_syntax::parse("SELECT * FROM all_of_t WHERE id = 1")
         .unwrap()
         .remove(0);
     let read = database.storage.snapshot();
@@ -362,13 +362,16 @@ fn the_nesting_and_size_of_views_are_limited() {
 #[test]
 fn the_text_of_a_view_is_kept() {
     let statement = "CREATE VIEW é AS /* ö */\n SELECT 'ü;' AS \"ß\", CURRENT_USER() AS u -- x\n; ";
-    let statement = crate::parse(statement).unwrap().remove(0);
-    let crate::Statement::CreateView(create) = statement else {
+    let statement = sql_syntax::parse(statement).unwrap().remove(0);
+    let sql_syntax::statement::Statement::CreateView(create) = statement else {
         panic!("{statement:?}");
     };
     assert_eq!(
         create.text,
         "SELECT 'ü;' AS \"ß\", CURRENT_USER() AS u -- x"
     );
-    assert_eq!(crate::parse::query(&create.text).unwrap(), create.query);
+    assert_eq!(
+        sql_syntax::parse::query(&create.text).unwrap(),
+        create.query
+    );
 }

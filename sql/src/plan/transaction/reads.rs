@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use sql_catalog::failure::Result;
+use sql_syntax::statement::Isolation;
 use storage::Snapshot;
 use types::command::Expectation;
 use types::ids::TableId;
@@ -11,11 +13,9 @@ use types::limits::ENVELOPE_MAX_BYTES;
 use types::{Error, ErrorCode};
 
 use super::{Transaction, encoded_len};
-use crate::failure::Result;
 use crate::plan::draft::Plan;
 use crate::plan::read_set::ReadSet;
 use crate::plan::unchanged::table_unchanged;
-use crate::statement::Isolation;
 
 /// Storage ids of tables, each with the state after which nobody else may write to it.
 type Tables = BTreeMap<TableId, Arc<dyn Snapshot>>;

@@ -4,21 +4,25 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast::{
-    Distinct, Expr, Query, Select, SelectItem, SetExpr, TableFactor,
-};
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::temporary::PG_TEMP;
+use sql_catalog::work;
+use sql_functions::time_zone;
+use sql_functions::values::datetime::depends_on_time_zone;
+use sql_query::definitions::names::FullName;
+use sql_query::definitions::texts;
+use sql_query::definitions::texts::{Relation, TypeNames};
+use sql_query::definitions::views::former_columns;
+use sql_syntax::names::{QualifiedName, fold};
+use sql_syntax::parse;
+use sqlparser::ast::{Distinct, Expr, Query, Select, SelectItem, SetExpr, TableFactor};
 use types::schema::{CheckOption, Table, View};
 
 use super::resolver::{Resolver, Shown, TARGET, is_grouped, qualified, unsupported};
-use crate::catalog::Found;
-use crate::failure::{Failure, Result};
-use crate::names::{QualifiedName, fold};
 use crate::plan::alias::relation;
 use crate::plan::context::{Context, failed};
 use crate::plan::type_users::with_namespaces;
-use crate::recreate::{self, FullName, Relation, TypeNames};
-use crate::temporary::PG_TEMP;
-use crate::{parse, time_zone, work};
 
 const NOT_ONE_TABLE: &str = "it does not select from exactly one table or view";
 
@@ -199,7 +203,7 @@ fn resolved(
     resolver: &mut Resolver<'_>,
     expr: &Expr,
 ) -> Result<Expr> {
-    if !time_zone::is_utc() && parse::depends_on_time_zone(&expr.to_string()) {
+    if !time_zone::is_utc() && depends_on_time_zone(&expr.to_string()) {
         let what = "changes of a view whose query has a time without an offset, unless the time \
                     zone is UTC; change its table";
         return Err(unsupported(what).into());
@@ -314,7 +318,7 @@ fn with_current_names(context: &Context<'_>, view: &View) -> Result<String> {
         let table = &found.record;
         let relation = Relation {
             name: FullName::new(&table.namespace, &table.name),
-            columns: recreate::former_columns(context.snapshot(), catalog, table, source)?,
+            columns: former_columns(context.snapshot(), catalog, table, source)?,
         };
         let mut namespaces = vec![source.namespace.as_str()];
         if table.is_temporary() {
@@ -335,5 +339,5 @@ fn with_current_names(context: &Context<'_>, view: &View) -> Result<String> {
             }
         }
     }
-    Ok(recreate::query(view, &relations, &TypeNames::new()))
+    Ok(texts::query(view, &relations, &TypeNames::new()))
 }

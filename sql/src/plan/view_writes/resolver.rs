@@ -5,7 +5,13 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::work;
+use sql_syntax::column_names::of_expr as result_name;
+use sql_syntax::names::fold;
+use sql_syntax::parse;
+use sql_syntax::visitors::{flow, text_length, visit_expressions_mut, visit_mut};
+use sqlparser::ast::{
     AccessExpr, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Ident,
     ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
     TableWithJoins, VisitorMut,
@@ -15,13 +21,8 @@ use types::schema::Table;
 use types::{Error, ErrorCode};
 
 use super::scopes::{Relation, Scopes};
-use crate::failure::{Failure, Result};
-use crate::names::fold;
 use crate::plan::alias::relation;
 use crate::plan::context::Context;
-use crate::query::result_name;
-use crate::visitors::{flow, text_length, visit_expressions_mut, visit_mut};
-use crate::{parse, work};
 
 /// The alias of the table in a rewritten statement. It differs from the names in subqueries, so
 /// that they cannot hide it.

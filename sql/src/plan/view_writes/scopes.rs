@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use datafusion::sql::sqlparser::ast::{
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::work;
+use sql_query::{is_pg_table, join_constraint};
+use sql_syntax::column_names::of_expr as result_name;
+use sql_syntax::names::{QualifiedName, fold};
+use sqlparser::ast::{
     JoinConstraint, ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind,
     SetExpr, TableFactor, TableWithJoins,
 };
 use types::limits::COLUMNS_MAX;
 
-use crate::failure::{Failure, Result};
-use crate::names::{QualifiedName, fold};
 use crate::plan::alias::relation;
 use crate::plan::context::Context;
-use crate::query::{is_pg_table, join_constraint, result_name};
-use crate::work;
 
 /// A relation in FROM.
 pub struct Relation {

@@ -1,0 +1,161 @@
+//! Calls to the services.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use api::SqlRequest;
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use service::admission::{Admission, Edge};
+use service::auth::founding::ROOT;
+use service::call::{Call, Caller, Reply};
+use service::handler::Handler;
+use service::operation::Operation;
+use service::slots::Slot;
+use service::sql::{BoundStatement, Sql};
+use types::ids::LogIndex;
+use types::{Error, ErrorCode, Result, limits};
+
+use super::results::Response;
+use super::settings::PUBLIC;
+
+/// Creates the namespace `public`, which PostgreSQL clients expect, unless it exists.
+pub async fn create_public(admission: &Admission) -> Result<()> {
+    run_as_root(
+        admission,
+        format!("CREATE NAMESPACE IF NOT EXISTS {PUBLIC}"),
+    )
+    .await
+}
+
+/// Runs a statement of the server itself, with the rights of `root`.
+pub async fn run_as_root(admission: &Admission, statement: String) -> Result<()> {
+    let request = SqlRequest::new(statement);
+    let call = Call {
+        // The server acts for itself, so there is no token with credentials.
+        caller: Some(Caller {
+            user: ROOT.into(),
+            issued_at: i64::MAX,
+            credentials: None,
+            expires_at: None,
+            ip: None,
+        }),
+        ..call(Sql::OPERATION, &request)?
+    };
+    let local = IpAddr::from([127, 0, 0, 1]);
+    let (edge, _slot) = admission
+        .admit_in_session(Some(ROOT), local, call.deadline)
+        .await?;
+    let _: Response = answer(&edge.dispatcher.serve(call).await)?;
+    Ok(())
+}
+
+/// A user who has logged in.
+#[derive(Clone)]
+pub struct Client {
+    /// Admits the client's calls to the services.
+    pub admission: Arc<Admission>,
+    /// The user.
+    pub caller: Caller,
+    /// The client's address.
+    pub ip: IpAddr,
+}
+
+impl Client {
+    /// Returns the call with this client as its caller.
+    pub fn own(&self, call: Call) -> Call {
+        Call {
+            caller: Some(self.caller.clone()),
+            client: Some(self.ip),
+            ..call
+        }
+    }
+
+    /// Admits a call of this client, see [`service::admission::Admission::admit_in_session`].
+    pub async fn admit(&self, call: &Call) -> Result<(Arc<Edge>, Slot)> {
+        let user = Some(self.caller.user.as_str());
+        self.admission
+            .admit_in_session(user, self.ip, call.deadline)
+            .await
+    }
+
+    /// Serves a call that does not depend on the session. Returns the response and the log index
+    /// that it reflects.
+    pub async fn ask<T: DeserializeOwned>(
+        &self,
+        operation: &'static Operation,
+        body: &(impl Serialize + Sync),
+    ) -> Result<(T, LogIndex)> {
+        let call = self.own(call(operation, body)?);
+        let (edge, _slot) = self.admit(&call).await?;
+        let reply = edge.dispatcher.serve(call).await;
+        Ok((answer(&reply)?, reply.index))
+    }
+}
+
+/// Returns a call without a caller.
+///
+/// # Errors
+/// BODY_TOO_LARGE if the body exceeds the limit for HTTP requests. The limit applies here too,
+/// because the call may be forwarded to another node.
+pub fn call(operation: &'static Operation, body: &impl Serialize) -> Result<Call> {
+    let body = serde_json::to_vec(body).map_err(|error| {
+        let message = format!("cannot serialize a request: {error}");
+        Error::new(ErrorCode::InternalError, message)
+    })?;
+    if body.len() > limits::BODY_MAX_BYTES {
+        let most = limits::BODY_MAX_BYTES;
+        let message = format!("the statement with its parameters has more than {most} bytes");
+        return Err(Error::new(ErrorCode::BodyTooLarge, message));
+    }
+    Ok(Call::new(operation, body.into()))
+}
+
+/// Returns a call without a caller that runs a statement.
+///
+/// # Errors
+/// Those of [`call`].
+pub fn sql_call(statement: BoundStatement) -> Result<Call> {
+    // The statement may be forwarded to another node as JSON, which must not exceed the limit. JSON
+    // needs at most six bytes for a character, so only large statements have to be checked.
+    if statement.size() > limits::BODY_MAX_BYTES / 8 {
+        return call(Sql::OPERATION, &statement.request());
+    }
+    Ok(Call {
+        statement: Some(Arc::new(statement)),
+        ..Call::new(Sql::OPERATION, Bytes::new())
+    })
+}
+
+/// Returns the body of a response, or its error.
+pub fn answer<T: DeserializeOwned>(reply: &Reply) -> Result<T> {
+    reply.check_status()?;
+    serde_json::from_slice(&reply.body).map_err(|error| {
+        let message = format!("cannot read a response: {error}");
+        Error::new(ErrorCode::InternalError, message)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_that_cannot_be_forwarded_are_refused() {
+        let call = |text: String| {
+            sql_call(BoundStatement {
+                text,
+                params: Vec::new(),
+                namespace: None,
+                parts: Vec::new(),
+            })
+        };
+        let small = call("SELECT 1".to_owned()).expect("is small");
+        assert_eq!(small.encoded_body(), r#"{"sql":"SELECT 1","params":[]}"#);
+        // JSON needs six bytes for this character.
+        let large = call("\u{1}".repeat(limits::BODY_MAX_BYTES / 6));
+        let code = large.err().map(|error| error.code);
+        assert_eq!(code, Some(ErrorCode::BodyTooLarge));
+    }
+}

@@ -1,0 +1,45 @@
+//! The PostgreSQL edge: PostgreSQL clients and drivers can connect to every node.
+//!
+//! `pgwire` implements the protocol. [`login`] checks passwords, [`handler`] answers all other
+//! messages, and [`session`] runs the statements through the SQL service, so they have the same
+//! results, limits and permissions as over HTTP. A namespace is a schema.
+//!
+//! This crate does not know HTTP, the configuration, or how connections are accepted.
+
+mod arrays;
+mod calls;
+mod connection;
+mod control;
+mod copy;
+mod cursors;
+mod errors;
+mod handler;
+mod listen;
+mod locks;
+mod login;
+mod long_texts;
+mod memory;
+mod named;
+mod numeric;
+mod parameters;
+mod prepared;
+mod process_ids;
+mod results;
+mod server;
+mod session;
+mod session_state;
+mod set_config;
+mod settings;
+mod sizes;
+mod socket;
+mod startup;
+mod states;
+mod temporary;
+mod timeouts;
+mod values;
+mod violations;
+mod words;
+
+pub use self::calls::run_as_root;
+pub use self::copy::{Reader as CopyReader, Table as CopyTable};
+pub use self::server::{Server, refuse, stopped};

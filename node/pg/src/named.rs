@@ -1,0 +1,152 @@
+//! Statements that a client has prepared with SQL, by PREPARE. Those of the protocol are in
+//! `prepared.rs`.
+
+use std::collections::BTreeMap;
+
+use pgwire::api::Type;
+use pgwire::api::results::FieldFormat;
+use service::sql::Described;
+use sql::parse::{PrepareStatement, with_typed_nulls};
+use sql::values::datetime::depends_on_time_zone;
+use sql::{Param, TimeZone};
+use types::limits::PG_PREPARED_MAX;
+use types::value::{DataType, Value};
+use types::{Error, ErrorCode, Result};
+
+use super::memory::{Held, Memory};
+use super::{long_texts, parameters, values};
+
+/// The statements of one connection, by name.
+#[derive(Default)]
+pub struct NamedStatements(BTreeMap<String, Named>);
+
+/// A prepared statement.
+pub struct Named {
+    /// Text of the statement.
+    pub text: String,
+    /// Declared types of the parameters.
+    pub declared: Vec<Option<DataType>>,
+    /// Types of the parameters. `None` for an array, which is passed as text.
+    params: Vec<Option<Type>>,
+    /// Time zone of the session when the statement was prepared.
+    time_zone: TimeZone,
+    _held: Held,
+}
+
+impl NamedStatements {
+    /// Adds a statement, with the time zone of the session. `described` contains the types of its
+    /// parameters.
+    ///
+    /// # Errors
+    /// SQL_EXECUTION_ERROR if there is one of this name, VALUE_TOO_LARGE if the connection has too
+    /// many, and those of [`Memory::hold`].
+    pub fn add(
+        &mut self,
+        (statement, time_zone): (PrepareStatement, TimeZone),
+        described: &Described,
+        memory: &Memory,
+    ) -> Result<()> {
+        let name = statement.name;
+        if self.0.contains_key(&name) {
+            let message = format!("prepared statement \"{name}\" already exists");
+            return Err(Error::new(ErrorCode::SqlExecutionError, message));
+        }
+        if self.0.len() >= PG_PREPARED_MAX {
+            let message =
+                "the connection has too many prepared statements; DEALLOCATE some of them";
+            return Err(Error::new(ErrorCode::ValueTooLarge, message));
+        }
+        let params = described.params.iter().enumerate().map(|(at, data_type)| {
+            let is_array = described.array_params.contains(&at);
+            (!is_array).then(|| values::pg_type(*data_type))
+        });
+        let params: Vec<Option<Type>> = params.collect();
+        let bytes = name.len() + statement.text.len() + size_of_val(params.as_slice());
+        let named = Named {
+            text: statement.text,
+            declared: statement.params,
+            params,
+            time_zone,
+            _held: memory.hold(size_of::<Named>() + bytes)?,
+        };
+        self.0.insert(name, named);
+        Ok(())
+    }
+
+    /// Returns the statement with this name.
+    pub fn get(&self, name: &str) -> Result<&Named> {
+        self.0.get(name).ok_or_else(|| {
+            let message = format!("prepared statement \"{name}\" does not exist");
+            Error::new(ErrorCode::InvalidSql, message)
+        })
+    }
+
+    /// Removes a statement if it exists, or all statements if there is no name.
+    pub fn remove(&mut self, name: Option<&str>) {
+        match name {
+            Some(name) => drop(self.0.remove(name)),
+            None => self.0.clear(),
+        }
+    }
+}
+
+impl Named {
+    /// Checks that the statement can run in this time zone, see [`check_zone`].
+    ///
+    /// # Errors
+    /// INVALID_SQL if it cannot.
+    pub fn check_zone(&self, now: &TimeZone) -> Result<()> {
+        check_zone(&self.time_zone, now, &self.text)
+    }
+
+    /// Returns the text of the statement, in which the parameters that are NULL keep their types.
+    pub async fn text_for(&self, values: &[Param]) -> String {
+        let nulls = values
+            .iter()
+            .zip(&self.params)
+            .map(|(value, of)| parameters::declared_type(of.as_ref().filter(|_| value.is_null())?));
+        let nulls: Vec<_> = nulls.collect();
+        let typed = long_texts::read(&self.text, |text| with_typed_nulls(text, &nulls));
+        typed.await.into_owned()
+    }
+
+    /// Converts the values of the statement's parameters from texts.
+    ///
+    /// # Errors
+    /// INVALID_SQL if the statement has more or fewer parameters, and TYPE_MISMATCH if a text is
+    /// not a value of the parameter's type.
+    pub fn values(&self, texts: Vec<Option<String>>) -> Result<Vec<Param>> {
+        if texts.len() != self.params.len() {
+            let message = format!(
+                "wrong number of parameters for the prepared statement: expected {}, got {}",
+                self.params.len(),
+                texts.len()
+            );
+            return Err(Error::new(ErrorCode::InvalidSql, message));
+        }
+        let values = texts.into_iter().zip(&self.params);
+        let values = values.map(|(text, of)| match (text, of) {
+            (None, _) => Ok(Value::Null),
+            (Some(text), None) => Ok(Value::Text(text)),
+            (Some(text), Some(of)) => {
+                parameters::read(Some(text.as_bytes()), FieldFormat::Text, of)
+            }
+        });
+        values.collect()
+    }
+}
+
+/// Checks that a prepared statement still has the same meaning after a change of the time zone.
+/// PostgreSQL converts a text such as `'2024-07-01'` to a time when it prepares the statement, but
+/// the SQL service does so when it runs the statement.
+///
+/// # Errors
+/// INVALID_SQL if the time zone has changed, and the statement contains such a text.
+pub fn check_zone(before: &TimeZone, now: &TimeZone, text: &str) -> Result<()> {
+    if before.name() == now.name() || !depends_on_time_zone(text) {
+        return Ok(());
+    }
+    let message = "not supported: the time zone has changed since the statement was prepared, and \
+                   it contains a time without an offset; prepare it again";
+    Err(Error::new(ErrorCode::InvalidSql, message))
+}

@@ -1,0 +1,19 @@
+//! What a statement knows of a snapshot and of its caller: the catalog, permissions, the session,
+//! and the limits on its work.
+//!
+//! This crate does not evaluate SQL, and does not know DataFusion.
+
+pub mod answer;
+pub mod audit;
+pub mod catalog;
+pub mod expiry;
+pub mod failure;
+pub mod locks;
+pub mod permissions;
+pub mod sequences;
+pub mod session;
+pub mod shares;
+pub mod temporary;
+pub mod uploads;
+pub mod user_types;
+pub mod work;

@@ -1,0 +1,177 @@
+//! The caller of a statement, and the services that the server provides to the planner.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_syntax::names::QualifiedName;
+use types::Result;
+use types::ids::WallTimeUs;
+use types::schema::{Namespace, Role, ScramVerifier};
+use types::value::Value;
+
+use crate::catalog::Found;
+use crate::locks::RowLocks;
+use crate::sequences::SequenceSession;
+use crate::temporary;
+use crate::uploads::Uploads;
+use crate::user_types::UserTypes;
+
+/// The value of a parameter such as `$1`. A text is converted to the type that the statement
+/// requires. Other values are converted to the type of the operand next to them, as in `name = $1`.
+pub type Param = Value;
+
+/// The name in `search_path` that stands for the schema with the name of the user.
+const USER_SCHEMA: &str = "$user";
+
+/// The context in which a statement runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Session<'a> {
+    /// The user who logged in.
+    pub user: &'a str,
+    /// The role of that user.
+    pub role: Role,
+    /// The user whose rows the statement reads and writes: the target of EXECUTE AS USER, otherwise
+    /// `user`.
+    pub effective_user: &'a str,
+    /// The namespace for the unqualified names of new objects. Existing ones are looked up there
+    /// first. `None` if none was selected.
+    pub namespace: Option<&'a str>,
+    /// The schemas of PostgreSQL's `search_path`, without duplicates. Some of them may not exist.
+    /// `$user` stands for the one with the name of the user. Empty if the client has not chosen a
+    /// path.
+    pub search_path: &'a [String],
+    /// The settings that the client has changed, such as `app.user`, for `current_setting`. `None`
+    /// if there are none.
+    pub settings: Option<&'a Arc<BTreeMap<String, String>>>,
+    /// The time of the statement. NOW() returns it everywhere in the statement.
+    pub now: WallTimeUs,
+    /// IP address of the client, for the audit log.
+    pub ip: Option<&'a str>,
+    /// The process id that PostgreSQL's clients know for their connection, or 0 for HTTP.
+    pub backend_pid: i32,
+    /// The sequences that the client's session uses. `None` if the session ends with the statement.
+    pub sequences: Option<&'a Arc<SequenceSession>>,
+    /// The files that the request contains. `None` if there are none.
+    pub uploads: Option<&'a Arc<Uploads>>,
+    /// The list to which the statement adds the rows that it locks. `None` if FOR UPDATE and FOR
+    /// SHARE have no effect.
+    pub locking: Option<&'a Arc<RowLocks>>,
+    /// The enum types that expressions can use. The planner sets this field.
+    pub types: Option<&'a UserTypes>,
+    /// The namespace with the temporary tables of the client's session, as it is in the latest
+    /// state. `None` if the session has no temporary tables.
+    pub temporary: Option<&'a Arc<Found<Namespace>>>,
+}
+
+impl<'a> Session<'a> {
+    /// Returns the session in which the server does its own work on rows.
+    pub fn of_server(now: WallTimeUs, types: &'a UserTypes) -> Session<'a> {
+        Session {
+            user: "",
+            role: Role::System,
+            effective_user: "",
+            namespace: None,
+            search_path: &[],
+            now,
+            ip: None,
+            sequences: None,
+            uploads: None,
+            backend_pid: 0,
+            settings: None,
+            locking: None,
+            types: Some(types),
+            temporary: None,
+        }
+    }
+
+    /// Returns the namespaces in which unqualified names of existing objects are looked up, in
+    /// order, without the one with the session's temporary tables.
+    pub fn namespaces(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        let (first, user) = (self.namespace, self.user);
+        let path = self.search_path.iter().map(move |name| match &**name {
+            USER_SCHEMA => user,
+            name => name,
+        });
+        let others = path.filter(move |name| Some(*name) != first);
+        first.into_iter().chain(others)
+    }
+
+    /// Returns the namespace in the name, or the session's current namespace, to which new objects
+    /// belong.
+    ///
+    /// # Errors
+    /// `INVALID_SQL` if there is neither, and `PERMISSION_DENIED` for the temporary tables of
+    /// another session.
+    pub fn namespace_of(&self, name: &'a QualifiedName) -> Result<&'a str> {
+        let written = name.namespace.as_deref().or(self.namespace);
+        let written = written.ok_or_else(|| name.no_namespace())?;
+        temporary::resolve(written, self.temporary_namespace())
+    }
+
+    /// Returns the namespaces in which an existing table, view, index or sequence of this name is
+    /// looked up, in order.
+    ///
+    /// # Errors
+    /// Those of [`Session::namespace_of`]. If the session has a search path, a missing
+    /// namespace is not an error, because the object is then just not found.
+    pub fn path_of(&self, name: &'a QualifiedName) -> Result<Vec<&'a str>> {
+        let (written, own) = (name.namespace.as_deref(), self.temporary_namespace());
+        let path = temporary::search_path(written, self.namespaces(), own)?;
+        match path.is_empty() {
+            true => Err(name.no_namespace()),
+            false => Ok(path),
+        }
+    }
+
+    /// Returns the session with `namespace` as the only one for unqualified names.
+    pub fn within(&self, namespace: &'a str) -> Session<'a> {
+        Session {
+            namespace: Some(namespace),
+            search_path: &[],
+            ..*self
+        }
+    }
+
+    /// Returns the name of the namespace with the session's temporary tables.
+    pub fn temporary_namespace(&self) -> Option<&'a str> {
+        self.temporary.map(|found| found.record.name.as_str())
+    }
+}
+
+/// Generates unique ids. The server implements this trait with random numbers, and tests use
+/// counters.
+pub trait Entropy: Send + Sync {
+    /// Returns a ULID of 26 characters. Each id is greater than the ones before it, even within one
+    /// millisecond.
+    fn ulid(&self, now: WallTimeUs) -> String;
+    /// Returns a UUID version 7.
+    fn uuid_v7(&self, now: WallTimeUs) -> [u8; 16];
+    /// Returns a UUID version 4, which is random.
+    fn uuid_v4(&self) -> [u8; 16];
+    /// Returns a positive 63-bit number that grows with time.
+    fn snowflake_id(&self, now: WallTimeUs) -> i64;
+}
+
+/// Hashes passwords. The server implements this trait with argon2id, which deliberately takes tens
+/// of milliseconds.
+pub trait PasswordHasher: Send + Sync {
+    /// Returns the hash of a password in PHC string format.
+    ///
+    /// # Errors
+    /// If the password cannot be hashed.
+    fn hash(&self, password: &str) -> types::Result<String>;
+    /// Returns true if `hash` was made from the password. Fails only if the server is too busy.
+    fn verify(&self, password: &str, hash: &str) -> types::Result<bool>;
+    /// Returns the SCRAM verifier of a password, or `None` if SCRAM is off. Fails only if the
+    /// server is too busy.
+    fn scram(&self, password: &str) -> types::Result<Option<ScramVerifier>>;
+}
+
+/// Services that the server provides to the planner.
+#[derive(Clone)]
+pub struct Inject {
+    /// Generates ids.
+    pub entropy: Arc<dyn Entropy>,
+    /// Hashes passwords.
+    pub passwords: Arc<dyn PasswordHasher>,
+}

@@ -1,0 +1,182 @@
+//! Plans the functions and operators of the types in [`types::opaque`], such as `host(ip)` and
+//! `ip << '10.0.0.0/8'`.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
+use datafusion::common::{DFSchema, Result, internal_err, plan_err};
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Volatility,
+};
+use sql_functions::expr_types::ExprTypes;
+use sql_functions::postgres::each_row;
+use sql_functions::values::{cast, convert, enums};
+use sqlparser::ast::BinaryOperator;
+use types::opaque::{Call, Function, OpaqueType};
+use types::value::{DataType, Value};
+use types::{Error, ErrorCode};
+
+use super::comparable::{is_text_literal, name_of};
+use super::conversion::conversion;
+
+/// Returns `left op right`. Returns `None` if neither operand has such a type, and for comparisons
+/// and `||`, which are planned elsewhere.
+///
+/// # Errors
+/// PostgreSQL's if the types do not have the operator: `operator does not exist: inet << macaddr`.
+pub fn operator(
+    left: &Expr,
+    op: &BinaryOperator,
+    right: &Expr,
+    schema: &DFSchema,
+) -> Result<Option<Expr>> {
+    let is_planned_here = matches!(
+        op,
+        BinaryOperator::Custom(_)
+            | BinaryOperator::PGBitwiseShiftLeft
+            | BinaryOperator::PGBitwiseShiftRight
+            | BinaryOperator::PGOverlap
+            | BinaryOperator::Plus
+            | BinaryOperator::Minus
+            | BinaryOperator::Multiply
+            | BinaryOperator::Divide
+            | BinaryOperator::Modulo
+    );
+    let is_opaque = |operand: &Expr| type_of(operand, schema).is_some();
+    if !is_planned_here || (!is_opaque(left) && !is_opaque(right)) {
+        return Ok(None);
+    }
+    let planned = plan_call(&op.to_string(), &[left.clone(), right.clone()], schema)?;
+    if planned.is_some() {
+        return Ok(planned);
+    }
+    let (left, right) = (left.field(schema)?, right.field(schema)?);
+    let (left, right) = (name_of(&left), name_of(&right));
+    plan_err!("operator does not exist: {left} {op} {right}")
+}
+
+/// Returns the call of a function or operator. Returns `None` if no type has one with this name for
+/// these arguments.
+///
+/// # Errors
+/// `TYPE_MISMATCH` if a string literal is not a value of the type.
+pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<Expr>> {
+    for data_type in DataType::ALL {
+        let DataType::Opaque(of) = data_type else {
+            continue;
+        };
+        let Some(function) = find(of, name, args.len()) else {
+            continue;
+        };
+        if !args.iter().all(|arg| accepts(of, arg, schema)) {
+            continue;
+        }
+        let Some(result) = DataType::by_name(function.result) else {
+            return internal_err!("there is no type {}", function.result);
+        };
+        let to = Arc::new(convert::field("", data_type, true));
+        let converted = args.iter().map(|arg| match type_of(arg, schema) {
+            Some(given) if given == of => Ok(arg.clone()),
+            _ => conversion(arg.clone(), &to, false, schema),
+        });
+        let converted = converted.collect::<Result<Vec<Expr>>>()?;
+        let call = ScalarUDF::new_from_impl(OpaqueCall {
+            name: function.name,
+            of,
+            result,
+            signature: Signature::any(args.len(), Volatility::Immutable),
+        });
+        return Ok(Some(call.call(converted)));
+    }
+    Ok(None)
+}
+
+/// Returns the function of a type with this name and number of arguments.
+fn find(of: OpaqueType, name: &str, args: usize) -> Option<&'static Function> {
+    let mut functions = of.definition().functions.iter();
+    functions.find(|function| {
+        let takes = match function.call {
+            Call::Unary(_) => 1,
+            Call::Binary(_) => 2,
+        };
+        function.name == name && takes == args
+    })
+}
+
+fn type_of(expr: &Expr, schema: &DFSchema) -> Option<OpaqueType> {
+    // Operators on these types are planned as function calls, so a binary expression never has such
+    // a type. Returning early avoids visiting its operands.
+    if matches!(expr, Expr::BinaryExpr(_)) {
+        return None;
+    }
+    let field = expr.field(schema).ok()?;
+    convert::opaque_type(&field)
+}
+
+/// Returns true if an argument has the type, or is converted to it.
+fn accepts(of: OpaqueType, arg: &Expr, schema: &DFSchema) -> bool {
+    if is_text_literal(arg) {
+        return true;
+    }
+    let Ok(field) = arg.field(schema) else {
+        return false;
+    };
+    let arrow = field.data_type();
+    match convert::opaque_type(&field) {
+        Some(given) => {
+            let implicit = of.definition().implicit_from;
+            given == of || implicit.contains(&given.definition().sql)
+        }
+        // An expression can lose the name of its type. The conversion checks the values.
+        None => arrow.is_null() || (enums::is_enum(arrow) && enums::of(&field).is_none()),
+    }
+}
+
+/// A planned call. Its arguments have been converted to the type `of`.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct OpaqueCall {
+    name: &'static str,
+    of: OpaqueType,
+    result: DataType,
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for OpaqueCall {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
+        Ok(convert::arrow_type(self.result))
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        let nullable = args.arg_fields.iter().any(|field| field.is_nullable());
+        Ok(Arc::new(convert::field(self.name, self.result, nullable)))
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let Some(function) = find(self.of, self.name, args.args.len()) else {
+            return internal_err!("there is no function {}", self.name);
+        };
+        let types = vec![DataType::Opaque(self.of); args.args.len()];
+        each_row(&args, &types, self.result, |values| {
+            let text = match (&function.call, values) {
+                (Call::Unary(call), [Value::Opaque(a)]) => call(a.bytes()),
+                (Call::Binary(call), [Value::Opaque(a), Value::Opaque(b)]) => {
+                    call(a.bytes(), b.bytes())
+                }
+                _ => {
+                    let message = format!("{} got an argument of another type", self.name);
+                    return Err(Error::new(ErrorCode::InternalError, message));
+                }
+            };
+            cast::cast(Value::Text(text), self.result)
+        })
+    }
+}

@@ -1,0 +1,5 @@
+//! The SQL texts in definitions, with the current or with new names of the objects in them.
+
+pub mod names;
+pub mod texts;
+pub mod views;

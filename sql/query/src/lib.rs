@@ -1,0 +1,65 @@
+//! The query engine, which evaluates SQL expressions and reads tables, with DataFusion.
+//!
+//! - [`engine`] holds DataFusion's state, [`context`] and [`views`] give it the tables of one
+//!   snapshot, and [`planning`] creates the plans.
+//! - [`select`] runs statements that read. [`writes`] serves the planner of those that write.
+//! - [`tables`] reads stored tables. [`system`] and [`pg_catalog`] contain the tables that describe
+//!   the cluster and its catalog.
+//! - [`corrections`] makes DataFusion answer as PostgreSQL does.
+//! - [`limits`] limits the time and memory of queries.
+//!
+//! This crate writes nothing, and knows nothing about the cluster, its leader or the log.
+
+mod context;
+mod corrections;
+pub mod definitions;
+mod engine;
+mod formats;
+mod limits;
+mod pg_catalog;
+mod plan_visitors;
+mod planning;
+mod select;
+mod system;
+mod tables;
+mod views;
+mod writes;
+
+pub use corrections::syntax::ctid::is_used as uses_ctid;
+pub use corrections::syntax::params;
+pub use corrections::syntax::using::constraint as join_constraint;
+pub use engine::QueryEngine;
+pub use formats::parquet_reader::ParquetReader;
+pub use formats::parquet_writer::ParquetWriter;
+pub use limits::disk::QueryDisk;
+pub use pg_catalog::{
+    action_name, has_table as has_pg_table, index_keys, is_internal_index,
+    is_schema as is_pg_schema, is_table as is_pg_table,
+};
+pub use pg_catalog::{array_of as pg_array_of, element_of as pg_element_of};
+pub use select::explained::plan_as_rows;
+pub use select::live::{LiveFilter, LiveQuery, LiveRow, LiveSelect};
+pub use select::locked_tables::LockedTable;
+pub use select::new_tables::Declared;
+pub use select::streamed::{ArrowWriter, Portion, RowStream};
+pub use system::rows::access_level;
+pub use system::rows::column_default;
+pub use system::{
+    ActivityRow, ActivityScope, ClusterRow, GroupRow, SystemFacts, TopicOffsetRow, table_columns,
+    table_names,
+};
+pub use tables::keys::key_of_result;
+pub use tables::stored_rows::{corrupt, owner};
+pub use writes::eval::CompiledExpr;
+pub use writes::joined::{Joined, JoinedColumns, JoinedRow, has_window};
+pub use writes::over_rows::Relation;
+pub use writes::scan::{Chunk, ChunkSize, Keep, StoredRow, TargetRows, found_key, rows_from};
+pub use writes::with_tables::WithTables;
+
+#[cfg(test)]
+mod tests;
+
+/// Lets tests measure the memory of statements.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: heap::Counting = heap::Counting;

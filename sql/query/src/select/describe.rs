@@ -1,0 +1,171 @@
+//! Finds the types of a query's parameters, for clients that prepare the query first.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{Field, FieldRef};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::planner::{ContextProvider, TypePlanner};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use sql_catalog::failure::Result;
+use sql_catalog::session::Session;
+use sql_catalog::work;
+use sql_functions::values::{convert, enums, lists, wire_types};
+use sqlparser::ast::{self, ArrayElemTypeDef, DataType as SqlType};
+use storage::Snapshot;
+use types::schema::Table;
+use types::value::DataType;
+
+use crate::context::{QueryContext, Source};
+use crate::corrections::failure::{Phase, failure};
+use crate::corrections::relations;
+use crate::corrections::syntax::{ctid, param_uses, params, result_names};
+use crate::engine::QueryEngine;
+use crate::limits::recursion;
+
+/// The type of a parameter.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct ParamType {
+    /// Duet's type.
+    pub data_type: DataType,
+    /// True if the parameter is an object id, which is a BIGINT for Duet and a type of its own for
+    /// PostgreSQL's drivers.
+    pub is_oid: bool,
+    /// Object id of the type, if it is an enum type.
+    pub enum_oid: Option<u32>,
+    /// True if the parameter is an array of such values.
+    pub is_array: bool,
+}
+
+impl ParamType {
+    fn plain(data_type: DataType) -> ParamType {
+        ParamType {
+            data_type,
+            is_oid: false,
+            enum_oid: None,
+            is_array: false,
+        }
+    }
+
+    fn of_field(field: &Field) -> ParamType {
+        if let Some(element) = lists::element_of(field) {
+            return ParamType {
+                is_array: true,
+                ..ParamType::plain(element.into())
+            };
+        }
+        ParamType {
+            is_oid: wire_types::is_oid(field),
+            enum_oid: enums::of(field).map(|of| enums::oid(of.id)),
+            ..ParamType::plain(convert::data_type(field))
+        }
+    }
+
+    /// Returns the type to which a parameter is cast, or `None` for an unknown type.
+    fn of_cast(to: &SqlType, names: &dyn TypePlanner) -> Option<ParamType> {
+        if let SqlType::Array(
+            ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::AngleBracket(element),
+        ) = to
+        {
+            let element = ParamType::of_cast(element, names)?;
+            return Some(ParamType {
+                is_array: true,
+                ..element
+            });
+        }
+        if let Some(field) = names.plan_type_field(to).ok()? {
+            return Some(ParamType::of_field(&field));
+        }
+        let data_type = match to {
+            SqlType::Numeric(_) | SqlType::Decimal(_) | SqlType::Dec(_) => DataType::Numeric(None),
+            SqlType::DoublePrecision => DataType::Double,
+            other => DataType::by_name(&other.to_string().to_ascii_uppercase())?,
+        };
+        Some(ParamType::plain(data_type))
+    }
+}
+
+impl QueryEngine {
+    /// Returns the type of each parameter of a query. This is the type to which the parameter is
+    /// cast, or that of the column or expression that it is compared with, or `None` if nothing
+    /// determines it.
+    ///
+    /// # Errors
+    /// `INVALID_PARAMETER` for a parameter that is not `$` and a number.
+    pub fn param_types(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        query: &ast::Query,
+        session: &Session<'_>,
+    ) -> Result<Vec<Option<ParamType>>> {
+        let mut types = vec![None; params::highest(query)?];
+        if types.is_empty() {
+            return Ok(types);
+        }
+        work::long()?;
+        let mut named = query.clone();
+        result_names::assign(&mut named, true)?;
+        let mut named = self.with.attach(named);
+        let keys = |table: &Arc<Table>| self.keys_of(table, session);
+        let source = Source {
+            read: Arc::clone(read),
+            catalog: &self.catalog,
+            facts: &self.facts,
+            keys: &keys,
+            with: Some(&self.with),
+            is_recursive: recursion::is_used(&named),
+            has_ctid: ctid::is_used(&named),
+            within: Vec::new(),
+        };
+        let context = QueryContext::new(&self.state, session, &self.entropy, Some(source));
+        if let Some(names) = context.get_type_planner() {
+            for (at, to) in param_uses::casts(&named) {
+                types[at] = ParamType::of_cast(&to, &*names);
+            }
+            for (at, of) in param_uses::numbers(&mut named) {
+                if let Some(unknown @ None) = types.get_mut(at) {
+                    *unknown = ParamType::of_cast(&of, &*names);
+                }
+            }
+        }
+        let row_counts = param_uses::row_counts(&named);
+        if types.iter().all(Option::is_some) {
+            return Ok(types);
+        }
+        let mut compared = named.clone();
+        param_uses::compare(&mut compared)?;
+        // Ignore errors, because the query may succeed once its parameters have values.
+        let plan = relations::plan(compared, &context);
+        let plan = plan.or_else(|_| relations::plan(named, &context));
+        let fields = plan.map_or(Ok(Vec::new()), |plan| param_fields(&plan))?;
+        for (name, field) in fields {
+            let at = params::number(&name)? - 1;
+            if let Some(unknown @ None) = types.get_mut(at) {
+                *unknown = Some(ParamType::of_field(&field));
+            }
+        }
+        for at in row_counts {
+            types[at].get_or_insert(ParamType::plain(DataType::BigInt));
+        }
+        Ok(types)
+    }
+}
+
+/// Returns the parameters in a plan with the types that the planner has found, in the order of
+/// their uses.
+fn param_fields(plan: &LogicalPlan) -> Result<Vec<(String, FieldRef)>> {
+    let mut fields = Vec::new();
+    let visited = plan.apply_with_subqueries(|node| {
+        node.apply_expressions(|expr| {
+            expr.apply(|part| {
+                if let Expr::Placeholder(param) = part
+                    && let Some(field) = &param.field
+                {
+                    fields.push((param.id.clone(), Arc::clone(field)));
+                }
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })
+    });
+    visited.map_err(|error| failure(error, Phase::Planning))?;
+    Ok(fields)
+}

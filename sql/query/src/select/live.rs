@@ -1,0 +1,335 @@
+//! The query of a subscription: one table, some of its columns, and a condition that each row can
+//! be tested for on its own. It gives the same rows and values as SELECT.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use datafusion::logical_expr::utils::split_conjunction_owned;
+use sql_catalog::catalog::Found;
+use sql_catalog::expiry::Expiry;
+use sql_catalog::failure::Result;
+use sql_catalog::permissions::Permissions;
+use sql_catalog::session::Session;
+use sql_catalog::user_types::UserTypes;
+use sql_catalog::work;
+use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE, fold, last_part};
+use sql_syntax::parse;
+use sql_syntax::statement::Statement;
+use sql_syntax::visitors::{has_subquery, visit_expressions_mut};
+use sqlparser::ast::{self, Expr, SelectItem, WildcardAdditionalOptions};
+use storage::keys::rows;
+use storage::{Direction, KeyRange, Read, Snapshot};
+use types::cell::padded;
+use types::grant::Privilege;
+use types::ids::Version;
+use types::limits::LIVE_QUERY_MAX_BYTES;
+use types::schema::Table;
+use types::value::Value;
+use types::{Error, ErrorCode};
+
+use super::plain_select::PlainSelect;
+use crate::corrections::failure::{Phase, refusal};
+use crate::engine::QueryEngine;
+use crate::tables::keys::bare;
+use crate::tables::ranges;
+use crate::tables::stored_rows::{corrupt, owner};
+use crate::writes::eval::CompiledExpr;
+use crate::writes::expressions::Scope;
+use crate::writes::scan::Decoder;
+
+const ONE_SELECT: &str = "a subscription needs one SELECT * | columns FROM namespace.table \
+                          [WHERE …], without aliases, joins, groups, ORDER BY or LIMIT";
+
+/// The rows that a client wants to follow, as it has sent them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LiveSelect {
+    /// The parts of a query. Names are not quoted, and their case matters.
+    Parts {
+        /// `namespace.table`.
+        table: String,
+        /// Names with commas between them, or none for all columns.
+        columns: Option<String>,
+        /// The condition in SQL.
+        condition: Option<String>,
+    },
+    /// A SELECT.
+    Sql(String),
+}
+
+/// A [`LiveSelect`] that was parsed.
+struct Parsed {
+    table: QualifiedName,
+    columns: Option<Vec<String>>,
+    condition: Option<Expr>,
+}
+
+/// A [`LiveSelect`] that was checked against one definition of its table.
+#[derive(Debug)]
+pub struct LiveQuery {
+    /// The table.
+    pub table: Found<Table>,
+    /// The user whose rows are followed, or none in a SHARED table.
+    pub owner: Option<String>,
+    /// The positions in the table of the selected columns.
+    pub selected: Vec<usize>,
+    condition: Option<CompiledExpr>,
+}
+
+/// A row that satisfies the condition of a [`LiveQuery`].
+#[derive(Debug)]
+pub struct LiveRow {
+    /// The position in the log at which it was written.
+    pub version: Version,
+    /// The values of all columns of the table.
+    pub values: Vec<Value>,
+}
+
+impl LiveSelect {
+    /// Returns the texts that the client has sent.
+    pub fn texts(&self) -> [&str; 3] {
+        match self {
+            LiveSelect::Parts {
+                table,
+                columns,
+                condition,
+            } => [Some(table), columns.as_ref(), condition.as_ref()]
+                .map(|text| text.map_or("", String::as_str)),
+            LiveSelect::Sql(text) => [text, "", ""],
+        }
+    }
+
+    fn parse(&self) -> types::Result<Parsed> {
+        if self
+            .texts()
+            .iter()
+            .any(|text| text.len() > LIVE_QUERY_MAX_BYTES)
+        {
+            let message =
+                format!("the query of a subscription has more than {LIVE_QUERY_MAX_BYTES} bytes");
+            return Err(Error::new(ErrorCode::InvalidInput, message));
+        }
+        match self {
+            LiveSelect::Parts {
+                table,
+                columns,
+                condition,
+            } => {
+                let (namespace, name) = table.split_once('.').unzip();
+                let names = |list: &String| list.split(',').map(|n| n.trim().to_owned()).collect();
+                Ok(Parsed {
+                    table: QualifiedName {
+                        namespace: namespace.map(str::to_owned),
+                        name: name.unwrap_or(table).to_owned(),
+                    },
+                    columns: columns.as_ref().filter(|list| *list != "*").map(names),
+                    condition: condition.as_deref().map(parse::expression).transpose()?,
+                })
+            }
+            LiveSelect::Sql(text) => match parse::parse(text)?.as_slice() {
+                [Statement::Select(query)] => of_query(query).ok_or_else(|| invalid(ONE_SELECT)),
+                _ => Err(invalid(ONE_SELECT)),
+            },
+        }
+    }
+}
+
+fn of_query(query: &ast::Query) -> Option<Parsed> {
+    let plain = PlainSelect::of(query, &[])?;
+    let select = plain.without_clauses()?;
+    let name = |item: &SelectItem| match item {
+        SelectItem::UnnamedExpr(Expr::Identifier(name)) => Some(fold(name)),
+        _ => None,
+    };
+    let columns = match select.projection.as_slice() {
+        [SelectItem::Wildcard(options)] if *options == WildcardAdditionalOptions::default() => None,
+        items => Some(items.iter().map(name).collect::<Option<_>>()?),
+    };
+    Some(Parsed {
+        table: QualifiedName::of(plain.name)?,
+        columns,
+        condition: select.selection.clone(),
+    })
+}
+
+impl QueryEngine {
+    /// Checks a subscription. Also returns the ranges of keys that have all matching rows in
+    /// `read`, in ascending order.
+    ///
+    /// # Errors
+    /// `NOT_FOUND`, `PERMISSION_DENIED`, `INVALID_INPUT`, and `INVALID_SQL` for a bad condition.
+    pub fn live_query(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        select: &LiveSelect,
+        session: &Session<'_>,
+    ) -> Result<(LiveQuery, Vec<KeyRange>)> {
+        let parsed = select.parse()?;
+        let found = self.live_table(&**read, &parsed.table)?;
+        let table = &found.record;
+        Permissions::new(&**read, &self.catalog, session).require(table, &[Privilege::Select])?;
+        if table.view.is_some() {
+            let message = format!("{} is a view; only tables can be followed", parsed.table);
+            return Err(Error::new(ErrorCode::InvalidInput, message).into());
+        }
+        let selected = positions(table, parsed.columns)?;
+        let (types, owner) = (UserTypes::new(read, &self.catalog), owner(table, session));
+        let session = &Session {
+            types: Some(&types),
+            ..session.within(&table.namespace)
+        };
+        let (mut filters, mut condition) = (Vec::new(), None);
+        if let Some(mut expr) = parsed.condition {
+            if has_subquery(&expr) {
+                return Err(
+                    invalid("the condition of a subscription cannot have a subquery").into(),
+                );
+            }
+            name_user(&mut expr, session.user);
+            let compiled = self.compile(table, &expr, session, &[])?;
+            compiled.check_condition("WHERE")?;
+            if compiled.depends_on_session() || compiled.has_relative_time() {
+                let message = "the condition of a subscription cannot depend on the time, the \
+                               session or a random value; use a literal";
+                return Err(invalid(message).into());
+            }
+            let logical = self.logical(&Scope::table(table)?, &expr, session, &[])?;
+            let filter = bare(logical.expr, table).map_err(|e| refusal(e, Phase::Planning))?;
+            (filters, condition) = (split_conjunction_owned(filter), Some(compiled));
+        }
+        let keys = self.keys_of(table, session)?;
+        let ranges = ranges::row_ranges(&**read, table, &keys, owner, &filters)?.ranges;
+        let query = LiveQuery {
+            owner: owner.map(str::to_owned),
+            table: found,
+            selected,
+            condition,
+        };
+        Ok((query, ranges))
+    }
+
+    fn live_table(&self, read: &dyn Read, name: &QualifiedName) -> Result<Found<Table>> {
+        let problem = match name.namespace.as_deref() {
+            None => "needs its namespace, as in namespace.table",
+            Some(SYSTEM_NAMESPACE) => "is a system table, which cannot be followed",
+            Some(namespace) => {
+                let found = self.catalog.table(read, namespace, &name.name)?;
+                let missing = || format!("relation \"{name}\" does not exist");
+                return Ok(found.ok_or_else(|| Error::new(ErrorCode::NotFound, missing()))?);
+            }
+        };
+        Err(Error::new(ErrorCode::InvalidInput, format!("\"{name}\" {problem}")).into())
+    }
+}
+
+/// Returns the positions of the columns with these names, or of all columns.
+fn positions(table: &Table, names: Option<Vec<String>>) -> types::Result<Vec<usize>> {
+    let Some(names) = names else {
+        return Ok((0..table.columns.len()).collect());
+    };
+    let mut positions = Vec::new();
+    for name in names {
+        let at = table.columns.iter().position(|column| column.name == name);
+        let at = at.ok_or_else(|| invalid(&format!("column \"{name}\" does not exist")))?;
+        if !positions.contains(&at) {
+            positions.push(at);
+        }
+    }
+    Ok(positions)
+}
+
+/// Replaces CURRENT_USER by the name of the user, which does not change during a subscription.
+fn name_user(condition: &mut Expr, user: &str) {
+    let _: ControlFlow<()> = visit_expressions_mut(condition, |expr| {
+        if let Expr::Function(call) = expr
+            && matches!(call.args, ast::FunctionArguments::None)
+            && last_part(&call.name).is_some_and(|name| name == "current_user")
+        {
+            *expr = Expr::value(ast::Value::SingleQuotedString(user.to_owned()));
+        }
+        ControlFlow::Continue(())
+    });
+}
+
+fn invalid(message: &str) -> Error {
+    Error::new(ErrorCode::InvalidSql, message)
+}
+
+/// Tests the stored rows of one [`LiveQuery`].
+pub struct LiveFilter<'a> {
+    query: &'a LiveQuery,
+    decoder: Decoder<'a>,
+}
+
+impl LiveQuery {
+    /// Returns the test for rows.
+    ///
+    /// # Errors
+    /// If the definition of the table is damaged.
+    pub fn filter(&self) -> Result<LiveFilter<'_>> {
+        let table = &self.table.record;
+        Ok(LiveFilter {
+            query: self,
+            decoder: Decoder::of_columns(table, (0..table.columns.len()).collect())?,
+        })
+    }
+
+    /// Returns the part of a row's key that identifies it among the rows of its owner.
+    ///
+    /// # Errors
+    /// If the key is damaged.
+    pub fn row_id<'k>(&self, key: &'k [u8]) -> Result<&'k [u8]> {
+        let parts = rows::split_row(key).map_err(|_| corrupt(&self.table.record, key))?;
+        Ok(parts.2)
+    }
+}
+
+impl LiveFilter<'_> {
+    /// Returns a stored row if it satisfies the condition.
+    ///
+    /// # Errors
+    /// Those of the condition, and those of the limits on work.
+    pub fn row(&self, key: &[u8], stored: &[u8]) -> Result<Option<LiveRow>> {
+        let table = &self.query.table.record;
+        work::step(1 + stored.len() / 1_024)?;
+        let mut values = self.decoder.values(key, stored)?;
+        if let Some(condition) = &self.query.condition
+            && !condition.matches(&values)?
+        {
+            return Ok(None);
+        }
+        for (value, column) in values.iter_mut().zip(&table.columns) {
+            if let (Value::Text(text), Some(length)) = (value, column.char_length()) {
+                work::allocate(length as usize)?;
+                *text = padded(text, length);
+            }
+        }
+        let (version, _) = Version::split(stored).ok_or_else(|| corrupt(table, key))?;
+        Ok(Some(LiveRow { version, values }))
+    }
+
+    /// Calls `visit` with the key of each row in a range, and with the row if SELECT would return
+    /// it, until `visit` returns false. Returns true if the range has ended.
+    ///
+    /// # Errors
+    /// Those of `visit` and of [`LiveFilter::row`].
+    pub fn scan(
+        &self,
+        read: &dyn Read,
+        range: &KeyRange,
+        direction: Direction,
+        mut visit: impl FnMut(Vec<u8>, Option<LiveRow>) -> Result<bool>,
+    ) -> Result<bool> {
+        let expiry = Expiry::of(read, &self.query.table.record)?;
+        for pair in read.scan(range, direction) {
+            let (key, stored) = pair?;
+            let row = match expiry.has_expired(&stored) {
+                true => work::step(1).map(|()| None)?,
+                false => self.row(&key, &stored)?,
+            };
+            if !visit(key, row)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}

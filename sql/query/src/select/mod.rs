@@ -1,0 +1,16 @@
+//! Runs statements that read.
+//!
+//! [`lookup`] answers a simple SELECT of few rows without DataFusion, and [`live`] tests single
+//! rows for subscriptions. [`running`] and [`streamed`] run all other queries.
+
+pub mod conditions;
+mod describe;
+pub mod explained;
+pub mod live;
+pub mod locked_tables;
+mod locking;
+mod lookup;
+pub mod new_tables;
+mod plain_select;
+mod running;
+pub mod streamed;

@@ -1,0 +1,244 @@
+//! Reads `system.audit_log` in batches, so that a query reads no more lines than it needs. A filter
+//! on the time narrows the range of lines.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::catalog::Session as DataFusionSession;
+use datafusion::common::{DataFusionError, Result, ScalarValue};
+use datafusion::datasource::{TableProvider, TableType};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::expr::Between;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use sql_catalog::audit::{self, Line};
+use storage::{KeyRange, Snapshot};
+use types::ids::WallTimeUs;
+use types::value::{DataType, Value};
+
+use super::rows::{Builder, Columns, optional_text, schema_of};
+
+/// The columns of the table.
+pub const AUDIT_LOG: Columns = &[
+    ("audit_id", DataType::Text),
+    ("timestamp", DataType::Timestamp),
+    ("actor_user_id", DataType::Text),
+    ("action", DataType::Text),
+    ("target", DataType::Text),
+    ("details", DataType::Text),
+    ("ip_address", DataType::Text),
+    ("subject_user_id", DataType::Text),
+];
+
+/// Maximum number of lines in a batch.
+const BATCH_LINES_MAX: usize = 1_024;
+/// The column with the time of each line. The log is almost sorted by it.
+const TIME: &str = "timestamp";
+
+/// The audit log in a snapshot.
+pub struct AuditLog {
+    read: Arc<dyn Snapshot>,
+    schema: SchemaRef,
+}
+
+impl AuditLog {
+    /// Creates the table. It contains all lines that retention has kept.
+    pub fn new(read: Arc<dyn Snapshot>) -> AuditLog {
+        let schema = schema_of(AUDIT_LOG);
+        AuditLog { read, schema }
+    }
+}
+
+impl fmt::Debug for AuditLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AuditLog")
+    }
+}
+
+#[async_trait]
+impl TableProvider for AuditLog {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> Result<Vec<TableProviderFilterPushDown>> {
+        let support = |filter: &&Expr| match times(filter) == ALL_TIMES {
+            true => TableProviderFilterPushDown::Unsupported,
+            false => TableProviderFilterPushDown::Inexact,
+        };
+        Ok(filters.iter().map(support).collect())
+    }
+
+    async fn scan(
+        &self,
+        _state: &dyn DataFusionSession,
+        projection: Option<&[usize]>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let wanted = filters.iter().map(times).fold(ALL_TIMES, intersect);
+        let range = audit::kept(&*self.read).map_err(external)?;
+        let range = match wanted == ALL_TIMES {
+            true => range,
+            false => audit::between(&*self.read, range, &wanted).map_err(external)?,
+        };
+        let lines = Lines {
+            read: Arc::clone(&self.read),
+            schema: Arc::clone(&self.schema),
+            range,
+            batch_lines: limit.unwrap_or(usize::MAX).clamp(1, BATCH_LINES_MAX),
+        };
+        let schema = Arc::clone(&self.schema);
+        let scan = StreamingTableExec::try_new(
+            schema,
+            vec![Arc::new(lines)],
+            projection,
+            [],
+            false,
+            limit,
+        );
+        Ok(Arc::new(scan?))
+    }
+}
+
+/// Reads the lines in a range of keys.
+#[derive(Clone)]
+struct Lines {
+    read: Arc<dyn Snapshot>,
+    schema: SchemaRef,
+    range: KeyRange,
+    batch_lines: usize,
+}
+
+impl fmt::Debug for Lines {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Lines")
+    }
+}
+
+impl PartitionStream for Lines {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let batches = futures::stream::try_unfold((self.clone(), true), |(mut lines, first)| {
+            async move {
+                if !first {
+                    // Reading has no other await point, so give other tasks a chance to run here.
+                    tokio::task::yield_now().await;
+                }
+                let batch = lines.next_batch()?;
+                Ok(batch.map(|batch| (batch, (lines, false))))
+            }
+        });
+        let schema = Arc::clone(&self.schema);
+        Box::pin(RecordBatchStreamAdapter::new(schema, batches))
+    }
+}
+
+impl Lines {
+    /// Returns the next batch, or None at the end.
+    fn next_batch(&mut self) -> Result<Option<datafusion::arrow::array::RecordBatch>> {
+        let mut batch = Builder::new(AUDIT_LOG);
+        let mut last = None;
+        for line in audit::lines(&*self.read, &self.range).take(self.batch_lines) {
+            let line = line.map_err(external)?;
+            last = Some((line.index, line.ordinal));
+            batch.rows.push(row(line));
+        }
+        let Some((index, ordinal)) = last else {
+            return Ok(None);
+        };
+        self.range.start = storage::keys::catalog::audit(index, ordinal + 1);
+        batch.batch().map(Some)
+    }
+}
+
+fn row(
+    Line {
+        index,
+        ordinal,
+        record,
+    }: Line,
+) -> Vec<Value> {
+    vec![
+        Value::Text(format!("{index}-{ordinal}")),
+        Value::Timestamp(record.timestamp),
+        Value::Text(record.actor_user_id),
+        Value::Text(record.action),
+        Value::Text(record.target),
+        Value::Text(record.details),
+        optional_text(record.ip_address.as_deref()),
+        optional_text(record.subject_user_id.as_deref()),
+    ]
+}
+
+type Times = RangeInclusive<WallTimeUs>;
+
+const ALL_TIMES: Times = WallTimeUs::MIN..=WallTimeUs::MAX;
+
+/// Returns a range that contains all times that pass the filter, and maybe some that do not.
+fn times(filter: &Expr) -> Times {
+    match filter {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match (&**left, op, &**right) {
+            (left, Operator::And, right) => intersect(times(left), times(right)),
+            (Expr::Column(column), op, Expr::Literal(value, _)) if column.name == TIME => {
+                times_where(*op, value)
+            }
+            (Expr::Literal(value, _), op, Expr::Column(column)) if column.name == TIME => {
+                op.swap().map_or(ALL_TIMES, |op| times_where(op, value))
+            }
+            _ => ALL_TIMES,
+        },
+        Expr::Between(Between {
+            expr,
+            negated: false,
+            low,
+            high,
+        }) => match (&**expr, &**low, &**high) {
+            (Expr::Column(column), Expr::Literal(low, _), Expr::Literal(high, _))
+                if column.name == TIME =>
+            {
+                intersect(
+                    times_where(Operator::GtEq, low),
+                    times_where(Operator::LtEq, high),
+                )
+            }
+            _ => ALL_TIMES,
+        },
+        _ => ALL_TIMES,
+    }
+}
+
+fn times_where(op: Operator, value: &ScalarValue) -> Times {
+    let ScalarValue::TimestampMicrosecond(Some(time), _) = value else {
+        return ALL_TIMES;
+    };
+    match op {
+        Operator::Eq => *time..=*time,
+        Operator::Gt | Operator::GtEq => *time..=WallTimeUs::MAX,
+        Operator::Lt | Operator::LtEq => WallTimeUs::MIN..=*time,
+        _ => ALL_TIMES,
+    }
+}
+
+fn intersect(a: Times, b: Times) -> Times {
+    *a.start().max(b.start())..=*a.end().min(b.end())
+}
+
+fn external(error: storage::Error) -> DataFusionError {
+    DataFusionError::External(Box::new(error))
+}

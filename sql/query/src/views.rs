@@ -1,0 +1,156 @@
+//! Plans the queries of the views that a statement uses.
+//!
+//! A view's query runs with the permissions of the session. A user therefore sees only rows that
+//! are also visible without the view, and only their own rows of USER tables. The names in the
+//! query keep the meaning that they had when the view was created; see
+//! [`types::schema::ViewSource`].
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::{Mutex, PoisonError};
+
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DataFusionError, Result};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use sql_syntax::visitors::visit_mut;
+use sqlparser::ast::{Query, VisitorMut};
+use types::ids::TableId;
+use types::limits::VIEW_TABLES_MAX;
+use types::schema::{Column, Table, View};
+use types::{Error, ErrorCode};
+
+use crate::corrections::grouped_keys::KeyContext;
+use crate::corrections::relations;
+use crate::corrections::rewrite::{dependencies, view_texts};
+use crate::corrections::syntax::{params, result_names};
+
+/// The plans of the views that a statement has used so far. The contexts of the statement and of
+/// its views share them.
+#[derive(Debug, Default)]
+pub struct PlannedViews {
+    plans: Mutex<BTreeMap<Key, LogicalPlan>>,
+}
+
+/// The id of a view, the names of its columns in the enclosing query, and whether that query is
+/// recursive. Another view sees the columns that existed when it was created, with their old names.
+pub type Key = (TableId, Vec<String>, bool);
+
+impl PlannedViews {
+    /// Returns the plan of a view, if the statement has used it before.
+    pub fn get(&self, key: &Key) -> Option<LogicalPlan> {
+        let plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        plans.get(key).cloned()
+    }
+
+    /// Keeps the plan of a view.
+    pub fn insert(&self, key: Key, plan: LogicalPlan) {
+        let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        plans.insert(key, plan);
+    }
+
+    /// Returns an error if the statement uses a view and reads too many tables. A short statement
+    /// can read very many, because a view can read another view several times.
+    pub fn check_size(&self, plan: &LogicalPlan) -> Result<()> {
+        let plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        match plans.is_empty() {
+            true => Ok(()),
+            false => check_size(plan),
+        }
+    }
+}
+
+/// Returns the query of a view.
+///
+/// # Errors
+/// Returns an error if the stored text is not a query.
+pub fn query(view: &View) -> Result<Query> {
+    let mut query = *sql_syntax::parse::query(&view.query).map_err(external)?;
+    let ControlFlow::Continue(()) = visit_mut(&mut query, &mut Inline);
+    Ok(query)
+}
+
+/// Returns the plan of a view's query, with the columns of the view. `context` resolves the names
+/// in the query.
+///
+/// # Errors
+/// Returns the errors of a query that reads the tables of the view.
+pub fn plan(
+    mut query: Query,
+    columns: &[Column],
+    context: &impl KeyContext,
+) -> Result<LogicalPlan> {
+    result_names::assign(&mut query, false).map_err(external)?;
+    let mut planned = named(context, &query, columns);
+    if planned.as_ref().is_err_and(result_names::is_duplicate_name) {
+        result_names::assign(&mut query, true).map_err(external)?;
+        planned = named(context, &query, columns);
+    }
+    planned
+}
+
+/// Returns the plan of a query, and gives its columns the names of `columns`.
+fn named(context: &impl KeyContext, query: &Query, columns: &[Column]) -> Result<LogicalPlan> {
+    let bound = params::bind(query, &[]).map_err(external)?;
+    let plan = view_texts::marked(relations::plan(bound, context)?)?;
+    let plan = dependencies::remove(plan)?;
+    check_size(&plan)?;
+    let values = plan.schema().columns().into_iter().zip(columns);
+    let values: Vec<Expr> = values
+        .map(|(value, column)| Expr::Column(value).alias(&column.name))
+        .collect();
+    LogicalPlanBuilder::from(plan).project(values)?.build()
+}
+
+fn check_size(plan: &LogicalPlan) -> Result<()> {
+    let mut tables = 0;
+    plan.apply_with_subqueries(|node| {
+        tables += usize::from(node.inputs().is_empty());
+        Ok(match tables > VIEW_TABLES_MAX {
+            true => TreeNodeRecursion::Stop,
+            false => TreeNodeRecursion::Continue,
+        })
+    })?;
+    if tables <= VIEW_TABLES_MAX {
+        return Ok(());
+    }
+    let message = format!("the views of the query read more than {VIEW_TABLES_MAX} tables");
+    Err(external(Error::new(ErrorCode::SqlExecutionError, message)))
+}
+
+fn external(error: Error) -> DataFusionError {
+    DataFusionError::External(Box::new(error))
+}
+
+/// Removes MATERIALIZED. It promises that a query runs once, but the plan of a statement can
+/// contain the plan of the view several times.
+struct Inline;
+
+impl VisitorMut for Inline {
+    type Break = std::convert::Infallible;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+        for table in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
+            table.materialized = None;
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Returns the table as its earlier definition `before` described it. Columns that were added later
+/// are missing, and renamed columns have their old names. Indexes with SQL texts are missing too,
+/// because the texts contain the current names.
+pub fn as_it_was(table: &Table, before: &Table) -> Table {
+    let former = |column: &Column| {
+        let name = column.name.clone();
+        table.column(column.id).map(|now| Column {
+            name,
+            ..now.clone()
+        })
+    };
+    let indexes = table.indexes.iter().filter(|index| !index.has_texts());
+    Table {
+        columns: before.columns.iter().filter_map(former).collect(),
+        indexes: indexes.cloned().collect(),
+        ..table.clone()
+    }
+}

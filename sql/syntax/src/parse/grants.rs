@@ -1,0 +1,211 @@
+//! Parses GRANT and REVOKE.
+
+use sqlparser::tokenizer::Location;
+use types::Result;
+use types::grant::{Grantee, Privilege};
+use types::schema::Role;
+
+use super::tokens::{Tokens, invalid};
+use super::users::role;
+use crate::statement::{ChangeGrants, GrantTargets, NamedObject, NoEffect, Statement};
+
+/// Privileges of PostgreSQL that do not exist here.
+const OTHERS: [&str; 6] = ["USAGE", "CREATE", "CONNECT", "TEMPORARY", "TEMP", "EXECUTE"];
+
+/// The notice for GRANT ALL ON SCHEMA.
+const ALL_ON_SCHEMA: &str = "ALL ON SCHEMA changes nothing, because every user has USAGE and CREATE \
+                             needs the role dba (ALL ON NAMESPACE grants access to its tables and \
+                             topics), skipping";
+
+/// Parses the statement after its first word, which is GRANT or REVOKE.
+pub(super) fn change(tokens: &mut Tokens<'_>, is_grant: bool) -> Result<Statement> {
+    let at = tokens.location();
+    let names = match tokens.take_words(&["ALL"]) {
+        true => {
+            let _optional = tokens.take_words(&["PRIVILEGES"]);
+            None
+        }
+        false => Some(tokens.list(privilege)?),
+    };
+    tokens.expect_words(&["ON"])?;
+    let (kind, end) = match is_grant {
+        true => ("GRANT", "TO"),
+        false => ("REVOKE", "FROM"),
+    };
+    // In PostgreSQL, ALL on a schema gives no access to its tables.
+    let is_of_schema = is_grant
+        && names.is_none()
+        && !tokens.peek_words(&["SCHEMA", end])
+        && tokens.peek_words(&["SCHEMA"]);
+    let (names, message) = match is_of_schema {
+        true => (Some(vec!["USAGE"]), ALL_ON_SCHEMA),
+        false => (names, "these objects have no such privileges, skipping"),
+    };
+    if let Some(objects) = unprotected(tokens, names.as_deref(), is_grant)? {
+        tokens.expect_words(&[end])?;
+        tokens.list(grantee)?;
+        return Ok(Statement::NoEffect(NoEffect {
+            kind,
+            objects,
+            message: message.to_owned(),
+        }));
+    }
+    let privileges = names.map(|mut names| {
+        // USAGE alone is accepted, so name another privilege in the error.
+        names.sort_by_key(|name| *name == "USAGE");
+        let found = names.into_iter().map(|name| known(name, at));
+        found.collect::<Result<Vec<Privilege>>>()
+    });
+    let privileges = privileges.transpose()?;
+    let targets = targets(tokens, privileges.as_deref(), end)?;
+    tokens.expect_words(&[end])?;
+    let grantees = tokens.list(grantee)?;
+    let _either =
+        !is_grant && (tokens.take_words(&["RESTRICT"]) || tokens.take_words(&["CASCADE"]));
+    Ok(Statement::ChangeGrants(ChangeGrants {
+        is_grant,
+        privileges,
+        targets,
+        grantees,
+    }))
+}
+
+/// Parses a privilege, and returns its name.
+fn privilege(tokens: &mut Tokens<'_>) -> Result<&'static str> {
+    let mut names = Privilege::ALL
+        .map(Privilege::as_str)
+        .into_iter()
+        .chain(OTHERS);
+    let found = names.find(|name| tokens.take_words(&[*name]));
+    found.ok_or_else(|| {
+        tokens.expected(
+            "SELECT, INSERT, UPDATE, DELETE, CONSUME or ALL (ALTER USER … SET ROLE gives a role)",
+        )
+    })
+}
+
+/// Returns the privilege with this name. `at` is the position of the list that contains it.
+fn known(name: &str, at: Location) -> Result<Privilege> {
+    let mut known = Privilege::ALL.into_iter();
+    let found = known.find(|privilege| privilege.as_str() == name);
+    found.ok_or_else(|| {
+        let message = format!(
+            "not supported: the privilege {name} on these objects; a user needs a role to create \
+             objects (ALTER USER … SET ROLE)"
+        );
+        invalid(&message, at)
+    })
+}
+
+/// Parses objects for which the statement changes nothing, if they are next. Scripts for PostgreSQL
+/// name them together with the tables.
+///
+/// Every user can connect, use the names of all namespaces, and insert rows whose defaults use
+/// sequences. Functions do not exist, and only a role allows a user to create objects.
+fn unprotected(
+    tokens: &mut Tokens<'_>,
+    privileges: Option<&[&str]>,
+    is_grant: bool,
+) -> Result<Option<Vec<NamedObject>>> {
+    let are_of = |known: &[&str]| {
+        privileges.is_some_and(|names| names.iter().all(|name| known.contains(name)))
+    };
+    for kind in ["SEQUENCES", "FUNCTIONS", "PROCEDURES", "ROUTINES"] {
+        if let Some(namespaces) = all_in(tokens, kind)? {
+            return Ok(Some(
+                namespaces.into_iter().map(NamedObject::Namespace).collect(),
+            ));
+        }
+    }
+    // Tables can have the names `sequence` and `database`, so look at the next word too.
+    let end = if is_grant { "TO" } else { "FROM" };
+    let take_kind = |tokens: &mut Tokens<'_>, word: &str| {
+        let is_name = tokens.peek_words(&[word, end]);
+        !is_name && tokens.take_words(&[word])
+    };
+    // Of all relations, only sequences have the privilege USAGE.
+    let has_usage = privileges.is_some_and(|names| names.contains(&"USAGE"));
+    let kinds = ["ALL", "DATABASE", "NAMESPACE", "SCHEMA", "TOPIC"];
+    let is_implied = has_usage
+        && are_of(&["SELECT", "UPDATE", "USAGE"])
+        && !kinds.iter().any(|kind| tokens.peek_words(&[kind]));
+    if take_kind(tokens, "SEQUENCE") || is_implied {
+        let _optional = is_implied && take_kind(tokens, "TABLE");
+        let names = tokens.list(|tokens| tokens.qualified_name("a sequence"))?;
+        return Ok(Some(names.into_iter().map(NamedObject::Sequence).collect()));
+    }
+    if take_kind(tokens, "DATABASE") {
+        if !is_grant || !are_of(&["CONNECT", "TEMPORARY", "TEMP"]) {
+            let message = "not supported: privileges on a database, except GRANT CONNECT and \
+                           TEMPORARY; a user needs a role to create objects (ALTER USER … SET ROLE)";
+            return Err(tokens.error(message));
+        }
+        tokens.list(|tokens| tokens.name("a database"))?;
+        return Ok(Some(Vec::new()));
+    }
+    let of_namespaces = if is_grant { "USAGE" } else { "CREATE" };
+    if are_of(&[of_namespaces]) && take_namespace(tokens) {
+        let names = tokens.list(|tokens| tokens.name("a namespace"))?;
+        return Ok(Some(
+            names.into_iter().map(NamedObject::Namespace).collect(),
+        ));
+    }
+    Ok(None)
+}
+
+fn take_namespace(tokens: &mut Tokens<'_>) -> bool {
+    tokens.take_words(&["NAMESPACE"]) || tokens.take_words(&["SCHEMA"])
+}
+
+/// Parses `ALL TABLES IN SCHEMA a, b`, if it is next, and returns the names. `kind` is the word
+/// after ALL.
+fn all_in(tokens: &mut Tokens<'_>, kind: &str) -> Result<Option<Vec<String>>> {
+    if !tokens.take_words(&["ALL", kind]) {
+        return Ok(None);
+    }
+    tokens.expect_words(&["IN"])?;
+    if !take_namespace(tokens) {
+        return Err(tokens.expected("SCHEMA"));
+    }
+    let names = tokens.list(|tokens| tokens.name("a namespace"))?;
+    Ok(Some(names))
+}
+
+/// Parses the objects. `end` is the word after them.
+fn targets(
+    tokens: &mut Tokens<'_>,
+    privileges: Option<&[Privilege]>,
+    end: &str,
+) -> Result<GrantTargets> {
+    if let Some(namespaces) = all_in(tokens, "TABLES")? {
+        return Ok(GrantTargets::TablesIn(namespaces));
+    }
+    // Tables can have the names `namespace` and `topic`, so look at the next word too.
+    let mut take_kind = |word: &str| {
+        let is_name = tokens.peek_words(&[word, end]);
+        !is_name && tokens.take_words(&[word])
+    };
+    if take_kind("NAMESPACE") || take_kind("SCHEMA") {
+        let names = tokens.list(|tokens| tokens.name("a namespace"))?;
+        return Ok(GrantTargets::Namespaces(names));
+    }
+    let is_topic = take_kind("TOPIC");
+    let is_table = !is_topic && take_kind("TABLE");
+    // CONSUME applies only to topics, so a statement that names no other privilege is about topics.
+    let is_topic = is_topic || (!is_table && matches!(privileges, Some([Privilege::Consume])));
+    Ok(match is_topic {
+        true => GrantTargets::Topics(tokens.list(|tokens| tokens.qualified_name("a topic"))?),
+        false => GrantTargets::Tables(tokens.list(|tokens| tokens.qualified_name("a table"))?),
+    })
+}
+
+fn grantee(tokens: &mut Tokens<'_>) -> Result<Grantee> {
+    if tokens.take_words(&["PUBLIC"]) {
+        return Ok(Grantee::Role(Role::User));
+    }
+    if tokens.take_words(&["ROLE"]) {
+        return role(tokens).map(Grantee::Role);
+    }
+    let _optional = tokens.take_words(&["USER"]);
+    tokens.name_or_string("a user").map(Grantee::User)
+}

@@ -1,0 +1,334 @@
+//! Parses SQL text into [`Statement`]s.
+//!
+//! sqlparser splits the text into tokens and parses expressions and queries. The statements around
+//! them are parsed here, from the same tokens, with one file per family of statements. Never search
+//! the text itself: keywords may be inside a string.
+
+mod advisory;
+mod alter;
+mod assignments;
+mod cache;
+mod clauses;
+mod column_sequences;
+mod column_types;
+mod comments;
+mod composite_types;
+mod constraints;
+mod copy;
+mod create_as;
+mod cursors;
+mod declared_types;
+pub mod default_sequences;
+mod depth;
+mod dialect;
+mod dml;
+mod do_block;
+mod domains;
+mod edits;
+mod empty_lists;
+mod enum_types;
+mod execute_as;
+mod explain;
+mod expressions;
+mod fetch;
+mod files;
+mod frames;
+mod grants;
+mod group_by;
+mod indexes;
+mod insert_targets;
+mod json;
+mod lexical;
+mod likes;
+mod lock_table;
+mod locks;
+mod merge;
+mod namespaces;
+mod no_effect;
+mod options;
+mod param_places;
+mod prepare;
+mod queues;
+pub mod replace;
+mod reserved;
+mod row_fields;
+mod search_cycle;
+mod select_into;
+mod sequences;
+mod short_forms;
+pub mod split;
+mod subscripts;
+mod tables;
+mod temporary;
+mod tokens;
+mod topics;
+mod transactions;
+mod truncate;
+mod tuning;
+mod unicode;
+mod users;
+mod views;
+mod with;
+
+#[cfg(test)]
+mod tests;
+
+pub use cache::{Parsed, ParsedText, StatementCache};
+pub use column_sequences::{calls, count_calls};
+pub use copy::{CopyFormat, CopyOptions, CopyStatement, CopySubject, copy};
+pub use cursors::{CursorStatement, Movement, cursor};
+pub use declared_types::{DeclaredType, with_declared_types, with_typed_nulls};
+pub use default_sequences::{default_sequences, rename_sequences};
+use dialect::BoundedDialect;
+pub use execute_as::executed_command;
+pub use expressions::{columns_in, columns_in_order, expression, expression_text, unqualified};
+pub use files::file_names;
+pub use param_places::{ParamUse, param_uses};
+pub use prepare::{
+    Arguments, ExecuteStatement, PrepareStatement, creates_by_execute, execute, prepare,
+    string_literals,
+};
+pub use replace::replace;
+pub use select_into::selects_into;
+pub use split::{simplified, split};
+use sqlparser::ast::Query;
+use sqlparser::tokenizer::{Location, Token};
+use tokens::{Tokens, invalid};
+pub use transactions::transaction_modes;
+use types::limits::STATEMENTS_MAX;
+use types::{Error, ErrorCode, Result};
+pub use with::{WithCommand, with_command};
+
+use crate::statement::Statement;
+use crate::unsupported;
+
+/// Parses the SQL text of a request.
+///
+/// # Errors
+/// `EMPTY_SQL` if the text contains no statement. `INVALID_SQL`, with the position, if a statement
+/// is invalid, nested too deeply or too long.
+pub fn parse(text: &str) -> Result<Vec<Statement>> {
+    let dialect = BoundedDialect::new();
+    let mut tokens = Tokens::new(text, &dialect)?;
+    let mut statements = Vec::new();
+    loop {
+        while tokens.take_semicolon() {}
+        if tokens.at_end() {
+            break;
+        }
+        if statements.len() == STATEMENTS_MAX {
+            return Err(tokens.error(&format!("more than {STATEMENTS_MAX} statements")));
+        }
+        // Tell a client that sent several statements which one is invalid.
+        let ordinal = u32::try_from(statements.len()).unwrap_or(u32::MAX);
+        let parsed = statement(&mut tokens).map_err(|error| error.at_statement(ordinal))?;
+        statements.push(parsed);
+    }
+    if statements.is_empty() {
+        return Err(Error::new(
+            ErrorCode::EmptySql,
+            "the SQL text contains no statement",
+        ));
+    }
+    Ok(statements)
+}
+
+/// Parses a text that contains only a query, such as the query in a view's record.
+pub fn query(text: &str) -> Result<Box<Query>> {
+    let dialect = BoundedDialect::new();
+    let mut tokens = Tokens::new(text, &dialect)?;
+    let query = dml::query(&mut tokens)?;
+    if !tokens.at_end() {
+        return Err(tokens.expected("the end of the query"));
+    }
+    Ok(query)
+}
+
+/// Parses a statement, which must end at a semicolon or at the end of the text.
+fn statement(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let start = tokens.index();
+    let parsed = command(tokens).and_then(|statement| {
+        match tokens.at(&Token::SemiColon) || tokens.at_end() {
+            true => Ok(statement),
+            false => Err(tokens.expected("; or the end of the text")),
+        }
+    });
+    parsed.map_err(|error| explained(tokens, start, error))
+}
+
+/// Returns the error for an invalid statement. If it uses a feature of PostgreSQL that does not
+/// exist here, the error names the feature instead of the first unknown word. `start` is the index
+/// of the statement's first token.
+fn explained(tokens: &Tokens<'_>, start: usize, error: Error) -> Error {
+    let message = &error.message;
+    let is_refused = message.starts_with("syntax error") || message.starts_with("not supported");
+    let Some((line, column)) = error.details.position.filter(|_| is_refused) else {
+        return error;
+    };
+    let feature = unsupported::of_statement(&tokens.statement_from(start));
+    feature.map_or(error, |text| invalid(&text, Location { line, column }))
+}
+
+fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    if tokens.peek_words(&["WITH"]) && with::command(tokens).writes {
+        return with::with(tokens);
+    }
+    if tokens.at_query() {
+        return dml::select(tokens);
+    }
+    let word = tokens
+        .statement_word()
+        .ok_or_else(|| tokens.expected("a statement"))?;
+    match word.as_str() {
+        "INSERT" => dml::insert(tokens),
+        "UPDATE" => dml::update(tokens),
+        "DELETE" => dml::delete(tokens),
+        "MERGE" => merge::merge(tokens),
+        "TRUNCATE" => truncate::truncate(tokens),
+        "LOCK" => lock_table::lock_table(tokens),
+        "DO" => do_block::do_block(tokens, statement),
+        "EXPLAIN" => explain::explain(tokens),
+        "EXECUTE" => execute_as::execute_as(tokens),
+        "CREATE" => create(tokens),
+        "DROP" => drop_object(tokens),
+        "ALTER" => alter(tokens),
+        "GRANT" => grants::change(tokens, true),
+        "REVOKE" => grants::change(tokens, false),
+        "SET" if tokens.take_words(&["CONSTRAINTS"]) => constraints::set_constraints(tokens),
+        "SHOW" => tables::show(tokens),
+        "DESCRIBE" | "DESC" => tables::describe(tokens),
+        "USE" => namespaces::use_namespace(tokens),
+        "CLEAR" => topics::clear(tokens),
+        "CONSUME" => topics::consume(tokens),
+        "ACK" => topics::ack(tokens),
+        "NACK" => topics::nack(tokens),
+        "EXTEND" => topics::extend(tokens),
+        "FENCE" => topics::fence(tokens).map(Statement::Fence),
+        "REDRIVE" => topics::redrive(tokens),
+        "PUBLISH" => queues::publish(tokens),
+        "RESET" => topics::reset(tokens),
+        "BEGIN" | "START" => transactions::begin(tokens, &word),
+        "COMMIT" | "END" => transactions::commit(tokens),
+        "ROLLBACK" | "ABORT" => transactions::rollback(tokens),
+        "SAVEPOINT" => transactions::savepoint(tokens),
+        "RELEASE" => transactions::release(tokens),
+        "VACUUM" => no_effect::maintenance(tokens, "VACUUM"),
+        "ANALYZE" | "ANALYSE" => no_effect::maintenance(tokens, "ANALYZE"),
+        "REINDEX" => no_effect::rebuild(tokens, "REINDEX"),
+        "CLUSTER" => no_effect::rebuild(tokens, "CLUSTER"),
+        "COMMENT" => comments::comment(tokens),
+        _ => {
+            tokens.step_back();
+            let refusal = no_effect::refusal(&word);
+            Err(tokens.error(&refusal.unwrap_or_else(|| tokens.unexpected())))
+        }
+    }
+}
+
+fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    if let Some(created) = temporary::create(tokens)? {
+        return Ok(created);
+    }
+    if tokens.take_words(&["NAMESPACE"]) || tokens.take_words(&["SCHEMA"]) {
+        namespaces::create(tokens)
+    } else if tokens.take_words(&["TOPIC"]) {
+        topics::create(tokens)
+    } else if tokens.take_words(&["CONSUMER", "GROUP"]) {
+        queues::create_group(tokens)
+    } else if let Some(kind) = tables::kind_before_table(tokens) {
+        tables::create_table(tokens, kind)
+    } else if tokens.take_words(&["USER"]) {
+        users::create(tokens, false)
+    } else if tokens.take_words(&["ROLE"]) || tokens.take_words(&["GROUP"]) {
+        users::create(tokens, true)
+    } else if tokens.peek_words(&["INDEX"]) || tokens.peek_words(&["UNIQUE", "INDEX"]) {
+        indexes::create_index(tokens)
+    } else if let Some((or_replace, is_recursive)) = views::kind(tokens) {
+        views::create(tokens, or_replace, is_recursive)
+    } else if tokens.take_words(&["SEQUENCE"]) || tokens.take_words(&["UNLOGGED", "SEQUENCE"]) {
+        sequences::create(tokens)
+    } else if tokens.take_words(&["TYPE"]) {
+        enum_types::create(tokens)
+    } else if tokens.take_words(&["DOMAIN"]) {
+        domains::create(tokens)
+    } else if tokens.take_words(&["EXTENSION"]) {
+        no_effect::create_extension(tokens)
+    } else if tokens.take_words(&["STATISTICS"]) {
+        tuning::create_statistics(tokens)
+    } else {
+        Err(tokens.expected(
+            "NAMESPACE, [USER|SHARED|STREAM|TEMPORARY] TABLE, [UNIQUE] INDEX, VIEW, SEQUENCE, \
+             TYPE, DOMAIN, TOPIC, CONSUMER GROUP or USER",
+        ))
+    }
+}
+
+fn drop_object(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    if let Some(dropped) = no_effect::drop_unknown(tokens) {
+        Ok(dropped)
+    } else if tokens.take_words(&["NAMESPACE"]) || tokens.take_words(&["SCHEMA"]) {
+        namespaces::drop(tokens)
+    } else if tokens.take_words(&["TABLE"]) {
+        tables::drop_tables(tokens)
+    } else if tokens.take_words(&["TOPIC"]) {
+        topics::drop_topic(tokens)
+    } else if tokens.take_words(&["CONSUMER", "GROUP"]) {
+        topics::drop_group(tokens)
+    } else if ["USER", "ROLE", "GROUP"]
+        .iter()
+        .any(|word| tokens.take_words(&[*word]))
+    {
+        users::drop_users(tokens)
+    } else if tokens.take_words(&["INDEX"]) {
+        indexes::drop_index(tokens)
+    } else if tokens.take_words(&["VIEW"]) {
+        views::drop_views(tokens)
+    } else if tokens.take_words(&["SEQUENCE"]) {
+        sequences::drop(tokens)
+    } else if tokens.take_words(&["TYPE"]) {
+        enum_types::drop(tokens)
+    } else if tokens.take_words(&["DOMAIN"]) {
+        domains::drop(tokens)
+    } else if tokens.take_words(&["STATISTICS"]) {
+        tuning::drop_statistics(tokens)
+    } else {
+        let known = "NAMESPACE, TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC, CONSUMER GROUP \
+                     or USER";
+        Err(tokens.expected(known))
+    }
+}
+
+fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    if tokens.take_words(&["TOPIC"]) {
+        topics::alter(tokens)
+    } else if tokens.take_words(&["CONSUMER", "GROUP"]) {
+        queues::alter_group(tokens)
+    } else if tokens.take_words(&["USER"]) || tokens.take_words(&["ROLE"]) {
+        users::alter(tokens)
+    } else if tokens.take_words(&["TABLE"]) {
+        alter::alter_table(tokens)
+    } else if tokens.take_words(&["SEQUENCE"]) {
+        sequences::alter(tokens)
+    } else if tokens.take_words(&["TYPE"]) {
+        enum_types::alter(tokens)
+    } else if tokens.take_words(&["DOMAIN"]) {
+        domains::alter(tokens)
+    } else if tokens.take_words(&["INDEX"]) {
+        indexes::alter_index(tokens)
+    } else if tokens.take_words(&["VIEW"]) {
+        views::alter(tokens)
+    } else if tokens.take_words(&["STATISTICS"]) {
+        tuning::alter_statistics(tokens)
+    } else if tokens.take_words(&["NAMESPACE"]) || tokens.take_words(&["SCHEMA"]) {
+        no_effect::alter_namespace(tokens)
+    } else if tokens.take_words(&["SYSTEM"]) {
+        transactions::default_isolation(tokens)
+    } else if tokens.take_words(&["DATABASE"]) {
+        // A cluster has one database, which clients can reach under any name.
+        tokens.name("a database")?;
+        transactions::default_isolation(tokens)
+    } else {
+        Err(tokens
+            .expected("TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC, CONSUMER GROUP or USER"))
+    }
+}

@@ -1,0 +1,71 @@
+//! Parses SELECT … INTO, which is another form of CREATE TABLE … AS.
+
+use sqlparser::ast::{Expr, Query, SelectInto, SetExpr};
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Location, Token};
+use types::Result;
+use types::schema::TableKind;
+
+use super::dialect::BoundedDialect;
+use super::tokens::{Tokens, invalid, keyword};
+use crate::names::{QualifiedName, fold};
+use crate::statement::{CreateTable, CreateTableAs, Statement};
+
+/// Returns true if the statement is SELECT … INTO, which creates a table.
+pub fn selects_into(text: &str) -> bool {
+    let dialect = BoundedDialect::new();
+    let Ok(tokens) = Tokens::new(text, &dialect) else {
+        return false;
+    };
+    let mut depth = 0_usize;
+    tokens.rest().any(|token| {
+        match token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        depth == 0 && keyword(&token) == Keyword::INTO
+    })
+}
+
+/// Takes the INTO clause out of a query. In a UNION, the first SELECT can have it.
+pub(super) fn take(body: &mut SetExpr) -> Option<SelectInto> {
+    match body {
+        SetExpr::Select(select) => select.into.take(),
+        SetExpr::SetOperation { left, .. } => take(left),
+        _ => None,
+    }
+}
+
+/// Returns the statement that creates the table of an INTO clause.
+pub(super) fn statement(into: &SelectInto, query: Box<Query>, at: Location) -> Result<Statement> {
+    let (namespace, name) = match into.targets.as_slice() {
+        [Expr::Identifier(name)] => (None, name),
+        [Expr::CompoundIdentifier(parts)] if parts.len() == 2 => (Some(&parts[0]), &parts[1]),
+        _ => return Err(invalid("INTO needs the name of one new table", at)),
+    };
+    let table = CreateTable {
+        name: QualifiedName {
+            namespace: namespace.map(fold),
+            name: fold(name),
+        },
+        if_not_exists: false,
+        temporary: into.temporary,
+        on_commit: None,
+        kind: TableKind::Shared,
+        access: None,
+        ttl_seconds: None,
+        columns: Vec::new(),
+        likes: Vec::new(),
+        primary_key: None,
+        unique: Vec::new(),
+        checks: Vec::new(),
+        foreign_keys: Vec::new(),
+    };
+    Ok(Statement::CreateTableAs(Box::new(CreateTableAs {
+        table,
+        columns: Vec::new(),
+        query,
+        with_data: true,
+    })))
+}

@@ -1,0 +1,139 @@
+//! Parses BEGIN, COMMIT, ROLLBACK and savepoints.
+
+use sqlparser::tokenizer::Token;
+use types::Result;
+
+use super::dialect::BoundedDialect;
+use super::tokens::Tokens;
+use crate::names::DEFAULT_ISOLATION;
+use crate::statement::{Isolation, Statement, TransactionModes};
+
+pub(super) fn begin(tokens: &mut Tokens<'_>, word: &str) -> Result<Statement> {
+    if word == "START" {
+        tokens.expect_words(&["TRANSACTION"])?;
+    } else {
+        skip_optional_words(tokens);
+    }
+    modes(tokens).map(Statement::Begin)
+}
+
+/// Parses the modes in SET TRANSACTION and SET SESSION CHARACTERISTICS.
+///
+/// # Errors
+/// `INVALID_SQL`.
+pub fn transaction_modes(text: &str) -> Result<TransactionModes> {
+    let dialect = BoundedDialect::new();
+    let mut tokens = Tokens::new(text, &dialect)?;
+    let is_empty = tokens.at_end();
+    let modes = modes(&mut tokens)?;
+    match tokens.at_end() && !is_empty {
+        true => Ok(modes),
+        false => Err(tokens.expected("ISOLATION LEVEL, READ ONLY, READ WRITE or DEFERRABLE")),
+    }
+}
+
+/// Parses the modes of a transaction.
+fn modes(tokens: &mut Tokens<'_>) -> Result<TransactionModes> {
+    let mut modes = TransactionModes::default();
+    loop {
+        if tokens.take_words(&["ISOLATION", "LEVEL"]) {
+            modes.isolation = Some(level(tokens)?);
+        } else if tokens.take_words(&["READ", "ONLY"]) {
+            modes.read_only = Some(true);
+        } else if tokens.take_words(&["READ", "WRITE"]) {
+            modes.read_only = Some(false);
+        } else if tokens.take_words(&["DEFERRABLE"]) {
+            modes.deferrable = Some(true);
+        } else if tokens.take_words(&["NOT", "DEFERRABLE"]) {
+            modes.deferrable = Some(false);
+        } else {
+            return Ok(modes);
+        }
+        let _comma = tokens.take(&Token::Comma);
+    }
+}
+
+fn level(tokens: &mut Tokens<'_>) -> Result<Isolation> {
+    if tokens.take_words(&["SERIALIZABLE"]) {
+        Ok(Isolation::Serializable)
+    } else if tokens.take_words(&["REPEATABLE", "READ"]) {
+        Ok(Isolation::RepeatableRead)
+    } else if tokens.take_words(&["READ", "COMMITTED"])
+        || tokens.take_words(&["READ", "UNCOMMITTED"])
+    {
+        Ok(Isolation::ReadCommitted)
+    } else {
+        let message = "the isolation levels are READ COMMITTED, REPEATABLE READ and SERIALIZABLE";
+        Err(tokens.error(message))
+    }
+}
+
+/// Parses the rest of ALTER SYSTEM and ALTER DATABASE, which can set the default isolation level.
+pub(super) fn default_isolation(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let name = DEFAULT_ISOLATION.to_ascii_uppercase();
+    let reset = Statement::SetDefaultIsolation(Isolation::default());
+    if tokens.take_words(&["RESET", &name]) {
+        return Ok(reset);
+    }
+    tokens.expect_words(&["SET", &name])?;
+    if !tokens.take(&Token::Eq) {
+        tokens.expect_words(&["TO"])?;
+    }
+    if tokens.take_words(&["DEFAULT"]) {
+        return Ok(reset);
+    }
+    match Isolation::named(&tokens.name_or_string_any("an isolation level")?) {
+        Some(Isolation::Serializable) | None => Err(tokens.error(&format!(
+            "invalid value for parameter \"{DEFAULT_ISOLATION}\": it can only be 'repeatable read' \
+             or 'read committed'"
+        ))),
+        Some(level) => Ok(Statement::SetDefaultIsolation(level)),
+    }
+}
+
+pub(super) fn commit(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    skip_optional_words(tokens);
+    Ok(match chain(tokens)? {
+        true => Statement::Chain { commits: true },
+        false => Statement::Commit,
+    })
+}
+
+pub(super) fn rollback(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    skip_optional_words(tokens);
+    if tokens.take_words(&["TO"]) {
+        return savepoint_name(tokens).map(Statement::RollbackTo);
+    }
+    Ok(match chain(tokens)? {
+        true => Statement::Chain { commits: false },
+        false => Statement::Rollback,
+    })
+}
+
+/// Takes AND CHAIN or AND NO CHAIN, if one is next. Returns true for AND CHAIN.
+fn chain(tokens: &mut Tokens<'_>) -> Result<bool> {
+    if !tokens.take_words(&["AND"]) {
+        return Ok(false);
+    }
+    let is_default = tokens.take_words(&["NO"]);
+    tokens.expect_words(&["CHAIN"])?;
+    Ok(!is_default)
+}
+
+pub(super) fn savepoint(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    tokens.name("a savepoint").map(Statement::Savepoint)
+}
+
+pub(super) fn release(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    savepoint_name(tokens).map(Statement::ReleaseSavepoint)
+}
+
+fn savepoint_name(tokens: &mut Tokens<'_>) -> Result<String> {
+    let _optional = tokens.take_words(&["SAVEPOINT"]);
+    tokens.name("a savepoint")
+}
+
+/// Skips optional words that have no effect.
+fn skip_optional_words(tokens: &mut Tokens<'_>) {
+    let _either = tokens.take_words(&["TRANSACTION"]) || tokens.take_words(&["WORK"]);
+}

@@ -1,0 +1,706 @@
+//! Parsed statements. The names in them have not been looked up yet.
+
+mod advisory;
+mod comments;
+mod composite_types;
+mod do_block;
+mod domains;
+mod enum_types;
+mod explain;
+mod given;
+mod grants;
+mod lock_table;
+mod locking;
+mod merge;
+mod no_effect;
+mod owner;
+mod queues;
+mod tables;
+mod transactions;
+mod views;
+mod with;
+
+use sqlparser::ast;
+use types::command::Position;
+use types::grant::Privilege;
+use types::ids::{Offset, PartitionId};
+use types::schema::{PayloadMode, Role, RowOp};
+
+pub use self::advisory::*;
+pub use self::comments::*;
+pub use self::composite_types::*;
+pub use self::do_block::*;
+pub use self::domains::*;
+pub use self::enum_types::*;
+pub use self::explain::*;
+pub use self::given::*;
+pub use self::grants::*;
+pub use self::lock_table::*;
+pub use self::merge::*;
+pub use self::no_effect::*;
+pub use self::owner::*;
+pub use self::queues::*;
+pub use self::tables::*;
+pub use self::transactions::*;
+pub use self::views::*;
+pub use self::with::*;
+use crate::names::QualifiedName;
+
+/// One statement.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Statement {
+    /// SELECT, VALUES or WITH … SELECT.
+    Select(Box<ast::Query>),
+    /// A query that only the leader can run: it changes sequences with `nextval` or `setval`, locks
+    /// rows, or belongs to a statement which changes rows.
+    LeaderSelect(Box<ast::Query>),
+    /// A query that only takes or releases advisory locks.
+    AdvisoryLocks(Box<AdvisoryLocks>),
+    /// EXPLAIN of a query.
+    Explain(Box<ast::Query>, ExplainOptions),
+    /// EXPLAIN of INSERT, UPDATE or DELETE.
+    ExplainWrite(Box<Statement>, ExplainOptions),
+    /// SHOW NAMESPACES.
+    ShowNamespaces,
+    /// SHOW TABLES.
+    ShowTables {
+        /// The namespace after IN or FROM. `None` stands for the session's namespace, or for all if
+        /// the session has none.
+        namespace: Option<String>,
+    },
+    /// DESCRIBE a table.
+    Describe(QualifiedName),
+    /// USE a namespace.
+    Use(String),
+    /// CREATE NAMESPACE.
+    CreateNamespace(CreateNamespace),
+    /// DROP NAMESPACE.
+    DropNamespace(DropNamespace),
+    /// CREATE TABLE.
+    CreateTable(Box<CreateTable>),
+    /// CREATE TABLE … AS.
+    CreateTableAs(Box<CreateTableAs>),
+    /// DROP TABLE.
+    DropTables(DropRelations),
+    /// ALTER TABLE.
+    AlterTable(Box<AlterTable>),
+    /// CREATE INDEX.
+    CreateIndex(Box<CreateIndex>),
+    /// ALTER INDEX … RENAME TO.
+    RenameIndex(RenameIndex),
+    /// DROP INDEX.
+    DropIndex(DropObject),
+    /// CREATE VIEW.
+    CreateView(Box<CreateView>),
+    /// DROP VIEW.
+    DropViews(DropRelations),
+    /// CREATE SEQUENCE.
+    CreateSequence(Box<CreateSequence>),
+    /// ALTER SEQUENCE.
+    AlterSequence(Box<AlterSequence>),
+    /// DROP SEQUENCE.
+    DropSequence(DropObject),
+    /// CREATE TYPE.
+    CreateType(CreateType),
+    /// ALTER TYPE.
+    AlterType(AlterType),
+    /// CREATE TYPE for a composite type.
+    CreateComposite(CreateComposite),
+    /// ALTER TYPE for the fields of a composite type.
+    AlterComposite(AlterComposite),
+    /// DROP TYPE.
+    DropType(DropObject),
+    /// CREATE DOMAIN.
+    CreateDomain(Box<CreateDomain>),
+    /// ALTER DOMAIN.
+    AlterDomain(Box<AlterDomain>),
+    /// DROP DOMAIN.
+    DropDomain(DropObject),
+    /// INSERT.
+    Insert(Box<Insert>),
+    /// UPDATE.
+    Update(Box<Update>),
+    /// DELETE.
+    Delete(Box<Delete>),
+    /// MERGE.
+    Merge(Box<Merge>),
+    /// WITH, if the clause or the statement after it changes rows.
+    With(Box<WithStatement>),
+    /// TRUNCATE.
+    Truncate(Truncate),
+    /// LOCK TABLE.
+    LockTable(LockTable),
+    /// DO.
+    Do(DoBlock),
+    /// CREATE USER.
+    CreateUser(CreateUser),
+    /// ALTER USER.
+    AlterUser(AlterUser),
+    /// DROP USER.
+    DropUsers(DropUsers),
+    /// GRANT or REVOKE.
+    ChangeGrants(ChangeGrants),
+    /// EXECUTE AS USER.
+    ExecuteAs(ExecuteAs),
+    /// CREATE TOPIC.
+    CreateTopic(CreateTopic),
+    /// DROP TOPIC.
+    DropTopic(DropObject),
+    /// CLEAR TOPIC.
+    ClearTopic(QualifiedName),
+    /// ALTER TOPIC … ADD SOURCE.
+    AddSource(Box<AddSource>),
+    /// ALTER TOPIC … DROP SOURCE.
+    DropSource(DropSource),
+    /// ALTER TOPIC … SET RETENTION or CLEAR RETENTION.
+    SetRetention(SetRetention),
+    /// CONSUME.
+    Consume(Consume),
+    /// ACK.
+    Ack(Ack),
+    /// NACK.
+    Nack(Nack),
+    /// EXTEND.
+    Extend(Extend),
+    /// FENCE: the transaction commits only while a lease lasts.
+    Fence(Fence),
+    /// PUBLISH.
+    Publish(Box<Publish>),
+    /// REDRIVE.
+    Redrive(Redrive),
+    /// CREATE CONSUMER GROUP or ALTER CONSUMER GROUP.
+    DefineGroup(Box<DefineGroup>),
+    /// RESET CONSUMER GROUP.
+    ResetGroup(ResetGroup),
+    /// DROP CONSUMER GROUP.
+    DropGroup(DropGroup),
+    /// ALTER … OWNER TO.
+    ChangeOwner(ChangeOwner),
+    /// COMMENT ON.
+    Comment(Box<SetComment>),
+    /// VACUUM, ANALYZE or CREATE EXTENSION.
+    NoEffect(NoEffect),
+    /// SET CONSTRAINTS.
+    SetConstraints(SetConstraints),
+    /// ALTER SYSTEM SET default_transaction_isolation.
+    SetDefaultIsolation(Isolation),
+    /// BEGIN.
+    Begin(TransactionModes),
+    /// COMMIT.
+    Commit,
+    /// ROLLBACK.
+    Rollback,
+    /// COMMIT AND CHAIN, or ROLLBACK AND CHAIN if `commits` is false. Only PostgreSQL clients can
+    /// send it.
+    Chain {
+        /// True for COMMIT.
+        commits: bool,
+    },
+    /// SAVEPOINT, with its name.
+    Savepoint(String),
+    /// RELEASE SAVEPOINT.
+    ReleaseSavepoint(String),
+    /// ROLLBACK TO SAVEPOINT.
+    RollbackTo(String),
+}
+
+impl Statement {
+    /// Returns true if any node can run the statement on a snapshot, without writing to the log.
+    /// CONSUME with a GROUP writes leases, and EXECUTE AS USER writes to the audit log.
+    pub fn is_read(&self) -> bool {
+        match self {
+            Statement::Select(_)
+            | Statement::Explain(..)
+            | Statement::ExplainWrite(..)
+            | Statement::ShowNamespaces
+            | Statement::ShowTables { .. }
+            | Statement::Describe(_)
+            | Statement::Use(_)
+            | Statement::ChangeOwner(_)
+            | Statement::NoEffect(_) => true,
+            Statement::Consume(consume) => consume.group.is_none(),
+            _ => false,
+        }
+    }
+
+    /// Returns false if the statement certainly changes no definition of an object.
+    pub fn may_define(&self) -> bool {
+        let is_about_data = matches!(
+            self,
+            Statement::LeaderSelect(_)
+                | Statement::Insert(_)
+                | Statement::Update(_)
+                | Statement::Delete(_)
+                | Statement::Merge(_)
+                | Statement::With(_)
+                | Statement::ExecuteAs(_)
+                | Statement::Ack(_)
+                | Statement::Nack(_)
+                | Statement::Extend(_)
+                | Statement::Fence(_)
+                | Statement::Publish(_)
+                | Statement::Redrive(_)
+                | Statement::SetConstraints(_)
+        );
+        !is_about_data && !self.is_read()
+    }
+
+    /// Returns the kind of the statement, as metrics and the audit log spell it.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Statement::Select(_) | Statement::LeaderSelect(_) | Statement::AdvisoryLocks(_) => {
+                "SELECT"
+            }
+            Statement::Explain(..) | Statement::ExplainWrite(..) => "EXPLAIN",
+            Statement::ShowNamespaces => "SHOW NAMESPACES",
+            Statement::ShowTables { .. } => "SHOW TABLES",
+            Statement::Describe(_) => "DESCRIBE",
+            Statement::Use(_) => "USE",
+            Statement::CreateNamespace(_) => "CREATE NAMESPACE",
+            Statement::DropNamespace(_) => "DROP NAMESPACE",
+            Statement::CreateTable(_) | Statement::CreateTableAs(_) => "CREATE TABLE",
+            Statement::DropTables(_) => "DROP TABLE",
+            Statement::AlterTable(_) => "ALTER TABLE",
+            Statement::CreateIndex(_) => "CREATE INDEX",
+            Statement::RenameIndex(_) => "ALTER INDEX",
+            Statement::DropIndex(_) => "DROP INDEX",
+            Statement::CreateView(_) => "CREATE VIEW",
+            Statement::DropViews(_) => "DROP VIEW",
+            Statement::CreateSequence(_) => "CREATE SEQUENCE",
+            Statement::AlterSequence(_) => "ALTER SEQUENCE",
+            Statement::DropSequence(_) => "DROP SEQUENCE",
+            Statement::CreateType(_) | Statement::CreateComposite(_) => "CREATE TYPE",
+            Statement::AlterType(_) | Statement::AlterComposite(_) => "ALTER TYPE",
+            Statement::DropType(_) => "DROP TYPE",
+            Statement::CreateDomain(_) => "CREATE DOMAIN",
+            Statement::AlterDomain(_) => "ALTER DOMAIN",
+            Statement::DropDomain(_) => "DROP DOMAIN",
+            Statement::Insert(_) => "INSERT",
+            Statement::Update(_) => "UPDATE",
+            Statement::Delete(_) => "DELETE",
+            Statement::Merge(_) => "MERGE",
+            Statement::With(with) => with.statement.kind(),
+            Statement::Truncate(_) => "TRUNCATE",
+            Statement::LockTable(_) => "LOCK TABLE",
+            Statement::Do(_) => "DO",
+            Statement::CreateUser(_) => "CREATE USER",
+            Statement::AlterUser(_) => "ALTER USER",
+            Statement::DropUsers(_) => "DROP USER",
+            Statement::ChangeGrants(change) if change.is_grant => "GRANT",
+            Statement::ChangeGrants(_) => "REVOKE",
+            Statement::ExecuteAs(_) => "EXECUTE AS USER",
+            Statement::CreateTopic(_) => "CREATE TOPIC",
+            Statement::DropTopic(_) => "DROP TOPIC",
+            Statement::ClearTopic(_) => "CLEAR TOPIC",
+            Statement::AddSource(_) | Statement::DropSource(_) | Statement::SetRetention(_) => {
+                "ALTER TOPIC"
+            }
+            Statement::Consume(_) => "CONSUME",
+            Statement::Ack(_) => "ACK",
+            Statement::Nack(_) => "NACK",
+            Statement::Extend(_) => "EXTEND",
+            Statement::Fence(_) => "FENCE",
+            Statement::Publish(_) => "PUBLISH",
+            Statement::Redrive(_) => "REDRIVE",
+            Statement::DefineGroup(define) if define.creation.is_some() => "CREATE CONSUMER GROUP",
+            Statement::DefineGroup(_) => "ALTER CONSUMER GROUP",
+            Statement::ResetGroup(_) => "RESET CONSUMER GROUP",
+            Statement::DropGroup(_) => "DROP CONSUMER GROUP",
+            Statement::ChangeOwner(_) => "ALTER OWNER",
+            Statement::Comment(_) => "COMMENT",
+            Statement::NoEffect(statement) => statement.kind,
+            Statement::SetConstraints(_) => "SET CONSTRAINTS",
+            Statement::SetDefaultIsolation(_) => "ALTER SYSTEM",
+            Statement::Begin(_) => "BEGIN",
+            Statement::Commit | Statement::Chain { commits: true } => "COMMIT",
+            Statement::Rollback | Statement::RollbackTo(_) | Statement::Chain { .. } => "ROLLBACK",
+            Statement::Savepoint(_) => "SAVEPOINT",
+            Statement::ReleaseSavepoint(_) => "RELEASE",
+        }
+    }
+}
+
+/// An INSERT statement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Insert {
+    /// The table to insert into.
+    pub table: QualifiedName,
+    /// The alias of the table in the statement.
+    pub alias: Option<String>,
+    /// The listed columns. `None` stands for all columns, in their order.
+    pub columns: Option<Vec<String>>,
+    /// OVERRIDING … VALUE.
+    pub overriding: Option<Overriding>,
+    /// The rows to insert.
+    pub source: InsertSource,
+    /// The ON CONFLICT clause.
+    pub on_conflict: Option<OnConflict>,
+    /// The result columns of RETURNING.
+    pub returning: Option<Vec<ast::SelectItem>>,
+}
+
+impl Insert {
+    /// The privileges that the statement needs on the table.
+    pub fn privileges(&self) -> Vec<Privilege> {
+        let mut privileges = vec![Privilege::Insert];
+        if self.on_conflict.is_some() || self.returning.is_some() {
+            privileges.push(Privilege::Select);
+        }
+        if let Some(on_conflict) = &self.on_conflict
+            && let ConflictAction::Update { .. } = on_conflict.action
+        {
+            privileges.push(Privilege::Update);
+        }
+        privileges
+    }
+}
+
+/// The values that OVERRIDING … VALUE lets an INSERT replace in identity columns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overriding {
+    /// OVERRIDING SYSTEM VALUE: the statement also sets columns that are GENERATED ALWAYS.
+    System,
+    /// OVERRIDING USER VALUE: all identity columns get numbers of their sequences. The values that
+    /// the statement has for them are ignored.
+    User,
+}
+
+/// The source of an INSERT's rows.
+#[derive(Clone, Debug, PartialEq)]
+pub enum InsertSource {
+    /// VALUES.
+    Values(Vec<Vec<InsertValue>>),
+    /// A query.
+    Query(Box<ast::Query>),
+    /// DEFAULT VALUES, which inserts one row.
+    DefaultValues,
+}
+
+/// A value in VALUES or SET.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "most values are expressions: boxing each would cost more than it saves"
+)]
+pub enum InsertValue {
+    /// An expression.
+    Expr(ast::Expr),
+    /// DEFAULT: the default of the column.
+    Default,
+}
+
+/// An ON CONFLICT clause.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OnConflict {
+    /// The key in parentheses, which must be the primary key or that of a unique index. `None`
+    /// stands for all of these keys.
+    pub target: Option<ConflictTarget>,
+    /// The action for a row that conflicts.
+    pub action: ConflictAction,
+}
+
+/// The key that ON CONFLICT names.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ConflictTarget {
+    /// ON CONSTRAINT: the name of the primary key or of a UNIQUE constraint. The other fields are
+    /// then empty.
+    pub constraint: Option<String>,
+    /// The values in parentheses.
+    pub values: Vec<IndexedValue>,
+    /// WHERE: a unique index with a condition of its own also counts if it contains all rows for
+    /// which this condition is true.
+    pub condition: Option<ast::Expr>,
+}
+
+/// The action of INSERT for a row that conflicts with an existing one.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "there is one in a statement")]
+pub enum ConflictAction {
+    /// DO NOTHING.
+    Nothing,
+    /// DO UPDATE SET. The expressions can refer to `excluded.column`.
+    Update {
+        /// The assignments of SET.
+        assignments: Vec<Assignment>,
+        /// The condition of WHERE.
+        selection: Option<ast::Expr>,
+    },
+}
+
+/// An assignment `column = value`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Assignment {
+    /// The column.
+    pub column: String,
+    /// Its new value.
+    pub value: InsertValue,
+}
+
+/// An UPDATE statement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Update {
+    /// The table to update.
+    pub table: QualifiedName,
+    /// The alias of the table in the statement.
+    pub alias: Option<String>,
+    /// The assignments of SET.
+    pub assignments: Vec<Assignment>,
+    /// FROM: other tables and queries that the statement reads.
+    pub from: Vec<ast::TableWithJoins>,
+    /// The condition of WHERE.
+    pub selection: Option<ast::Expr>,
+    /// The result columns of RETURNING.
+    pub returning: Option<Vec<ast::SelectItem>>,
+}
+
+/// A DELETE statement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Delete {
+    /// The table to delete from.
+    pub table: QualifiedName,
+    /// The alias of the table in the statement.
+    pub alias: Option<String>,
+    /// USING: other tables and queries that the statement reads.
+    pub using: Vec<ast::TableWithJoins>,
+    /// The condition of WHERE.
+    pub selection: Option<ast::Expr>,
+    /// The result columns of RETURNING.
+    pub returning: Option<Vec<ast::SelectItem>>,
+}
+
+/// A TRUNCATE statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Truncate {
+    /// The tables.
+    pub tables: Vec<QualifiedName>,
+    /// RESTART IDENTITY. The sequences of the tables' columns start again.
+    pub restarts: bool,
+    /// CASCADE. Also truncates the tables that reference a truncated one.
+    pub cascade: bool,
+}
+
+/// A CREATE USER statement. `Debug` omits the password.
+#[derive(Clone, PartialEq, Eq)]
+pub struct CreateUser {
+    /// The name of the new user.
+    pub name: String,
+    /// True for IF NOT EXISTS: an existing object is not an error.
+    pub if_not_exists: bool,
+    /// The password in plain text. The planner hashes it. A user without a password cannot log in.
+    pub password: Option<String>,
+    /// ROLE. The default is `user`.
+    pub role: Role,
+    /// EMAIL: the email address.
+    pub email: Option<String>,
+}
+
+impl std::fmt::Debug for CreateUser {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CreateUser")
+            .field("name", &self.name)
+            .field("role", &self.role)
+            .field("email", &self.email)
+            .finish_non_exhaustive()
+    }
+}
+
+/// An ALTER USER statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AlterUser {
+    /// The user to change.
+    pub name: String,
+    /// The change.
+    pub change: UserChange,
+}
+
+/// A change of ALTER USER. `Debug` omits the password.
+#[derive(Clone, PartialEq, Eq)]
+pub enum UserChange {
+    /// SET PASSWORD, in plain text.
+    Password(String),
+    /// SET ROLE.
+    Role(Role),
+    /// SET EMAIL.
+    Email(Option<String>),
+}
+
+impl std::fmt::Debug for UserChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            UserChange::Password(_) => f.write_str("Password(…)"),
+            UserChange::Role(role) => f.debug_tuple("Role").field(role).finish(),
+            UserChange::Email(email) => f.debug_tuple("Email").field(email).finish(),
+        }
+    }
+}
+
+/// A DROP USER statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DropUsers {
+    /// The users to drop.
+    pub names: Vec<String>,
+    /// True for IF EXISTS: a missing object is not an error.
+    pub if_exists: bool,
+}
+
+/// An EXECUTE AS USER statement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ExecuteAs {
+    /// The user whose rows the statement reads and writes. There may be no account with this name.
+    pub user: Given<String>,
+    /// The SELECT, INSERT, UPDATE, DELETE or PUBLISH to run.
+    pub statement: Box<Statement>,
+}
+
+/// A CREATE TOPIC statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CreateTopic {
+    /// The name of the new topic.
+    pub name: QualifiedName,
+    /// True for IF NOT EXISTS: an existing object is not an error.
+    pub if_not_exists: bool,
+    /// PARTITIONS: the number of partitions.
+    pub partitions: u32,
+    /// The limits in WITH (retention_seconds = …, retention_max_bytes = …).
+    pub retention: Retention,
+}
+
+/// The retention of a topic. A limit that is `None` stays unchanged, or is unlimited for a new
+/// topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retention {
+    /// `retention_seconds`. `Some(None)` stands for NULL, which removes the limit.
+    pub seconds: Option<Option<u64>>,
+    /// `retention_max_bytes`. `Some(None)` stands for NULL, which removes the limit.
+    pub max_bytes: Option<Option<u64>>,
+}
+
+/// An ALTER TOPIC … ADD SOURCE statement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AddSource {
+    /// The topic.
+    pub topic: QualifiedName,
+    /// The table. Without a namespace, it is in the topic's namespace.
+    pub table: QualifiedName,
+    /// The kind of change that produces messages.
+    pub op: RowOp,
+    /// WHERE: only rows that match produce messages.
+    pub filter: Option<ast::Expr>,
+    /// WITH (payload = …). The default is `full`.
+    pub payload: PayloadMode,
+    /// KEY: the values of the message key. Empty for the primary key.
+    pub key: Vec<ast::Expr>,
+    /// DELIVER AT: the time at which the message is appended.
+    pub deliver_at: Option<ast::Expr>,
+    /// WITH (backfill = true): the existing rows produce messages too.
+    pub backfills: bool,
+}
+
+/// An ALTER TOPIC … DROP SOURCE statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DropSource {
+    /// The topic.
+    pub topic: QualifiedName,
+    /// The table. Without a namespace, it is in the topic's namespace.
+    pub table: QualifiedName,
+    /// The kind of change that produced messages.
+    pub op: RowOp,
+}
+
+/// An ALTER TOPIC … SET RETENTION statement. CLEAR RETENTION is the same statement with both limits
+/// removed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetRetention {
+    /// The topic.
+    pub topic: QualifiedName,
+    /// The new retention.
+    pub retention: Retention,
+}
+
+/// A CONSUME statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Consume {
+    /// The topic.
+    pub topic: QualifiedName,
+    /// PARTITION. Without a group, `None` stands for partition 0. With a group, it stands for any
+    /// partition that has messages for the group.
+    pub partition: Option<Given<PartitionId>>,
+    /// GROUP: the name of the consumer group.
+    pub group: Option<Given<String>>,
+    /// FROM. The default is LATEST. A parameter is an offset.
+    pub from: Given<Position>,
+    /// LIMIT: the maximum number of messages.
+    pub limit: Given<u32>,
+    /// The options of WITH. With them, the result has more columns.
+    pub options: Option<ConsumeOptions>,
+}
+
+/// An ACK statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ack {
+    /// The topic.
+    pub topic: QualifiedName,
+    /// GROUP: the name of the consumer group.
+    pub group: Given<String>,
+    /// PARTITION. The default is 0.
+    pub partition: Given<PartitionId>,
+    /// The messages to acknowledge.
+    pub what: AckTarget,
+}
+
+/// The messages that an ACK acknowledges.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AckTarget {
+    /// UPTO OFFSET: all messages up to and including this offset.
+    Upto(Given<Offset>),
+    /// LEASE: messages of a lease.
+    Lease {
+        /// Its id.
+        id: Given<String>,
+        /// OFFSETS. Empty for all messages of the lease.
+        offsets: Vec<Given<Offset>>,
+    },
+}
+
+/// A NACK statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Nack {
+    /// The topic.
+    pub topic: QualifiedName,
+    /// GROUP: the name of the consumer group.
+    pub group: Given<String>,
+    /// PARTITION. Only its existence is checked, because the lease determines the partition.
+    pub partition: Option<Given<PartitionId>>,
+    /// LEASE: the id of the lease.
+    pub lease_id: Given<String>,
+    /// OFFSETS. Empty for all messages of the lease.
+    pub offsets: Vec<Given<Offset>>,
+    /// DELAY before the messages are delivered again, in ms.
+    pub delay_ms: Given<u64>,
+    /// The options of WITH.
+    pub options: NackOptions,
+}
+
+/// A RESET CONSUMER GROUP statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResetGroup {
+    /// The group.
+    pub group: Given<String>,
+    /// The topic.
+    pub topic: QualifiedName,
+    /// PARTITION. `None` stands for all partitions.
+    pub partition: Option<Given<PartitionId>>,
+    /// TO: the new position. A parameter is an offset.
+    pub to: Given<Position>,
+}
+
+/// A DROP CONSUMER GROUP statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DropGroup {
+    /// The group.
+    pub group: Given<String>,
+    /// The topic.
+    pub topic: QualifiedName,
+    /// True for IF EXISTS: a missing object is not an error.
+    pub if_exists: bool,
+}

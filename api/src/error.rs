@@ -5,7 +5,8 @@
 //! into a [`ReceivedError`].
 
 use serde::{Deserialize, Serialize};
-use types::{Error, ErrorCode};
+use types::error::Subject;
+use types::{Error, ErrorCode, SqlState};
 use utoipa::ToSchema;
 
 use crate::sql::{SqlResponse, Status};
@@ -28,6 +29,42 @@ pub struct SqlError {
     #[serde(default)]
     #[schema(required)]
     pub maybe_applied: bool,
+    /// What has failed.
+    #[serde(flatten)]
+    pub cause: SqlCause,
+}
+
+/// The cause of a failed statement, as PostgreSQL's clients get it too.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SqlCause {
+    /// PostgreSQL's code for the error, such as 42703 for an unknown column.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sqlstate: Option<String>,
+    /// The table that the error is about, without its namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
+    /// The column that the error is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub column: Option<String>,
+    /// The violated constraint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub constraint: Option<String>,
+    /// The part of the message that contains values of the row.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+}
+
+impl SqlCause {
+    fn of(error: &Error) -> SqlCause {
+        let subject = error.subject();
+        SqlCause {
+            sqlstate: Some(error.sqlstate().as_str().to_owned()),
+            table: subject.table,
+            column: subject.column,
+            constraint: subject.constraint,
+            detail: subject.detail,
+        }
+    }
 }
 
 /// Details of a failed statement.
@@ -115,6 +152,7 @@ pub fn sql_error(error: &Error, took_ms: f64) -> SqlResponse {
             code: error.code.as_str().to_owned(),
             message: error.message.clone(),
             details: SqlErrorDetails::of(error),
+            cause: SqlCause::of(error),
             retryable: error.retryable(),
             maybe_applied: error.maybe_applied,
         }),
@@ -175,6 +213,8 @@ pub struct ReceivedError {
     pub maybe_applied: bool,
     /// Machine-readable details.
     pub details: SqlErrorDetails,
+    /// The cause, if a statement has failed.
+    pub cause: SqlCause,
 }
 
 impl ReceivedError {
@@ -192,6 +232,7 @@ impl ReceivedError {
                 retryable: error.retryable,
                 maybe_applied: error.maybe_applied,
                 details: error.details.unwrap_or_default(),
+                cause: error.cause,
             };
         }
         if let Ok(error) = serde_json::from_slice::<AuthErrorBody>(body) {
@@ -202,6 +243,7 @@ impl ReceivedError {
                 retryable: error.retryable,
                 maybe_applied: error.maybe_applied,
                 details: SqlErrorDetails::default(),
+                cause: SqlCause::default(),
             };
         }
         if let Ok(error) = serde_json::from_slice::<TopicErrorBody>(body) {
@@ -214,6 +256,7 @@ impl ReceivedError {
             retryable: false,
             maybe_applied: !(400..500).contains(&status),
             details: SqlErrorDetails::default(),
+            cause: SqlCause::default(),
         }
     }
 
@@ -225,12 +268,33 @@ impl ReceivedError {
             message: body.error,
             retryable: body.retryable,
             maybe_applied: body.maybe_applied,
+            cause: SqlCause::default(),
             details: SqlErrorDetails {
                 earliest: body.earliest,
                 latest: body.latest,
                 ..SqlErrorDetails::default()
             },
         }
+    }
+
+    /// Returns the error as the server has created it, without `details`.
+    pub fn into_error(self) -> Error {
+        let code = self.known_code().unwrap_or(ErrorCode::InternalError);
+        let state = self
+            .cause
+            .sqlstate
+            .as_deref()
+            .and_then(SqlState::from_str_opt);
+        let mut error = state
+            .unwrap_or(SqlState::of(code))
+            .error(code, self.message);
+        error.maybe_applied = self.maybe_applied;
+        error.with_subject(Subject {
+            table: self.cause.table,
+            column: self.cause.column,
+            constraint: self.cause.constraint,
+            detail: self.cause.detail,
+        })
     }
 
     /// Returns the error code, if this version knows it.

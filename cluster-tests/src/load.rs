@@ -464,7 +464,7 @@ pub async fn first_write(client: &Client, table: &Table, id: &str, limit: Durati
 #[cfg(test)]
 mod tests {
     use client::api::ReceivedError;
-    use client::api::error::SqlErrorDetails;
+    use client::api::error::{SqlCause, SqlErrorDetails};
 
     use super::*;
 
@@ -480,6 +480,7 @@ mod tests {
                 retryable,
                 maybe_applied: false,
                 details: SqlErrorDetails::default(),
+                cause: SqlCause::default(),
             }))
         };
         let no_leader = refused(503, "CLUSTER_UNAVAILABLE", true);

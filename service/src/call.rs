@@ -269,13 +269,7 @@ impl Reply {
         if self.status == 200 {
             return Ok(());
         }
-        let received = api::ReceivedError::read(self.status, &self.body);
-        let code = received.known_code().unwrap_or(ErrorCode::InternalError);
-        let error = Error::new(code, received.message);
-        Err(match received.maybe_applied {
-            true => error.maybe_applied(),
-            false => error,
-        })
+        Err(api::ReceivedError::read(self.status, &self.body).into_error())
     }
 
     /// Returns the reply for an error, with the error's status and the operation's form of error

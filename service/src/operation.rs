@@ -38,7 +38,8 @@ impl Operation {
     /// Returns the format of the operation's error responses.
     pub fn error_shape(&self) -> ErrorShape {
         let route = self.routes.first();
-        route.map_or(ErrorShape::Plain, |route| ErrorShape::of_path(route.path))
+        // Only other nodes call an operation without a route. This form tells them the most.
+        route.map_or(ErrorShape::Sql, |route| ErrorShape::of_path(route.path))
     }
 }
 

@@ -6,6 +6,10 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
+use crate::SqlState;
+
 /// The kind of an error. Clients see the result of [`ErrorCode::as_str`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorCode {
@@ -208,6 +212,22 @@ pub struct ErrorDetails {
     pub offset_range: Option<(u64, u64)>,
     /// Position in the SQL text, as line and column, both starting at 1.
     pub position: Option<(u64, u64)>,
+    /// The objects that the error is about. Few errors have them.
+    subject: Option<Box<Subject>>,
+}
+
+/// The objects that an error is about, such as a violated constraint.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Subject {
+    /// Name of the table, without its namespace.
+    pub table: Option<String>,
+    /// Name of the column.
+    pub column: Option<String>,
+    /// Name of the constraint.
+    pub constraint: Option<String>,
+    /// The part of the message that contains values of the row.
+    pub detail: Option<String>,
 }
 
 /// An error that is returned to a client.
@@ -215,6 +235,8 @@ pub struct ErrorDetails {
 pub struct Error {
     /// The kind of error.
     pub code: ErrorCode,
+    /// Its cause. Clients see [`Error::sqlstate`].
+    pub state: SqlState,
     /// A description for people.
     pub message: String,
     /// True if the request may have been applied despite the error.
@@ -228,10 +250,74 @@ impl Error {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Error {
         Error {
             code,
+            state: SqlState::of(code),
             message: message.into(),
             maybe_applied: false,
             details: ErrorDetails::default(),
         }
+    }
+
+    /// Replaces the state that follows from the code.
+    #[must_use]
+    pub fn with_state(mut self, state: SqlState) -> Error {
+        self.state = state;
+        self
+    }
+
+    /// Returns the state for clients. If the request may have been applied, it says only that.
+    pub fn sqlstate(&self) -> SqlState {
+        match self.maybe_applied {
+            true => SqlState::OutcomeUnknown,
+            false => self.state,
+        }
+    }
+
+    /// Returns the objects that the error is about.
+    pub fn subject(&self) -> Subject {
+        self.details.subject.as_deref().cloned().unwrap_or_default()
+    }
+
+    /// Replaces the objects that the error is about.
+    #[must_use]
+    pub fn with_subject(mut self, subject: Subject) -> Error {
+        self.details.subject = (subject != Subject::default()).then(|| Box::new(subject));
+        self
+    }
+
+    /// Names the table that the error is about.
+    #[must_use]
+    pub fn of_table(mut self, name: &str) -> Error {
+        self.details.subject.get_or_insert_default().table = Some(name.to_owned());
+        self
+    }
+
+    /// Names the column that the error is about.
+    #[must_use]
+    pub fn of_column(mut self, name: &str) -> Error {
+        self.details.subject.get_or_insert_default().column = Some(name.to_owned());
+        self
+    }
+
+    /// Names the constraint that the error is about.
+    #[must_use]
+    pub fn of_constraint(mut self, name: &str) -> Error {
+        self.details.subject.get_or_insert_default().constraint = Some(name.to_owned());
+        self
+    }
+
+    /// Appends a text with values of the row to the message.
+    #[must_use]
+    pub fn with_detail(mut self, detail: String) -> Error {
+        self.message = format!("{}: {detail}", self.message);
+        self.details.subject.get_or_insert_default().detail = Some(detail);
+        self
+    }
+
+    /// Removes what [`Error::with_detail`] has added, and returns it.
+    pub fn take_detail(&mut self) -> Option<String> {
+        let detail = self.details.subject.as_mut()?.detail.take()?;
+        self.message = self.message.replace(&format!(": {detail}"), "");
+        Some(detail)
     }
 
     /// Marks the request as possibly applied.

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::error::Subject;
 use crate::ids::{ColumnId, JobId, TableId, WallTimeUs};
 use crate::schema::{Column, Role};
-use crate::{Error, ErrorCode};
+use crate::{Error, ErrorCode, SqlState};
 
 /// The version of apply of the first build whose jobs have a time zone ([`Rewrite::time_zone`]).
 pub const TIME_ZONE_VERSION: u32 = 8;
@@ -144,6 +145,12 @@ pub enum JobState {
         code: String,
         /// The error message.
         message: String,
+        /// The SQLSTATE. Records of c976224d do not have it.
+        #[serde(default)]
+        sqlstate: String,
+        /// The objects that the error is about.
+        #[serde(default)]
+        subject: Box<Subject>,
     },
 }
 
@@ -153,16 +160,29 @@ impl JobState {
         JobState::Failed {
             code: error.code.as_str().to_owned(),
             message: error.message.clone(),
+            sqlstate: error.state.as_str().to_owned(),
+            subject: Box::new(error.subject()),
         }
     }
 
     /// Returns the error with which the job has failed.
     pub fn error(&self) -> Option<Error> {
-        let JobState::Failed { code, message } = self else {
+        let JobState::Failed {
+            code,
+            message,
+            sqlstate,
+            subject,
+        } = self
+        else {
             return None;
         };
         let code = ErrorCode::from_str_opt(code).unwrap_or(ErrorCode::SqlExecutionError);
-        Some(Error::new(code, message.clone()))
+        let state = SqlState::from_str_opt(sqlstate).unwrap_or(SqlState::of(code));
+        Some(
+            state
+                .error(code, message)
+                .with_subject(Subject::clone(subject)),
+        )
     }
 }
 

@@ -25,6 +25,7 @@ pub mod queue;
 pub mod row;
 pub mod schema;
 pub mod sequence;
+mod sql_state;
 pub mod state_time;
 pub mod temporary;
 pub mod units;
@@ -32,3 +33,4 @@ pub mod user_type;
 pub mod value;
 
 pub use error::{Error, ErrorCode, Result};
+pub use sql_state::SqlState;

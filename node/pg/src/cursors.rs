@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use sql::parse::Movement;
 use types::limits::PG_PREPARED_MAX;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::memory::{Held, Memory};
 use super::results::ResultRows;
@@ -52,7 +52,7 @@ impl Cursors {
     ) -> Result<()> {
         if self.by_name.contains_key(&name) {
             let message = format!("cursor \"{name}\" already exists");
-            return Err(Error::new(ErrorCode::SqlExecutionError, message));
+            return Err(SqlState::DuplicateCursor.failed(message));
         }
         if self.by_name.len() >= PG_PREPARED_MAX {
             let message = "the connection has too many cursors; CLOSE some of them";
@@ -151,7 +151,7 @@ impl Cursor {
         };
         if is_backward && !self.is_scrollable {
             let message = "cursor can only scan forward; declare it with SCROLL to move backward";
-            return Err(Error::new(ErrorCode::InvalidSql, message));
+            return Err(SqlState::WrongState.invalid(message));
         }
         if let Movement::Absolute(row) = movement {
             self.position = if row < 0 { count + 1 } else { 0 };
@@ -198,7 +198,7 @@ impl Cursor {
 
 fn missing(name: &str) -> Error {
     let message = format!("cursor \"{name}\" does not exist");
-    Error::new(ErrorCode::InvalidSql, message)
+    SqlState::UndefinedCursor.invalid(message)
 }
 
 #[cfg(test)]

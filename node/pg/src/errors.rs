@@ -2,10 +2,7 @@
 
 use pgwire::error::{ErrorInfo, PgWireError};
 use pgwire::messages::response::NoticeResponse;
-use service::sql::{CANCELLED, DEADLOCK, LOCK_NOT_FREE, LOCK_TIMED_OUT, LOCKS_LOST, TABLES_LOST};
-use types::{Error, ErrorCode};
-
-use super::{states, violations};
+use types::{Error, ErrorCode, SqlState};
 
 /// Returns the error in PostgreSQL's form.
 pub fn of(error: &Error) -> PgWireError {
@@ -17,25 +14,25 @@ pub fn of(error: &Error) -> PgWireError {
         _ if is_lost(error) => "FATAL",
         _ => "ERROR",
     };
-    match with_state(severity, sqlstate(error), &error.message) {
-        PgWireError::UserError(mut info) => {
-            violations::describe(error.code, &mut info);
-            PgWireError::UserError(info)
-        }
-        other => other,
-    }
+    let mut error = error.clone();
+    let detail = error.take_detail();
+    let subject = error.subject();
+    let mut info = info(severity, error.sqlstate().as_str(), &error.message);
+    info.detail = detail.map(|detail| format!("{}.", detail.replace('\0', "")));
+    let plain = |name: Option<String>| name.map(|name| name.replace('\0', ""));
+    (info.table, info.column) = (plain(subject.table), plain(subject.column));
+    info.constraint = plain(subject.constraint);
+    PgWireError::UserError(info)
 }
 
 /// Returns true if the client has lost its advisory locks or its temporary tables.
 pub fn is_lost(error: &Error) -> bool {
-    [LOCKS_LOST, TABLES_LOST]
-        .iter()
-        .any(|start| error.message.starts_with(start))
+    error.state == SqlState::SessionEnded
 }
 
 /// Returns an error that ends the connection.
 pub fn fatal(error: &Error) -> PgWireError {
-    with_state("FATAL", sqlstate(error), &error.message)
+    with_state("FATAL", error.sqlstate().as_str(), &error.message)
 }
 
 /// Returns the error that ends connections when the node stops.
@@ -129,194 +126,18 @@ pub fn with_hint(error: PgWireError, hint: &str) -> PgWireError {
 }
 
 fn with_state(severity: &str, state: &str, message: &str) -> PgWireError {
+    PgWireError::UserError(info(severity, state, message))
+}
+
+fn info(severity: &str, state: &str, message: &str) -> Box<ErrorInfo> {
     // A NUL ends a text in this protocol, but a value in the message may contain one.
     let message = message.replace('\0', "");
-    let info = ErrorInfo::new(severity.into(), state.into(), message);
-    PgWireError::UserError(Box::new(info))
-}
-
-/// Returns the SQLSTATE, from appendix A of PostgreSQL's manual.
-fn sqlstate(error: &Error) -> &'static str {
-    use ErrorCode::*;
-    if error.maybe_applied {
-        // Transaction resolution unknown.
-        return "08007";
-    }
-    let message = error.message.as_str();
-    match error.code {
-        _ if message.starts_with("not supported") => "0A000",
-        InvalidSql => of_statement(message),
-        SqlExecutionError => of_execution(message),
-        TypeMismatch => of_value(message),
-        EmptySql | ParamsWithBatch => "42601",
-        InvalidParameter | InvalidInput => "22023",
-        TableNotFound | NotFound if message.starts_with("namespace ") => "3F000",
-        TableNotFound | NotFound if message.starts_with("role ") => "42704",
-        TableNotFound | NotFound => "42P01",
-        UniqueViolation => "23505",
-        NotNullViolation => "23502",
-        CheckViolation if message.starts_with("new row violates check option") => "44000",
-        CheckViolation => "23514",
-        ForeignKeyViolation => "23503",
-        ValueTooLarge | BodyTooLarge => "54000",
-        MissingAuthorization | TokenExpired | InvalidCredentials => "28P01",
-        PermissionDenied | Forbidden => "42501",
-        WriteConflict => of_conflict(message),
-        // Not 40001, because the same transaction would fail again.
-        LeaseLost => "55000",
-        Conflict => "55006",
-        RateLimitExceeded | Overloaded if message.starts_with("out of memory") => "53200",
-        RateLimitExceeded | Overloaded => "53300",
-        DiskFull => "53100",
-        ClusterUnavailable => "57P03",
-        DeadlineExceeded => "57014",
-        OffsetOutOfRange => "22000",
-        MethodNotAllowed | InternalError => "XX000",
-    }
-}
-
-/// Returns the SQLSTATE of a WRITE_CONFLICT.
-fn of_conflict(message: &str) -> &'static str {
-    let starts: &[(&str, &str)] = &[
-        (LOCKS_LOST, "57P01"),
-        (TABLES_LOST, "57P01"),
-        (DEADLOCK, "40P01"),
-        (LOCK_NOT_FREE, "55P03"),
-        (LOCK_TIMED_OUT, "55P03"),
-    ];
-    by_start(message, starts).unwrap_or("40001")
-}
-
-/// Returns the SQLSTATE of an INVALID_SQL.
-fn of_statement(message: &str) -> &'static str {
-    if let Some(state) = states::of_statement(message) {
-        return state;
-    }
-    let starts: &[(&str, &str)] = &[
-        ("there is no transaction in progress", "25P01"),
-        ("savepoint \"", "3B001"),
-        ("SET TRANSACTION ISOLATION LEVEL must be", "25001"),
-        ("function ", "42883"),
-        ("operator ", "42883"),
-        ("missing FROM-clause entry", "42P01"),
-        ("invalid reference to FROM-clause entry", "42P01"),
-        ("extension \"", "0A000"),
-        ("prepared statement \"", "26000"),
-        ("cursor \"", "34000"),
-        ("cursor can only scan forward", "55000"),
-        ("DECLARE CURSOR must not", "0A000"),
-        ("FOR UPDATE ", "0A000"),
-        ("FOR SHARE ", "0A000"),
-    ];
-    by_start(message, starts).unwrap_or("42601")
-}
-
-/// Returns the SQLSTATE of a SQL_EXECUTION_ERROR.
-fn of_execution(message: &str) -> &'static str {
-    if let Some(state) = states::of_value(message) {
-        return state;
-    }
-    let starts: &[(&str, &str)] = &[
-        (CANCELLED, "57014"),
-        ("current transaction is aborted", "25P02"),
-        ("division by zero", "22012"),
-        ("currval ", "55000"),
-        ("lastval ", "55000"),
-        ("cannot drop ", "2BP01"),
-        ("the result is larger than ", "54000"),
-        ("the result has more than ", "54000"),
-        ("out of memory", "53200"),
-    ];
-    if let Some(state) = by_start(message, starts) {
-        return state;
-    }
-    if message.ends_with("already exists") {
-        let kinds = [
-            ("namespace ", "42P06"),
-            ("column ", "42701"),
-            ("constraint ", "42710"),
-            ("enum label ", "42710"),
-            ("type ", "42710"),
-            ("prepared statement ", "42P05"),
-            ("cursor ", "42P03"),
-            ("role ", "42710"),
-        ];
-        return by_start(message, &kinds).unwrap_or("42P07");
-    }
-    match message.contains("out of range") {
-        true => "22003",
-        false => "22000",
-    }
-}
-
-/// Returns the SQLSTATE of a TYPE_MISMATCH.
-fn of_value(message: &str) -> &'static str {
-    let is_number = message.starts_with("numeric field overflow");
-    states::of_value(message).unwrap_or_else(|| {
-        match is_number || message.contains("out of range") {
-            true => "22003",
-            false => "22P02",
-        }
-    })
-}
-
-fn by_start(message: &str, starts: &[(&str, &'static str)]) -> Option<&'static str> {
-    let found = starts.iter().find(|(start, _)| message.starts_with(start));
-    found.map(|(_, state)| *state)
+    Box::new(ErrorInfo::new(severity.into(), state.into(), message))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn errors_have_the_states_that_drivers_look_for() {
-        use ErrorCode::*;
-        for (code, message, state) in [
-            (
-                UniqueViolation,
-                "duplicate key value: Key (id)=(1) already exists",
-                "23505",
-            ),
-            (WriteConflict, "could not serialize access", "40001"),
-            (WriteConflict, "deadlock detected: another client", "40P01"),
-            (WriteConflict, LOCKS_LOST, "57P01"),
-            (LeaseLost, "offset 2 is already acknowledged", "55000"),
-            (RateLimitExceeded, "out of memory: too much", "53200"),
-            (RateLimitExceeded, "too many connections for role", "53300"),
-            (Overloaded, "sorry, too many clients already", "53300"),
-            (SqlExecutionError, "division by zero", "22012"),
-            (SqlExecutionError, "integer out of range", "22003"),
-            (
-                SqlExecutionError,
-                "the result is larger than 9 bytes",
-                "54000",
-            ),
-            (SqlExecutionError, "out of memory: the query", "53200"),
-            (SqlExecutionError, "relation \"t\" already exists", "42P07"),
-            (SqlExecutionError, "type \"t\" already exists", "42710"),
-            (SqlExecutionError, "cursor \"c\" already exists", "42P03"),
-            (InvalidSql, "cursor \"c\" does not exist", "34000"),
-            (InvalidSql, "column \"a\" does not exist", "42703"),
-            (InvalidSql, "column reference \"a\" is ambiguous", "42702"),
-            (InvalidSql, "function foo(integer) does not exist", "42883"),
-            (
-                SqlExecutionError,
-                "invalid input syntax for type uuid",
-                "22P02",
-            ),
-            (InvalidSql, "syntax error at or near \"x\"", "42601"),
-            (
-                TypeMismatch,
-                "invalid input syntax for type integer: \"out of range\"",
-                "22P02",
-            ),
-        ] {
-            assert_eq!(sqlstate(&Error::new(code, message)), state, "{message}");
-        }
-        let unknown = Error::new(ClusterUnavailable, "lost").maybe_applied();
-        assert_eq!(sqlstate(&unknown), "08007");
-    }
 
     #[test]
     fn the_reference_lists_every_error_code() {
@@ -327,7 +148,7 @@ mod tests {
         for code in ErrorCode::ALL {
             let status = code.http_status();
             let retryable = if code.retryable() { "yes" } else { "no" };
-            let state = sqlstate(&Error::new(code, ""));
+            let state = SqlState::of(code).as_str();
             let start = format!("| `{code}` | {status} | {retryable} | {state}");
             let is_listed = rows.iter().any(|row| row.starts_with(&start));
             assert!(is_listed, "docs/errors.md lacks the row {start}");

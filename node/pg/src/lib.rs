@@ -33,11 +33,9 @@ mod settings;
 mod sizes;
 mod socket;
 mod startup;
-mod states;
 mod temporary;
 mod timeouts;
 mod values;
-mod violations;
 mod words;
 
 pub use self::calls::run_as_root;

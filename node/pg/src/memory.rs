@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use service::share::{NoShare, Share, Shares};
 use types::limits::PG_CONNECTION_BYTES;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 /// The memory of one connection. Clones share one count.
 #[derive(Clone)]
@@ -112,11 +112,11 @@ pub fn too_many_clients() -> Error {
 /// The texts begin with the words by which `errors.rs` finds the SQLSTATE.
 fn refused(none: NoShare) -> Error {
     match none {
-        NoShare::AllTaken => Error::new(
+        NoShare::AllTaken => SqlState::OutOfMemory.error(
             ErrorCode::Overloaded,
             "out of memory for PostgreSQL clients on this node; try again later",
         ),
-        NoShare::HasMany(own) => Error::new(
+        NoShare::HasMany(own) => SqlState::OutOfMemory.error(
             ErrorCode::RateLimitExceeded,
             format!(
                 "out of memory: this user's connections already hold {own} bytes on this node; \

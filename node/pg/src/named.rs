@@ -11,7 +11,7 @@ use sql::values::datetime::depends_on_time_zone;
 use sql::{Param, TimeZone};
 use types::limits::PG_PREPARED_MAX;
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::memory::{Held, Memory};
 use super::{long_texts, parameters, values};
@@ -49,7 +49,7 @@ impl NamedStatements {
         let name = statement.name;
         if self.0.contains_key(&name) {
             let message = format!("prepared statement \"{name}\" already exists");
-            return Err(Error::new(ErrorCode::SqlExecutionError, message));
+            return Err(SqlState::DuplicateStatement.failed(message));
         }
         if self.0.len() >= PG_PREPARED_MAX {
             let message =
@@ -77,7 +77,7 @@ impl NamedStatements {
     pub fn get(&self, name: &str) -> Result<&Named> {
         self.0.get(name).ok_or_else(|| {
             let message = format!("prepared statement \"{name}\" does not exist");
-            Error::new(ErrorCode::InvalidSql, message)
+            SqlState::UndefinedStatement.invalid(message)
         })
     }
 
@@ -148,5 +148,5 @@ pub fn check_zone(before: &TimeZone, now: &TimeZone, text: &str) -> Result<()> {
     }
     let message = "not supported: the time zone has changed since the statement was prepared, and \
                    it contains a time without an offset; prepare it again";
-    Err(Error::new(ErrorCode::InvalidSql, message))
+    Err(SqlState::Unsupported.invalid(message))
 }

@@ -33,7 +33,7 @@ use tokio::sync::Mutex;
 use types::ids::LogIndex;
 use types::limits::DEADLINE_DEFAULT_MS;
 use types::value::DataType;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::calls::{Client, answer, call, sql_call};
 use super::control::{CONTROLS, Control, USE};
@@ -119,7 +119,7 @@ impl Session {
         if open.is_some_and(|open| open.is_implicit) && is_one_of(first_word(text), &["SAVEPOINT"])
         {
             let message = "SAVEPOINT can only be used in transaction blocks";
-            return Err(of(Error::new(ErrorCode::InvalidSql, message)));
+            return Err(of(SqlState::NoTransaction.invalid(message)));
         }
         let mut outcome = self.run_in(&mut state, text, params).await?;
         if let Outcome::Rows(rows, _) = &mut outcome {
@@ -563,7 +563,7 @@ impl Session {
         let Some(open) = open.filter(|open| !open.is_implicit) else {
             let word = if commits { "COMMIT" } else { "ROLLBACK" };
             let message = format!("{word} AND CHAIN can only be used in transaction blocks");
-            return Err(of(Error::new(ErrorCode::InvalidSql, message)));
+            return Err(of(SqlState::NoTransaction.invalid(message)));
         };
         let modes = open.modes;
         let ended = match commits {

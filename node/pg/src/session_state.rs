@@ -15,7 +15,7 @@ use sql::{ResultColumn, Rows, TimeZone};
 use types::ids::LogIndex;
 use types::sequence::TakenNumber;
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::control::Control;
 use super::cursors::Cursors;
@@ -272,16 +272,16 @@ impl SessionState {
     /// Refuses to discard temporary tables in a transaction, because a rollback would not restore
     /// them. PostgreSQL refuses only DISCARD ALL.
     pub fn check_discard(&self, command: &Command) -> Result<()> {
-        let message = match command {
-            _ if self.transaction.is_none() => return Ok(()),
-            Command::DiscardAll => "DISCARD ALL cannot run inside a transaction block",
-            Command::DiscardTemporary => {
+        match command {
+            _ if self.transaction.is_none() => Ok(()),
+            Command::DiscardAll => Err(SqlState::ActiveTransaction
+                .invalid("DISCARD ALL cannot run inside a transaction block")),
+            Command::DiscardTemporary => Err(SqlState::Unsupported.invalid(
                 "not supported: DISCARD TEMP in a transaction; use DROP TABLE, or end the \
-                 transaction first"
-            }
-            _ => return Ok(()),
-        };
-        Err(Error::new(ErrorCode::InvalidSql, message))
+                 transaction first",
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Changes the chosen settings. `is_local` is true if the change ends with the transaction.
@@ -323,7 +323,7 @@ impl SessionState {
             COPY_IN_PARTS if is_local || self.transaction.is_some() => {
                 let message = "not supported: duet.copy_in_parts in a transaction or with LOCAL; \
                                use SET outside of transactions";
-                Err(Error::new(ErrorCode::InvalidSql, message))
+                Err(SqlState::Unsupported.invalid(message))
             }
             "transaction_read_only" if self.has_scope() => {
                 let Some(is_on) = value.as_deref().map_or(Some(false), switch) else {
@@ -525,7 +525,7 @@ impl SessionState {
         let current = &mut transaction.modes;
         if has_begun && current.read_only == Some(true) && modes.read_only == Some(false) {
             let message = "transaction read-write mode must be set before any query";
-            return Err(Error::new(ErrorCode::InvalidSql, message));
+            return Err(SqlState::ActiveTransaction.invalid(message));
         }
         current.read_only = modes.read_only.or(current.read_only);
         current.deferrable = modes.deferrable.or(current.deferrable);
@@ -659,7 +659,7 @@ impl SessionState {
             Command::Notify => {
                 let message = "not supported: NOTIFY; a topic gets its messages from the changes \
                                of tables";
-                return Err(Error::new(ErrorCode::InvalidSql, message));
+                return Err(SqlState::Unsupported.invalid(message));
             }
             // `Session::run` has executed these statements.
             Command::Prepare

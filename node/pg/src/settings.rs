@@ -10,7 +10,7 @@ use sql::statement::Isolation;
 use sql::temporary::PG_TEMP;
 use types::interval::IntervalStyle;
 use types::limits::{PG_SETTING_MAX_BYTES, PG_SETTINGS_MAX, SQL_INLINE_MAX_BYTES};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::set_config::SetConfig;
 use super::words::{first_word, identifier, is_one_of, mentions, unquoted, without_comments};
@@ -307,7 +307,7 @@ pub fn schemas(path: &str) -> Result<Vec<String>> {
     if schemas.iter().any(|schema| schema == PG_TEMP) {
         let message =
             "not supported: pg_temp in search_path; temporary tables are always found first";
-        return Err(Error::new(ErrorCode::InvalidParameter, message));
+        return Err(SqlState::Unsupported.error(ErrorCode::InvalidParameter, message));
     }
     Ok(schemas)
 }
@@ -338,7 +338,7 @@ impl Settings {
             if matches!(name, "role" | "session_authorization") {
                 let message = "not supported: SET ROLE and SET SESSION AUTHORIZATION; use EXECUTE \
                                AS USER, or connect as the other user";
-                return Err(Error::new(ErrorCode::InvalidSql, message));
+                return Err(SqlState::Unsupported.invalid(message));
             }
             let others = OTHER_VALUES.iter().filter(|(known, _)| *known == name);
             let mut known = vec![*fixed];
@@ -347,7 +347,7 @@ impl Settings {
             if FORMATS.contains(&name) {
                 let message =
                     format!("not supported: this value of {name}; it can only be {known}");
-                return Err(Error::new(ErrorCode::InvalidSql, message));
+                return Err(SqlState::Unsupported.invalid(message));
             }
             let message = format!("invalid value for parameter \"{name}\": it can only be {known}");
             return Err(Error::new(ErrorCode::InvalidParameter, message));

@@ -10,7 +10,7 @@ use types::cell::{JsonStyle, to_text, write_json};
 use types::interval::{Interval, IntervalStyle};
 use types::opaque::{OpaqueType, OpaqueValue};
 use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
-use types::{Error, ErrorCode, Result, infinity};
+use types::{Error, ErrorCode, Result, SqlState, infinity};
 
 use super::{arrays, numeric};
 
@@ -285,12 +285,12 @@ pub fn parameter(bytes: Option<&[u8]>, format: FieldFormat, of: &Type) -> Result
     let invalid = || {
         let name = of.name();
         let message = format!("a parameter of type {name} is invalid or not supported in binary");
-        Error::new(ErrorCode::TypeMismatch, message)
+        SqlState::Unsupported.mismatch(message)
     };
     if format == FieldFormat::Text {
         let text = std::str::from_utf8(bytes).map_err(|_| {
             let message = "invalid byte sequence for encoding \"UTF8\"";
-            Error::new(ErrorCode::TypeMismatch, message)
+            SqlState::InvalidCharacter.mismatch(message)
         })?;
         return from_text(text, of);
     }

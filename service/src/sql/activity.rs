@@ -15,13 +15,13 @@ use types::ids::{NodeId, WallTimeUs};
 use types::limits::{
     ACTIVITY_ROWS_MAX, ACTIVITY_TEXT_MAX_BYTES, SLOW_STATEMENT_MS, SLOW_STATEMENTS_MAX,
 };
-use types::{Error, ErrorCode, Result};
+use types::{Error, Result, SqlState};
 
 use super::BoundStatement;
 use crate::call::Call;
 
 /// PostgreSQL's text for a cancelled statement.
-pub const CANCELLED: &str = "canceling statement due to user request";
+const CANCELLED: &str = "canceling statement due to user request";
 
 /// Returns the process id of a call: that of its PostgreSQL connection. Over HTTP, it is derived
 /// from the id of the open transaction, or of the request.
@@ -202,7 +202,7 @@ impl Running {
             self.listed.waker.register(context.waker());
             let is_cancelled = self.listed.is_cancelled.load(Ordering::Acquire);
             match is_cancelled && !self.is_committing.load(Ordering::Relaxed) {
-                true => Poll::Ready(Error::new(ErrorCode::SqlExecutionError, CANCELLED)),
+                true => Poll::Ready(SqlState::Cancelled.failed(CANCELLED)),
                 false => Poll::Pending,
             }
         })

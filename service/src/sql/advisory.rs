@@ -14,14 +14,14 @@ use sql::{Answer, Rows};
 use storage::Snapshot;
 use types::ids::{LogIndex, Term};
 use types::value::Value;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::batch::StatementBatch;
 use super::evaluate::Evaluation;
 use super::locks::{Client, LockKey, Wanted};
 use super::open::OpenTransaction;
 use super::planning::StatementSession;
-use super::{Fragment, invalid, render};
+use super::{Fragment, render};
 use crate::call::CallFailure;
 use crate::consensus::View;
 
@@ -158,7 +158,7 @@ impl StatementBatch<'_> {
                      use pg_advisory_xact_lock() in an open transaction, or PostgreSQL's protocol",
                     function.name
                 );
-                return Err(invalid(&message));
+                return Err(SqlState::Unsupported.invalid(&message));
             };
             if function.action == AdvisoryAction::UnlockAll {
                 service.sessions.settle_before(deadline, owner).await?;

@@ -6,7 +6,7 @@ use api::SqlResponse;
 use sql::{Param, Parsed, Rows, Statement};
 use types::ids::LogIndex;
 use types::limits::RESULT_MAX_BYTES;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::activity::Running;
 use super::evaluate::Evaluation;
@@ -184,7 +184,7 @@ impl<'a> StatementBatch<'a> {
             | Statement::Savepoint(_)
             | Statement::ReleaseSavepoint(_)
             | Statement::RollbackTo(_) => {
-                let error = invalid("there is no transaction in progress");
+                let error = SqlState::NoTransaction.invalid("there is no transaction in progress");
                 return Err((at, error.into()));
             }
             _ => {}

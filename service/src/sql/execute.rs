@@ -8,7 +8,7 @@ use api::SqlResponse;
 use api::workers::SqlBody;
 use serde::Deserialize;
 use sql::{Parsed, Statement, Uploads};
-use types::{ErrorCode, Result};
+use types::{ErrorCode, Result, SqlState};
 
 use super::batch::StatementBatch;
 use super::planning::RequestState;
@@ -166,7 +166,7 @@ impl SqlService {
             ));
         }
         if let Some(message) = statements.iter().find_map(only_of_sessions) {
-            return Err(CallFailure::new(ErrorCode::InvalidSql, message));
+            return Err(SqlState::Unsupported.invalid(message).into());
         }
         let reads = request.parts.is_empty() && statements.iter().all(Statement::is_read);
         // Another node forwards a read only together with writes, and then the read must see the

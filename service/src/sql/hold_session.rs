@@ -13,7 +13,7 @@ impl SqlService {
     /// session, and on a follower, which can only read.
     ///
     /// # Errors
-    /// WRITE_CONFLICT with [`super::sessions::LOCKS_LOST`] if the session has ended.
+    /// WRITE_CONFLICT with SQLSTATE 57P01 if the session has ended.
     pub(super) async fn enter_session(
         &self,
         call: &Call,

@@ -17,18 +17,11 @@ use sql::statement::AdvisoryKey;
 use tokio::sync::watch;
 use types::ids::{LogIndex, TableId};
 use types::limits::{ADVISORY_LOCKS_MAX, ADVISORY_RELEASES_MAX, ROW_LOCKS_MAX};
-use types::{Error, ErrorCode, Result};
+use types::{ErrorCode, Result, SqlState};
 
 pub use self::writers::{InFlight, Written, writer_deadline};
 use crate::call::Call;
 use crate::consensus::too_late;
-
-/// Start of the error for a client that would wait for its own locks, through other clients.
-pub const DEADLOCK: &str = "deadlock detected";
-/// Start of the error for a client that has waited for a lock for too long.
-pub const LOCK_TIMED_OUT: &str = "canceling statement due to lock timeout";
-/// Start of the error for a statement with NOWAIT that needs the lock of another client.
-pub const LOCK_NOT_FREE: &str = "could not obtain lock";
 
 /// Something that can be locked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -159,7 +152,7 @@ impl Locks {
                 "out of memory for advisory locks: a session or transaction can hold at most \
                  {ADVISORY_LOCKS_MAX}; release some first"
             );
-            return Err(Error::new(ErrorCode::RateLimitExceeded, message));
+            return Err(SqlState::OutOfMemory.error(ErrorCode::RateLimitExceeded, message));
         }
         for wanted in wanted {
             table.add(owner, wanted);
@@ -186,7 +179,12 @@ impl Locks {
         let waited = self.wait(client, wanted, until).await;
         // Report a conflict instead of DEADLINE_EXCEEDED, as NOWAIT does: the cause is the other
         // transaction, and not a slow statement.
-        waited.map_err(|error| Error::new(ErrorCode::WriteConflict, error.message))
+        waited.map_err(|error| match error.code {
+            ErrorCode::DeadlineExceeded => {
+                SqlState::LockNotAvailable.error(ErrorCode::WriteConflict, error.message)
+            }
+            _ => error,
+        })
     }
 
     /// Waits until a lock may be free. The client then has to try again to take it. No thread waits
@@ -201,8 +199,8 @@ impl Locks {
                 return Ok(());
             }
             if table.closes_cycle(client, wanted) {
-                let message = format!("{DEADLOCK}: another client waits for this one");
-                return Err(Error::new(ErrorCode::WriteConflict, message));
+                let message = "deadlock detected: another client waits for this one";
+                return Err(SqlState::Deadlock.error(ErrorCode::WriteConflict, message));
             }
             let Some(lock) = table.locks.get_mut(&wanted.key) else {
                 return Ok(());
@@ -221,7 +219,7 @@ impl Locks {
         let changed = tokio::time::timeout_at(deadline.into(), released.changed()).await;
         match changed.is_ok() {
             true => Ok(()),
-            false => Err(too_late(LOCK_TIMED_OUT)),
+            false => Err(too_late("canceling statement due to lock timeout")),
         }
     }
 

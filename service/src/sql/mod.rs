@@ -60,19 +60,17 @@ use super::jobs::JobService;
 use super::topics::TopicService;
 use crate::counters::Metrics;
 
-pub use self::activity::CANCELLED;
 pub use self::bound::BoundStatement;
 pub use self::describe::{Describe, DescribeRequest, Described};
 pub use self::execute::Sql;
 pub use self::hold_session::{HoldSession, HoldSessionRequest, SessionHeld, SessionStep};
 pub use self::hold_temporary::{HoldTemporary, HoldTemporaryRequest, TemporaryHeld};
 pub(crate) use self::inspect::{Inspect, Inspection, Inspector};
-pub use self::locks::{DEADLOCK, LOCK_NOT_FREE, LOCK_TIMED_OUT};
 pub use self::open::{BeginLoad, BeginTransaction, LoadRequest};
 pub(crate) use self::planning::{Planning, RequestState};
-pub use self::sessions::{LOCKS_LOST, locks_lost};
+pub use self::sessions::locks_lost;
 pub use self::streamed::{ResultPart, ResultStream, RowsRequest};
-pub use self::temporary::{TABLES_LOST, TemporarySessions};
+pub use self::temporary::TemporarySessions;
 
 /// Runs SQL statements.
 pub struct SqlService {

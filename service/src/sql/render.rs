@@ -6,7 +6,7 @@ use sql::{Answer, Rows};
 use types::cell::{JsonStyle, padded, push_json_string, write_json};
 use types::ids::LogIndex;
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Result, limits};
+use types::{Error, Result, SqlState, limits};
 
 /// Returns the JSON object of a result without its closing brace, so that a receipt can follow.
 /// Returns SQL_EXECUTION_ERROR if the object is larger than `room`, in bytes.
@@ -153,10 +153,9 @@ fn push_rows(out: &mut String, rows: &Rows, room: usize) -> Result<()> {
 
 fn too_large() -> Error {
     let most = limits::RESULT_MAX_BYTES;
-    Error::new(
-        ErrorCode::SqlExecutionError,
-        format!("the result is larger than {most} bytes; add a LIMIT"),
-    )
+    SqlState::LimitExceeded.failed(format!(
+        "the result is larger than {most} bytes; add a LIMIT"
+    ))
 }
 
 fn push_data_type(out: &mut String, data_type: DataType, is_float: bool) {
@@ -179,6 +178,7 @@ fn write_to(out: &mut String, text: std::fmt::Arguments<'_>) {
 #[cfg(test)]
 mod tests {
     use sql::ResultColumn;
+    use types::ErrorCode;
 
     use super::*;
 

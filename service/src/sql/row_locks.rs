@@ -12,13 +12,13 @@ use sql::catalog::PROVISIONAL_INDEX;
 use sql::{IfLocked, OtherLocks, RowLock, RowLocks};
 use storage::{Read, Snapshot};
 use types::ids::{Term, Version};
-use types::{Error, ErrorCode, Result};
+use types::{ErrorCode, Result, SqlState};
 
 use super::SqlService;
 use super::batch::StatementBatch;
 use super::contention::Turn;
 use super::locks::{
-    Client, InFlight, LOCK_NOT_FREE, LockKey, Locks, OwnedLocks, Wanted, Written, writer_deadline,
+    Client, InFlight, LockKey, Locks, OwnedLocks, Wanted, Written, writer_deadline,
 };
 use super::write::{Planned, Unplanned};
 use crate::call::Call;
@@ -109,8 +109,8 @@ impl SqlService {
             // then skips it.
             IfLocked::Skip => Ok(()),
             IfLocked::Fail => {
-                let message = format!("{LOCK_NOT_FREE} on row: another transaction has locked it");
-                Err(Error::new(ErrorCode::WriteConflict, message))
+                let message = "could not obtain lock on row: another transaction has locked it";
+                Err(SqlState::LockNotAvailable.error(ErrorCode::WriteConflict, message))
             }
         }
     }

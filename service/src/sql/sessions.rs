@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use types::command::Envelope;
 use types::ids::Term;
 use types::limits::{DEADLINE_MAX_MS, LOCK_SESSION_SILENCE_MAX_MS, LOCK_SESSIONS_MAX};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::locks::Locks;
 use crate::call::CallFailure;
@@ -24,7 +24,7 @@ use crate::consensus::{Consensus, too_late};
 use crate::share::{Share, Shares};
 
 /// Start of the error message for a session that has lost its locks.
-pub const LOCKS_LOST: &str = "terminating connection: its advisory locks are lost";
+const LOCKS_LOST: &str = "terminating connection: its advisory locks are lost";
 
 /// Error message of a release that has to wait for too long.
 const UNSETTLED: &str =
@@ -114,7 +114,7 @@ impl LockSessions {
     /// does.
     ///
     /// # Errors
-    /// WRITE_CONFLICT with [`LOCKS_LOST`] if the session has ended.
+    /// WRITE_CONFLICT with SQLSTATE 57P01 if the session has ended.
     pub fn enter(&self, id: &str, user: &str, term: Term) -> Result<InSession> {
         let mut known = self.known.lock();
         let session = known.get_mut(id);
@@ -235,7 +235,7 @@ impl LockSessions {
 /// Returns the error for a session that has lost its locks.
 pub fn locks_lost() -> Error {
     let message = format!("{LOCKS_LOST}, because the leader changed or was unreachable");
-    Error::new(ErrorCode::WriteConflict, message)
+    SqlState::SessionEnded.error(ErrorCode::WriteConflict, message)
 }
 
 /// A running request of a session.

@@ -20,13 +20,13 @@ use types::ids::{LogIndex, Term};
 use types::limits::{REPLAN_MAX, TEMPORARY_SESSION_INTERVAL_MS, TEMPORARY_SESSION_SILENCE_MAX_MS};
 use types::outcome::{Outcome, Rejection};
 use types::schema::Namespace;
-use types::{Error, ErrorCode, Result};
+use types::{ErrorCode, Result, SqlState};
 
 use crate::call::{Call, CallFailure};
 use crate::consensus::{Consensus, View, stopping, too_late};
 
 /// Start of the error message for a session whose temporary tables were dropped.
-pub const TABLES_LOST: &str = "terminating connection: its temporary tables are lost";
+const TABLES_LOST: &str = "terminating connection: its temporary tables are lost";
 
 /// Interval at which the leader looks for sessions that have ended.
 const INTERVAL: Duration = Duration::from_millis(TEMPORARY_SESSION_INTERVAL_MS);
@@ -171,7 +171,7 @@ impl TemporarySessions {
     /// Records that the client of a session is connected.
     ///
     /// # Errors
-    /// WRITE_CONFLICT with [`TABLES_LOST`] if the namespace does not exist any more.
+    /// WRITE_CONFLICT with SQLSTATE 57P01 if the namespace does not exist any more.
     pub fn keep(&self, view: &View, name: &str, call: &Call) -> Result<()> {
         self.find(view, name, &call.caller()?.user)?;
         self.heard.lock().at.insert(name.to_owned(), Instant::now());
@@ -223,7 +223,7 @@ impl TemporarySessions {
     /// Returns the namespace of a session of this user.
     ///
     /// # Errors
-    /// WRITE_CONFLICT with [`TABLES_LOST`] if it does not exist any more.
+    /// WRITE_CONFLICT with SQLSTATE 57P01 if it does not exist any more.
     fn find(&self, view: &View, name: &str, user: &str) -> Result<Found<Namespace>> {
         let found = self.catalog.namespace(&*view.state, name);
         let found = self.consensus.stored(found)?.filter(|found| {
@@ -233,7 +233,7 @@ impl TemporarySessions {
         found.ok_or_else(|| {
             let message =
                 format!("{TABLES_LOST}, because the leader had no contact with it for too long");
-            Error::new(ErrorCode::WriteConflict, message)
+            SqlState::SessionEnded.error(ErrorCode::WriteConflict, message)
         })
     }
 
@@ -242,7 +242,7 @@ impl TemporarySessions {
     /// snapshot of the transaction.
     ///
     /// # Errors
-    /// WRITE_CONFLICT with [`TABLES_LOST`] if the tables were dropped. The names of the statement
+    /// WRITE_CONFLICT with SQLSTATE 57P01 if the tables were dropped. The names of the statement
     /// would then mean other tables.
     pub fn of_call(&self, view: &View, call: &Call) -> Result<Option<Arc<Found<Namespace>>>> {
         let Some(name) = &call.session.temporary else {

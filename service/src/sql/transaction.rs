@@ -2,7 +2,7 @@
 
 use sql::statement::Isolation;
 use sql::{Answer, Statement};
-use types::Result;
+use types::{Result, SqlState};
 
 use super::batch::StatementBatch;
 use super::write::Unit;
@@ -114,7 +114,9 @@ fn check_inside(statement: &Statement) -> Result<()> {
             "all statements of the list are committed together; leave out COMMIT and ROLLBACK"
         }
         Statement::Consume(_) => {
-            "CONSUME cannot run inside a transaction of one request; send it on its own"
+            let message =
+                "CONSUME cannot run inside a transaction of one request; send it on its own";
+            return Err(SqlState::ActiveTransaction.invalid(message));
         }
         Statement::AdvisoryLocks(_) => {
             "advisory locks need a transaction that stays open between requests"

@@ -16,7 +16,7 @@ use storage::keys::catalog as keys;
 use types::ids::Version;
 use types::limits::SESSION_SEQUENCES_MAX;
 use types::sequence::{Sequence, TakenNumber};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::catalog::{Catalog, Found, PROVISIONAL_INDEX, sequence_position};
 use crate::failure::Failure;
@@ -338,7 +338,7 @@ impl SequenceSession {
             let found = &running.used[at].found;
             Ok(known.of(found).ok_or_else(|| {
                 let name = &found.record.name;
-                failed(format!(
+                SqlState::WrongState.failed(format!(
                     "currval of sequence \"{name}\" is not yet defined in this session"
                 ))
             })?)
@@ -361,7 +361,9 @@ impl SequenceSession {
             }
             match latest {
                 Some(latest) if running.has_sequence_of(latest)? => Ok(latest.number),
-                _ => Err(failed("lastval is not yet defined in this session").into()),
+                _ => Err(SqlState::WrongState
+                    .failed("lastval is not yet defined in this session")
+                    .into()),
             }
         })
     }
@@ -531,7 +533,7 @@ impl Used {
 fn out_of_order() -> Error {
     let message = "not supported: currval or lastval for several rows or in a subquery, if the \
                    statement also takes numbers; call nextval in a subquery and use its column";
-    Error::new(ErrorCode::InvalidSql, message)
+    SqlState::Unsupported.invalid(message)
 }
 
 /// Returns the error for a sequence that has no more numbers.

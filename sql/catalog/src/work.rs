@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use types::limits::STATEMENT_INLINE_MAX_BYTES;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::shares::Share;
 
@@ -129,8 +129,7 @@ fn stopped() -> Error {
 }
 
 fn out_of_memory() -> Error {
-    Error::new(
-        ErrorCode::SqlExecutionError,
+    SqlState::OutOfMemory.failed(
         "out of memory: the statement exceeds the memory limit of this user's statements; use \
          fewer columns or rows, or run fewer statements at the same time",
     )

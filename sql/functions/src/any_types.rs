@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringBuilder};
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{Result, ScalarValue, internal_err, not_impl_err, plan_err};
+use datafusion::common::{Result, ScalarValue, internal_err, not_impl_err};
 use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
@@ -16,6 +16,7 @@ use types::value::{DataType, Value};
 use super::by_row::{Growth, type_name};
 use super::errors::{external, failed};
 use crate::json::json_text;
+use crate::refuse;
 use crate::values::composites::field_names;
 use crate::values::{cast, convert, dimensions, lists};
 
@@ -196,7 +197,8 @@ impl ScalarUDFImpl for OfAny {
         if !self.function.args.contains(&given.len()) || (is_of_texts && !given.iter().all(is_text))
         {
             let given: Vec<String> = given.iter().map(type_name).collect();
-            return plan_err!(
+            return refuse!(
+                UndefinedFunction,
                 "function {}({}) does not exist",
                 self.name(),
                 given.join(", ")
@@ -216,7 +218,7 @@ impl ScalarUDFImpl for OfAny {
         // DataFusion would replace this error if `coerce_types` returned it.
         let is_list = |field: &FieldRef| matches!(field.data_type(), ArrowType::List(_));
         if self.is_variadic && !args.arg_fields.last().is_some_and(is_list) {
-            return plan_err!("VARIADIC argument must be an array");
+            return refuse!(SyntaxError, "VARIADIC argument must be an array");
         }
         Ok(Arc::new(match self.function.result {
             Made::Value(data_type, _) => convert::field(self.name(), data_type, true),
@@ -359,7 +361,10 @@ fn push_nested(array: &ArrayRef, field: &Field, row: usize, out: &mut String) ->
             out.push('}');
         }
         (_, nested) if nested.is_nested() => {
-            return plan_err!("values of type {nested} cannot be converted to JSON");
+            return refuse!(
+                SyntaxError,
+                "values of type {nested} cannot be converted to JSON"
+            );
         }
         _ => {
             let values = convert::shown_values(&array.slice(row, 1), field)?;

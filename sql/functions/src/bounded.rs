@@ -16,8 +16,8 @@ use datafusion::logical_expr::registry::FunctionRegistry;
 use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
 };
+use types::SqlState;
 use types::limits::FUNCTION_RESULT_MAX_BYTES;
-use types::{Error, ErrorCode};
 
 /// Functions that can create very large lists from short arguments, and `levenshtein`, which can
 /// take days for long texts. They are removed. `array_replace` would also differ from PostgreSQL's
@@ -128,7 +128,7 @@ fn too_large() -> DataFusionError {
         "function result exceeds {FUNCTION_RESULT_MAX_BYTES} bytes; shorten it or select fewer \
          rows"
     );
-    let error = Error::new(ErrorCode::SqlExecutionError, message);
+    let error = SqlState::LimitExceeded.failed(message);
     DataFusionError::External(Box::new(error))
 }
 

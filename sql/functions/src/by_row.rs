@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{Result, ScalarValue, internal_err, plan_err};
+use datafusion::common::{Result, ScalarValue, internal_err};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
@@ -15,6 +15,7 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 
 use super::errors::external;
 use crate::bounded;
+use crate::refuse;
 use crate::values::composites::RowType;
 use crate::values::datetime::time_tz::TIMETZ;
 use crate::values::interval::is_interval;
@@ -241,7 +242,8 @@ impl ByRow {
             (None, Some(fallback)) => Ok(Target::Fallback(fallback)),
             (None, None) => {
                 let given: Vec<String> = given.iter().map(type_name).collect();
-                plan_err!(
+                refuse!(
+                    UndefinedFunction,
                     "function {}({}) does not exist",
                     self.name,
                     given.join(", ")

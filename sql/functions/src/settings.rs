@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use sql_syntax::unsupported;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::time_zone;
 pub use sql_syntax::names::DEFAULT_ISOLATION;
@@ -100,10 +100,14 @@ pub fn shown_name(name: &str) -> &str {
 
 /// Returns the error for a setting that does not exist here.
 pub fn unknown(name: &str) -> Error {
-    let message = unsupported::of_setting(&name.to_ascii_lowercase());
-    let message =
-        message.unwrap_or_else(|| format!("unrecognized configuration parameter \"{name}\""));
-    Error::new(ErrorCode::InvalidParameter, message)
+    let code = ErrorCode::InvalidParameter;
+    match unsupported::of_setting(&name.to_ascii_lowercase()) {
+        Some(message) => SqlState::Unsupported.error(code, message),
+        None => Error::new(
+            code,
+            format!("unrecognized configuration parameter \"{name}\""),
+        ),
+    }
 }
 
 /// Parses the value of a timeout, such as `500` or `1.5s`, and returns its milliseconds. 0 means no

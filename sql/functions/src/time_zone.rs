@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use chrono_tz::Tz;
 use types::limits::PG_SETTING_MAX_BYTES;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::values::datetime::zones::{self, POSIX_HOURS_MAX, Zone};
 use crate::values::interval;
@@ -53,7 +53,7 @@ impl TimeZone {
         };
         let (name, zone) = known.ok_or_else(|| {
             if let Some(message) = zones::unsupported(value) {
-                return Error::new(ErrorCode::InvalidSql, message);
+                return SqlState::Unsupported.invalid(message);
             }
             let shown: String = value.chars().take(PG_SETTING_MAX_BYTES).collect();
             let message = format!("invalid value for parameter \"TimeZone\": \"{shown}\"");
@@ -214,7 +214,7 @@ pub fn end_definition() -> Result<()> {
          an offset, as in '2024-07-01 00:00+00'",
         name()
     );
-    Err(Error::new(ErrorCode::InvalidSql, message))
+    Err(SqlState::Unsupported.invalid(message))
 }
 
 #[cfg(test)]

@@ -7,9 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef, Schema, SchemaRef};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::{
-    DFSchema, DataFusionError, Result, TableReference, not_impl_err, plan_err,
-};
+use datafusion::common::{DFSchema, DataFusionError, Result, TableReference, not_impl_err};
 use datafusion::datasource::{TableProvider, ViewTable, provider_as_source};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::planner::{
@@ -31,6 +29,7 @@ use sql_functions::aggregates::variance::variance;
 use sql_functions::bounded::{self, Budget};
 use sql_functions::lists::paths;
 use sql_functions::of_session::{self, session_function};
+use sql_functions::refuse;
 use sql_functions::values::type_names::TypeNames;
 use sql_functions::{lenient, postgres};
 use sql_syntax::names::SYSTEM_NAMESPACE;
@@ -41,7 +40,7 @@ use types::ids::TableId;
 use types::limits::VIEW_DEPTH_MAX;
 use types::schema::{Table, View, ViewSource};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::limits::recursion;
 use super::limits::work_tables::PreviousRound;
@@ -53,6 +52,7 @@ use super::tables::stored_rows::{ROW_ID, owner, with_ctid, with_row_ids};
 use super::views::{self, PlannedViews};
 use crate::corrections::failure::{boxed, storage_error};
 use crate::corrections::grouped_keys::{self, KeyContext};
+use crate::corrections::messages;
 use crate::corrections::rewrite::{arrays, enums, missing_functions, parameters};
 use crate::corrections::windows::marker;
 use crate::writes::with_tables::WithTables;
@@ -127,7 +127,7 @@ impl<'a> QueryContext<'a> {
     /// `SQL_EXECUTION_ERROR` if views are nested too deeply.
     fn of_view<'v>(&'v self, view: &'v View, is_recursive: bool) -> Result<QueryContext<'v>> {
         let Some(source) = &self.source else {
-            return plan_err!("cannot use subquery in this expression");
+            return refuse!(SyntaxError, "cannot use subquery in this expression");
         };
         if source.within.len() == VIEW_DEPTH_MAX {
             let message = format!("views are nested more than {VIEW_DEPTH_MAX} levels deep");
@@ -206,7 +206,7 @@ impl<'a> QueryContext<'a> {
 
     fn provider(&self, name: &TableReference) -> Result<Arc<dyn TableProvider>> {
         let Some(source) = &self.source else {
-            return plan_err!("cannot use subquery in this expression");
+            return refuse!(SyntaxError, "cannot use subquery in this expression");
         };
         if let (TableReference::Bare { table }, Some(with)) = (name, source.with)
             && let Some(found) = with.table(table)
@@ -362,7 +362,7 @@ impl<'a> QueryContext<'a> {
         self.without_key = Some(table);
         let planned = view.view.as_ref().map(|query| self.view(view, query));
         match planned.transpose() {
-            Err(error) if grouped_keys::may_help(&error) => Ok(true),
+            Err(error) if messages::is_ungrouped(&error) => Ok(true),
             planned => planned.map(|_| false),
         }
     }
@@ -376,7 +376,7 @@ impl<'a> QueryContext<'a> {
             None => {
                 let query = views::query(view)?;
                 let inner = self.of_view(view, recursion::is_used(&query))?;
-                let plan = views::plan(query, &table.columns, &inner)?;
+                let plan = views::plan(&query, &table.columns, &inner)?;
                 self.views.insert(key, plan.clone());
                 plan
             }
@@ -426,7 +426,7 @@ fn external(code: ErrorCode, message: impl Into<String>) -> DataFusionError {
 
 fn not_found(name: &str) -> DataFusionError {
     if let Some(message) = unsupported::of_relation(name) {
-        return external(ErrorCode::InvalidSql, message);
+        return boxed(SqlState::Unsupported.invalid(message).into());
     }
     external(
         ErrorCode::TableNotFound,

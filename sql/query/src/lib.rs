@@ -5,7 +5,8 @@
 //! - [`select`] runs statements that read. [`writes`] serves the planner of those that write.
 //! - [`tables`] reads stored tables. [`system`] and [`pg_catalog`] contain the tables that describe
 //!   the cluster and its catalog.
-//! - [`corrections`] makes DataFusion answer as PostgreSQL does.
+//! - [`corrections`] makes DataFusion answer as PostgreSQL does. [`passes`] lists them in their
+//!   order, and [`scope`] tells them what names mean.
 //! - [`limits`] limits the time and memory of queries.
 //!
 //! This crate writes nothing, and knows nothing about the cluster, its leader or the log.
@@ -16,9 +17,11 @@ pub mod definitions;
 mod engine;
 mod formats;
 mod limits;
+mod passes;
 mod pg_catalog;
 mod plan_visitors;
 mod planning;
+pub mod scope;
 mod select;
 mod system;
 mod tables;
@@ -27,7 +30,6 @@ mod writes;
 
 pub use corrections::syntax::ctid::is_used as uses_ctid;
 pub use corrections::syntax::params;
-pub use corrections::syntax::using::constraint as join_constraint;
 pub use engine::QueryEngine;
 pub use formats::parquet_reader::ParquetReader;
 pub use formats::parquet_writer::ParquetWriter;

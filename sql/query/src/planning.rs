@@ -7,6 +7,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::session::{Param, Session};
+use sql_functions::postgres::external;
 use sqlparser::ast;
 use storage::Snapshot;
 use types::ErrorCode;
@@ -16,19 +17,14 @@ use types::user_type::Domain;
 
 use super::context::{QueryContext, Source};
 use super::engine::QueryEngine;
-use super::limits::{expansion, recursion, results, tables, windows};
+use super::limits::{expansion, recursion, results, tables};
 use super::pg_catalog;
-use super::tables::index_order;
+use crate::corrections::failure::boxed;
 use crate::corrections::failure::{Phase, failure};
+use crate::corrections::relations;
 use crate::corrections::rewrite::correlated::{self, Subqueries};
-use crate::corrections::rewrite::{
-    self, expanded_rows, grouping_id, guard, implicit_times, inherited_order, json_groups,
-    lateral_filters, lateral_functions, multisets, null_safe_joins, records, row_counts,
-    shared_rows, subquery_columns, volatile,
-};
-use crate::corrections::syntax::{ctid, params, refusals, result_names};
-use crate::corrections::windows::replace;
-use crate::corrections::{pg_typeof, relations};
+use crate::corrections::syntax::{ctid, params, refusals};
+use crate::passes;
 use crate::plan_visitors::any_operator;
 use crate::select::locked_tables;
 
@@ -53,73 +49,81 @@ impl QueryEngine {
         params: &[Param],
     ) -> Result<PlannedQuery> {
         locked_tables::check(query, &self.state)?;
-        let mut named = query.clone();
-        result_names::assign(&mut named, false)?;
-        let planned = match self.bind_and_plan(read, &named, session, params).await? {
-            Err(error) if result_names::is_duplicate_name(&error) => {
-                result_names::assign(&mut named, true)?;
-                self.bind_and_plan(read, &named, session, params).await?
-            }
-            planned => planned,
+        let planned = relations::with_result_names(query, |named| {
+            let bound = self
+                .with
+                .attach(params::bind(named, params).map_err(external)?);
+            self.logical_plan(read, bound, session)
+        });
+        let planned = match planned {
+            Ok(plan) => self.with_subqueries(plan, session).await,
+            Err(error) => Err(error),
         };
         planned.map_err(|error| {
             let mut failure = failure(error, Phase::Planning);
             let is_aggregate = |name: &str| self.state.aggregate_functions().contains_key(name);
-            if let Failure::Refused(error) = &mut failure {
-                let message = result_names::without_numbers(&error.message);
-                let explained = refusals::explain(query, &message, &is_aggregate);
-                error.message = explained.unwrap_or(message);
+            if let Failure::Refused(error) = &mut failure
+                && let Some(explained) = refusals::explain(query, error, &is_aggregate)
+            {
+                *error = explained;
             }
             failure
         })
     }
 
-    /// Replaces the parameters of a query with their values, then plans it. If planning fails, and
-    /// a correlated subquery may be the reason, plans the query again with all correlated
-    /// subqueries rewritten.
-    async fn bind_and_plan(
+    /// Completes a plan. If that fails, and a subquery may be the reason, completes it again with
+    /// all correlated subqueries rewritten.
+    async fn with_subqueries(
         &self,
-        read: &Arc<dyn Snapshot>,
-        query: &ast::Query,
+        plan: LogicalPlan,
         session: &Session<'_>,
-        params: &[Param],
-    ) -> Result<DataFusionResult<PlannedQuery>> {
-        let bound = self.with.attach(params::bind(query, params)?);
-        let planned = match self
-            .try_plan(read, &bound, session, Subqueries::Miscomputed)
+    ) -> DataFusionResult<PlannedQuery> {
+        let has_subquery = any_operator(&plan, &|node| matches!(node, LogicalPlan::Subquery(_)))?;
+        match self
+            .complete(plan.clone(), session, Subqueries::Miscomputed)
             .await
         {
-            Err(error) if correlated::may_be_unsupported(&error) => {
-                let joined = self.try_plan(read, &bound, session, Subqueries::All).await;
+            Err(error) if has_subquery && correlated::may_be_unsupported(&error) => {
+                let joined = self.complete(plan, session, Subqueries::All).await;
                 joined.map_err(|second| match correlated::may_be_unsupported(&second) {
                     true => error,
                     false => second,
                 })
             }
             planned => planned,
-        };
-        Ok(planned)
+        }
     }
 
-    async fn try_plan(
+    async fn complete(
         &self,
-        read: &Arc<dyn Snapshot>,
-        bound: &ast::Query,
+        plan: LogicalPlan,
         session: &Session<'_>,
         subqueries: Subqueries,
     ) -> DataFusionResult<PlannedQuery> {
-        let logical = self.logical_plan(read, bound.clone(), session, subqueries)?;
+        let logical = {
+            let planner = self.expr_planner(session);
+            let with = passes::Logical {
+                state: &self.state,
+                now: session.now,
+                compile: &|domain: &Domain| planner.constraints(domain),
+                subqueries,
+                is_recursive: any_operator(&plan, &|node| {
+                    matches!(node, LogicalPlan::RecursiveQuery(_))
+                })?,
+            };
+            passes::run(passes::LOGICAL, plan, &with)?
+        };
         let physical = self.physical_plan(&logical).await;
         let physical = physical.map_err(|error| of_optimizer(error, &logical))?;
         Ok(PlannedQuery { logical, physical })
     }
 
+    /// Returns DataFusion's plan for a query with the values of its parameters.
     fn logical_plan(
         &self,
         read: &Arc<dyn Snapshot>,
         mut bound: ast::Query,
         session: &Session<'_>,
-        subqueries: Subqueries,
     ) -> DataFusionResult<LogicalPlan> {
         let keys = |table: &Arc<Table>| self.keys_of(table, session);
         let is_recursive = recursion::is_used(&bound);
@@ -140,37 +144,19 @@ impl QueryEngine {
         if has_ctid {
             tables::check(&bound)?;
             let plain = context(false);
-            ctid::expand_wildcards(&mut bound, &|name| relations::columns(name, &plain))?;
+            let columns = |name: &_| match passes::columns(name, &plain) {
+                Ok(columns) => Ok(Some(columns)),
+                Err(error) => Err(failure(error, Phase::Planning)),
+            };
+            ctid::expand_wildcards(&mut bound, &columns).map_err(boxed)?;
         }
         let context = context(has_ctid);
         let plan = relations::plan(bound, &context)?;
         context.views().check_size(&plan)?;
-        let plan = match context.pg_catalog() {
-            Some(catalog) => pg_catalog::show_names(plan, catalog)?,
-            None => plan,
-        };
-        let plan = lateral_filters::plan(volatile::separate_subqueries(plan)?)?;
-        let plan = expanded_rows::plan(lateral_functions::plan(multisets::plan(plan)?)?)?;
-        let plan = subquery_columns::plan(grouping_id::hide(plan)?)?;
-        let plan = inherited_order::plan(plan)?;
-        let plan = row_counts::plan(correlated::plan(plan, subqueries)?)?;
-        // The analyzer determines the final types of columns, because those of a UNION or CASE
-        // depend on all branches. So `pg_typeof` is evaluated last.
-        let analyzer = self.state.analyzer();
-        let config = self.state.config_options();
-        let planner = self.expr_planner(session);
-        let compile = |domain: &Domain| planner.constraints(domain);
-        let plan = rewrite::plan(plan, session.now, &compile)?;
-        let plan = json_groups::plan(grouping_id::match_arguments(plan)?)?;
-        let plan = windows::limit_results(plan)?;
-        let plan = analyzer.execute_and_check(plan, config, |_, _| {})?;
-        let plan = pg_typeof::plan(implicit_times::plan(plan)?)?;
-        let plan = replace::plan(plan)?;
-        let plan = match is_recursive {
-            true => recursion::align_types(plan)?,
-            false => plan,
-        };
-        records::plan(volatile::after_sorts(shared_rows::plan(plan)?)?)
+        match context.pg_catalog() {
+            Some(catalog) => pg_catalog::show_names(plan, catalog),
+            None => Ok(plan),
+        }
     }
 
     /// Returns true if the GROUP BY of a view relies on the primary key of a table.
@@ -214,8 +200,7 @@ impl QueryEngine {
             LogicalPlan::Explain(_) => state.optimize(plan)?,
             plan => state.optimizer().optimize(plan.clone(), state, |_, _| {})?,
         };
-        let optimized = null_safe_joins::add_keys(optimized, state)?;
-        let guarded = guard::plan(index_order::plan(optimized)?)?;
+        let guarded = passes::run(passes::OPTIMIZED, optimized, state)?;
         let checked = match plan {
             // EXPLAIN does not run the plan, and should not show the checks.
             LogicalPlan::Explain(_) => guarded,

@@ -22,7 +22,7 @@ use types::{Error, ErrorCode};
 use crate::corrections::grouped_keys::KeyContext;
 use crate::corrections::relations;
 use crate::corrections::rewrite::{dependencies, view_texts};
-use crate::corrections::syntax::{params, result_names};
+use crate::corrections::syntax::params;
 
 /// The plans of the views that a statement has used so far. The contexts of the statement and of
 /// its views share them.
@@ -74,18 +74,8 @@ pub fn query(view: &View) -> Result<Query> {
 ///
 /// # Errors
 /// Returns the errors of a query that reads the tables of the view.
-pub fn plan(
-    mut query: Query,
-    columns: &[Column],
-    context: &impl KeyContext,
-) -> Result<LogicalPlan> {
-    result_names::assign(&mut query, false).map_err(external)?;
-    let mut planned = named(context, &query, columns);
-    if planned.as_ref().is_err_and(result_names::is_duplicate_name) {
-        result_names::assign(&mut query, true).map_err(external)?;
-        planned = named(context, &query, columns);
-    }
-    planned
+pub fn plan(query: &Query, columns: &[Column], context: &impl KeyContext) -> Result<LogicalPlan> {
+    relations::with_result_names(query, |query| named(context, query, columns))
 }
 
 /// Returns the plan of a query, and gives its columns the names of `columns`.

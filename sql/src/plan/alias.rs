@@ -10,7 +10,7 @@ use sqlparser::ast::{
     VisitMut, VisitorMut, WildcardAdditionalOptions,
 };
 use types::schema::Table;
-use types::{Error, ErrorCode, Result};
+use types::{Error, Result, SqlState};
 
 /// Removes the alias of a table from expressions: `a.column` becomes `column`. This is possible
 /// only in a statement without subqueries that names no other relation.
@@ -100,13 +100,13 @@ pub(super) fn check_name(called: &str, factor: &TableFactor) -> Result<()> {
         return Ok(());
     }
     let message = format!("table name \"{called}\" specified more than once");
-    Err(Error::new(ErrorCode::InvalidSql, message))
+    Err(SqlState::DuplicateAlias.invalid(message))
 }
 
 /// Returns PostgreSQL's error for the use of a table name that an alias hides.
 fn hidden(table: &str) -> Error {
     let message = format!("invalid reference to FROM-clause entry for table \"{table}\"");
-    Error::new(ErrorCode::InvalidSql, message)
+    SqlState::UndefinedTable.invalid(message)
 }
 
 impl VisitorMut for Alias<'_> {

@@ -35,7 +35,7 @@ use types::limits::COLUMNS_MAX;
 use types::row;
 use types::schema::{Column, DefaultExpr, Index, Route, Table};
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 pub(super) use self::names::rename_index;
 use super::columns::{
@@ -222,7 +222,7 @@ fn altered(context: &Context<'_>, alter: &AlterTable) -> Result<Found<Table>> {
     let expected = match found.record.view {
         Some(_) if alter.changes.iter().all(is_default) => {
             let message = "not supported: defaults of views; set them in the table";
-            return Err(failed(message).into());
+            return Err(SqlState::Unsupported.failed(message).into());
         }
         None if alter.kind == RelationKind::View => "view",
         Some(_) if !alter.changes.iter().all(is_for_views) => "table",
@@ -528,7 +528,8 @@ impl Edit<'_> {
         );
         let has_null = values.iter().copied().flatten().any(Value::is_null);
         let is_refused = has_null && !column.nullable;
-        Ok(is_refused.then(|| Error::new(ErrorCode::NotNullViolation, message)))
+        let error = Error::new(ErrorCode::NotNullViolation, message);
+        Ok(is_refused.then(|| error.of_table(&self.table.name).of_column(&column.name)))
     }
 
     /// Returns `problem` if the table has rows.
@@ -712,7 +713,9 @@ impl Edit<'_> {
         for (clause, text) in self.table.routes.iter().flat_map(Route::texts) {
             let compile = || compile_route_text(self.context, &self.table, clause, text);
             if time_zone::in_utc(compile).is_err() {
-                return Err(failed(wrong(&format!("{clause} ({text})"))).into());
+                return Err(SqlState::DependentObjects
+                    .failed(wrong(&format!("{clause} ({text})")))
+                    .into());
             }
         }
         Ok(())
@@ -724,7 +727,7 @@ impl Edit<'_> {
 
     fn exists(&self, name: &str) -> Error {
         let table = &self.table.name;
-        failed(format!(
+        SqlState::DuplicateColumn.failed(format!(
             "column \"{name}\" of relation \"{table}\" already exists"
         ))
     }

@@ -8,7 +8,7 @@ use sqlparser::ast::Expr;
 use types::limits::ROWS_PER_STATEMENT_MAX_BYTES;
 use types::schema::{Column, DefaultExpr, Table, TableKind};
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::columns::{column_position, is_always_identity};
 use super::context::failed;
@@ -169,5 +169,5 @@ pub(super) fn check_assigned(column: &Column) -> types::Result<()> {
         return Ok(());
     }
     let message = format!("column \"{}\" can only be updated to DEFAULT", column.name);
-    Err(Error::new(ErrorCode::InvalidSql, message))
+    Err(SqlState::GeneratedAlways.invalid(message))
 }

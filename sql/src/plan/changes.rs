@@ -65,11 +65,11 @@ pub(super) fn too_many_rows() -> String {
 }
 
 /// Returns `UNIQUE_VIOLATION` for a constraint. `key` describes the key as [`key_detail`] does.
-pub(super) fn unique_violation(constraint: &str, key: &str) -> Error {
-    let message = format!(
-        "duplicate key value violates unique constraint \"{constraint}\": {key} already exists"
-    );
-    Error::new(ErrorCode::UniqueViolation, message)
+pub(super) fn unique_violation(table: &str, constraint: &str, key: &str) -> Error {
+    let message = format!("duplicate key value violates unique constraint \"{constraint}\"");
+    let error = Error::new(ErrorCode::UniqueViolation, message);
+    let error = error.with_detail(format!("{key} already exists"));
+    error.of_table(table).of_constraint(constraint)
 }
 
 /// Returns the values in a key for an error message, such as `Key (a, b)=(1, 2)`.

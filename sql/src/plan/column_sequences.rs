@@ -15,9 +15,9 @@ use types::schema::{Column, DefaultExpr, Namespace, Role, Table};
 use types::sequence::{Sequence, SequenceOwner};
 use types::temporary::is_temporary;
 use types::value::DataType;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
-use super::context::{Context, failed, invalid};
+use super::context::{Context, invalid};
 use super::draft::{Draft, json};
 
 /// The first version of apply that supports sequences.
@@ -275,7 +275,9 @@ pub(super) fn rename(
 ) -> Result<Renamed> {
     check_new("sequence name", name)?;
     if is_taken(context, namespace, name)? {
-        return Err(failed(format!("relation \"{name}\" already exists")).into());
+        return Err(SqlState::DuplicateTable
+            .failed(format!("relation \"{name}\" already exists"))
+            .into());
     }
     let before = &found.record;
     let first_name = before.first_name.clone();
@@ -381,16 +383,21 @@ pub(super) fn new_of_column(
     if let Some(name) = &options.name {
         let schema = name.namespace.as_ref();
         if schema.is_some_and(|schema| *schema != namespace.name) {
-            return Err(
-                invalid("not supported: a sequence in a different schema from its table").into(),
-            );
+            return Err(SqlState::Unsupported
+                .error(
+                    ErrorCode::InvalidInput,
+                    "not supported: a sequence in a different schema from its table",
+                )
+                .into());
         }
         let name = name.name.clone();
         check_new("sequence name", &name)?;
         if draft.changes(&keys::sequence(namespace.id, &name))
             || is_taken(context, namespace, &name)?
         {
-            return Err(failed(format!("relation \"{name}\" already exists")).into());
+            return Err(SqlState::DuplicateTable
+                .failed(format!("relation \"{name}\" already exists"))
+                .into());
         }
         return Ok(new_sequence(context, namespace, name, options)?);
     }
@@ -501,7 +508,7 @@ pub(super) fn restart(context: &Context<'_>, draft: &mut Draft, table: &Table) -
     if table.kind.has_owner() {
         let message = "RESTART IDENTITY is not supported for USER and STREAM tables, because other \
                        users keep their rows";
-        return Err(failed(message).into());
+        return Err(SqlState::Unsupported.failed(message).into());
     }
     if !table.is_temporary() {
         context.require(Role::Dba, "RESTART IDENTITY")?;

@@ -12,6 +12,7 @@ use sql_syntax::parse;
 use sql_syntax::statement::ColumnDefinition;
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::Expr;
+use types::SqlState;
 use types::ids::ColumnId;
 use types::limits::TABLE_EXPRESSION_MAX_BYTES;
 use types::schema::{Column, DefaultExpr, Role, Table};
@@ -214,7 +215,7 @@ pub(super) fn compile_default(
         enums::type_name(column),
         compiled.data_type().name().postgres
     );
-    Err(types::Error::new(types::ErrorCode::InvalidSql, message))
+    Err(SqlState::UndefinedColumn.invalid(message))
 }
 
 /// Returns true if the column's default is NULL, or if it has none.

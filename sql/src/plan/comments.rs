@@ -11,11 +11,11 @@ use sql_catalog::failure::Result;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{Commented, SetComment};
 use storage::keys::catalog as keys;
-use types::Error;
 use types::ids::NamespaceId;
 use types::limits::{COMMENT_MAX_BYTES, COMMENTED_RECORD_MAX_BYTES};
 use types::schema::{Namespace, Role, Table};
 use types::user_type::{TypeRecord, UserType};
+use types::{Error, SqlState};
 
 use super::context::{Context, failed, invalid, no_column, not_found};
 use super::draft::{AuditEntry, Draft, Plan, json};
@@ -212,7 +212,7 @@ fn of_constraint<'a>(table: &'a mut Table, name: &str) -> types::Result<Field<'a
     let mut all = checks.chain(references).chain(unique);
     match all.find(|(known, _)| *known == name) {
         Some((_, field)) => Ok(field),
-        None => Err(failed(format!(
+        None => Err(SqlState::UndefinedObject.failed(format!(
             "constraint \"{name}\" for table \"{}\" does not exist",
             table.name
         ))),
@@ -230,7 +230,7 @@ fn of_domain_constraint<'a>(
     let mut checks = Arc::make_mut(definition).checks.iter_mut();
     match checks.find(|check| check.name == name) {
         Some(check) => Ok(&mut check.comment),
-        None => Err(failed(format!(
+        None => Err(SqlState::UndefinedObject.failed(format!(
             "constraint \"{name}\" for domain {domain} does not exist"
         ))),
     }

@@ -12,10 +12,10 @@ use sql_syntax::statement::{
     AlterComposite, AttributeChange, AttributeDefinition, CreateComposite,
 };
 use storage::keys::catalog as keys;
+use types::SqlState;
 use types::limits::COLUMNS_MAX;
 use types::schema::{Column, Role};
 use types::user_type::{Attribute, COMPOSITE_VERSION, Composite, TypeRecord, UserType};
-use types::{Error, ErrorCode};
 
 use super::context::{Context, failed, invalid};
 use super::draft::{Draft, Plan};
@@ -30,7 +30,9 @@ pub(super) fn create(context: &Context<'_>, create: &CreateComposite) -> Result<
     // Each table has a row type with its own name.
     let table = catalog.table(context.snapshot(), &namespace.record.name, name)?;
     if table.is_some() {
-        return Err(failed(format!("type \"{name}\" already exists")).into());
+        return Err(SqlState::DuplicateObject
+            .failed(format!("type \"{name}\" already exists"))
+            .into());
     }
     let mut draft = Draft::default();
     let mut composite = Composite {
@@ -77,7 +79,7 @@ fn add(
 fn check_name(of: &Composite, name: &str) -> types::Result<()> {
     check_new("column name", name)?;
     match position(of, name) {
-        Ok(_) => Err(failed(format!(
+        Ok(_) => Err(SqlState::DuplicateColumn.failed(format!(
             "column \"{name}\" of relation \"{}\" already exists",
             of.name
         ))),
@@ -93,7 +95,7 @@ fn position(of: &Composite, name: &str) -> types::Result<usize> {
             "column \"{name}\" of relation \"{}\" does not exist",
             of.name
         );
-        Error::new(ErrorCode::InvalidSql, message)
+        SqlState::UndefinedColumn.invalid(message)
     })
 }
 

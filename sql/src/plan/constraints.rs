@@ -8,9 +8,9 @@ use sql_syntax::statement::{CheckConstraint, UniqueConstraint};
 use storage::keys::catalog as keys;
 use types::limits::CHECKS_MAX;
 use types::schema::{Check, Table};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
-use super::context::{Context, failed, invalid};
+use super::context::{Context, invalid};
 use super::expressions::{compile_check, text_in};
 
 /// The name of a CHECK condition in error messages.
@@ -86,7 +86,7 @@ pub(super) fn key_name(table: &Table, given: Option<&str>) -> types::Result<Opti
 
 fn duplicate(table: &Table, name: &str) -> Error {
     let table = &table.name;
-    failed(format!(
+    SqlState::DuplicateObject.failed(format!(
         "constraint \"{name}\" for relation \"{table}\" already exists"
     ))
 }
@@ -106,6 +106,8 @@ pub(super) fn violated_by_rows(table: &Table, constraint: &str) -> Error {
         table.name
     );
     Error::new(ErrorCode::CheckViolation, message)
+        .of_table(&table.name)
+        .of_constraint(constraint)
 }
 
 /// Returns `NOT_NULL_VIOLATION` for a column that cannot become NOT NULL.
@@ -115,6 +117,8 @@ pub(super) fn contains_null_error(table: &Table, column: &str) -> Error {
         table.name
     );
     Error::new(ErrorCode::NotNullViolation, message)
+        .of_table(&table.name)
+        .of_column(column)
 }
 
 /// Returns `INVALID_SQL` if the table does not have a column after INCLUDE.
@@ -123,7 +127,7 @@ pub(super) fn check_included(table: &Table, constraint: &UniqueConstraint) -> ty
     match included.find(|name| table.column_named(name).is_none()) {
         Some(name) => {
             let message = format!("column \"{name}\" named in key does not exist");
-            Err(Error::new(ErrorCode::InvalidSql, message))
+            Err(SqlState::UndefinedColumn.invalid(message))
         }
         None => Ok(()),
     }
@@ -140,7 +144,9 @@ pub(super) fn index_name(
     if let Some(name) = &constraint.name {
         check_new("constraint name", name)?;
         if is_index_name_taken(context, table, name)? {
-            return Err(failed(format!("relation \"{name}\" already exists")).into());
+            return Err(SqlState::DuplicateTable
+                .failed(format!("relation \"{name}\" already exists"))
+                .into());
         }
         let is_check = table.checks.iter().any(|check| check.name == *name);
         if is_check || table.foreign_keys.iter().any(|key| key.name == *name) {

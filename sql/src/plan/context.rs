@@ -14,7 +14,7 @@ use sql_syntax::erased::Erased;
 use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE, check_new};
 use storage::{Read, Snapshot};
 use types::schema::{Namespace, Role, Table, Topic};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::changes::ChangedRows;
 use super::prepared::PreparedTables;
@@ -145,7 +145,7 @@ impl Context<'_> {
                     "not supported: objects of this kind in namespace \"{name}\", which has the \
                      temporary tables of a session"
                 );
-                Err(Error::new(ErrorCode::InvalidSql, message).into())
+                Err(SqlState::Unsupported.invalid(message).into())
             }
             Some(namespace) => Ok(namespace),
             None => Err(no_namespace(name).into()),
@@ -157,7 +157,9 @@ impl Context<'_> {
         let found = self.relation(name)?;
         match found.record.view {
             None => Ok(found),
-            Some(_) => Err(failed(format!("\"{name}\" is not a table")).into()),
+            Some(_) => Err(SqlState::WrongObjectType
+                .failed(format!("\"{name}\" is not a table"))
+                .into()),
         }
     }
 
@@ -172,7 +174,7 @@ impl Context<'_> {
             "cannot {change} view \"{}\"; change the tables that it reads instead",
             name.name
         );
-        Err(failed(message).into())
+        Err(SqlState::WrongState.failed(message).into())
     }
 
     /// Returns a table or view. System tables are refused.
@@ -180,7 +182,7 @@ impl Context<'_> {
         let found = self.find(name)?;
         if found.is_none() && name.namespace.is_none() && is_pg_table(&name.name) {
             let message = format!("not supported: the system table {name} in this statement");
-            return Err(Error::new(ErrorCode::InvalidSql, message).into());
+            return Err(SqlState::Unsupported.invalid(message).into());
         }
         Ok(found.ok_or_else(|| not_found("relation", name))?)
     }
@@ -294,7 +296,7 @@ pub(super) fn refuse_system(namespace: &str) -> Result<()> {
 /// Returns `TABLE_NOT_FOUND` for a table or topic.
 pub(super) fn not_found(what: &str, name: &QualifiedName) -> Error {
     let message = format!("{what} \"{name}\" does not exist");
-    Error::new(ErrorCode::TableNotFound, message)
+    Error::new(ErrorCode::TableNotFound, message).of_table(&name.name)
 }
 
 /// Returns `INVALID_SQL` for a column that the table does not have.
@@ -303,7 +305,10 @@ pub(super) fn no_column(table: &Table, name: &str) -> Error {
         "column \"{name}\" of relation \"{}\" does not exist",
         table.name
     );
-    Error::new(ErrorCode::InvalidSql, message)
+    SqlState::UndefinedColumn
+        .invalid(message)
+        .of_table(&table.name)
+        .of_column(name)
 }
 
 /// Returns the message of a statement that does nothing because of IF EXISTS or IF NOT EXISTS.
@@ -313,7 +318,7 @@ pub(super) fn skipping(reason: &str) -> String {
 
 /// Returns `TABLE_NOT_FOUND` for a namespace.
 pub(super) fn no_namespace(name: &str) -> Error {
-    Error::new(
+    SqlState::UndefinedSchema.error(
         ErrorCode::TableNotFound,
         format!("namespace \"{name}\" does not exist"),
     )

@@ -10,7 +10,7 @@ use sql_syntax::statement::{ColumnDefinition, CreateTable, CreateTableAs};
 use storage::keys::catalog as keys;
 use storage::{Batch, Snapshot};
 use types::limits::ROWS_PER_STATEMENT_MAX;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::changes::{RowChange, too_many_rows};
 use super::context::{Context, failed, skipping};
@@ -28,7 +28,7 @@ pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Resul
         let message = format!("relation \"{}\" already exists", name.name);
         return match create.table.if_not_exists {
             true => Ok(Plan::nothing(Answer::done(skipping(&message)))),
-            false => Err(failed(message).into()),
+            false => Err(SqlState::DuplicateTable.failed(message).into()),
         };
     }
     let engine = &context.planner.engine;
@@ -112,7 +112,7 @@ fn definitions(
         let name = names.get(at).cloned().unwrap_or(column.name);
         if columns.iter().any(|other| other.name == name) {
             let message = format!("column \"{name}\" specified more than once");
-            return Err(Error::new(ErrorCode::InvalidSql, message));
+            return Err(SqlState::DuplicateColumn.invalid(message));
         }
         columns.push(ColumnDefinition {
             name,

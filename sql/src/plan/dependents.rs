@@ -7,10 +7,10 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_catalog::work;
 use sql_syntax::statement::DropRelations;
-use types::Error;
 use types::ids::TableId;
 use types::limits::VIEW_DEPTH_MAX;
 use types::schema::{Column, Table};
+use types::{Error, SqlState};
 
 use super::context::{Context, failed, no_namespace, not_found, skipping};
 use super::draft::Draft;
@@ -98,7 +98,7 @@ pub(super) fn drop_with_dependents(
 
 /// Returns `SQL_EXECUTION_ERROR`, because `what` cannot be dropped while a view reads `source`.
 fn depended_on(what: &str, source: &str, view: &Table) -> Error {
-    failed(format!(
+    SqlState::DependentObjects.failed(format!(
         "cannot drop {what} because other objects depend on it: view {} depends on {source}; add \
          CASCADE to drop it too",
         view.qualified_name()

@@ -10,20 +10,11 @@ use sql_catalog::failure::{Failure, Result};
 use sql_catalog::work;
 use sql_syntax::statement::{DoBlock, DoStep, OTHERS, Statement};
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::context::Context;
 use super::draft::Plan;
 use super::references::Enforcer;
-
-/// Parts of messages about statements that PostgreSQL would execute.
-const OWN_LIMITS: [&str; 5] = [
-    "not supported",
-    "out of memory",
-    "exceeds",
-    "at most",
-    "too many",
-];
 
 pub(super) async fn plan(context: &Context<'_>, block: &DoBlock) -> Result<Plan> {
     let is_ignored = |error: &Error| {
@@ -53,8 +44,14 @@ fn is_of_block(error: &Error) -> bool {
         error.code,
         ErrorCode::InternalError | ErrorCode::InvalidInput | ErrorCode::ValueTooLarge
     );
-    let is_limit = || OWN_LIMITS.iter().any(|part| error.message.contains(part));
-    !error.retryable() && !is_own && !is_limit()
+    let is_limit = matches!(
+        error.state,
+        SqlState::Unsupported
+            | SqlState::OutOfMemory
+            | SqlState::LimitExceeded
+            | SqlState::Cancelled
+    );
+    !error.retryable() && !is_own && !is_limit
 }
 
 /// Returns true if a deferred foreign key has caused the error. It is checked when the transaction
@@ -79,18 +76,14 @@ async fn is_found_later(context: &Context<'_>, block: &DoBlock, error: &Error) -
 
 /// Returns the name that EXCEPTION uses for an error, if it can name it.
 fn condition(error: &Error) -> Option<&'static str> {
-    match error.code {
-        ErrorCode::UniqueViolation => Some("unique_violation"),
-        ErrorCode::SqlExecutionError if error.message.ends_with(" already exists") => {
-            Some(match error.message.split(' ').next() {
-                Some("column") => "duplicate_column",
-                Some("namespace") => "duplicate_schema",
-                Some("relation") => "duplicate_table",
-                _ => "duplicate_object",
-            })
-        }
-        _ => None,
-    }
+    Some(match error.state {
+        SqlState::UniqueViolation => "unique_violation",
+        SqlState::DuplicateColumn => "duplicate_column",
+        SqlState::DuplicateSchema => "duplicate_schema",
+        SqlState::DuplicateTable => "duplicate_table",
+        SqlState::DuplicateObject => "duplicate_object",
+        _ => return None,
+    })
 }
 
 async fn run_all(context: &Context<'_>, steps: &[DoStep]) -> Result<Plan> {
@@ -186,6 +179,6 @@ fn is_true(answer: &Answer) -> types::Result<bool> {
     match value {
         Some(Value::Boolean(is_true)) => Ok(*is_true),
         None | Some(Value::Null) => Ok(false),
-        Some(_) => Err(invalid("argument of IF must be type boolean")),
+        Some(_) => Err(SqlState::TypeMismatch.invalid("argument of IF must be type boolean")),
     }
 }

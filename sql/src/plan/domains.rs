@@ -20,7 +20,7 @@ use types::limits::{CHECKS_MAX, ROWS_AT_ONCE_MAX};
 use types::schema::{Check, DefaultExpr, Role, Table};
 use types::user_type::{Composite, DOMAIN_VERSION, Domain, TypeRecord, UserType};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::columns::{check_column, new_column};
 use super::context::{Context, failed, invalid, skipping};
@@ -108,7 +108,7 @@ fn add_check(domain: &mut Domain, constraint: &CheckConstraint) -> types::Result
     let mut number = 0;
     while has_check(domain, &name) {
         if constraint.name.is_some() {
-            return Err(failed(format!(
+            return Err(SqlState::DuplicateObject.failed(format!(
                 "constraint \"{name}\" for domain \"{}\" already exists",
                 domain.name
             )));
@@ -163,7 +163,7 @@ fn check_expressions(context: &Context<'_>, domain: &Domain) -> types::Result<()
         if condition.depends_on_session() {
             let message = "not supported: a CHECK constraint of a domain that depends on the time, \
                            the user or a random value; add it to the table instead";
-            return Err(Error::new(ErrorCode::InvalidSql, message));
+            return Err(SqlState::Unsupported.invalid(message));
         }
     }
     Ok(())
@@ -175,7 +175,9 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterDomain) -> Result<Plan> 
     context.require(Role::Dba, "ALTER DOMAIN")?;
     let found = find(context, &alter.name)?.ok_or_else(|| no_type(&alter.name))?;
     let UserType::Domain(before) = &found.record.definition else {
-        return Err(failed(format!("{} is not a domain", alter.name.name)).into());
+        return Err(SqlState::WrongObjectType
+            .failed(format!("{} is not a domain", alter.name.name))
+            .into());
     };
     let mut after = Domain::clone(before);
     if let DomainChange::DropCheck { name, if_exists } = &alter.change
@@ -185,7 +187,7 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterDomain) -> Result<Plan> 
         let message = format!("constraint \"{name}\" of domain \"{domain}\" does not exist");
         return match *if_exists {
             true => Ok(Plan::nothing(Answer::done(skipping(&message)))),
-            false => Err(failed(message).into()),
+            false => Err(SqlState::UndefinedObject.failed(message).into()),
         };
     }
     check_not_named(context, &found.record.definition, &alter.change)?;
@@ -229,9 +231,9 @@ fn change(context: &Context<'_>, domain: &mut Domain, change: &DomainChange) -> 
             let of = &domain.name;
             if has_check(domain, to) {
                 let message = format!("constraint \"{to}\" for domain {of} already exists");
-                return Err(failed(message).into());
+                return Err(SqlState::DuplicateObject.failed(message).into());
             }
-            let missing = failed(format!(
+            let missing = SqlState::UndefinedObject.failed(format!(
                 "constraint \"{name}\" for domain {of} does not exist"
             ));
             let mut checks = domain.checks.iter_mut();
@@ -380,7 +382,10 @@ fn check_rows(
     };
     let column = &table.columns[at].name;
     let message = format!("column \"{column}\" of table \"{name}\" {problem}");
-    Err(Error::new(code, message).into())
+    Err(Error::new(code, message)
+        .of_table(&table.name)
+        .of_column(column)
+        .into())
 }
 
 // ---- DROP DOMAIN ------------------------------------------------------------------------------
@@ -390,7 +395,9 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     if let Some(found) = find(context, &drop.name)?
         && !matches!(found.record.definition, UserType::Domain(_))
     {
-        return Err(failed(format!("\"{}\" is not a domain", drop.name.name)).into());
+        return Err(SqlState::WrongObjectType
+            .failed(format!("\"{}\" is not a domain", drop.name.name))
+            .into());
     }
     enum_types::drop(context, drop, "DROP DOMAIN")
 }

@@ -10,12 +10,13 @@ use sql_catalog::failure::Result;
 use sql_syntax::names::full_name;
 use sql_syntax::parse::default_sequences;
 use storage::keys::{Kind, catalog as keys, queues as queue_keys, rows, topics as topic_keys};
+use types::SqlState;
 use types::grant::GrantObject;
 use types::ids::{JobId, TableId, TopicId};
 use types::schema::{Column, Table, Topic};
 use types::sequence::Sequence;
 
-use super::context::{Context, failed};
+use super::context::Context;
 use super::draft::{Draft, json};
 use super::{column_sequences, jobs, schedules};
 
@@ -123,13 +124,14 @@ impl Edits {
                     continue;
                 }
                 if !cascade {
-                    return Err(failed(format!(
-                        "cannot drop {what} because other objects depend on it: the default of \
+                    return Err(SqlState::DependentObjects
+                        .failed(format!(
+                            "cannot drop {what} because other objects depend on it: the default of \
                          column {} of table {} uses its sequence; drop this default first, or use \
                          DROP … CASCADE",
-                        column.name, found.record.name
-                    ))
-                    .into());
+                            column.name, found.record.name
+                        ))
+                        .into());
                 }
                 column.default = None;
             }
@@ -276,7 +278,7 @@ fn check_unused(context: &Context<'_>, dropped: &[Found<Topic>]) -> Result<()> {
                     queue.group,
                     queue.options.topic
                 );
-                return Err(failed(message).into());
+                return Err(SqlState::DependentObjects.failed(message).into());
             }
         }
     }

@@ -12,6 +12,7 @@ use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{AlterType, CreateType, DropObject, LabelPlace, TypeAlteration};
 use sqlparser::ast::Expr;
 use storage::keys::catalog as keys;
+use types::SqlState;
 use types::enum_type::EnumType;
 use types::limits::{ENUM_LABEL_MAX_BYTES, ENUM_LABELS_MAX};
 use types::schema::{DefaultExpr, ENUM_VERSION, Role, Table};
@@ -65,7 +66,9 @@ fn check_label(of: &EnumType, label: &str) -> types::Result<()> {
         )));
     }
     match of.labelled(label) {
-        Some(_) => Err(failed(format!("enum label \"{label}\" already exists"))),
+        Some(_) => {
+            Err(SqlState::DuplicateObject.failed(format!("enum label \"{label}\" already exists")))
+        }
         None => Ok(()),
     }
 }
@@ -82,7 +85,9 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterType) -> Result<Plan> {
         return altered(context, Draft::default(), found, renamed);
     }
     let UserType::Enum(before) = &found.record.definition else {
-        return Err(failed(format!("{} is not an enum", alter.name.name)).into());
+        return Err(SqlState::WrongObjectType
+            .failed(format!("{} is not an enum", alter.name.name))
+            .into());
     };
     let mut definition = EnumType::clone(before);
     let position = |label: &str| {
@@ -395,7 +400,7 @@ pub(super) fn check_not_contained(
 }
 
 fn depends(user: &str, name: &str) -> types::Error {
-    failed(format!(
+    SqlState::DependentObjects.failed(format!(
         "cannot drop type {name} because other objects depend on it: {user} depends on type \
          {name}; drop it first"
     ))

@@ -19,7 +19,7 @@ use sqlparser::ast::Expr;
 use types::limits::TABLE_EXPRESSION_MAX_BYTES;
 use types::schema::{Check, Column, Index, Route, Table};
 use types::value::DataType;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::columns::literal_default;
 use super::context::{Context, invalid};
@@ -151,7 +151,7 @@ pub(super) fn compile_check(
         return Ok(compiled);
     };
     let message = format!("not supported: a CHECK constraint that {problem}");
-    Err(Error::new(ErrorCode::InvalidSql, message))
+    Err(SqlState::Unsupported.invalid(message))
 }
 
 /// Compiles the condition of an existing CHECK constraint, to check rows in this statement.
@@ -215,7 +215,7 @@ pub(super) fn compile_generated(
     // NULL has no type of its own.
     if !text.eq_ignore_ascii_case("null") && !is_assignable(compiled.data_type(), column.data_type)
     {
-        return Err(wrong(format!(
+        return Err(SqlState::UndefinedColumn.invalid(format!(
             "column \"{}\" is of type {} but default expression is of type {}",
             column.name,
             enums::type_name(column),
@@ -377,7 +377,9 @@ fn prepare_checks(context: &Context<'_>, table: &Table) -> types::Result<Vec<Pre
                 false => Condition::Row(compile()?),
             },
             is_valid: check.is_valid() && !check.depends_on_session,
-            violation: Error::new(ErrorCode::CheckViolation, message),
+            violation: Error::new(ErrorCode::CheckViolation, message)
+                .of_table(&table.name)
+                .of_constraint(&check.name),
         });
     }
     Ok(prepared)

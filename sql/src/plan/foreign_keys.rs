@@ -14,7 +14,7 @@ use types::ids::{ColumnId, IndexId};
 use types::limits::{FOREIGN_KEYS_MAX, INDEXES_MAX, REFERENCING_TABLES_MAX};
 use types::schema::{Column, ForeignKey, Index, ReferenceAction, Table, TableKind};
 use types::value::DataType;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::constraints::{free_index_name, new_name};
 use super::context::{Context, failed, invalid};
@@ -196,7 +196,7 @@ fn column_ids(table: &Table, names: &[String]) -> types::Result<Vec<ColumnId>> {
         column.ok_or_else(|| {
             let message =
                 format!("column \"{name}\" referenced in foreign key constraint does not exist");
-            Error::new(ErrorCode::InvalidSql, message)
+            SqlState::UndefinedColumn.invalid(message)
         })
     };
     names.iter().map(id).collect()
@@ -214,7 +214,7 @@ fn delete_columns(
         let message = format!(
             "column \"{name}\" referenced in ON DELETE SET action must be part of foreign key"
         );
-        return Err(Error::new(ErrorCode::InvalidSql, message));
+        return Err(SqlState::UndefinedColumn.invalid(message));
     }
     // A column can be listed twice.
     let own = columns.iter().copied();
@@ -249,7 +249,7 @@ fn check_types(
                 enums::type_name(other),
                 column.name
             );
-            return Err(Error::new(ErrorCode::InvalidSql, message));
+            return Err(SqlState::Unsupported.invalid(message));
         }
         if !is_comparable {
             let message = format!(
@@ -477,5 +477,5 @@ pub(super) fn check_unused(context: &Context<'_>, table: &Table, index: &Index) 
          the constraint first",
         index.name
     );
-    Err(failed(message).into())
+    Err(SqlState::DependentObjects.failed(message).into())
 }

@@ -4,7 +4,7 @@
 use sql_catalog::failure::{Failure, Result};
 use types::grant::Privilege;
 use types::schema::Table;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::context::Context;
 
@@ -26,15 +26,10 @@ pub(super) fn without_values(mut error: Error, table: &Table) -> Error {
         ErrorCode::UniqueViolation
         | ErrorCode::ForeignKeyViolation
         | ErrorCode::CheckViolation
-        | ErrorCode::NotNullViolation => {
-            // The values are in the detail, which follows the name of the constraint.
-            if let Some(end) = error.message.find("\": ") {
-                error.message.truncate(end + 1);
-            }
-        }
+        | ErrorCode::NotNullViolation => drop(error.take_detail()),
         // Errors about limits contain only sizes.
         ErrorCode::ValueTooLarge => {}
-        _ if error.retryable() || error.message.starts_with("out of memory") => {}
+        _ if error.retryable() || error.state == SqlState::OutOfMemory => {}
         // The error of an expression or a cast can contain a value anywhere.
         _ => {
             error.message = format!(

@@ -203,7 +203,7 @@ impl PreparedIndex {
     }
 
     /// Returns `UNIQUE_VIOLATION` for a row with these values.
-    pub fn violation(&self, index: &Index, row: &[Value]) -> Error {
+    pub fn violation(&self, table: &Table, number: usize, row: &[Value]) -> Error {
         let computed = match self.compute(&[row]) {
             Ok(computed) => computed,
             Err(error) => return error,
@@ -211,7 +211,11 @@ impl PreparedIndex {
         let values = self.values(&computed, 0, row).unwrap_or_default();
         let names = self.names.iter().map(String::as_str);
         let values = values.into_iter().map(|(value, _)| value);
-        unique_violation(&index.name, &key_detail(names, values))
+        unique_violation(
+            &table.name,
+            &table.indexes[number].name,
+            &key_detail(names, values),
+        )
     }
 }
 

@@ -19,7 +19,7 @@ use types::job::JobWork;
 use types::limits::{INDEXES_MAX, ROWS_AT_ONCE_MAX};
 use types::schema::{ForeignKey, INDEXED_EXPRESSION, Index, Indexed, KeyOrder, Table};
 use types::value::DataType;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::constraints::free_index_name;
 use super::context::{Context, failed, invalid, no_namespace, skipping};
@@ -71,7 +71,7 @@ fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
                 ..Plan::nothing(Answer::done(skipping(&message)))
             });
         }
-        return Err(failed(message).into());
+        return Err(SqlState::DuplicateTable.failed(message).into());
     }
     draft.expect_unchanged(&found);
     add_standalone(context, &mut draft, &mut table, (&name, create))?;
@@ -237,7 +237,7 @@ fn definition(
     for name in &create.included {
         if table.column_named(name).is_none() {
             let message = format!("column \"{name}\" does not exist");
-            return Err(Error::new(ErrorCode::InvalidSql, message).into());
+            return Err(SqlState::UndefinedColumn.invalid(message).into());
         }
     }
     for key in &create.keys {
@@ -372,8 +372,7 @@ impl IndexBuilder<'_> {
 
     /// Returns `UNIQUE_VIOLATION` for a row.
     pub fn violation(&self, row: &StoredRow) -> Error {
-        let index = &self.table.indexes[self.number];
-        self.index.violation(index, &row.values)
+        self.index.violation(&self.table, self.number, &row.values)
     }
 }
 
@@ -409,21 +408,21 @@ pub(super) fn build(
 
 /// Returns the id of an indexed column. `index` contains the columns before it.
 fn column(table: &Table, name: &str, index: &Index) -> types::Result<ColumnId> {
-    let wrong = |message: String| Error::new(ErrorCode::InvalidSql, message);
-    let column = table
-        .column_named(name)
-        .ok_or_else(|| wrong(format!("column \"{name}\" does not exist")))?;
+    let column = table.column_named(name).ok_or_else(|| {
+        SqlState::UndefinedColumn.invalid(format!("column \"{name}\" does not exist"))
+    })?;
     if !index.accepts(column.data_type) {
         let type_name = match &column.enum_type {
             Some(of) => format!("{}{}", of.name, enums::brackets(column)),
             None => column.data_type.to_string(),
         };
-        return Err(wrong(format!(
+        return Err(SqlState::Unsupported.invalid(format!(
             "not supported: column \"{name}\" has type {type_name}, which cannot be indexed"
         )));
     }
     if index.columns.contains(&column.id) {
-        return Err(wrong(format!("column \"{name}\" specified more than once")));
+        return Err(SqlState::DuplicateColumn
+            .invalid(format!("column \"{name}\" specified more than once")));
     }
     Ok(column.id)
 }
@@ -458,7 +457,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
         if drop.if_exists {
             return Ok(Plan::nothing(Answer::done(skipping(&message))));
         }
-        return Err(failed(message).into());
+        return Err(SqlState::UndefinedObject.failed(message).into());
     };
     let (table, id) = index_ids(&name_key, &stored)?;
     let missing = || storage::Error::Corrupt {
@@ -519,7 +518,7 @@ fn hidden_name(context: &Context<'_>, table: &Table, index: &Index) -> Result<Op
 }
 
 fn needed_by_constraint(index: &str, table: &str) -> Error {
-    failed(format!(
+    SqlState::DependentObjects.failed(format!(
         "cannot drop index {index} because constraint {index} on table {table} requires it; run \
          ALTER TABLE {table} DROP CONSTRAINT {index}"
     ))

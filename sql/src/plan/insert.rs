@@ -19,7 +19,7 @@ use sqlparser::ast::{Expr, SelectItem, SetExpr};
 use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::schema::{DefaultExpr, Table};
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::changes::{RowChange, too_many_rows};
 use super::columns::{column_position, is_always_identity};
@@ -397,7 +397,7 @@ pub(super) fn check_given(
         "cannot insert a non-DEFAULT value into column \"{}\": {reason}",
         column.name
     );
-    Err(Error::new(ErrorCode::InvalidSql, message))
+    Err(SqlState::GeneratedAlways.invalid(message))
 }
 
 fn evaluate(writer: &RowWriter<'_>, value: &InsertValue, at: usize) -> types::Result<Value> {

@@ -19,9 +19,9 @@ use types::ids::{JobId, WallTimeUs};
 use types::job::{Job, JobRequest, JobState, JobWork};
 use types::limits::{JOBS_ENDED_MAX, JOBS_RUNNING_MAX};
 use types::schema::Table;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
-use super::context::{Context, failed};
+use super::context::Context;
 use super::draft::{Draft, Plan, json};
 
 /// The result of processing some rows.
@@ -50,7 +50,7 @@ pub(super) fn start(
     let jobs = context.catalog().all_jobs(context.snapshot())?;
     if !has_room(&jobs, &work, context.session.user) {
         let message = "too many background jobs are running already; system.jobs lists them";
-        return Err(failed(message).into());
+        return Err(SqlState::LimitExceeded.failed(message).into());
     }
     let ended = || jobs.iter().filter(|found| !found.record.is_running());
     let surplus = (ended().count() + 1).saturating_sub(JOBS_ENDED_MAX);

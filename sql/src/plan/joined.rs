@@ -13,8 +13,8 @@ use sql_query::{Joined, JoinedRow, StoredRow, found_key, has_window, uses_ctid};
 use sql_syntax::statement::{Delete, InsertValue, Update};
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::{Expr, SelectItem, TableWithJoins};
+use types::SqlState;
 use types::value::Value;
-use types::{Error, ErrorCode};
 
 use super::alias::check_names;
 use super::assignments::check_assigned;
@@ -71,7 +71,7 @@ pub(super) async fn update(
                 check_assigned(&table.columns[at])?;
                 if has_window(expr) {
                     let message = "window functions are not allowed in UPDATE";
-                    return Err(Error::new(ErrorCode::InvalidSql, message).into());
+                    return Err(SqlState::WindowingError.invalid(message).into());
                 }
                 sets.push((at, Some(values.len())));
                 values.push(expr);

@@ -18,7 +18,7 @@ use sqlparser::ast::Expr;
 use types::grant::Privilege;
 use types::limits::{CHECKS_MAX, COLUMNS_MAX, INDEXES_MAX};
 use types::schema::{Column, DefaultExpr, Index, Indexed, Table};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::column_sequences::find;
 use super::context::{Context, not_found};
@@ -51,7 +51,7 @@ pub(super) fn expand(
         for column in &table.columns {
             if !names.insert(column.name.clone()) {
                 let message = format!("column \"{}\" specified more than once", column.name);
-                return Err(Error::new(ErrorCode::InvalidSql, message).into());
+                return Err(SqlState::DuplicateColumn.invalid(message).into());
             }
             let column = copied(context, column, &like.parts, &expressions)?;
             create.columns.push(column);

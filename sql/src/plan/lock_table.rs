@@ -10,7 +10,7 @@ use sql_catalog::locks::RowLock;
 use sql_catalog::{permissions, work};
 use sql_query::owner;
 use sql_syntax::statement::LockTable;
-use types::{Error, ErrorCode};
+use types::SqlState;
 
 use super::context::Context;
 use super::draft::Plan;
@@ -19,7 +19,7 @@ use super::unchanged::rows_unchanged;
 pub(super) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<Plan> {
     if !context.in_transaction {
         let message = "LOCK TABLE can only be used in transaction blocks";
-        return Err(Error::new(ErrorCode::InvalidSql, message).into());
+        return Err(SqlState::NoTransaction.invalid(message).into());
     }
     let (mut expectations, mut locked_tables) = (Vec::new(), Vec::new());
     for name in &lock.tables {

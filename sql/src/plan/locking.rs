@@ -23,7 +23,7 @@ use sqlparser::ast::{
 };
 use types::limits::PARAMS_MAX;
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::context::Context;
 use super::draft::Plan;
@@ -83,7 +83,7 @@ async fn plan_with_subqueries(
         _ if !statement.locks_rows() => return context.planner.plan_in(context, statement).await,
         _ => {
             let message = format!("not supported: FOR UPDATE in {}", statement.kind());
-            return Err(Error::new(ErrorCode::InvalidSql, message).into());
+            return Err(SqlState::Unsupported.invalid(message).into());
         }
     };
     params::check_count(highest, context.params)?;
@@ -94,7 +94,7 @@ async fn plan_with_subqueries(
     if search.is_sorted_later {
         let message = "not supported: ORDER BY after parentheses with LIMIT and FOR UPDATE; move \
                        it into the parentheses";
-        return Err(Error::new(ErrorCode::InvalidSql, message).into());
+        return Err(SqlState::Unsupported.invalid(message).into());
     }
     let mut replaced = Vec::with_capacity(search.found.len());
     for (query, outer) in search.found {
@@ -278,7 +278,7 @@ fn check_copy(name: &str, query: &Query, has_other_clause: bool) -> types::Resul
     let message = format!(
         "not supported: a subquery with FOR UPDATE uses the WITH query \"{name}\", {problem}"
     );
-    Err(Error::new(ErrorCode::InvalidSql, message))
+    Err(SqlState::Unsupported.invalid(message))
 }
 
 /// Returns the names of the tables in a query that have no namespace.
@@ -304,9 +304,11 @@ impl Visitor for TableNames {
 /// Extends the error about an unknown name, which may belong to an outer query.
 fn with_outer_column_hint(mut failure: Failure) -> Failure {
     if let Failure::Refused(error) = &mut failure
-        && ["column ", "missing FROM-clause entry"]
-            .iter()
-            .any(|start| error.message.starts_with(start))
+        && error.code == ErrorCode::InvalidSql
+        && matches!(
+            error.state,
+            SqlState::UndefinedColumn | SqlState::UndefinedTable
+        )
     {
         let hint = "; a subquery with FOR UPDATE cannot use the columns of an outer query";
         error.message.push_str(hint);
@@ -316,7 +318,7 @@ fn with_outer_column_hint(mut failure: Failure) -> Failure {
 
 fn nested() -> Error {
     let message = "not supported: FOR UPDATE in a subquery of a query that also has FOR UPDATE";
-    Error::new(ErrorCode::InvalidSql, message)
+    SqlState::Unsupported.invalid(message)
 }
 
 /// Restricts a query to the rows with the keys in `tables`, and adds the keys to `params`.
@@ -331,7 +333,7 @@ fn restricted(
     }) = query.limit_clause
     {
         let message = "not supported: OFFSET in a subquery with FOR UPDATE";
-        return Err(Error::new(ErrorCode::InvalidSql, message));
+        return Err(SqlState::Unsupported.invalid(message));
     }
     if let SetExpr::Select(select) = &mut *query.body {
         let selection = select.selection.take();

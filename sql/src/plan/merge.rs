@@ -10,13 +10,14 @@ use sql_query::{CompiledExpr, Joined, JoinedColumns, JoinedRow, StoredRow, found
 use sql_syntax::statement::{InsertValue, Merge, MergeAction, MergeClause};
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::Expr;
+use types::SqlState;
 use types::value::Value;
 
 use super::alias::check_name;
 use super::assignments::{Assignments, check_kind};
 use super::changes::RowChange;
 use super::columns::column_position;
-use super::context::{Context, failed};
+use super::context::Context;
 use super::draft::Plan;
 use super::insert::{check_given, check_width, full_row, ignores};
 use super::rows::RowWriter;
@@ -104,7 +105,7 @@ fn check_once(changes: &[RowChange]) -> types::Result<()> {
         if let RowChange::Update { before, .. } | RowChange::Delete { before } = change
             && !seen.insert(&before.key)
         {
-            return Err(failed(
+            return Err(SqlState::CardinalityViolation.failed(
                 "MERGE command cannot affect row a second time: several rows of the source match \
                  one row of the table",
             ));

@@ -10,6 +10,7 @@ use sql_syntax::names::check_new_dotted;
 use sql_syntax::statement::{CreateNamespace, DropNamespace, Statement};
 use storage::Snapshot;
 use storage::keys::catalog as keys;
+use types::SqlState;
 use types::grant::GrantObject;
 use types::schema::{Namespace, PUBLIC_NAMESPACE, Role, Table};
 
@@ -82,7 +83,7 @@ fn create_empty(context: &Context<'_>, create: &CreateNamespace) -> Result<Plan>
         if create.if_not_exists || create.name == PUBLIC_NAMESPACE {
             return Ok(Plan::nothing(Answer::done(skipping(&message))));
         }
-        return Err(failed(message).into());
+        return Err(SqlState::DuplicateSchema.failed(message).into());
     }
     let mut draft = Draft::default();
     let id = draft.next_id(context.snapshot(), keys::COUNTER_NAMESPACE)?;
@@ -140,7 +141,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropNamespace) -> Result<Plan> 
                 (sequences, count) => format!(", {sequences} sequence(s) and {count} type(s)"),
             }
         );
-        return Err(failed(message).into());
+        return Err(SqlState::DependentObjects.failed(message).into());
     }
     let mut draft = Draft::default();
     draft.expect_unchanged(&namespace);

@@ -4,11 +4,11 @@ use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{ChangeOwner, OwnedKind};
-use types::Error;
 use types::schema::Role;
+use types::{Error, SqlState};
 
 use super::column_sequences;
-use super::context::{Context, failed, no_namespace, not_found, skipping};
+use super::context::{Context, no_namespace, not_found, skipping};
 use super::type_users::{self, no_type};
 use super::users::no_user;
 
@@ -34,7 +34,7 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeOwner) -> Result<Answ
                 "not supported: \"{owner}\" as the owner, because only users with role dba have \
                  the rights of an owner; use GRANT"
             );
-            return Err(failed(message).into());
+            return Err(SqlState::Unsupported.failed(message).into());
         }
     }
     Ok(Answer::done(format!(

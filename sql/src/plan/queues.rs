@@ -13,6 +13,7 @@ use sql_functions::values::cast;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{DefineGroup, Given, GroupChanges, Pause};
 use storage::keys::{queues as keys, topics as topic_keys};
+use types::SqlState;
 use types::command::{ArrangeGroup, CommandKind};
 use types::ids::WallTimeUs;
 use types::limits::QUEUES_MAX;
@@ -20,7 +21,7 @@ use types::queue::{DeadLetterTopic, GroupOptions, QUEUES_VERSION};
 use types::schema::{Role, Topic};
 use types::value::{DataType, Value};
 
-use super::context::{Context, failed, invalid, skipping};
+use super::context::{Context, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::groups::{name, no_group};
 
@@ -39,7 +40,9 @@ pub(super) fn define(context: &Context<'_>, define: &DefineGroup) -> Result<Plan
     match define.creation {
         None if !exists => return Err(no_group(&group, &topic.record).into()),
         Some(creation) if exists && !creation.if_not_exists => {
-            return Err(failed(format!("{taken}; use ALTER CONSUMER GROUP")).into());
+            return Err(SqlState::DuplicateObject
+                .failed(format!("{taken}; use ALTER CONSUMER GROUP"))
+                .into());
         }
         Some(_) if before.is_some() => return Ok(Plan::nothing(Answer::done(skipping(&taken)))),
         // A group that a consumer has created still needs the options of IF NOT EXISTS.

@@ -693,10 +693,13 @@ impl<'a> Reference<'a> {
         let child = &self.child.name;
         let message = format!(
             "update or delete on table \"{}\" violates foreign key constraint \"{}\" on table \
-             \"{child}\": {key} is still referenced from table \"{child}\"",
+             \"{child}\"",
             self.parent.name, self.key.name,
         );
-        Error::new(ErrorCode::ForeignKeyViolation, message)
+        self.violated(
+            message,
+            format!("{key} is still referenced from table \"{child}\""),
+        )
     }
 
     fn missing_parent(&self, key: &str) -> Error {
@@ -710,10 +713,17 @@ impl<'a> Reference<'a> {
 
     fn invalid_row(&self, reason: &str) -> Error {
         let message = format!(
-            "insert or update on table \"{}\" violates foreign key constraint \"{}\": {reason}",
+            "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
             self.child.name, self.key.name
         );
-        Error::new(ErrorCode::ForeignKeyViolation, message)
+        self.violated(message, reason.to_owned())
+    }
+
+    fn violated(&self, message: String, detail: String) -> Error {
+        let error = Error::new(ErrorCode::ForeignKeyViolation, message).with_detail(detail);
+        error
+            .of_table(&self.child.name)
+            .of_constraint(&self.key.name)
     }
 }
 

@@ -12,7 +12,7 @@ use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::{Expr, SelectItem, SelectItemQualifiedWildcardKind as Kind};
 use types::schema::{Column, Table};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::alias::{Alias, relation};
 use super::context::Context;
@@ -253,7 +253,7 @@ fn whole(columns: &JoinedColumns, item: &SelectItem) -> types::Result<Option<Vec
     match name {
         Some(name) if places.is_empty() => {
             let message = format!("missing FROM-clause entry for table \"{name}\"");
-            Err(Error::new(ErrorCode::InvalidSql, message))
+            Err(SqlState::UndefinedTable.invalid(message))
         }
         _ => Ok(Some(places)),
     }

@@ -22,7 +22,7 @@ use types::job::{AddedKey, JobWork, RETYPED_KEY_VERSION, Rewrite};
 use types::limits::JOB_STATEMENT_MAX_BYTES;
 use types::schema::{Column, ENUM_VERSION, Index, Route, Table, TableRewrite, TextLength};
 use types::value::DataType;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::columns::check_column;
 use super::context::{Context, failed, no_column};
@@ -273,7 +273,7 @@ fn check(
              \"{name}\"",
             view.record.qualified_name()
         );
-        return Err(failed(message).into());
+        return Err(SqlState::Unsupported.failed(message).into());
     }
     check_generated(table, column)?;
     check_references(context, table, (column, after), change)?;
@@ -282,7 +282,7 @@ fn check(
     let is_key = table.primary_key.contains(&column.id);
     if (is_key && !to.is_indexable()) || table.indexes.iter().any(refuses) {
         let message = format!("column \"{name}\" has an index, but type {to} cannot be indexed");
-        return Err(Error::new(ErrorCode::InvalidSql, message).into());
+        return Err(SqlState::UndefinedColumn.invalid(message).into());
     }
     if to == DataType::File {
         let message = format!(
@@ -315,7 +315,7 @@ fn check(
     }
     let to = enums::type_name(after);
     let message = format!("{what} \"{name}\" cannot be cast automatically to type {to}{hint}");
-    Err(failed(message).into())
+    Err(SqlState::TypeMismatch.failed(message).into())
 }
 
 /// Refuses a column whose type a generated column depends on.
@@ -326,7 +326,7 @@ fn check_generated(table: &Table, column: &Column) -> Result<()> {
             "not supported: another type for the generated column \"{name}\"; drop it and add \
              it again"
         );
-        return Err(failed(message).into());
+        return Err(SqlState::Unsupported.failed(message).into());
     }
     for other in &table.columns {
         if let Some(expr) = &other.generated
@@ -337,7 +337,7 @@ fn check_generated(table: &Table, column: &Column) -> Result<()> {
                  used by generated column \"{}\"",
                 other.name
             );
-            return Err(failed(message).into());
+            return Err(SqlState::Unsupported.failed(message).into());
         }
     }
     Ok(())

@@ -7,6 +7,7 @@ use sql_syntax::names::QualifiedName;
 use sql_syntax::parse;
 use sql_syntax::statement::{AddSource, DropSource};
 use sqlparser::ast::Expr;
+use types::SqlState;
 use types::limits::{KEY_VALUES_MAX, ROUTES_MAX};
 use types::queue::QUEUES_VERSION;
 use types::schema::{PayloadMode, Role, Route, RowOp, Table, Topic};
@@ -35,7 +36,7 @@ pub(super) fn add(context: &Context<'_>, add: &AddSource) -> Result<Plan> {
             op_name(add.op),
             topic.qualified_name()
         );
-        return Err(failed(message).into());
+        return Err(SqlState::DuplicateObject.failed(message).into());
     }
     if add.payload == PayloadMode::Key && !table.has_primary_key() {
         let message = format!(

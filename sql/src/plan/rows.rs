@@ -235,6 +235,8 @@ impl<'a> RowWriter<'a> {
             column.name, self.prepared.table.name
         );
         Error::new(ErrorCode::NotNullViolation, message)
+            .of_table(&self.prepared.table.name)
+            .of_column(&column.name)
     }
 
     /// Checks a row that gets another key. Returns an error if it has NULL in a column that a
@@ -526,12 +528,12 @@ impl<'a> RowWriter<'a> {
     fn unique_violation(&self, index: Option<usize>, values: &[Value]) -> Error {
         let table = &self.prepared.table;
         if let Some(index) = index {
-            return self.prepared.indexes[index].violation(&table.indexes[index], values);
+            return self.prepared.indexes[index].violation(table, index, values);
         }
         let columns = || self.prepared.primary_key.iter().copied();
         let names = columns().map(|at| table.columns[at].name.as_str());
         let key = key_detail(names, columns().map(|at| &values[at]));
-        unique_violation(&table.key_name(), &key)
+        unique_violation(&table.name, &table.key_name(), &key)
     }
 
     /// Deletes the removed rows, with their messages, and the keys that rows no longer have.

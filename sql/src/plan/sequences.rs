@@ -14,7 +14,7 @@ use types::command::{AdvanceSequence, CommandKind};
 use types::schema::{DefaultExpr, Table};
 use types::sequence::{Sequence, SequenceOwner};
 use types::temporary::is_temporary;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::column_sequences::{
     changed, find, follow_names, is_taken, new_sequence, position_key, put_new, remove,
@@ -76,7 +76,7 @@ pub(super) fn create(context: &Context<'_>, create: &CreateSequence) -> Result<P
         if create.if_not_exists {
             return Ok(Plan::nothing(Answer::done(skipping(&message))));
         }
-        return Err(failed(message).into());
+        return Err(SqlState::DuplicateTable.failed(message).into());
     }
     let mut draft = Draft::default();
     let mut sequence = new_sequence(context, &namespace.record, name.clone(), &create.options)?;
@@ -227,7 +227,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
         for column in &mut after.columns {
             match &column.default {
                 Some(DefaultExpr::Identity { sequence, .. }) if *sequence == text => {
-                    return Err(failed(format!(
+                    return Err(SqlState::DependentObjects.failed(format!(
                         "cannot drop sequence {} because column {} of table {} requires it; drop \
                          the column instead",
                         drop.name, column.name, table.record.name
@@ -236,7 +236,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
                 }
                 default if default_sequences(default.as_ref())?.contains(&text) => {
                     if !drop.cascade {
-                        return Err(failed(format!(
+                        return Err(SqlState::DependentObjects.failed(format!(
                             "cannot drop sequence {} because other objects depend on it: default \
                              value for column {} of table {}; add CASCADE to drop them too",
                             drop.name, column.name, table.record.name

@@ -7,8 +7,8 @@ use sql_catalog::failure::Result;
 use sql_catalog::work;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::SetConstraints;
+use types::SqlState;
 use types::schema::{CheckTime, Table};
-use types::{Error, ErrorCode};
 
 use super::constraints::has_constraint;
 use super::context::{Context, failed};
@@ -58,7 +58,7 @@ fn named(
         }
     }
     let message = format!("constraint \"{name}\" does not exist");
-    Err(Error::new(ErrorCode::InvalidSql, message).into())
+    Err(SqlState::UndefinedObject.invalid(message).into())
 }
 
 /// Adds the foreign key with this name, if the table has one. Returns true if the table has any
@@ -73,7 +73,7 @@ fn add_named(
     if let Some(unique) = unique.find(|index| index.deferrable && index.name == name) {
         return match time {
             CheckTime::Immediate => Ok(true),
-            CheckTime::Deferred => Err(failed(format!(
+            CheckTime::Deferred => Err(SqlState::Unsupported.failed(format!(
                 "not supported: deferring the UNIQUE constraint \"{}\"; change the rows in one \
                  statement, after which it is checked",
                 unique.name

@@ -15,7 +15,7 @@ use types::cell::to_text;
 use types::grant::Privilege;
 use types::schema::{INDEXED_EXPRESSION, Table};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::context::{Context, failed, no_column, no_namespace, not_found};
 use super::{column_sequences, indexes, owner};
@@ -77,7 +77,7 @@ fn check_exists(context: &Context<'_>, object: &NamedObject) -> Result<()> {
         NamedObject::Sequence(name) => match column_sequences::find(context, name)? {
             Some(_) => None,
             None if context.find(name)?.is_none() => Some(not_found("relation", name)),
-            None => Some(failed(format!("\"{name}\" is not a sequence"))),
+            None => Some(SqlState::WrongObjectType.failed(format!("\"{name}\" is not a sequence"))),
         },
         NamedObject::Namespace(name) => {
             let found = context.catalog().namespace(context.snapshot(), name)?;

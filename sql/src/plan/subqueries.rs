@@ -9,8 +9,8 @@ use sql_catalog::failure::Result;
 use sql_query::Relation;
 use sql_syntax::visitors::has_locks;
 use sqlparser::ast::Expr;
+use types::SqlState;
 use types::value::Value;
-use types::{Error, ErrorCode};
 
 use super::context::Context;
 
@@ -45,7 +45,7 @@ impl Subqueries {
     ) -> types::Result<usize> {
         if has_locks(expr) {
             let message = "not supported: FOR UPDATE and FOR SHARE in this clause";
-            return Err(Error::new(ErrorCode::InvalidSql, message));
+            return Err(SqlState::Unsupported.invalid(message));
         }
         if self.is_empty() {
             self.relations = relations();

@@ -9,7 +9,7 @@ use storage::keys::catalog as keys;
 use types::ids::{ColumnId, TableId};
 use types::limits::{COLUMNS_MAX, INDEXES_MAX};
 use types::schema::{AccessLevel, Column, Index, KeyComments, Namespace, Table, TableKind};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::columns::{new_column, require_defaults};
 use super::constraints::index_name;
@@ -40,7 +40,7 @@ pub(super) fn create_in(
         if create.if_not_exists {
             return Ok(Plan::nothing(Answer::done(skipping(&message))));
         }
-        return Err(failed(message).into());
+        return Err(SqlState::DuplicateTable.failed(message).into());
     }
     let name = (namespace.record.name.as_str(), create.name.name.as_str());
     if let Some(plan) = wait_for_parents(context, name, create.foreign_keys.iter())? {
@@ -181,21 +181,23 @@ pub(super) fn key_columns(
     names: &[String],
     what: &str,
 ) -> types::Result<Vec<ColumnId>> {
-    let wrong = |message: String| Error::new(ErrorCode::InvalidSql, message);
     let mut ids = Vec::with_capacity(names.len());
     for name in names {
         let column = columns.iter().find(|column| column.name == *name);
-        let missing = || wrong(format!("column \"{name}\" named in key does not exist"));
+        let missing = || {
+            SqlState::UndefinedColumn
+                .invalid(format!("column \"{name}\" named in key does not exist"))
+        };
         let Column { id, data_type, .. } = column.ok_or_else(missing)?;
         if !data_type.is_indexable() {
-            return Err(wrong(format!(
+            return Err(SqlState::Unsupported.invalid(format!(
                 "not supported: column \"{name}\" has type {data_type}, which a {what} constraint \
                  cannot contain"
             )));
         }
         if ids.contains(id) {
             let message = format!("column \"{name}\" appears twice in {what} constraint");
-            return Err(wrong(message));
+            return Err(SqlState::UndefinedColumn.invalid(message));
         }
         ids.push(*id);
     }
@@ -261,7 +263,7 @@ fn check_unused(context: &Context<'_>, table: &Table, dropped: &[Found<Table>]) 
              CASCADE to drop them too",
             table.routes.len()
         );
-        return Err(failed(message).into());
+        return Err(SqlState::DependentObjects.failed(message).into());
     }
     let is_dropped = |id: TableId| dropped.iter().any(|found| found.record.id == id);
     let children = referencing(context, table)?;
@@ -274,7 +276,7 @@ fn check_unused(context: &Context<'_>, table: &Table, dropped: &[Found<Table>]) 
          CASCADE to drop the constraint too",
         child.record.qualified_name()
     );
-    Err(failed(message).into())
+    Err(SqlState::DependentObjects.failed(message).into())
 }
 
 fn audit(context: &Context<'_>, draft: &mut Draft, action: &str, table: &Table) {

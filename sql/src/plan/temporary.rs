@@ -24,7 +24,7 @@ use types::schema::{ENUM_VERSION, Namespace, Role, Table};
 use types::temporary::{
     FIRST_TEMPORARY_ID, OnCommit, TEMPORARY_IDS, TemporarySession, is_temporary,
 };
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::context::{Context, Planner};
 use super::dependents::drop_with_dependents;
@@ -101,7 +101,7 @@ pub(super) fn namespace_for(
     let Some(own) = session.temporary else {
         let message = "not supported: temporary tables over HTTP, because they would belong to a \
                        session; use PostgreSQL's protocol";
-        return Err(Error::new(ErrorCode::InvalidSql, message).into());
+        return Err(SqlState::Unsupported.invalid(message).into());
     };
     check_room(context, own.record.id)?;
     // Use the record that the transaction sees, because the transaction may have changed it. If the

@@ -6,10 +6,11 @@ use sql_catalog::failure::Result;
 use sql_syntax::names::{QualifiedName, check_new_dotted};
 use sql_syntax::statement::{CreateTopic, DropObject, SetRetention};
 use storage::keys::catalog as keys;
+use types::SqlState;
 use types::command::{ClearTopic, CommandKind, Expectation};
 use types::schema::{Role, Topic};
 
-use super::context::{Context, failed, not_found, skipping};
+use super::context::{Context, not_found, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::edits::Edits;
 
@@ -25,7 +26,7 @@ pub(super) fn create(context: &Context<'_>, create: &CreateTopic) -> Result<Plan
         if create.if_not_exists {
             return Ok(Plan::nothing(Answer::done(skipping(&message))));
         }
-        return Err(failed(message).into());
+        return Err(SqlState::DuplicateTable.failed(message).into());
     }
     let mut draft = Draft::default();
     let id = draft.next_id(context.snapshot(), keys::COUNTER_TOPIC)?;

@@ -15,9 +15,10 @@ use sql_query::owner;
 use sql_syntax::statement::Truncate;
 use storage::keys::{catalog as keys, rows};
 use storage::{Direction, KeyRange};
+use types::SqlState;
 use types::schema::{RowOp, Table};
 
-use super::context::{Context, failed};
+use super::context::Context;
 use super::draft::{Draft, Plan, json};
 use super::edits::remove_storage;
 use super::foreign_keys::referencing;
@@ -154,7 +155,7 @@ fn add_referencing(
                     child.record.qualified_name(),
                     parent.qualified_name()
                 );
-                return Err(failed(message).into());
+                return Err(SqlState::Unsupported.failed(message).into());
             }
             if is_included {
                 continue;

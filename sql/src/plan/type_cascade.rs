@@ -10,7 +10,7 @@ use sql_syntax::statement::{
 };
 use types::schema::{DefaultExpr, Role, Table};
 use types::user_type::UserType;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::context::Context;
 use super::draft::Plan;
@@ -54,7 +54,7 @@ fn named(context: &Context<'_>, drop: &DropObject) -> Result<Vec<UserType>> {
         && let Some(user) = type_users::containing_type(context, of, |_| true)?
     {
         let message = format!("not supported: CASCADE to other types; drop or change {user} first");
-        return Err(Error::new(ErrorCode::InvalidSql, message).into());
+        return Err(SqlState::Unsupported.invalid(message).into());
     }
     Ok(Vec::from_iter(found))
 }

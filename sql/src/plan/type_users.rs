@@ -20,9 +20,9 @@ use types::ids::TableId;
 use types::schema::{Column, Namespace, Table};
 use types::user_type::{TypeRecord, UserType};
 use types::value::DataType;
-use types::{Error, ErrorCode};
+use types::{Error, SqlState};
 
-use super::context::{Context, failed};
+use super::context::Context;
 use super::draft::{Draft, json, touch};
 use super::type_texts::{cast_type, is_built_in, named_types};
 
@@ -134,7 +134,7 @@ fn add_namespace(context: &Context<'_>, of: &mut SqlType, home: Option<&str>) ->
 /// Returns the error for a type that does not exist.
 pub(super) fn no_type(name: &QualifiedName) -> Error {
     let message = format!("type \"{name}\" does not exist");
-    Error::new(ErrorCode::InvalidSql, message)
+    SqlState::UndefinedObject.invalid(message)
 }
 
 /// Checks the name of a new type. Returns its namespace.
@@ -150,7 +150,9 @@ pub(super) fn check_new_type(
     let (catalog, read) = (context.catalog(), context.snapshot());
     let exists = || catalog.user_type(read, &namespace.record.name, &name.name);
     if is_built_in(&name.name) || exists()?.is_some() {
-        return Err(failed(format!("type \"{}\" already exists", name.name)).into());
+        return Err(SqlState::DuplicateObject
+            .failed(format!("type \"{}\" already exists", name.name))
+            .into());
     }
     Ok(namespace)
 }
@@ -176,7 +178,7 @@ pub(super) fn put_new(
 
 /// Returns the error "not supported: `what`".
 pub(super) fn unsupported(what: &str) -> Error {
-    Error::new(ErrorCode::InvalidSql, format!("not supported: {what}"))
+    SqlState::Unsupported.invalid(format!("not supported: {what}"))
 }
 
 fn no_composite_columns() -> Error {
@@ -193,7 +195,7 @@ pub(super) fn of_column(context: &Context<'_>, name: &QualifiedName) -> Result<F
     }
     let error = match is_table(context, name)? {
         true => no_composite_columns(),
-        false => Error::new(ErrorCode::InvalidSql, names::no_type(&name.to_string())),
+        false => names::no_type(&name.to_string()),
     };
     Err(error.into())
 }
@@ -248,7 +250,7 @@ pub(super) fn set_type(
     {
         let message =
             format!("not supported: arrays of type {name}; use an array of a built-in type");
-        return Err(Error::new(ErrorCode::InvalidSql, message).into());
+        return Err(SqlState::Unsupported.invalid(message).into());
     }
     match &found.record.definition {
         UserType::Enum(of) => column.enum_type = Some(Arc::clone(of)),
@@ -275,10 +277,7 @@ pub(super) fn register(context: &Context<'_>, draft: &mut Draft, table: &Table) 
         let found = found.filter(|found| found.record.definition.id() == of.id());
         let found = found.ok_or_else(|| {
             let name = of.qualified_name();
-            Error::new(
-                ErrorCode::InvalidSql,
-                format!("type \"{name}\" does not exist"),
-            )
+            SqlState::UndefinedObject.invalid(format!("type \"{name}\" does not exist"))
         })?;
         add_user(context, draft, found, table.id)?;
     }

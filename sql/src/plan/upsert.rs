@@ -15,7 +15,7 @@ use types::command::Expectation;
 use types::ids::ColumnId;
 use types::schema::{Index, Table};
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::alias::Alias;
 use super::assignments::{Assignments, check_kind};
@@ -184,7 +184,7 @@ fn constraint(table: &Table, name: &str) -> Result<Option<usize>> {
     }
     let table = &table.name;
     let message = format!("constraint \"{name}\" for table \"{table}\" does not exist");
-    Err(Error::new(ErrorCode::InvalidSql, message).into())
+    Err(SqlState::UndefinedObject.invalid(message).into())
 }
 
 /// Returns the primary key (`None`) or the unique index that has exactly these values.
@@ -235,7 +235,7 @@ fn target(
              ({})",
             names.join(", ")
         );
-        Error::new(ErrorCode::InvalidSql, message)
+        SqlState::InvalidColumnReference.invalid(message)
     };
     Ok(Some(at.ok_or_else(missing)?))
 }
@@ -344,7 +344,8 @@ fn updated(
 }
 
 fn affected_twice() -> Error {
-    failed("ON CONFLICT DO UPDATE command cannot affect row a second time")
+    SqlState::CardinalityViolation
+        .failed("ON CONFLICT DO UPDATE command cannot affect row a second time")
 }
 
 /// Returns true if the clause contains a subquery.

@@ -12,7 +12,7 @@ use types::grant::Grantee;
 use types::ids::WallTimeUs;
 use types::limits::{NAME_MAX_BYTES, PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
 use types::schema::{Role, User};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::context::{Context, failed, invalid, skipping};
 use super::draft::{AuditEntry, Draft, Plan, json};
@@ -39,7 +39,7 @@ pub(super) fn create(context: &Context<'_>, create: &CreateUser) -> Result<Plan>
         if create.if_not_exists {
             return Ok(Plan::nothing(Answer::done(skipping(&message))));
         }
-        return Err(failed(message).into());
+        return Err(SqlState::DuplicateObject.failed(message).into());
     }
     let now = context.session.now;
     let passwords = &context.planner.inject.passwords;
@@ -187,7 +187,7 @@ fn existing(context: &Context<'_>, name: &str) -> Result<Found<User>> {
 }
 
 pub(super) fn no_user(name: &str) -> Error {
-    Error::new(
+    SqlState::UndefinedObject.error(
         ErrorCode::NotFound,
         format!("role \"{name}\" does not exist"),
     )

@@ -13,6 +13,7 @@ use std::borrow::Cow;
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
+use sql_query::scope::merges_columns;
 use sql_syntax::column_names::of_expr as result_name;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{
@@ -25,11 +26,11 @@ use sqlparser::ast::{
 };
 use types::schema::Table;
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{ErrorCode, SqlState};
 
 use self::base::{Base, simple_select};
 use self::resolver::{Resolver, TARGET, named, unsupported};
-use self::scopes::{Scopes, merges_columns};
+use self::scopes::Scopes;
 use super::alias::{Alias, check_names, relation};
 use super::context::Context;
 use super::draft::Plan;
@@ -75,7 +76,9 @@ impl Checks {
                 let mut values = row.drain(width..).zip(&self.0);
                 if let Some((_, (view, _))) = values.find(|(of, _)| *of != Value::Boolean(true)) {
                     let message = format!("new row violates check option for view \"{view}\"");
-                    return Err(Error::new(ErrorCode::CheckViolation, message).into());
+                    return Err(SqlState::CheckOptionViolation
+                        .error(ErrorCode::CheckViolation, message)
+                        .into());
                 }
             }
             if width == 0 {
@@ -274,21 +277,28 @@ impl<'a> Rewriter<'a> {
         let (view, mut targets) = (self.view, Vec::<String>::new());
         for name in names {
             let shown = self.base.columns.iter().find(|shown| shown.name == *name);
-            let message = match shown.map(|shown| shown.column()) {
-                None => format!("column \"{name}\" of relation \"{view}\" does not exist"),
-                Some(None) => format!(
-                    "cannot {change} column \"{name}\" of view \"{view}\": changes of computed \
-                     columns are not supported"
+            let (state, message) = match shown.map(|shown| shown.column()) {
+                None => (
+                    SqlState::UndefinedColumn,
+                    format!("column \"{name}\" of relation \"{view}\" does not exist"),
                 ),
-                Some(Some(target)) if targets.iter().any(|other| other == target) => {
-                    format!("multiple assignments to same column \"{target}\"")
-                }
+                Some(None) => (
+                    SqlState::Unsupported,
+                    format!(
+                        "cannot {change} column \"{name}\" of view \"{view}\": changes of computed \
+                     columns are not supported"
+                    ),
+                ),
+                Some(Some(target)) if targets.iter().any(|other| other == target) => (
+                    SqlState::SyntaxError,
+                    format!("multiple assignments to same column \"{target}\""),
+                ),
                 Some(Some(target)) => {
                     targets.push(target.to_owned());
                     continue;
                 }
             };
-            return Err(Error::new(ErrorCode::InvalidSql, message));
+            return Err(state.invalid(message));
         }
         Ok(targets)
     }
@@ -406,7 +416,11 @@ impl<'a> Rewriter<'a> {
         others: &[TableWithJoins],
     ) -> Result<()> {
         for other in &self.resolver.others {
-            let Some(name) = other.name.as_ref().filter(|_| !merges_columns(others)) else {
+            let Some(name) = other
+                .name
+                .as_ref()
+                .filter(|_| !others.iter().any(merges_columns))
+            else {
                 let what = "RETURNING * in a change of a view with these joins; name the columns";
                 return Err(unsupported(what).into());
             };

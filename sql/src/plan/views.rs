@@ -17,9 +17,9 @@ use sql_functions::values::enums;
 use sql_query::definitions::names::FullName;
 use sql_query::definitions::texts;
 use sql_query::definitions::texts::Relation;
+use sql_query::scope::constraint;
 use sql_query::{
-    Declared, has_pg_table, is_pg_schema, is_pg_table, join_constraint, params, table_columns,
-    uses_ctid,
+    Declared, has_pg_table, is_pg_schema, is_pg_table, params, table_columns, uses_ctid,
 };
 use sql_syntax::names::{
     QualifiedName, SYSTEM_NAMESPACE, check_new, check_new_dotted, fold, last_part,
@@ -34,7 +34,7 @@ use storage::keys::catalog as keys;
 use types::ids::TableId;
 use types::limits::{COLUMNS_MAX, VIEW_DEPTH_MAX, VIEW_MAX_BYTES};
 use types::schema::{AccessLevel, Column, Role, Table, TableKind, View, ViewSource};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::context::{Context, failed, invalid, skipping};
 use super::dependents::{drop_with_dependents, levels_above, named};
@@ -60,10 +60,12 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result
             return Ok(Plan::nothing(Answer::done(skipping(&exists))));
         }
         if !create.or_replace {
-            return Err(failed(exists).into());
+            return Err(SqlState::DuplicateTable.failed(exists).into());
         }
         if found.record.view.is_none() {
-            return Err(failed(format!("\"{name}\" is not a view")).into());
+            return Err(SqlState::WrongObjectType
+                .failed(format!("\"{name}\" is not a view"))
+                .into());
         }
     }
     check_query(context, create)?;
@@ -133,7 +135,7 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result
 
 fn check_query(context: &Context<'_>, create: &CreateView) -> types::Result<()> {
     if uses_ctid(&create.query) {
-        return Err(failed("not supported: ctid in a view"));
+        return Err(SqlState::Unsupported.failed("not supported: ctid in a view"));
     }
     if create.check_option.is_some() {
         view_writes::check_option(context, &create.query)?;
@@ -170,7 +172,8 @@ fn columns(
         let name = create.columns.get(at).cloned().unwrap_or(result.name);
         check_new("column name", &name)?;
         if columns.iter().any(|column| column.name == name) {
-            return wrong(format!("column \"{name}\" specified more than once"));
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(SqlState::DuplicateColumn.invalid(message));
         }
         columns.push(Column {
             id,
@@ -206,7 +209,7 @@ fn replace(
 ) -> types::Result<Table> {
     let before = &found.record.columns;
     if columns.len() < before.len() {
-        return Err(failed("cannot drop columns from view"));
+        return Err(SqlState::DependentObjects.failed("cannot drop columns from view"));
     }
     for (old, new) in before.iter().zip(&mut columns) {
         new.comment.clone_from(&old.comment);
@@ -365,7 +368,9 @@ impl Sources {
                 .sequence(context.snapshot(), namespace, &name.name)?
                 .is_some()
         {
-            return Err(failed("not supported: a sequence in a view; use pg_sequences").into());
+            return Err(SqlState::Unsupported
+                .failed("not supported: a sequence in a view; use pg_sequences")
+                .into());
         }
         Ok(exists)
     }
@@ -460,7 +465,7 @@ impl Names {
 
     fn joins(&mut self, table: &TableWithJoins) {
         for join in &table.joins {
-            match join_constraint(&join.join_operator) {
+            match constraint(&join.join_operator) {
                 Some(JoinConstraint::Natural) => self.has_wildcard = true,
                 Some(JoinConstraint::Using(columns)) => {
                     self.bare.extend(columns.iter().filter_map(last_part));

@@ -2,7 +2,7 @@
 
 use sqlparser::ast::{Function, Ident, ObjectName, ObjectNamePart, TableAlias, TableFactor};
 use types::limits::NAME_MAX_BYTES;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::unsupported;
 
@@ -42,12 +42,15 @@ pub const RECORD_FUNCTIONS: [&str; 8] = [
     "jsonb_to_recordset",
 ];
 
-/// Returns the error message for a type that does not exist.
-pub fn no_type(name: &str) -> String {
+/// Returns the error for a type that does not exist.
+pub fn no_type(name: &str) -> Error {
     let last = name.rsplit('.').next().unwrap_or(name);
     // The name can have a length, as in `bit(3)`.
     let word = last.split(['(', ' ']).next().unwrap_or(last);
-    unsupported::of_name(word).unwrap_or_else(|| format!("type \"{name}\" does not exist"))
+    match unsupported::of_name(word) {
+        Some(message) => SqlState::Unsupported.invalid(message),
+        None => SqlState::UndefinedObject.invalid(format!("type \"{name}\" does not exist")),
+    }
 }
 
 /// Name of the constant column that the parser adds to an empty list, as in `SELECT FROM t`. No
@@ -122,7 +125,7 @@ impl QualifiedName {
         let message = format!(
             "no namespace is selected for \"{name}\": write namespace.{name}, or run USE first"
         );
-        Error::new(ErrorCode::InvalidSql, message)
+        SqlState::UndefinedSchema.invalid(message)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{Error, ErrorCode, Result};
+use types::{Result, SqlState};
 
 /// Returns the positions of the queries in topological order: each query comes after those that it
 /// reads. Ties keep the written order. `used` has the names of the tables that each query reads.
@@ -34,7 +34,7 @@ pub fn sorted(names: &[String], used: &[BTreeSet<String>]) -> Result<Vec<usize>>
     }
     if order.len() < names.len() {
         let message = "not supported: mutual recursion between WITH queries; use one query";
-        return Err(Error::new(ErrorCode::InvalidSql, message));
+        return Err(SqlState::Unsupported.invalid(message));
     }
     Ok(order)
 }

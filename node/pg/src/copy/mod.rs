@@ -21,7 +21,7 @@ use pgwire::messages::PgWireBackendMessage;
 use sql::names::QualifiedName;
 use sql::parse::{CopyStatement, CopySubject};
 use sql::temporary::PG_TEMP;
-use types::{Error, ErrorCode};
+use types::SqlState;
 
 pub use self::read::Reader;
 pub use self::receive::Receiver;
@@ -44,7 +44,7 @@ pub async fn check_order(statements: &[&str]) -> PgWireResult<()> {
     for text in others {
         if is_copy(text) && parse(text).await?.is_from {
             let message = "not supported: statements after COPY FROM STDIN in the same message";
-            return Err(errors::of(&Error::new(ErrorCode::InvalidSql, message)));
+            return Err(errors::of(&SqlState::Unsupported.invalid(message)));
         }
     }
     Ok(())

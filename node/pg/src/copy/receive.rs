@@ -16,9 +16,9 @@ use sql::Param;
 use sql::names::QualifiedName;
 use sql::parse::{CopyFormat, CopyOptions};
 use tokio::sync::Mutex;
+use types::SqlState;
 use types::limits::{PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
 use types::value::Value;
-use types::{Error, ErrorCode};
 
 use super::super::memory::Held;
 use super::super::session::{Session, session};
@@ -78,7 +78,7 @@ where
         .await?;
     if columns.is_empty() {
         let message = "not supported: COPY FROM for a relation that is not a table";
-        return Err(errors::of(&Error::new(ErrorCode::InvalidSql, message)));
+        return Err(errors::of(&SqlState::Unsupported.invalid(message)));
     }
     let insert = table.insert(&columns, 1);
     let described = session.describe(&insert, Vec::new()).await?;

@@ -15,7 +15,7 @@ use pgwire::messages::data::DataRow;
 use sql::Param;
 use sql::parse::{CopyFormat, CopyOptions, CopySubject};
 use types::limits::PG_COPY_PAGE_BYTES;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::super::results::Outcome;
 use super::super::session::Session;
@@ -145,7 +145,9 @@ impl Source {
                     "column \"{name}\" is a generated column; generated columns cannot be used in \
                      COPY, so use COPY (SELECT …) TO"
                 );
-                return Err(errors::of(&Error::new(ErrorCode::InvalidSql, message)));
+                return Err(errors::of(
+                    &SqlState::InvalidColumnReference.invalid(message),
+                ));
             }
         }
         let mut columns = super::columns(session, &table, named).await?;

@@ -6,7 +6,7 @@ use service::sql::Described;
 use sql::Param;
 use sql::parse::CursorStatement;
 use types::value::DataType;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::super::long_texts;
 use super::super::results::Outcome;
@@ -32,7 +32,7 @@ impl Session {
             } => {
                 if state.transaction.is_none() && !is_holdable {
                     let message = "DECLARE CURSOR can only be used in transaction blocks";
-                    return Err(of(Error::new(ErrorCode::InvalidSql, message)));
+                    return Err(of(SqlState::NoTransaction.invalid(message)));
                 }
                 let Outcome::Rows(mut rows, _) = self.execute(state, &query, params).await? else {
                     let message = "the query of the cursor has returned no rows";

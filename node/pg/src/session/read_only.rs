@@ -3,7 +3,7 @@
 use sql::Statement;
 use sql::names::{QualifiedName, quoted};
 use sql::temporary::PG_TEMP;
-use types::{Error, ErrorCode, Result};
+use types::{ErrorCode, Result, SqlState};
 
 use super::super::long_texts;
 use super::super::session_state::SessionState;
@@ -22,15 +22,16 @@ impl Session {
         let Some(Write { kind, table }) = long_texts::read(text, first_write).await? else {
             return Ok(());
         };
-        let message = match table {
+        Err(match table {
             // PostgreSQL allows writes to temporary tables here, so name the missing feature.
-            Some(table) if self.is_temporary(state, &table).await? => format!(
-                "not supported: {kind} on a temporary table in a READ ONLY transaction; use a READ \
-                 WRITE transaction"
-            ),
-            _ => format!("cannot execute {kind} in a read-only transaction"),
-        };
-        Err(Error::new(ErrorCode::InvalidSql, message))
+            Some(table) if self.is_temporary(state, &table).await? => SqlState::Unsupported
+                .invalid(format!(
+                    "not supported: {kind} on a temporary table in a READ ONLY transaction; use a \
+                     READ WRITE transaction"
+                )),
+            _ => SqlState::ReadOnlyTransaction
+                .invalid(format!("cannot execute {kind} in a read-only transaction")),
+        })
     }
 
     /// Returns true if the name is that of a temporary table of this session.

@@ -33,7 +33,7 @@ use types::limits::{
     ENVELOPE_MAX_BYTES, SAVEPOINTS_MAX, TRANSACTION_IDLE_MAX_MS, TRANSACTION_MAX_MS,
     TRANSACTIONS_OPEN_MAX,
 };
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 pub use self::begin::BeginTransaction;
 pub use self::load::{BeginLoad, LoadRequest};
@@ -184,7 +184,7 @@ impl OpenTransaction {
                 return Ok(());
             }
             let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
-            return Err(Error::new(ErrorCode::InvalidSql, message));
+            return Err(SqlState::ActiveTransaction.invalid(message));
         }
         let base = Arc::clone(&self.grants) as Arc<dyn Snapshot>;
         self.changes = sql::Transaction::recording(base, level);
@@ -285,7 +285,7 @@ impl OpenTransaction {
     fn take_savepoint(&mut self, name: &str) -> Result<NamedSavepoint> {
         let missing = || {
             let message = format!("savepoint \"{name}\" does not exist");
-            Error::new(ErrorCode::InvalidSql, message)
+            SqlState::UndefinedSavepoint.invalid(message)
         };
         let at = self.savepoints.iter().rposition(|known| known.name == name);
         let at = at.ok_or_else(missing)?;

@@ -12,7 +12,7 @@ use types::command::{CommandKind, Envelope, Idempotency};
 use types::ids::{LogIndex, Term};
 use types::limits::DEADLINE_MAX_MS;
 use types::outcome::{AppendedRange, Outcome, Rejection};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::{Held, OpenTransaction, not_open};
 use crate::call::CallFailure;
@@ -130,7 +130,7 @@ impl StatementBatch<'_> {
                 }
                 Err(error) => Err(error.into()),
             },
-            _ if has_failed => Err(CallFailure::new(ErrorCode::SqlExecutionError, ABORTED)),
+            _ if has_failed => Err(SqlState::FailedTransaction.failed(ABORTED).into()),
             // As in PostgreSQL, a second BEGIN has no effect, except for its isolation level.
             Statement::Begin(modes) => match modes.isolation.map(|level| open.set_isolation(level))
             {

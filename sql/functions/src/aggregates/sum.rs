@@ -7,7 +7,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{ArrayRef, BooleanArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{DataFusionError, Result, ScalarValue, not_impl_err, plan_err};
+use datafusion::common::{DataFusionError, Result, ScalarValue, not_impl_err};
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
@@ -21,6 +21,7 @@ use super::moments::{Moving, Statistic};
 use super::totals;
 use crate::numbers::arithmetic::out_of_range;
 use crate::postgres::type_name;
+use crate::refuse;
 use crate::values::interval::is_interval;
 use crate::values::numerics;
 
@@ -84,7 +85,11 @@ impl AggregateUDFImpl for CheckedSum {
             [interval] if is_interval(interval) => INTERVAL,
             _ => {
                 let given: Vec<String> = given.iter().map(type_name).collect();
-                return plan_err!("function sum({}) does not exist", given.join(", "));
+                return refuse!(
+                    UndefinedFunction,
+                    "function sum({}) does not exist",
+                    given.join(", ")
+                );
             }
         };
         Ok(vec![taken])

@@ -4,9 +4,9 @@
 use std::borrow::Cow;
 
 use sql_catalog::work;
-use types::Result;
 use types::limits::{ARRAY_ELEMENTS_MAX, ASSIGNED_SUBSCRIPTS_MAX};
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::tree::{Json, index, position};
 use crate::any_types::{AnyFunction, Made};
@@ -84,7 +84,9 @@ impl<'a> Assignment<'a> {
             (None, Some(at)) => self.in_array(Vec::new(), usize::try_from(at).unwrap_or(0), level),
             (Some(Json::Array(elements)), Some(at)) => match index(at, elements.len()) {
                 Some(at) => self.in_array(elements, at, level),
-                None => Err(wrong(&format!("out of range: {at}"))),
+                None => {
+                    Err(wrong(&format!("out of range: {at}")).with_state(SqlState::InvalidValue))
+                }
             },
             (Some(Json::Array(_)), None) => Err(wrong(&format!("not an integer: \"{step}\""))),
             (Some(_), _) => Err(failed("cannot replace existing key")),
@@ -110,7 +112,7 @@ impl<'a> Assignment<'a> {
         if old.is_none() {
             self.added += at - all.len();
             if self.added > ARRAY_ELEMENTS_MAX {
-                return Err(failed(format!(
+                return Err(SqlState::LimitExceeded.failed(format!(
                     "an assignment can fill arrays with at most {ARRAY_ELEMENTS_MAX} nulls"
                 )));
             }

@@ -1,8 +1,8 @@
 //! Functions that convert values of any type to JSON, and functions that split JSON into lists.
 
-use types::Result;
 use types::cell::push_json_string;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::json_text;
 use super::tree::{Json, written_parts};
@@ -238,7 +238,9 @@ fn array(args: &[Value]) -> Result<Value> {
 
 fn object(args: &[Value], comma: &str, colon: &str) -> Result<Value> {
     if !args.len().is_multiple_of(2) {
-        return Err(failed("argument list must have even number of elements"));
+        return Err(
+            SqlState::InvalidValue.failed("argument list must have even number of elements")
+        );
     }
     let mut out = String::from("{");
     for (at, pair) in args.chunks(2).enumerate() {
@@ -334,7 +336,7 @@ fn members(args: &[Value], colon: &str) -> Result<Value> {
     for (at, (name, value)) in names.iter().zip(&values).enumerate() {
         let name = name
             .as_deref()
-            .ok_or_else(|| failed("field name must not be null"))?;
+            .ok_or_else(|| SqlState::InvalidValue.failed("field name must not be null"))?;
         out.push_str(if at > 0 { ", " } else { "" });
         push_json_string(&mut out, name);
         out.push_str(colon);
@@ -393,8 +395,10 @@ fn elements(args: &[Value], text: fn(&Json<'_>) -> Result<Option<String>>) -> Re
             let texts: Result<Vec<_>> = elements.iter().map(text).collect();
             texts.map(Some)
         }
-        Json::Object(_) => Err(failed("cannot extract elements from an object")),
-        _ => Err(failed("cannot extract elements from a scalar")),
+        Json::Object(_) => {
+            Err(SqlState::InvalidValue.failed("cannot extract elements from an object"))
+        }
+        _ => Err(SqlState::InvalidValue.failed("cannot extract elements from a scalar")),
     }
 }
 

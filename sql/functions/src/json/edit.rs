@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use types::Result;
+use types::{Result, SqlState};
 
 use super::tree::{Json, index, position};
 use crate::errors::failed;
@@ -66,7 +66,7 @@ pub fn without<'a>(value: Json<'a>, names: &[&str]) -> Result<Json<'a>> {
             elements.retain(|value| !is_named(value));
             Ok(Json::Array(elements))
         }
-        _ => Err(failed("cannot delete from scalar")),
+        _ => Err(SqlState::InvalidValue.failed("cannot delete from scalar")),
     }
 }
 
@@ -79,8 +79,10 @@ pub fn without_element(value: Json<'_>, position: i64) -> Result<Json<'_>> {
             }
             Ok(Json::Array(elements))
         }
-        Json::Object(_) => Err(failed("cannot delete from object using integer index")),
-        _ => Err(failed("cannot delete from scalar")),
+        Json::Object(_) => {
+            Err(SqlState::InvalidValue.failed("cannot delete from object using integer index"))
+        }
+        _ => Err(SqlState::InvalidValue.failed("cannot delete from scalar")),
     }
 }
 
@@ -90,7 +92,7 @@ pub fn without_path<'a>(value: Json<'a>, path: &[Option<String>]) -> Result<Json
         // As in PostgreSQL, the path is not checked if there is nothing to remove.
         Json::Array(elements) if elements.is_empty() => Ok(Json::Array(elements)),
         Json::Array(_) | Json::Object(_) => change(value, path, 0, &Json::Null, How::Delete),
-        _ => Err(failed("cannot delete path in scalar")),
+        _ => Err(SqlState::InvalidValue.failed("cannot delete path in scalar")),
     }
 }
 
@@ -122,7 +124,7 @@ pub fn at_path<'a>(
 ) -> Result<Json<'a>> {
     match target {
         Json::Array(_) | Json::Object(_) => change(target, path, 0, new, how),
-        _ => Err(failed("cannot set path in scalar")),
+        _ => Err(SqlState::InvalidValue.failed("cannot set path in scalar")),
     }
 }
 

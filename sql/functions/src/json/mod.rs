@@ -14,8 +14,8 @@ mod tree;
 mod written;
 
 use sql_catalog::work;
-use types::Result;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::any_types::{AnyFunction, Made};
 use super::by_row::{Arg, Function, Returns, function};
@@ -132,8 +132,10 @@ pub const FUNCTIONS: &[Function] = &[
                 let length = i64::try_from(elements.len()).unwrap_or(i64::MAX);
                 Ok(Value::BigInt(length))
             }
-            Json::Object(_) => Err(failed("cannot get array length of a non-array")),
-            _ => Err(failed("cannot get array length of a scalar")),
+            Json::Object(_) => {
+                Err(SqlState::InvalidValue.failed("cannot get array length of a non-array"))
+            }
+            _ => Err(SqlState::InvalidValue.failed("cannot get array length of a scalar")),
         },
     ),
     function("jsonb_strip_nulls", &[Arg::Json], JSON, |args| {

@@ -8,7 +8,7 @@ use sql_catalog::work;
 use types::cell::push_json_string;
 use types::limits::FUNCTION_RESULT_MAX_BYTES;
 use types::value::DataType;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::errors::failed;
 use crate::values::cast_error;
@@ -293,7 +293,7 @@ impl<'a> Json<'a> {
 /// are much longer than the JSON that they are made from.
 pub fn check_length(out: &str) -> Result<()> {
     match out.len() > FUNCTION_RESULT_MAX_BYTES {
-        true => Err(failed(format!(
+        true => Err(SqlState::LimitExceeded.failed(format!(
             "the result is larger than {FUNCTION_RESULT_MAX_BYTES} bytes"
         ))),
         false => Ok(()),

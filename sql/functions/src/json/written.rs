@@ -2,9 +2,9 @@
 //! type JSON do: its blanks, the order of its members, and repeated names.
 
 use sql_catalog::work;
-use types::Result;
 use types::cell::push_json_string;
 use types::value::Value;
+use types::{Result, SqlState};
 
 use super::tree::{Json, Part, index, position, written_parts};
 use crate::any_types::{AnyFunction, Made, Texts};
@@ -52,7 +52,7 @@ fn texts(
         Some('{') => "an object",
         _ => "a scalar",
     };
-    Err(failed(match open {
+    Err(SqlState::InvalidValue.failed(match open {
         '[' => format!("cannot extract elements from {given}"),
         _ => format!("cannot call this function on {given}: it takes an object"),
     }))

@@ -7,10 +7,11 @@ use std::slice::from_ref;
 
 use sql_syntax::calls::VALUES;
 use storage::keys::encoding::put_value;
+use types::SqlState::{ArraySubscriptError, DataException, NullNotAllowed, Unsupported};
 use types::limits::ARRAY_ELEMENTS_MAX;
 use types::value::{DataType, ElementType, Value};
 
-use super::array_parts::{self, NULL_SUBSCRIPT, OTHER_START, TOO_LARGE};
+use super::array_parts::{self, NULL_SUBSCRIPT, OTHER_START, Refusal, TOO_LARGE};
 use crate::postgres::json_key;
 use crate::values::{array_text, dimensions};
 
@@ -73,7 +74,7 @@ pub struct ArrayFunction {
     /// Returns how many bytes the result can have more than the arguments.
     pub growth: fn(&[&Value]) -> usize,
     /// Returns the error for arguments that the function does not accept.
-    pub refusal: fn(&[&Value]) -> Option<&'static str>,
+    pub refusal: fn(&[&Value]) -> Option<Refusal>,
 }
 
 use Of::{Array, Boolean, Element, Flat, Key, Text, Texts, Whole, Wholes};
@@ -99,21 +100,39 @@ pub const FILL: &str = "$fill";
 /// Returns the result of `array_fill` with lower bounds.
 pub const FILL_FROM: &str = "$fill_from";
 
-const NO_SEARCH: &str = "searching for elements in multidimensional arrays is not supported";
-const NO_APPENDING: &str = "argument must be empty or one-dimensional array";
+const NO_SEARCH: Refusal = (
+    Unsupported,
+    "searching for elements in multidimensional arrays is not supported",
+);
+const NO_APPENDING: Refusal = (
+    DataException,
+    "argument must be empty or one-dimensional array",
+);
 /// The functions that refuse arrays with several dimensions, and their errors.
-pub const OF_ONE_DIMENSION: [(&str, &str); 8] = [
+pub const OF_ONE_DIMENSION: [(&str, Refusal); 8] = [
     ("array_append", NO_APPENDING),
     ("array_prepend", NO_APPENDING),
     ("array_position", NO_SEARCH),
     ("array_positions", NO_SEARCH),
-    ("width_bucket", "thresholds must be one-dimensional array"),
+    (
+        "width_bucket",
+        (
+            ArraySubscriptError,
+            "thresholds must be one-dimensional array",
+        ),
+    ),
     (
         "array_remove",
-        "removing elements from multidimensional arrays is not supported",
+        (
+            Unsupported,
+            "removing elements from multidimensional arrays is not supported",
+        ),
     ),
-    ("$mode", "not supported: mode() of arrays"),
-    (ELEMENT, "not supported: percentile_disc() of arrays"),
+    ("$mode", (Unsupported, "not supported: mode() of arrays")),
+    (
+        ELEMENT,
+        (Unsupported, "not supported: percentile_disc() of arrays"),
+    ),
 ];
 
 pub const FUNCTIONS: &[ArrayFunction] = &[
@@ -163,9 +182,10 @@ pub const FUNCTIONS: &[ArrayFunction] = &[
     ),
     ArrayFunction {
         refusal: |args| match args {
-            [Value::Array(first), Value::Array(second)] if !can_join(first, second) => {
-                Some("cannot concatenate incompatible arrays")
-            }
+            [Value::Array(first), Value::Array(second)] if !can_join(first, second) => Some((
+                ArraySubscriptError,
+                "cannot concatenate incompatible arrays",
+            )),
             _ => None,
         },
         ..of("array_cat", &[Array, Array], Array, |args| match args {
@@ -235,7 +255,7 @@ pub const FUNCTIONS: &[ArrayFunction] = &[
     ArrayFunction {
         refusal: |args| match args {
             [value, Value::Array(all)] if !value.is_null() && all.iter().any(Value::is_null) => {
-                Some("thresholds array must not contain NULLs")
+                Some((NullNotAllowed, "thresholds array must not contain NULLs"))
             }
             _ => None,
         },
@@ -243,9 +263,10 @@ pub const FUNCTIONS: &[ArrayFunction] = &[
     },
     ArrayFunction {
         refusal: |args| match args {
-            [Value::Array(_), Value::Int(_)] if trimmed(args).is_null() => {
-                Some("number of elements to trim must be between 0 and the length of the array")
-            }
+            [Value::Array(_), Value::Int(_)] if trimmed(args).is_null() => Some((
+                ArraySubscriptError,
+                "number of elements to trim must be between 0 and the length of the array",
+            )),
             _ => None,
         },
         ..of("trim_array", &[Array, Whole], Array, trimmed)
@@ -441,7 +462,7 @@ fn replaced(array: &[Value], old: &[u8], new: &Value) -> Value {
 }
 
 /// Returns the position that an assignment changes, or the reason why it is refused.
-fn assigned_place(args: &[&Value]) -> Result<usize, &'static str> {
+fn assigned_place(args: &[&Value]) -> Result<usize, Refusal> {
     let [array, Value::Int(at), _] = args else {
         return Err(NULL_SUBSCRIPT);
     };
@@ -576,7 +597,7 @@ mod tests {
         let mut all = FUNCTIONS.iter();
         let function = all.find(|function| function.name == name).expect("exists");
         match ((function.refusal)(args), (function.call)(args)) {
-            (Some(refusal), _) => refusal.to_owned(),
+            (Some((_, refusal)), _) => refusal.to_owned(),
             (None, Value::Array(all)) => array_text::to_text(&all).expect("is text"),
             (None, other) => types::cell::to_text(&other),
         }

@@ -2,20 +2,30 @@
 //! `SET a[1:2] = …` and `SET a[1][2] = …`. Errors are plain message texts.
 
 use sql_syntax::calls::OMITTED;
+use types::SqlState::{self, ArraySubscriptError, LimitExceeded, NullNotAllowed, Unsupported};
 use types::limits::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX};
 use types::value::Value;
 
 use crate::values::dimensions;
 
-type Result<T> = std::result::Result<T, &'static str>;
+type Result<T> = std::result::Result<T, Refusal>;
+
+/// The state and the message of an error.
+pub type Refusal = (SqlState, &'static str);
 
 /// The error for an array that would begin with another subscript than 1.
-pub const OTHER_START: &str = "not supported: arrays whose first subscript is not 1";
+pub const OTHER_START: Refusal = (
+    Unsupported,
+    "not supported: arrays whose first subscript is not 1",
+);
 /// The error for an array with more than [`ARRAY_ELEMENTS_MAX`] values.
-pub const TOO_LARGE: &str = "array size exceeds the maximum allowed";
+pub const TOO_LARGE: Refusal = (LimitExceeded, "array size exceeds the maximum allowed");
 /// The error for NULL as a subscript.
-pub const NULL_SUBSCRIPT: &str = "array subscript in assignment must not be null";
-const WRONG_NUMBER: &str = "wrong number of array subscripts";
+pub const NULL_SUBSCRIPT: Refusal = (
+    NullNotAllowed,
+    "array subscript in assignment must not be null",
+);
+const WRONG_NUMBER: Refusal = (ArraySubscriptError, "wrong number of array subscripts");
 
 fn rows(array: &Value) -> &[Value] {
     match array {
@@ -58,13 +68,19 @@ fn repeated(value: &Value, lengths: &[usize]) -> Vec<Value> {
 /// Returns the lengths of the dimensions for a call of `array_fill`. An empty array has none.
 pub fn filled_lengths(args: &[&Value]) -> Result<Vec<usize>> {
     let of = |array: &Value| match array {
-        Value::Null => Err("dimension array or low bound array cannot be null"),
-        array => numbers(array).ok_or("dimension values cannot be null"),
+        Value::Null => Err((
+            NullNotAllowed,
+            "dimension array or low bound array cannot be null",
+        )),
+        array => numbers(array).ok_or((NullNotAllowed, "dimension values cannot be null")),
     };
     let lengths = of(args.get(1).ok_or(WRONG_NUMBER)?)?;
     let starts = args.get(2).map(|starts| of(starts)).transpose()?;
     if lengths.len() > ARRAY_DIMENSIONS_MAX {
-        return Err("number of array dimensions exceeds the maximum allowed");
+        return Err((
+            LimitExceeded,
+            "number of array dimensions exceeds the maximum allowed",
+        ));
     }
     if starts
         .as_ref()
@@ -151,13 +167,19 @@ fn with_part(array: &[Value], bounds: &[Bounds], source: &[Value]) -> Result<Val
         let (first, last) = bounds.get(at).copied().unwrap_or_default();
         let length = known.get(at).and_then(|length| i64::try_from(*length).ok());
         let (Some(first), Some(last)) = (first.or(length.map(|_| 1)), last.or(length)) else {
-            return Err("array slice subscript must provide both boundaries");
+            return Err((
+                ArraySubscriptError,
+                "array slice subscript must provide both boundaries",
+            ));
         };
         if first > last {
-            return Err("upper bound cannot be less than lower bound");
+            return Err((
+                ArraySubscriptError,
+                "upper bound cannot be less than lower bound",
+            ));
         }
         if known.len() > 1 && (first < 1 || Some(last) > length) {
-            return Err("array subscript out of range");
+            return Err((ArraySubscriptError, "array subscript out of range"));
         }
         if first < 1 || (known.is_empty() && first > 1) {
             return Err(OTHER_START);
@@ -168,7 +190,7 @@ fn with_part(array: &[Value], bounds: &[Bounds], source: &[Value]) -> Result<Val
     let ends: Vec<usize> = ranges.iter().map(|range| range.end).collect();
     size(&ends)?;
     if source.len() < ranges.iter().map(ExactSizeIterator::len).product() {
-        return Err("source array too small");
+        return Err((ArraySubscriptError, "source array too small"));
     }
     let mut changed = match known.is_empty() {
         true => repeated(&Value::Null, &ends),

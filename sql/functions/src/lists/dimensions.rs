@@ -9,8 +9,9 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
+use types::SqlState;
 
-use crate::errors::{external, failed};
+use crate::errors::external;
 use crate::values::dimensions;
 
 /// Name of the function that checks the rows of an array.
@@ -72,7 +73,9 @@ impl ScalarUDFImpl for WithDimensions {
         });
         match is_valid {
             true => Ok(value),
-            false => Err(external(failed(dimensions::UNEVEN))),
+            false => Err(external(
+                SqlState::ArraySubscriptError.failed(dimensions::UNEVEN),
+            )),
         }
     }
 }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{Result, ScalarValue, exec_err, internal_err};
+use datafusion::common::{Result, ScalarValue, internal_err};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
 use sql_catalog::work;
+use types::SqlState;
 use types::value::Value;
 
 use crate::bounded;
@@ -113,9 +114,9 @@ fn text(array: &ArrayRef, field: &Field, row: usize) -> Result<Option<String>> {
                 texts.iter().map(Option::as_deref),
             )))
         }
-        (_, nested) if nested.is_nested() => {
-            exec_err!("a row with values of type {nested} is not supported as a result")
-        }
+        (_, nested) if nested.is_nested() => Err(external(SqlState::Unsupported.failed(format!(
+            "a row with values of type {nested} is not supported as a result"
+        )))),
         _ => {
             let values = convert::shown_values(&array.slice(row, 1), field)?;
             match values.first() {

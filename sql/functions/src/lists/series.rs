@@ -15,19 +15,21 @@ use datafusion::arrow::compute::{cast, concat};
 use datafusion::arrow::datatypes::{
     DataType as ArrowType, Field, FieldRef, IntervalMonthDayNano, IntervalUnit,
 };
-use datafusion::common::{Result, ScalarValue, internal_err, plan_err};
+use datafusion::common::{Result, ScalarValue, internal_err};
 use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
 use sql_catalog::work;
+use types::SqlState;
 use types::infinity;
 use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
 use crate::bounded;
 use crate::by_row::type_name;
-use crate::errors::{external, failed};
+use crate::errors::external;
 use crate::numbers::numeric_series;
+use crate::refuse;
 use crate::time_zone;
 use crate::values::datetime::zones::{UTC, Zone};
 use crate::values::interval::{self, is_interval};
@@ -60,7 +62,11 @@ impl Lists {
     fn unknown<T>(&self, given: &[ArrowType]) -> Result<T> {
         let name = self.name.replace(SERIES, "generate_series");
         let given: Vec<String> = given.iter().map(type_name).collect();
-        plan_err!("function {name}({}) does not exist", given.join(", "))
+        refuse!(
+            UndefinedFunction,
+            "function {name}({}) does not exist",
+            given.join(", ")
+        )
     }
 }
 
@@ -242,7 +248,10 @@ impl Lists {
                     if let Some(numbers) = array.as_primitive_opt::<Decimal128Type>() {
                         let number = i64::try_from(numbers.value(row));
                         return number.map_err(|_| {
-                            external(failed("generate_series: a number has too many digits"))
+                            external(
+                                SqlState::LimitExceeded
+                                    .failed("generate_series: a number has too many digits"),
+                            )
                         });
                     }
                     whole(array, row)
@@ -331,7 +340,9 @@ fn check(numbers: usize) -> Result<()> {
 
 fn add_numbers(first: i64, last: i64, step: i64, values: &mut Vec<i64>) -> Result<()> {
     if step == 0 {
-        return Err(external(failed("step size cannot equal zero")));
+        return Err(external(
+            SqlState::InvalidValue.failed("step size cannot equal zero"),
+        ));
     }
     let span = if step > 0 {
         i128::from(last) - i128::from(first)
@@ -363,14 +374,16 @@ fn add_instants(
     let days = i128::from(step.months) * 30 + i128::from(step.days);
     let direction = (days * NANOS_PER_DAY + i128::from(step.nanoseconds)).signum();
     if direction == 0 {
-        return Err(external(failed("step size cannot equal zero")));
+        return Err(external(
+            SqlState::InvalidValue.failed("step size cannot equal zero"),
+        ));
     }
     if infinity::of_time(first)
         .or(infinity::of_time(last))
         .is_some()
     {
         let message = "not supported: infinite timestamps in generate_series; use a finite bound";
-        return Err(external(failed(message)));
+        return Err(external(SqlState::Unsupported.failed(message)));
     }
     let utc: Tz = "+00:00".parse()?;
     let mut next = Some(first);

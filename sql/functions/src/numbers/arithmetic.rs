@@ -15,14 +15,14 @@ use datafusion::logical_expr::{
     Signature, Volatility,
 };
 use datafusion::physical_expr_common::datum::apply;
-use types::{Error, ErrorCode};
+use types::{Error, SqlState};
 
 use crate::bounded;
 
 /// Returns the `SQL_EXECUTION_ERROR` for a result that is out of range, with PostgreSQL's text.
 pub fn out_of_range(data_type: &str) -> Error {
     let message = format!("{data_type} out of range");
-    Error::new(ErrorCode::SqlExecutionError, message)
+    SqlState::NumberOutOfRange.failed(message)
 }
 
 /// Returns `left op right` for two integers, which is an error if the result is out of range.

@@ -5,12 +5,11 @@
 
 use std::hint::black_box;
 
-use types::Result;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::math::{double, double_function};
 use crate::by_row::{Arg, Function, Returns};
-use crate::errors::failed;
 
 pub const FUNCTIONS: &[Function] = &[
     double_function("sind", |args| {
@@ -54,7 +53,7 @@ struct Angle {
 impl Angle {
     fn of(degrees: f64) -> Result<Angle> {
         if degrees.is_infinite() {
-            return Err(failed("input is out of range"));
+            return Err(SqlState::NumberOutOfRange.failed("input is out of range"));
         }
         let turn = degrees % 360.0;
         let mut angle = Angle {
@@ -112,7 +111,7 @@ fn quotient(degrees: f64, above: fn(f64) -> f64, below: fn(f64) -> f64) -> Resul
 
 fn at_most_one(x: f64) -> Result<f64> {
     match x.abs() > 1.0 {
-        true => Err(failed("input is out of range")),
+        true => Err(SqlState::NumberOutOfRange.failed("input is out of range")),
         false => Ok(x),
     }
 }

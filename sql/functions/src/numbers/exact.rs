@@ -10,10 +10,10 @@ use std::convert::identity;
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive, Zero};
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use types::Result;
 use types::limits::NUMERIC_DIGITS_MAX;
 use types::numeric::Numeric;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::{decimal_math, math};
 use crate::any_types::{AnyFunction, Made};
@@ -260,7 +260,7 @@ fn divided(
     of_rough: fn(f64, f64) -> f64,
 ) -> Result<Value> {
     let (a, b) = (numeric(&args[0])?, numeric(&args[1])?);
-    let by_zero = || failed("division by zero");
+    let by_zero = || SqlState::DivisionByZero.failed("division by zero");
     if let (Some(a), Some(b)) = (to_big(&a), to_big(&b)) {
         return result(&of(&a, &b).ok_or_else(by_zero)?);
     }
@@ -340,7 +340,7 @@ fn width_bucket(args: &[Value]) -> Result<Value> {
     } else {
         (distance * count / width).to_i64().map(|step| step + 1)
     };
-    let bucket = bucket.ok_or_else(|| failed("integer out of range"))?;
+    let bucket = bucket.ok_or_else(|| SqlState::NumberOutOfRange.failed("integer out of range"))?;
     Ok(Value::BigInt(bucket))
 }
 

@@ -15,9 +15,10 @@ use datafusion::logical_expr::{
     Volatility,
 };
 use datafusion::physical_expr_common::datum::apply;
+use types::SqlState;
 
 use super::math;
-use crate::errors::{external, failed};
+use crate::errors::external;
 
 /// Returns `left op right` for two numbers, one of which is a FLOAT or DOUBLE.
 pub fn checked_float(left: Expr, op: Operator, right: Expr) -> Expr {
@@ -120,7 +121,9 @@ impl CheckedFloat {
             }
             let (a, b): (f64, f64) = (left.value(at).into(), right.value(at).into());
             if self.op == Operator::Divide && b == 0.0 && !a.is_nan() {
-                return Err(external(failed("division by zero")));
+                return Err(external(
+                    SqlState::DivisionByZero.failed("division by zero"),
+                ));
             }
             let value: f64 = result.value(at).into();
             if value.is_infinite() && a.is_finite() && b.is_finite() {

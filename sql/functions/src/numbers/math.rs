@@ -2,10 +2,9 @@
 //! DataFusion returns NaN or infinity.
 
 use types::value::{DataType, Value};
-use types::{Error, Result};
+use types::{Error, Result, SqlState};
 
 use crate::by_row::{Arg, Function, Returns};
-use crate::errors::failed;
 
 const DOUBLE: Returns = Returns::Always(DataType::Double);
 
@@ -39,7 +38,7 @@ pub const FUNCTIONS: &[Function] = &[
             let of_base = checked_ln(base)?;
             let of_x = checked_ln(x)?;
             match of_base == 0.0 {
-                true => Err(failed("division by zero")),
+                true => Err(SqlState::DivisionByZero.failed("division by zero")),
                 // These functions return an exact result for powers of their base.
                 false if base == 10.0 => Ok(Value::Double(x.log10())),
                 false if base == 2.0 => Ok(Value::Double(x.log2())),
@@ -85,8 +84,8 @@ pub const FUNCTIONS: &[Function] = &[
 /// `SQL_EXECUTION_ERROR` if the range is empty or if there are no buckets.
 pub fn check_buckets(is_empty: bool, has_buckets: bool) -> Result<()> {
     match (is_empty, has_buckets) {
-        (_, false) => Err(failed("count must be greater than zero")),
-        (true, _) => Err(failed("lower bound cannot equal upper bound")),
+        (_, false) => Err(SqlState::InvalidBuckets.failed("count must be greater than zero")),
+        (true, _) => Err(SqlState::InvalidBuckets.failed("lower bound cannot equal upper bound")),
         _ => Ok(()),
     }
 }
@@ -100,12 +99,12 @@ pub fn width_bucket(args: &[Value]) -> Result<Value> {
         _ => 0,
     };
     if value.is_nan() || low.is_nan() || high.is_nan() {
-        return Err(failed(
-            "operand, lower bound, and upper bound cannot be NaN",
-        ));
+        return Err(
+            SqlState::InvalidBuckets.failed("operand, lower bound, and upper bound cannot be NaN")
+        );
     }
     if !low.is_finite() || !high.is_finite() {
-        return Err(failed("lower and upper bounds must be finite"));
+        return Err(SqlState::InvalidBuckets.failed("lower and upper bounds must be finite"));
     }
     check_buckets(low == high, count > 0)?;
     let (distance, width) = match low < high {
@@ -134,7 +133,7 @@ pub fn double(args: &[Value], at: usize) -> f64 {
 /// Returns the square root, or PostgreSQL's error if the number is negative.
 pub fn sqrt(x: f64) -> Result<Value> {
     match x < 0.0 {
-        true => Err(failed("cannot take square root of a negative number")),
+        true => Err(SqlState::InvalidPower.failed("cannot take square root of a negative number")),
         false => Ok(Value::Double(x.sqrt())),
     }
 }
@@ -157,17 +156,17 @@ fn logarithm(x: f64, of: fn(f64) -> f64) -> Result<Value> {
 /// Returns the natural logarithm, or PostgreSQL's error if the number is not positive.
 pub fn checked_ln(x: f64) -> Result<f64> {
     if x == 0.0 {
-        return Err(failed("cannot take logarithm of zero"));
+        return Err(SqlState::InvalidLogarithm.failed("cannot take logarithm of zero"));
     }
     if x < 0.0 {
-        return Err(failed("cannot take logarithm of a negative number"));
+        return Err(SqlState::InvalidLogarithm.failed("cannot take logarithm of a negative number"));
     }
     Ok(x.ln())
 }
 
 fn inverse(x: f64, min: f64, max: f64, of: fn(f64) -> f64) -> Result<Value> {
     match x < min || x > max {
-        true => Err(failed("input is out of range")),
+        true => Err(SqlState::NumberOutOfRange.failed("input is out of range")),
         false => Ok(Value::Double(of(x))),
     }
 }
@@ -175,12 +174,11 @@ fn inverse(x: f64, min: f64, max: f64, of: fn(f64) -> f64) -> Result<Value> {
 /// Returns `base` to the power of `exponent`, or PostgreSQL's error if the result is undefined.
 pub fn power(base: f64, exponent: f64) -> Result<Value> {
     if base == 0.0 && exponent < 0.0 {
-        return Err(failed("zero raised to a negative power is undefined"));
+        return Err(SqlState::InvalidPower.failed("zero raised to a negative power is undefined"));
     }
     if base < 0.0 && exponent.is_finite() && exponent.fract() != 0.0 {
-        return Err(failed(
-            "a negative number raised to a non-integer power yields a complex result",
-        ));
+        return Err(SqlState::InvalidPower
+            .failed("a negative number raised to a non-integer power yields a complex result"));
     }
     let is_finite = base.is_finite() && exponent.is_finite();
     check_range(base.powf(exponent), is_finite, is_finite && base != 0.0)
@@ -193,12 +191,12 @@ pub fn check_range(result: f64, is_finite: bool, is_nonzero: bool) -> Result<Val
         return Err(overflow());
     }
     if is_nonzero && result == 0.0 {
-        return Err(failed("value out of range: underflow"));
+        return Err(SqlState::NumberOutOfRange.failed("value out of range: underflow"));
     }
     Ok(Value::Double(result))
 }
 
 /// Returns the error for a result that is too large for a DOUBLE.
 pub fn overflow() -> Error {
-    failed("value out of range: overflow")
+    SqlState::NumberOutOfRange.failed("value out of range: overflow")
 }

@@ -3,9 +3,9 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use types::Result;
 use types::cell::to_text;
 use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
+use types::{Result, SqlState};
 
 use super::number_forms;
 use crate::by_row::{Arg, Function, Returns};
@@ -252,7 +252,7 @@ impl Template {
             reader.read(*token);
         }
         if !reader.has_digits() {
-            return Err(failed(format!(
+            return Err(SqlState::InvalidText.failed(format!(
                 "invalid input syntax for type numeric: \"{text}\" has no digits where the \
                  template expects them"
             )));

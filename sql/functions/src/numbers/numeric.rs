@@ -2,12 +2,11 @@
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, i256};
 use datafusion::common::ScalarValue;
-use types::Result;
 use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
+use types::{Result, SqlState};
 
 use super::math;
 use crate::by_row::{Arg, Function, Returns};
-use crate::errors::failed;
 
 pub const FUNCTIONS: &[Function] = &[
     Function {
@@ -73,7 +72,7 @@ pub const FUNCTIONS: &[Function] = &[
         args: &[Arg::Whole, Arg::Whole],
         result: Returns::Always(DataType::BigInt),
         call: |args| match (&args[0], &args[1]) {
-            (_, Value::BigInt(0)) => Err(failed("division by zero")),
+            (_, Value::BigInt(0)) => Err(SqlState::DivisionByZero.failed("division by zero")),
             (Value::BigInt(a), Value::BigInt(b)) => Ok(Value::BigInt(a.wrapping_rem(*b))),
             _ => Ok(Value::Null),
         },
@@ -89,7 +88,7 @@ pub const FUNCTIONS: &[Function] = &[
             let (a, b) = (aligned(a, from_a)?, aligned(b, from_b)?);
             match a.checked_rem(b).and_then(i256::to_i128) {
                 Some(unscaled) => Ok(Value::Decimal { unscaled, scale }),
-                None => Err(failed("division by zero")),
+                None => Err(SqlState::DivisionByZero.failed("division by zero")),
             }
         },
     },
@@ -103,7 +102,7 @@ pub const FUNCTIONS: &[Function] = &[
         call: |args| {
             let ((a, from_a), (b, from_b)) = (parts(&args[0]), parts(&args[1]));
             if b == 0 {
-                return Err(failed("division by zero"));
+                return Err(SqlState::DivisionByZero.failed("division by zero"));
             }
             let scale = from_a.max(from_b);
             let aligned = |unscaled, from| scaled(unscaled, scale - from).ok_or_else(out_of_range);
@@ -264,5 +263,5 @@ fn width_bucket(args: &[Value]) -> Result<Value> {
 }
 
 fn out_of_range() -> types::Error {
-    failed("value out of range for numeric")
+    SqlState::NumberOutOfRange.failed("value out of range for numeric")
 }

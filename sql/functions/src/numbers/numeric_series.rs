@@ -8,6 +8,7 @@ use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::{Result, internal_err};
 use sql_catalog::work;
+use types::SqlState;
 use types::value::DataType;
 
 use crate::bounded;
@@ -58,7 +59,9 @@ impl Numbers {
             None => BigDecimal::from(1),
         };
         if step.is_zero() {
-            return Err(external(failed("step size cannot equal zero")));
+            return Err(external(
+                SqlState::InvalidValue.failed("step size cannot equal zero"),
+            ));
         }
         // Refuse a long series before calculating it.
         let steps = (&last - &next) / &step;

@@ -10,9 +10,9 @@ use std::f64::consts::{LN_10, LOG10_E};
 use bigdecimal::num_bigint::{BigInt, BigUint, Sign};
 use bigdecimal::{BigDecimal, One, RoundingMode, ToPrimitive, Zero};
 use sql_catalog::work;
-use types::Result;
 use types::numeric::Numeric;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::decimal_math::{
     DIGITS_MIN, GROUP_DIGITS, SCALE_MAX, first_group, root, rounded_quotient,
@@ -119,7 +119,7 @@ fn log(base: &BigDecimal, number: &BigDecimal) -> Result<BigDecimal> {
     let places = places_for(digits) + SPARE_PLACES;
     let (of_base, of_number) = (ln(base, places)?, ln(number, places)?);
     if of_base.is_zero() {
-        return Err(failed("division by zero"));
+        return Err(SqlState::DivisionByZero.failed("division by zero"));
     }
     let quotient = rounded_quotient(&(of_number * power_of_ten(scale)), &of_base);
     Ok(BigDecimal::new(quotient, scale))

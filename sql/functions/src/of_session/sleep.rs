@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use datafusion::arrow::array::{Array, StringArray};
 use datafusion::arrow::datatypes::DataType as ArrowType;
+use datafusion::common::Result;
 use datafusion::common::cast::as_float64_array;
-use datafusion::common::{Result, plan_err};
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
@@ -14,6 +14,7 @@ use sql_catalog::work;
 use types::{Error, ErrorCode};
 
 use crate::postgres::{external, type_name};
+use crate::refuse;
 
 /// Interval at which a waiting statement checks whether it was cancelled.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -49,7 +50,11 @@ impl ScalarUDFImpl for Sleep {
             [seconds] if seconds.is_numeric() || seconds.is_null() => Ok(vec![ArrowType::Float64]),
             _ => {
                 let given: Vec<String> = given.iter().map(type_name).collect();
-                plan_err!("function pg_sleep({}) does not exist", given.join(", "))
+                refuse!(
+                    UndefinedFunction,
+                    "function pg_sleep({}) does not exist",
+                    given.join(", ")
+                )
             }
         }
     }

@@ -18,7 +18,7 @@ use types::limits::{
     REGEX_WORK_MAX,
 };
 use types::value::{DataType, Value};
-use types::{Error, Result};
+use types::{Error, Result, SqlState};
 
 use super::regex_groups::Groups;
 use super::regex_options::Options;
@@ -289,7 +289,7 @@ impl<'a> Search<'a> {
 
     fn of(searched: &'a str, pattern: &str, options: Options) -> Result<Search<'a>> {
         if searched.len() > REGEX_TEXT_MAX_BYTES {
-            return Err(failed(format!(
+            return Err(SqlState::LimitExceeded.failed(format!(
                 "a regular expression searches at most {REGEX_TEXT_MAX_BYTES} bytes of text, not \
                  {}; shorten it with left()",
                 searched.len()
@@ -312,7 +312,7 @@ impl<'a> Search<'a> {
     fn need_groups(&self) -> Result<()> {
         self.needs_groups.set(true);
         match self.regex.translated.has_unclear_groups {
-            true => Err(failed(
+            true => Err(SqlState::Unsupported.failed(
                 "groups are not supported in a regular expression that combines back-references \
                  with greedy and non-greedy quantifiers in this way; use only one kind",
             )),
@@ -518,7 +518,7 @@ impl Regex {
             return Ok(kept);
         }
         if pattern.len() > REGEX_MAX_BYTES {
-            return Err(failed(format!(
+            return Err(SqlState::LimitExceeded.failed(format!(
                 "a regular expression can have at most {REGEX_MAX_BYTES} bytes, not {}",
                 pattern.len()
             )));
@@ -625,7 +625,9 @@ impl Regex {
         let positions = 2 * self.nfa.states().len() * self.nfa.group_info().slot_len();
         let bytes = positions * size_of::<usize>();
         if bytes > REGEX_SEARCH_MAX_BYTES {
-            return Err(failed("the regular expression has too many groups"));
+            return Err(
+                SqlState::LimitExceeded.failed("the regular expression has too many groups")
+            );
         }
         work::step(bytes / 1_024)?;
         let extents = PikeVM::builder()

@@ -17,11 +17,10 @@ use regex_automata::nfa::thompson::{NFA, WhichCaptures};
 use regex_automata::util::captures::Captures;
 use regex_automata::util::primitives::NonMaxUsize;
 use sql_catalog::work;
-use types::Result;
 use types::limits::REGEX_SEARCH_MAX_BYTES;
+use types::{Result, SqlState};
 
 use super::regex_simulation::{Progress, Simulation, compile};
-use crate::errors::failed;
 
 /// The groups of an expression.
 pub struct Groups {
@@ -490,7 +489,9 @@ impl Division<'_> {
         let nfa = compile(&regex, config.reverse(is_backward))?;
         let bytes = nfa.memory_usage();
         if bytes > self.part_max_bytes {
-            return Err(failed("the regular expression has too many groups"));
+            return Err(
+                SqlState::LimitExceeded.failed("the regular expression has too many groups")
+            );
         }
         work::step(1 + bytes / 1_024)?;
         Ok(known.get_or_init(|| nfa))

@@ -3,9 +3,7 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use types::{Error, ErrorCode, Result};
-
-use crate::errors::failed;
+use types::{Result, SqlState};
 
 /// The options of a regular expression. They come from an argument of the function, or from the
 /// start of the expression, as in `(?i)`.
@@ -46,11 +44,11 @@ impl Options {
                 'e' => {}
                 'b' => {
                     let message = "invalid regular expression: option \"b\" is not supported";
-                    return Err(failed(message));
+                    return Err(SqlState::InvalidRegex.failed(message));
                 }
                 _ => {
                     let message = format!("invalid regular expression option: \"{letter}\"");
-                    return Err(Error::new(ErrorCode::SqlExecutionError, message));
+                    return Err(SqlState::InvalidValue.failed(message));
                 }
             }
         }

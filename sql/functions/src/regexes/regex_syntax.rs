@@ -10,7 +10,7 @@ use std::iter::Peekable;
 use std::ops::Range;
 use std::str::Chars;
 
-use types::{Error, ErrorCode, Result};
+use types::{Error, Result, SqlState};
 
 use super::regex_options::Options;
 
@@ -164,7 +164,7 @@ fn start(options: Options) -> String {
 
 fn invalid(why: impl std::fmt::Display) -> Error {
     let message = format!("invalid regular expression: {why}");
-    Error::new(ErrorCode::SqlExecutionError, message)
+    SqlState::InvalidRegex.failed(message)
 }
 
 /// Returns the error for an expression that the `regex` crates refuse. `size_limit` is the limit
@@ -327,7 +327,7 @@ impl Translator<'_> {
     /// Translates the start of a group, after its opening parenthesis.
     fn group(&mut self) -> Result<()> {
         if self.open.len() == NESTED_MAX {
-            return Err(invalid("too many nested parentheses"));
+            return Err(invalid("too many nested parentheses").with_state(SqlState::LimitExceeded));
         }
         let mut captures = !self.is_in_look();
         if self.rest.next_if_eq(&'?').is_some() {

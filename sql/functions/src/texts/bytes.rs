@@ -1,7 +1,7 @@
 //! Functions of BYTES.
 
-use types::Result;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::patterns::{is_like, like};
 use crate::by_row::Returns::Always;
@@ -113,7 +113,8 @@ fn position(args: &[Value]) -> Result<Value> {
 }
 
 fn integer(number: usize) -> Result<Value> {
-    let number = i32::try_from(number).map_err(|_| failed("integer out of range"))?;
+    let number = i32::try_from(number)
+        .map_err(|_| SqlState::NumberOutOfRange.failed("integer out of range"))?;
     Ok(Value::Int(number))
 }
 
@@ -148,7 +149,7 @@ fn place(args: &[Value], positions: usize) -> Result<usize> {
 /// empty.
 fn part(all: &[u8], start: i64, length: i64) -> Result<&[u8]> {
     if length < 0 {
-        return Err(failed("negative substring length not allowed"));
+        return Err(SqlState::SubstringError.failed("negative substring length not allowed"));
     }
     let place = |at: i64| {
         usize::try_from(at.saturating_sub(1))

@@ -2,12 +2,11 @@
 
 use std::borrow::Cow;
 
-use types::Result;
 use types::limits::FUNCTION_RESULT_MAX_BYTES;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use crate::any_types::{AnyFunction, Made};
-use crate::errors::failed;
 use crate::json::json_text;
 
 /// Keywords that PostgreSQL does not accept as a name everywhere. They are always written in
@@ -128,7 +127,8 @@ fn format(template: &str, values: &[Value]) -> Result<String> {
             false => specifier.number()?.unwrap_or(0),
         };
         let kind = specifier.rest.chars().next();
-        let kind = kind.ok_or_else(|| failed("unterminated format() type specifier"))?;
+        let kind = kind
+            .ok_or_else(|| SqlState::InvalidValue.failed("unterminated format() type specifier"))?;
         let value = match argument(values, position, &mut next)? {
             // A BOOLEAN is written as one letter, unlike in a cast.
             Value::Boolean(value) => &Value::Text((if *value { "t" } else { "f" }).to_owned()),
@@ -138,15 +138,14 @@ fn format(template: &str, values: &[Value]) -> Result<String> {
             ('s', Value::Null) => String::new(),
             ('s', value) => json_text::plain(value)?,
             ('I', Value::Null) => {
-                return Err(failed(
-                    "null values cannot be formatted as an SQL identifier",
-                ));
+                return Err(SqlState::NullNotAllowed
+                    .failed("null values cannot be formatted as an SQL identifier"));
             }
             ('I', value) => identifier(&json_text::plain(value)?),
             ('L', value) => literal_of(value)?,
             _ => {
                 let message = format!("unrecognized format() type specifier \"{kind}\"");
-                return Err(failed(message));
+                return Err(SqlState::InvalidValue.failed(message));
             }
         };
         push_padded(&mut out, &text, width, is_left)?;
@@ -163,7 +162,7 @@ fn push_padded(out: &mut String, text: &str, width: i64, is_left: bool) -> Resul
     let missing = wanted.saturating_sub(text.chars().count());
     if out.len().saturating_add(missing) > FUNCTION_RESULT_MAX_BYTES {
         let message = format!("the result is larger than {FUNCTION_RESULT_MAX_BYTES} bytes");
-        return Err(failed(message));
+        return Err(SqlState::LimitExceeded.failed(message));
     }
     let blanks = std::iter::repeat_n(' ', missing);
     match is_left || width < 0 {
@@ -183,9 +182,8 @@ fn push_padded(out: &mut String, text: &str, width: i64, is_left: bool) -> Resul
 fn argument<'a>(values: &'a [Value], position: Option<i64>, next: &mut usize) -> Result<&'a Value> {
     let at = match position {
         Some(0) => {
-            return Err(failed(
-                "format specifies argument 0, but arguments are numbered from 1",
-            ));
+            return Err(SqlState::InvalidValue
+                .failed("format specifies argument 0, but arguments are numbered from 1"));
         }
         Some(position) => usize::try_from(position - 1).unwrap_or(usize::MAX),
         None => *next,
@@ -193,7 +191,7 @@ fn argument<'a>(values: &'a [Value], position: Option<i64>, next: &mut usize) ->
     *next = at.saturating_add(1);
     values
         .get(at)
-        .ok_or_else(|| failed("too few arguments for format()"))
+        .ok_or_else(|| SqlState::InvalidValue.failed("too few arguments for format()"))
 }
 
 fn width_of(value: &Value) -> Result<i64> {
@@ -205,7 +203,7 @@ fn width_of(value: &Value) -> Result<i64> {
         other => json_text::plain(other)?
             .trim()
             .parse()
-            .map_err(|_| failed("the width in format() is not a number")),
+            .map_err(|_| SqlState::InvalidValue.failed("the width in format() is not a number")),
     }
 }
 
@@ -230,7 +228,7 @@ impl Specifier<'_> {
         self.rest = rest;
         let number: i32 = number
             .parse()
-            .map_err(|_| failed("number is out of range"))?;
+            .map_err(|_| SqlState::NumberOutOfRange.failed("number is out of range"))?;
         Ok(Some(i64::from(number)))
     }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use sql_syntax::unicode_escapes::unistr;
-use types::Result;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use crate::by_row::{Arg, Function, Returns};
 use crate::errors::failed;
@@ -81,7 +81,7 @@ pub const FUNCTIONS: &[Function] = &[
         let (text, wanted) = (text(args, 0), integer(args, 1));
         match length(text) == wanted {
             true => Ok(Value::Text(text.to_owned())),
-            false => Err(failed(format!(
+            false => Err(SqlState::Unsupported.failed(format!(
                 "not supported: a value of type character({wanted}) that ends with blanks, among \
                  texts of other lengths; cast all of them to TEXT"
             ))),
@@ -193,7 +193,7 @@ fn part(text: &str, start: i64, last: i64) -> Value {
 
 fn substring(text: &str, start: i64, count: i64) -> Result<Value> {
     if count < 0 {
-        return Err(failed("negative substring length not allowed"));
+        return Err(SqlState::SubstringError.failed("negative substring length not allowed"));
     }
     let last = start.saturating_add(count).saturating_sub(1);
     Ok(part(text, start.max(1), last))
@@ -202,7 +202,7 @@ fn substring(text: &str, start: i64, count: i64) -> Result<Value> {
 fn overlay(args: &[Value], replaced: i64) -> Result<Value> {
     let (whole_text, new, start) = (text(args, 0), text(args, 1), integer(args, 2));
     if start <= 0 {
-        return Err(failed("negative substring length not allowed"));
+        return Err(SqlState::SubstringError.failed("negative substring length not allowed"));
     }
     let end = start.saturating_add(replaced).max(1);
     match (
@@ -228,7 +228,7 @@ fn pad(args: &[Value], fill: &str, is_before: bool) -> Value {
 
 fn split_part(text: &str, delimiter: &str, field: i64) -> Result<Value> {
     if field == 0 {
-        return Err(failed("field position must not be zero"));
+        return Err(SqlState::InvalidValue.failed("field position must not be zero"));
     }
     let parts: Vec<&str> = match delimiter.is_empty() {
         true => vec![text],

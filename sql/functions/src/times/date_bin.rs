@@ -1,7 +1,7 @@
 //! The function `date_bin`. DataFusion's takes only constant strides and the years 1677 to 2262.
 
-use types::Result;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::dates::out_of_range;
 use crate::by_row::{Arg, Function, Returns};
@@ -36,14 +36,14 @@ fn start_of_bin(args: &[Value]) -> Result<Value> {
         return Ok(args[1].clone());
     }
     if is_infinite(&args[2]) {
-        return Err(failed("origin out of range"));
+        return Err(SqlState::NumberOutOfRange.failed("origin out of range"));
     }
     if stride.months != 0 {
         let message = "timestamps cannot be binned into intervals containing months or years";
         return Err(failed(message));
     }
     if i64::try_from(stride.length()).is_err() {
-        return Err(failed("interval out of range"));
+        return Err(SqlState::DatetimeOverflow.failed("interval out of range"));
     }
     if stride.length() <= 0 {
         return Err(failed("stride must be greater than zero"));

@@ -7,7 +7,7 @@
 use chrono::{DateTime, Datelike, Months, NaiveDate, NaiveDateTime, TimeDelta, Timelike, Utc};
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use types::value::{DataType, Value};
-use types::{Error, Result};
+use types::{Error, Result, SqlState};
 
 use crate::by_row::{Arg, Function, Returns};
 use crate::errors::failed;
@@ -120,7 +120,7 @@ pub const FUNCTIONS: &[Function] = &[
             };
             match micros_of_day(&args[0], &args[1], *seconds)? {
                 micros @ 0..MICROS_PER_DAY => Ok(Value::Time(micros)),
-                _ => Err(failed(END_OF_DAY)),
+                _ => Err(SqlState::Unsupported.failed(END_OF_DAY)),
             }
         },
     },
@@ -228,9 +228,9 @@ pub fn zone(name: &str) -> Result<Zone> {
 
 fn unknown_zone(name: &str) -> Error {
     if let Some(message) = zones::unsupported(name) {
-        return failed(message);
+        return SqlState::Unsupported.failed(message);
     }
-    failed(format!(
+    SqlState::InvalidValue.failed(format!(
         "time zone \"{name}\" not recognized: use a name such as 'Europe/Berlin' or 'UTC'"
     ))
 }
@@ -262,7 +262,7 @@ fn make_date(args: &[Value]) -> Result<Value> {
         .and_then(|((year, month), day)| NaiveDate::from_ymd_opt(year, month, day))
         .and_then(|date| i32::try_from((date - NaiveDate::default()).num_days()).ok());
     date.map(Value::Date).ok_or_else(|| {
-        failed(format!(
+        SqlState::DatetimeOverflow.failed(format!(
             "date field value out of range: {year}-{month:02}-{day:02}"
         ))
     })
@@ -287,7 +287,7 @@ fn micros_of_day(hour: &Value, minute: &Value, seconds: f64) -> Result<i64> {
     let total = is_valid.then(|| (hour * 60 + minute) * 60_000_000 + micros as i64);
     let total = total.filter(|total| *total <= MICROS_PER_DAY);
     total.ok_or_else(|| {
-        failed(format!(
+        SqlState::DatetimeOverflow.failed(format!(
             "time field value out of range: {hour}:{minute:02}:{seconds:02}"
         ))
     })
@@ -329,7 +329,7 @@ fn add_days(date: &Value, by: Option<i64>) -> Result<Value> {
         Ok(start) => start.and_utc().timestamp_micros() >= FIRST_INSTANT,
         Err(_) => false,
     });
-    sum.ok_or_else(|| failed("date out of range"))
+    sum.ok_or_else(|| SqlState::DatetimeOverflow.failed("date out of range"))
 }
 
 /// Adds a TIME to the start of a date, or subtracts it if `sign` is -1.
@@ -348,7 +348,7 @@ pub fn add_time(date: &Value, time: &Value, sign: i64) -> Result<Value> {
 }
 
 pub fn out_of_range() -> Error {
-    failed("timestamp out of range")
+    SqlState::DatetimeOverflow.failed("timestamp out of range")
 }
 
 /// Converts a TIMESTAMP or DATE to a date and time of the calendar.
@@ -409,9 +409,10 @@ pub fn part_of_timestamp(field: &str, at: &Value) -> Result<Value> {
 pub fn part_of_time(field: &str, time: &Value) -> Result<Value> {
     match is_time_field(&field_name(field)) {
         true => finite_part(field, time_of_day(time)?),
-        false => Err(failed(format!(
-            "unit \"{field}\" not supported for type time"
-        ))),
+        false => {
+            Err(SqlState::Unsupported
+                .failed(format!("unit \"{field}\" not supported for type time")))
+        }
     }
 }
 
@@ -422,9 +423,10 @@ pub fn part_of_date(field: &str, date: &Value) -> Result<Value> {
     let name = field_name(&field);
     let is_of_time = is_time_field(&name) && name != "epoch";
     match is_of_time || zone_part(&field, 0).is_some() {
-        true => Err(failed(format!(
-            "unit \"{field}\" not supported for type date"
-        ))),
+        true => {
+            Err(SqlState::Unsupported
+                .failed(format!("unit \"{field}\" not supported for type date")))
+        }
         false => part(&field, date),
     }
 }
@@ -484,7 +486,7 @@ fn finite_part(field: &str, at: NaiveDateTime) -> Result<Value> {
 }
 
 fn unknown_unit(field: &str) -> Error {
-    failed(format!(
+    SqlState::InvalidValue.failed(format!(
         "unit \"{field}\" not recognized for type timestamp"
     ))
 }

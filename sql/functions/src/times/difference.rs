@@ -10,6 +10,7 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use types::SqlState;
 use types::infinity;
 use types::value::DataType;
 
@@ -91,7 +92,7 @@ fn between(left: i64, right: i64) -> Result<IntervalMonthDayNano> {
     {
         return Err(external(failed("cannot subtract infinite timestamps")));
     }
-    let out_of_range = || external(failed("interval out of range"));
+    let out_of_range = || external(SqlState::DatetimeOverflow.failed("interval out of range"));
     let micros = left.checked_sub(right).ok_or_else(out_of_range)?;
     let days = i32::try_from(micros / MICROS_PER_DAY).map_err(|_| out_of_range())?;
     let nanos = micros % MICROS_PER_DAY * NANOS_PER_MICRO;

@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, Timelike};
 use types::interval::Interval;
-use types::{Error, Result, infinity};
+use types::{Error, Result, SqlState, infinity};
 
 use super::dates;
 use crate::errors::failed;
@@ -17,11 +17,11 @@ const MONTHS_PER_YEAR: i32 = 12;
 
 /// Returns the error for an interval with a part that is too large.
 pub fn out_of_range() -> Error {
-    failed("interval out of range")
+    SqlState::DatetimeOverflow.failed("interval out of range")
 }
 
 fn unknown(field: &str) -> Error {
-    failed(format!("unit \"{field}\" not recognized for type interval"))
+    SqlState::InvalidValue.failed(format!("unit \"{field}\" not recognized for type interval"))
 }
 
 /// Truncates a number to an integer. Returns an error if it is out of range.

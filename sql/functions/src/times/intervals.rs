@@ -14,10 +14,11 @@ use datafusion::arrow::array::{
 use datafusion::arrow::datatypes::{
     DataType as ArrowType, IntervalMonthDayNano, IntervalUnit, TimeUnit,
 };
-use datafusion::common::{Result, ScalarValue, plan_err};
+use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use types::SqlState;
 use types::interval::Interval;
 use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 
@@ -26,6 +27,7 @@ use crate::any_types::{AnyFunction, Made};
 use crate::by_row::type_name;
 use crate::errors::{external, failed};
 use crate::json;
+use crate::refuse;
 use crate::values::cast_error::LONG_INTERVAL;
 use crate::values::convert;
 use crate::values::interval::{self, is_interval};
@@ -109,7 +111,7 @@ const FUNCTIONS: &[Function] = &[
         |args| {
             let divisor = number(args, 1);
             if divisor == 0.0 {
-                return Err(failed("division by zero"));
+                return Err(SqlState::DivisionByZero.failed("division by zero"));
             }
             interval_math::scaled(interval_at(args, 0), |part| part / divisor).map(Datum::Interval)
         },
@@ -276,7 +278,8 @@ impl Kind {
                     .map(|result| match result {
                         Some(Datum::Interval(result)) => {
                             let result = interval::to_arrow(result);
-                            let out_of_range = || external(failed(LONG_INTERVAL));
+                            let out_of_range =
+                                || external(SqlState::Unsupported.failed(LONG_INTERVAL));
                             result.map(Some).ok_or_else(out_of_range)
                         }
                         _ => Ok(None),
@@ -341,7 +344,8 @@ impl OfIntervals {
             Some(function) => Ok(function),
             None => {
                 let given: Vec<String> = given.iter().map(type_name).collect();
-                plan_err!(
+                refuse!(
+                    UndefinedFunction,
                     "function {}({}) does not exist",
                     self.name,
                     given.join(", ")

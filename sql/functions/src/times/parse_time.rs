@@ -2,8 +2,8 @@
 //! have fewer digits than its pattern, unless another number follows immediately. Any punctuation
 //! of the template matches any punctuation of the text.
 
-use types::Result;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::time_fields::Fields;
 use super::time_format::{DAYS, MONTHS, Piece, ROMAN, pieces};
@@ -225,7 +225,9 @@ impl<'a> Reader<'a> {
                 .is_iso
                 .is_some_and(|other| Some(other) != is_iso)
         {
-            return Err(failed("invalid combination of date conventions"));
+            return Err(
+                SqlState::InvalidDatetimeFormat.failed("invalid combination of date conventions")
+            );
         }
         self.fields.is_iso = self.fields.is_iso.or(is_iso);
         match pattern.keyword {
@@ -387,7 +389,7 @@ impl<'a> Reader<'a> {
         let digits = match pattern.is_open {
             true => rest,
             false => rest.get(..pattern.width()).ok_or_else(|| {
-                failed(format!(
+                SqlState::InvalidDatetimeFormat.failed(format!(
                     "source string too short for \"{}\" formatting field",
                     pattern.name()
                 ))
@@ -398,7 +400,7 @@ impl<'a> Reader<'a> {
             return Err(invalid(rest.get(..pattern.width()).or(Some(rest)), pattern));
         }
         let Ok(number) = digits[..length].parse::<i32>() else {
-            return Err(failed(format!(
+            return Err(SqlState::NumberOutOfRange.failed(format!(
                 "value for \"{}\" in source string is out of range",
                 pattern.name()
             )));
@@ -432,7 +434,7 @@ fn near_2020(year: i64) -> i64 {
 /// Sets a field. 0 means that it has no value.
 fn set(field: &mut i64, value: i64, pattern: &Pattern) -> Result<()> {
     if *field != 0 && *field != value {
-        return Err(failed(format!(
+        return Err(SqlState::InvalidDatetimeFormat.failed(format!(
             "conflicting values for \"{}\" field in formatting string",
             pattern.name()
         )));
@@ -445,7 +447,7 @@ fn invalid(value: Option<&str>, pattern: &Pattern) -> types::Error {
     /// Maximum number of characters that the error quotes.
     const QUOTED_MAX_CHARS: usize = 40;
     let value: String = value.unwrap_or("").chars().take(QUOTED_MAX_CHARS).collect();
-    failed(format!(
+    SqlState::InvalidDatetimeFormat.failed(format!(
         "invalid value \"{value}\" for \"{}\"",
         pattern.name()
     ))

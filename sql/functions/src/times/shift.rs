@@ -14,11 +14,12 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
+use types::SqlState;
 use types::infinity;
 use types::value::DataType;
 
 use super::dates;
-use crate::errors::{external, failed};
+use crate::errors::external;
 use crate::time_zone;
 use crate::values::cast_error::LATE_YEARS;
 use crate::values::datetime::FIRST_INSTANT;
@@ -119,7 +120,7 @@ impl Shift {
         };
         if shifted.is_none() && (interval::from_arrow(by).length() < 0) == self.is_back {
             let message = format!("timestamp out of range; {LATE_YEARS}");
-            return Err(external(failed(message)));
+            return Err(external(SqlState::DatetimeOverflow.failed(message)));
         }
         let shifted = shifted.filter(|at| *at >= FIRST_INSTANT);
         shifted.ok_or_else(|| external(dates::out_of_range()))

@@ -1,7 +1,7 @@
 //! Creates a date and a time from the fields that were read with a template.
 
 use chrono::{Datelike, NaiveDate, NaiveTime, TimeDelta};
-use types::{Error, Result};
+use types::{Error, Result, SqlState};
 
 use crate::errors::failed;
 use crate::time_zone;
@@ -79,7 +79,9 @@ impl Fields {
         self.offset(text)?;
         let days = (self.calendar_date(text)? - NaiveDate::default()).num_days();
         let days = i32::try_from(days).ok().filter(|_| days >= FIRST_DAY);
-        days.ok_or_else(|| failed(format!("date out of range: \"{text}\"")))
+        days.ok_or_else(|| {
+            SqlState::DatetimeOverflow.failed(format!("date out of range: \"{text}\""))
+        })
     }
 
     /// Returns the time in microseconds since 1970. Without an offset, the text is in the time zone
@@ -94,7 +96,7 @@ impl Fields {
             _ => Some(micros),
         });
         let micros = micros.filter(|micros| *micros >= FIRST_DAY * 86_400 * MICROS_PER_SECOND);
-        micros.ok_or_else(|| failed("timestamp out of range"))
+        micros.ok_or_else(|| SqlState::DatetimeOverflow.failed("timestamp out of range"))
     }
 
     /// Returns the offset from UTC in seconds.
@@ -105,9 +107,8 @@ impl Fields {
         }
         match (0..=OFFSET_HOURS_MAX).contains(&hours) && (0..60).contains(&minutes) {
             true => Ok(self.zone_sign * (hours * 60 + minutes) * 60),
-            false => Err(failed(format!(
-                "time zone displacement out of range: \"{text}\""
-            ))),
+            false => Err(SqlState::InvalidZoneOffset
+                .failed(format!("time zone displacement out of range: \"{text}\""))),
         }
     }
 
@@ -120,9 +121,8 @@ impl Fields {
         let second = or(self.second, of_day % 60);
         if self.is_12_hours {
             if !(1..=12).contains(&hour) {
-                return Err(failed(format!(
-                    "hour \"{hour}\" is invalid for the 12-hour clock"
-                )));
+                return Err(SqlState::InvalidDatetimeFormat
+                    .failed(format!("hour \"{hour}\" is invalid for the 12-hour clock")));
             }
             hour = hour % 12 + 12 * self.pm;
         }
@@ -235,7 +235,7 @@ impl Fields {
 }
 
 fn out_of_range(text: &str) -> Error {
-    failed(format!("date/time field value out of range: \"{text}\""))
+    SqlState::DatetimeOverflow.failed(format!("date/time field value out of range: \"{text}\""))
 }
 
 /// Returns the date with this number, where 0001-01-01 has the number 1.

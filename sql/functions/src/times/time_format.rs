@@ -1,12 +1,11 @@
 //! `to_char` for dates and timestamps, with PostgreSQL's template patterns.
 
 use chrono::{Datelike, NaiveDateTime, Timelike};
-use types::Result;
 use types::value::{DataType, Value};
+use types::{Result, SqlState};
 
 use super::dates;
 use crate::by_row::{Arg, Function, Returns};
-use crate::errors::failed;
 use crate::time_zone;
 use crate::values::datetime::infinite::is_infinite;
 
@@ -178,7 +177,7 @@ pub fn keyword(text: &str) -> Option<(&'static str, bool)> {
 }
 
 pub fn unsupported(pattern: &str, template: &str) -> types::Error {
-    failed(format!(
+    SqlState::Unsupported.failed(format!(
         "pattern {pattern} in the template '{template}' is not supported"
     ))
 }

@@ -2,7 +2,7 @@
 
 use types::opaque::TimeTz;
 use types::value::{DataType, Value};
-use types::{Error, Result};
+use types::{Error, Result, SqlState};
 
 use super::dates::{self, out_of_range};
 use super::interval_math::MICROS_PER_DAY;
@@ -94,7 +94,8 @@ fn time(value: &Value) -> Result<TimeTz> {
 }
 
 fn invalid_offset() -> Error {
-    failed("time zone displacement out of range: it must be less than 16 hours")
+    SqlState::InvalidZoneOffset
+        .failed("time zone displacement out of range: it must be less than 16 hours")
 }
 
 /// Returns a timestamp, or an error if there is none or if it is out of range.
@@ -158,7 +159,7 @@ pub fn part(field: &str, of: &Value) -> Result<Value> {
         "epoch" => Ok(Value::Double(at.utc_micros() as f64 / 1e6)),
         "hour" => Ok(Value::Double((at.micros() / 3_600_000_000) as f64)),
         _ => dates::part_of_time(field, &Value::Time(at.micros())).map_err(|_| {
-            failed(format!(
+            SqlState::Unsupported.failed(format!(
                 "unit \"{field}\" not supported for type time with time zone"
             ))
         }),

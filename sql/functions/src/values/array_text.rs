@@ -5,7 +5,7 @@ use std::str::Chars;
 
 use types::limits::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX};
 use types::value::{DataType, ElementType, Value};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::cast::cast;
 use super::dimensions;
@@ -19,7 +19,7 @@ pub fn parse(literal: &str) -> Result<Vec<Option<String>>> {
     let is_array = |element: &Value| matches!(element, Value::Array(_));
     if elements.iter().any(is_array) {
         let problem = "not supported: several dimensions in the array literal";
-        return Err(failed(problem, literal));
+        return Err(failed(SqlState::Unsupported, problem, literal));
     }
     Ok(texts(elements))
 }
@@ -60,7 +60,7 @@ pub fn parse_all(literal: &str) -> Result<Vec<Value>> {
         Some('{') => {}
         Some('[') => {
             let problem = "not supported: subscripts in an array literal; arrays begin at 1";
-            return Err(failed(problem, literal));
+            return Err(failed(SqlState::Unsupported, problem, literal));
         }
         _ => return Err(reader.malformed()),
     }
@@ -86,9 +86,9 @@ pub fn count_dimensions(literal: &str) -> Option<usize> {
     (dimensions > 0 && !is_empty).then_some(dimensions)
 }
 
-fn failed(problem: &str, literal: &str) -> Error {
+fn failed(state: SqlState, problem: &str, literal: &str) -> Error {
     let message = format!("{problem}: \"{literal}\"");
-    Error::new(ErrorCode::SqlExecutionError, message)
+    state.failed(message)
 }
 
 /// Reads a literal.
@@ -99,7 +99,11 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn malformed(&self) -> Error {
-        failed("malformed array literal", self.literal)
+        failed(
+            SqlState::InvalidText,
+            "malformed array literal",
+            self.literal,
+        )
     }
 
     fn skip_blanks(&mut self) {
@@ -114,7 +118,7 @@ impl Reader<'_> {
                 "number of array dimensions ({dimension}) exceeds the maximum allowed \
                  ({ARRAY_DIMENSIONS_MAX})"
             );
-            return Err(Error::new(ErrorCode::SqlExecutionError, message));
+            return Err(SqlState::LimitExceeded.failed(message));
         }
         let mut elements = Vec::new();
         self.skip_blanks();
@@ -263,7 +267,7 @@ pub fn convert(value: Value, element: ElementType) -> Result<Value> {
             let from = other.data_type().map_or("unknown", |of| of.name().postgres);
             let to = DataType::Array(element).name().postgres;
             let message = format!("cannot cast type {from} to {to}");
-            return Err(Error::new(ErrorCode::TypeMismatch, message));
+            return Err(SqlState::CannotCast.mismatch(message));
         }
     };
     if dimensions::count(&elements) > ARRAY_ELEMENTS_MAX {

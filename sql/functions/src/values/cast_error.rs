@@ -1,12 +1,17 @@
 //! Errors of casts, with PostgreSQL's texts. All of them have the code `TYPE_MISMATCH`.
 
+use types::Error;
+use types::SqlState::{
+    self, CannotCast, DatetimeOverflow, IntervalOverflow, InvalidDatetimeFormat, InvalidText,
+    InvalidValue, InvalidZoneOffset, NumberOutOfRange, StringTooLong, Unsupported,
+};
 use types::limits::NUMERIC_DIGITS_MAX;
 use types::numeric::{Digits, Numeric, NumericError};
 use types::opaque::OpaqueValue;
 use types::schema::TextLength;
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode};
 
+use super::datetime::time_tz::TIMETZ;
 use super::datetime::{self, Invalid};
 use super::interval::{self, LastField};
 
@@ -26,7 +31,7 @@ pub fn invalid_text(text: &str, to: DataType) -> Error {
     if datetime::is_time(to)
         && let Err(invalid) = datetime::parse(text, to, None)
     {
-        return mismatch(invalid_time(&invalid, &quoted, to));
+        return invalid_time(&invalid, &quoted, to);
     }
     let name = to.name().postgres;
     let is_whole_type = to.is_whole();
@@ -44,26 +49,37 @@ pub fn invalid_text(text: &str, to: DataType) -> Error {
     if let DataType::Opaque(of) = to
         && let Err(problem) = OpaqueValue::parse(of, text)
     {
-        return mismatch(format!("{problem}: \"{quoted}\""));
+        let state = if to == TIMETZ {
+            InvalidDatetimeFormat
+        } else {
+            InvalidText
+        };
+        return state.mismatch(format!("{problem}: \"{quoted}\""));
     }
     if matches!(to, DataType::Float | DataType::Double) && text.trim().parse::<f64>().is_ok() {
-        return mismatch(format!("\"{quoted}\" is out of range for type {name}"));
+        return NumberOutOfRange.mismatch(format!("\"{quoted}\" is out of range for type {name}"));
     }
     let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    mismatch(match is_whole_type && is_number {
-        true => format!("value \"{quoted}\" is out of range for type {name}"),
-        false => format!("invalid input syntax for type {name}: \"{quoted}\""),
-    })
+    match is_whole_type && is_number {
+        true => NumberOutOfRange.mismatch(format!(
+            "value \"{quoted}\" is out of range for type {name}"
+        )),
+        false => InvalidText.mismatch(format!(
+            "invalid input syntax for type {name}: \"{quoted}\""
+        )),
+    }
 }
 
 /// Returns the error for text that cannot be parsed as an interval with this last field.
 pub fn invalid_interval(text: &str, last: Option<LastField>) -> Error {
     let quoted = shortened(text);
     match interval::parse_as(text, last) {
-        Ok(_) => mismatch(LONG_INTERVAL.to_owned()),
+        Ok(_) => Unsupported.mismatch(LONG_INTERVAL),
         Err(Invalid::Range) => out_of_range(DataType::Interval),
-        Err(Invalid::Field) => mismatch(format!("interval field value out of range: \"{quoted}\"")),
-        Err(_) => mismatch(format!(
+        Err(Invalid::Field) => {
+            IntervalOverflow.mismatch(format!("interval field value out of range: \"{quoted}\""))
+        }
+        Err(_) => InvalidDatetimeFormat.mismatch(format!(
             "invalid input syntax for type interval: \"{quoted}\""
         )),
     }
@@ -78,31 +94,37 @@ fn shortened(text: &str) -> String {
     quoted
 }
 
-/// Returns the message for a text that is not a date or time.
-fn invalid_time(invalid: &Invalid, quoted: &str, to: DataType) -> String {
+/// Returns the error for a text that is not a date or time.
+fn invalid_time(invalid: &Invalid, quoted: &str, to: DataType) -> Error {
     let name = to.name().postgres;
+    let of = |state: SqlState, problem: &str| state.mismatch(format!("{problem}: \"{quoted}\""));
     match invalid {
-        Invalid::Syntax if has_units(quoted) => {
-            format!("not supported: a date with units, as in \"{quoted}\"; write it as YYYY-MM-DD")
+        Invalid::Syntax if has_units(quoted) => Unsupported.mismatch(format!(
+            "not supported: a date with units, as in \"{quoted}\"; write it as YYYY-MM-DD"
+        )),
+        Invalid::Syntax => of(
+            InvalidDatetimeFormat,
+            &format!("invalid input syntax for type {name}"),
+        ),
+        Invalid::Field => of(DatetimeOverflow, "date/time field value out of range"),
+        Invalid::Offset => of(InvalidZoneOffset, "time zone displacement out of range"),
+        Invalid::Zone(zone) => {
+            InvalidValue.mismatch(format!("time zone \"{}\" not recognized", shortened(zone)))
         }
-        Invalid::Syntax => format!("invalid input syntax for type {name}: \"{quoted}\""),
-        Invalid::Field => format!("date/time field value out of range: \"{quoted}\""),
-        Invalid::Offset => format!("time zone displacement out of range: \"{quoted}\""),
-        Invalid::Zone(zone) => format!("time zone \"{}\" not recognized", shortened(zone)),
-        Invalid::Range if to == DataType::Date => format!("date out of range: \"{quoted}\""),
-        Invalid::Range => format!("timestamp out of range: \"{quoted}\""),
+        Invalid::Range if to == DataType::Date => of(DatetimeOverflow, "date out of range"),
+        Invalid::Range => of(DatetimeOverflow, "timestamp out of range"),
         Invalid::Year(year) => match (to, *year) {
             // PostgreSQL has these years.
-            (DataType::Date, ..=5_874_897) | (_, ..=294_276) => {
-                format!("not supported: years after 262142, as in \"{quoted}\"; use 'infinity'")
-            }
+            (DataType::Date, ..=5_874_897) | (_, ..=294_276) => Unsupported.mismatch(format!(
+                "not supported: years after 262142, as in \"{quoted}\"; use 'infinity'"
+            )),
             _ => invalid_time(&Invalid::Range, quoted, to),
         },
-        Invalid::EndOfDay => END_OF_DAY.to_owned(),
-        Invalid::Relative => format!(
+        Invalid::EndOfDay => Unsupported.mismatch(END_OF_DAY),
+        Invalid::Relative => Unsupported.mismatch(format!(
             "\"{quoted}\" is not supported here, because it changes with time; use a function such \
              as now()"
-        ),
+        )),
     }
 }
 
@@ -130,7 +152,7 @@ pub fn cannot_cast(value: &Value, to: DataType) -> Error {
     }
     let from = from.map_or("unknown", |from| from.name().postgres);
     let to = to.name().postgres;
-    mismatch(format!("cannot cast type {from} to {to}"))
+    CannotCast.mismatch(format!("cannot cast type {from} to {to}"))
 }
 
 /// Returns the error for infinity or NaN if the type does not contain it.
@@ -139,28 +161,33 @@ fn not_finite(number: &Numeric, to: DataType) -> Error {
         true => "NaN",
         false => "infinity",
     };
-    mismatch(match to {
-        DataType::Numeric(_) => format!("numeric field overflow: {to} cannot be {name}"),
+    let overflow = format!("numeric field overflow: {to} cannot be {name}");
+    match to {
+        DataType::Numeric(_) => NumberOutOfRange.mismatch(overflow),
         DataType::Decimal { .. } if number.is_nan() => {
-            format!("not supported: NaN in {to}; use NUMERIC")
+            Unsupported.mismatch(format!("not supported: NaN in {to}; use NUMERIC"))
         }
-        DataType::Decimal { .. } => {
-            format!("numeric field overflow: {to} cannot be {name}; use NUMERIC")
-        }
-        _ => format!("cannot convert {name} to {}", to.name().postgres),
-    })
+        DataType::Decimal { .. } => NumberOutOfRange.mismatch(format!("{overflow}; use NUMERIC")),
+        _ => Unsupported.mismatch(format!("cannot convert {name} to {}", to.name().postgres)),
+    }
 }
 
 /// Returns the error for a JSON value that cannot be cast to the type. `kind` is the kind of the
 /// value, such as `object`.
 pub fn of_json(kind: &str, to: DataType) -> Error {
     let to = to.name().postgres;
-    mismatch(format!("cannot cast jsonb {kind} to type {to}"))
+    CannotCast.mismatch(format!("cannot cast jsonb {kind} to type {to}"))
 }
 
 /// Returns the error for a number or time that is out of range for the type.
 pub fn out_of_range(to: DataType) -> Error {
-    mismatch(match to {
+    let state = match to {
+        DataType::Date | DataType::Timestamp | DataType::DateTime | DataType::Interval => {
+            DatetimeOverflow
+        }
+        _ => NumberOutOfRange,
+    };
+    state.mismatch(match to {
         DataType::Decimal { precision, scale } => format!(
             "numeric field overflow: DECIMAL({precision},{scale}) allows {} digits before the \
              decimal point",
@@ -184,7 +211,7 @@ pub fn out_of_range(to: DataType) -> Error {
 
 /// Returns the error for text that is longer than a column allows.
 pub fn too_long(length: TextLength) -> Error {
-    mismatch(format!("value too long for type {}", length_type(length)))
+    StringTooLong.mismatch(format!("value too long for type {}", length_type(length)))
 }
 
 fn length_type(length: TextLength) -> String {
@@ -192,8 +219,4 @@ fn length_type(length: TextLength) -> String {
         TextLength::Varchar(length) => format!("character varying({length})"),
         TextLength::Char(length) => format!("character({length})"),
     }
-}
-
-fn mismatch(message: String) -> Error {
-    Error::new(ErrorCode::TypeMismatch, message)
 }

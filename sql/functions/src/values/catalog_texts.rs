@@ -1,7 +1,7 @@
 //! Casts to the types `name` and `"char"` of PostgreSQL's catalog. Their values are texts.
 
 use types::limits::NAME_COLUMN_MAX_CHARS;
-use types::{Error, ErrorCode, Result};
+use types::{Result, SqlState};
 
 /// Shortens a text to the bytes that a `name` can have, without splitting a character.
 pub fn name(mut text: String) -> String {
@@ -32,10 +32,7 @@ pub fn byte_of_text(text: &str) -> String {
 pub fn byte_of_number(number: i64) -> Result<String> {
     match i8::try_from(number) {
         Ok(code) => Ok(shown(code.to_be_bytes()[0])),
-        Err(_) => Err(Error::new(
-            ErrorCode::SqlExecutionError,
-            "\"char\" out of range",
-        )),
+        Err(_) => Err(SqlState::NumberOutOfRange.failed("\"char\" out of range")),
     }
 }
 

@@ -29,6 +29,7 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::util::display::FormatOptions;
 use datafusion::common::{DataFusionError, Result, ScalarValue, exec_err};
 use sql_catalog::answer::ResultColumn;
+use types::SqlState;
 use types::cell::{JsonStyle, padded, push_json_string, to_text, write_json};
 use types::enum_type::EnumType;
 use types::opaque::OpaqueType;
@@ -37,6 +38,7 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 
 use super::lists::{self, ListBuilder};
 use super::{enums, interval, numerics, opaque};
+use crate::errors::external;
 
 /// Metadata key for the SQL type of a field, set if the Arrow type does not determine it.
 pub const TYPE_KEY: &str = "duet.type";
@@ -420,7 +422,11 @@ impl ColumnBuilder {
             (ColumnBuilder::Interval(builder), Value::Interval(v)) => {
                 match interval::to_arrow(*v) {
                     Some(interval) => builder.append_value(interval),
-                    None => return exec_err!("interval out of range"),
+                    None => {
+                        return Err(external(
+                            SqlState::DatetimeOverflow.failed("interval out of range"),
+                        ));
+                    }
                 }
             }
             (builder, value) => {
@@ -635,7 +641,10 @@ fn uuids(array: &ArrayRef) -> Result<Vec<Value>> {
             None => Ok(Value::Null),
             Some(text) => match uuid::Uuid::try_parse(text) {
                 Ok(uuid) => Ok(Value::Uuid(uuid.into_bytes())),
-                Err(_) => exec_err!("invalid input syntax for type uuid: \"{text}\""),
+                Err(_) => Err(external(
+                    SqlState::InvalidText
+                        .failed(format!("invalid input syntax for type uuid: \"{text}\"")),
+                )),
             },
         })
         .collect()

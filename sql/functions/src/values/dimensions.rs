@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use types::value::{DataType, ElementType, Value};
-use types::{Error, ErrorCode, Result};
+use types::{Result, SqlState};
 
 /// The error for rows with different lengths.
 pub const UNEVEN: &str =
@@ -82,21 +82,20 @@ pub fn values(array: &[Value]) -> Cow<'_, [Value]> {
 /// `SQL_EXECUTION_ERROR`.
 pub fn check(array: &[Value], element: ElementType) -> Result<()> {
     let lengths = lengths(array);
-    let failed = |message| Err(Error::new(ErrorCode::SqlExecutionError, message));
     if !are_even(array, &lengths) {
-        return failed(UNEVEN.to_owned());
+        return Err(SqlState::ArraySubscriptError.failed(UNEVEN));
     }
     if lengths.is_empty() || lengths.len() == element.dimensions() {
         return Ok(());
     }
     let wanted = DataType::Array(element);
     let given = DataType::Array(element.with_dimensions(lengths.len()));
-    failed(format!(
+    Err(SqlState::Unsupported.failed(format!(
         "not supported: an array with {} instead of {} dimensions; its type must be {given}, not \
          {wanted}",
         lengths.len(),
         element.dimensions()
-    ))
+    )))
 }
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ pub fn constraints(of: &Domain) -> Vec<(String, Error)> {
     let checks = checks.into_iter().map(|check| {
         let name = &check.name;
         let message = format!("value for domain {domain} violates check constraint \"{name}\"");
-        let violation = Error::new(ErrorCode::CheckViolation, message);
+        let violation = Error::new(ErrorCode::CheckViolation, message).of_constraint(name);
         (check.condition.clone(), violation)
     });
     not_null.into_iter().chain(checks).collect()

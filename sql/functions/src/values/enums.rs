@@ -13,7 +13,7 @@ use types::enum_type::{EnumLabel, EnumType};
 use types::ids::TypeId;
 use types::schema::Column;
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::opaque;
 
@@ -120,7 +120,9 @@ pub fn convert(value: Value, to: &EnumType) -> Result<Value> {
         Value::Enum(label) => &label.label,
         other => {
             let from = other.data_type().map_or("unknown", |of| of.name().postgres);
-            return Err(mismatch(format!("cannot cast type {from} to {}", to.name)));
+            return Err(
+                SqlState::CannotCast.mismatch(format!("cannot cast type {from} to {}", to.name))
+            );
         }
     };
     match to.labelled(text) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{DataFusionError, Result, plan_err};
+use datafusion::common::{DataFusionError, Result};
 use datafusion::logical_expr::planner::TypePlanner;
 use sql_catalog::permissions::Permissions;
 use sql_catalog::temporary::PG_TEMP;
@@ -22,6 +22,7 @@ use super::composites::{self, RowType, Shape};
 use super::datetime::time_tz::TIMETZ;
 use super::interval::LastField;
 use super::{convert, domains, enums, lists, wire_types};
+use crate::refuse;
 
 /// Metadata key for the modifier of a type, such as the length in `VARCHAR(3)`.
 const MODIFIER_KEY: &str = "duet.modifier";
@@ -105,7 +106,8 @@ fn field_of(types: &UserTypes, of: &UserType) -> Result<FieldRef> {
 fn with_fields(of: &Shape) -> Result<FieldRef> {
     match of {
         Shape::Row(row) if row.fields.is_empty() => {
-            plan_err!(
+            refuse!(
+                Unsupported,
                 "not supported: values of type {}, which has no fields",
                 row.name
             )
@@ -141,7 +143,7 @@ pub fn shape(field: &Field) -> Result<Shape> {
             }
         })),
         (_, 1) if has_no_column => Ok(Shape::List(Box::new(shape(item)?))),
-        (_, 2..) if has_no_column => plan_err!("{NO_FIELD_TYPE}"),
+        (_, 2..) if has_no_column => refuse!(Unsupported, "{NO_FIELD_TYPE}"),
         _ => column(field).map(|column| Shape::Plain(Box::new(column))),
     }
 }
@@ -160,7 +162,7 @@ fn column(field: &Field) -> Result<Column> {
     column.length = convert::char_length(field).map(TextLength::Char);
     match modifier(item) {
         None if column.data_type == DataType::Enum && column.enum_type.is_none() => {
-            return plan_err!("{NO_FIELD_TYPE}");
+            return refuse!(Unsupported, "{NO_FIELD_TYPE}");
         }
         None | Some(Modifier::Bpchar) => {}
         Some(Modifier::Jsonb) => column.is_jsonb = true,
@@ -176,7 +178,7 @@ fn column(field: &Field) -> Result<Column> {
         Some(Modifier::Digits(digits)) if dimensions == 0 => {
             column.data_type = DataType::Numeric(Some(digits));
         }
-        Some(_) => return plan_err!("{NO_FIELD_TYPE}"),
+        Some(_) => return refuse!(Unsupported, "{NO_FIELD_TYPE}"),
     }
     Ok(column)
 }
@@ -292,7 +294,8 @@ impl TypePlanner for TypeNames {
                 1..DOUBLE_DIGITS_MIN => DataType::Float,
                 DOUBLE_DIGITS_MIN..=53 => DataType::Double,
                 _ => {
-                    return plan_err!(
+                    return refuse!(
+                        SyntaxError,
                         "precision for type float must be between 1 and 53 bits, not {digits}"
                     );
                 }
@@ -374,7 +377,10 @@ fn interval_type(fields: &IntervalFields, digits: Option<u64>) -> Result<FieldRe
         Some(digits) if is_plain => Ok(with_modifier(DataType::Interval, &digits.to_string())),
         None if is_plain => Ok(Arc::new(convert::field("", DataType::Interval, true))),
         None => Ok(with_modifier(DataType::Interval, &fields)),
-        Some(_) => plan_err!("not supported: a precision after INTERVAL {fields} in a cast"),
+        Some(_) => refuse!(
+            Unsupported,
+            "not supported: a precision after INTERVAL {fields} in a cast"
+        ),
     }
 }
 
@@ -392,7 +398,8 @@ fn numeric_type(digits: ExactNumberInfo) -> Result<Option<FieldRef>> {
         ExactNumberInfo::Precision(precision) => (precision, 0),
         ExactNumberInfo::PrecisionAndScale(precision, scale) => (precision, scale),
     };
-    let digits = Digits::new(precision, scale).map_err(DataFusionError::Plan)?;
+    let digits =
+        Digits::new(precision, scale).or_else(|problem| refuse!(InvalidValue, "{problem}"))?;
     let is_decimal = digits.is_plain() && digits.precision <= u16::from(DECIMAL_PRECISION_MAX);
     Ok((!is_decimal).then(|| with_modifier(numeric, &format!("{precision},{scale}"))))
 }
@@ -405,12 +412,15 @@ fn char_type(length: Option<&CharacterLength>) -> Result<FieldRef> {
         Some(CharacterLength::Max) => u64::MAX,
     };
     match u32::try_from(length) {
-        Ok(0) => plan_err!("length for type char must be at least 1"),
+        Ok(0) => refuse!(SyntaxError, "length for type char must be at least 1"),
         Ok(length @ 1..=TEXT_LENGTH_MAX) => {
             let field = convert::char("", length, true);
             Ok(modified(field, &length.to_string()))
         }
-        _ => plan_err!("length for type char cannot exceed {TEXT_LENGTH_MAX}"),
+        _ => refuse!(
+            SyntaxError,
+            "length for type char cannot exceed {TEXT_LENGTH_MAX}"
+        ),
     }
 }
 

@@ -7,7 +7,7 @@ use datafusion::common::{Column, DataFusionError, SchemaError};
 use sql_catalog::failure::Failure;
 use sql_syntax::names::SYSTEM_COLUMNS;
 use sqlparser::parser::ParserError;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::messages;
 use super::syntax::result_names;
@@ -49,6 +49,16 @@ pub fn ends_statement(error: &DataFusionError) -> bool {
 
 /// Converts an error of DataFusion.
 pub fn failure(error: DataFusionError, phase: Phase) -> Failure {
+    let mut failure = converted(error, phase);
+    if let Failure::Refused(error) = &mut failure
+        && error.code == ErrorCode::InvalidSql
+    {
+        error.message = result_names::without_numbers(&error.message);
+    }
+    failure
+}
+
+fn converted(error: DataFusionError, phase: Phase) -> Failure {
     match error {
         DataFusionError::External(error) => external(error),
         DataFusionError::IoError(error) => match error.downcast::<Error>() {
@@ -138,39 +148,36 @@ fn describe(error: &DataFusionError, phase: Phase) -> Error {
         Phase::Running => ErrorCode::SqlExecutionError,
     };
     let mut described = match error {
-        DataFusionError::Plan(message) => Error::new(ErrorCode::InvalidSql, text(message)),
+        DataFusionError::Plan(message) => messages::error(ErrorCode::InvalidSql, message),
         DataFusionError::SQL(error, _) => match error.as_ref() {
             ParserError::TokenizerError(message) | ParserError::ParserError(message) => {
-                Error::new(ErrorCode::InvalidSql, text(message))
+                messages::error(ErrorCode::InvalidSql, message)
             }
             ParserError::RecursionLimitExceeded => {
                 Error::new(ErrorCode::InvalidSql, "the statement is nested too deeply")
             }
         },
-        DataFusionError::NotImplemented(message) => {
-            let message = clean(message);
-            let known = messages::postgres(&message);
-            let message = known.unwrap_or_else(|| format!("not supported: {message}"));
-            Error::new(ErrorCode::InvalidSql, message)
-        }
+        DataFusionError::NotImplemented(message) => messages::unsupported(message),
         DataFusionError::SchemaError(error, _) => schema_error(error),
-        DataFusionError::Execution(message) => Error::new(by_phase, text(message)),
+        DataFusionError::Execution(message) => messages::error(by_phase, message),
         DataFusionError::ArrowError(error, _) => {
-            Error::new(ErrorCode::SqlExecutionError, text(&error.to_string()))
+            messages::error(ErrorCode::SqlExecutionError, &error.to_string())
         }
-        DataFusionError::ResourcesExhausted(_) => Error::new(
-            ErrorCode::SqlExecutionError,
+        DataFusionError::ResourcesExhausted(_) => SqlState::OutOfMemory.failed(
             "out of memory: the query exceeds the memory limit of this user's queries; select \
              fewer columns or rows, or add LIMIT",
         ),
-        other => Error::new(ErrorCode::InternalError, clean(&other.to_string())),
+        other => Error::new(
+            ErrorCode::InternalError,
+            messages::clean(&other.to_string()),
+        ),
     };
     described.message = result_names::without_numbers(&described.message);
     described
 }
 
 fn schema_error(error: &SchemaError) -> Error {
-    let message = match error {
+    match error {
         SchemaError::FieldNotFound {
             field,
             valid_fields,
@@ -186,24 +193,32 @@ fn schema_error(error: &SchemaError) -> Error {
                 .map(|column| result_names::shown(&column.name))
                 .collect();
             let missing = format!("column {column} does not exist");
-            match names.is_empty() {
-                _ if is_repeated(field, valid_fields) => {
-                    format!("column reference \"{}\" is ambiguous", field.name)
-                }
+            let name = result_names::shown(&field.name);
+            let message = match names.is_empty() {
+                _ if is_repeated(field, valid_fields) => return ambiguous(name),
                 // Tables have a ctid, so it is missing only where PostgreSQL lacks it too.
-                _ if field.name != "ctid" && SYSTEM_COLUMNS.contains(&field.name.as_str()) => {
-                    format!("not supported: the system column {column}; use ordinary columns")
+                _ if name != "ctid" && SYSTEM_COLUMNS.contains(&name) => {
+                    return SqlState::Unsupported.invalid(format!(
+                        "not supported: the system column {column}; use ordinary columns"
+                    ));
                 }
                 true => missing,
                 false => format!("{missing}; columns are {}", names.join(", ")),
+            };
+            let error = SqlState::UndefinedColumn.invalid(message).of_column(name);
+            match &field.relation {
+                Some(table) => error.of_table(result_names::shown(table.table())),
+                None => error,
             }
         }
-        SchemaError::AmbiguousReference { field } => {
-            format!("column reference \"{}\" is ambiguous", field.name)
-        }
-        other => clean(&other.to_string()),
-    };
-    Error::new(ErrorCode::InvalidSql, message)
+        SchemaError::AmbiguousReference { field } => ambiguous(&field.name),
+        other => Error::new(ErrorCode::InvalidSql, messages::clean(&other.to_string())),
+    }
+}
+
+/// Returns the error for a name that fits several columns.
+pub fn ambiguous(name: &str) -> Error {
+    SqlState::AmbiguousColumn.invalid(format!("column reference \"{name}\" is ambiguous"))
 }
 
 /// Returns true if a subquery has several columns of this name. [`result_names`] has then added
@@ -215,40 +230,6 @@ fn is_repeated(missing: &Column, columns: &[Column]) -> bool {
             && result_names::shown(&column.name) == missing.name
             && (missing.relation.is_none() || table(missing) == table(column))
     })
-}
-
-/// Returns PostgreSQL's text for a message. If there is none, returns the message without the
-/// prefixes that DataFusion adds.
-fn text(message: &str) -> String {
-    let message = clean(message);
-    messages::postgres(&message).unwrap_or(message)
-}
-
-/// Removes the prefixes that DataFusion and Arrow add to their messages, and the backtrace.
-fn clean(message: &str) -> String {
-    const PREFIXES: [&str; 12] = [
-        "Error during planning: ",
-        "Execution error: ",
-        "SQL error: ",
-        "Schema error: ",
-        "Arrow error: ",
-        "Cast error: ",
-        "Parser error: ",
-        "Compute error: ",
-        "Invalid argument error: ",
-        "Arithmetic overflow: ",
-        "Optimizer rule 'simplify_expressions' failed",
-        "Internal error: ",
-    ];
-    let mut rest = message
-        .split("\n\nbacktrace:")
-        .next()
-        .unwrap_or(message)
-        .trim();
-    while let Some(shorter) = PREFIXES.iter().find_map(|prefix| rest.strip_prefix(prefix)) {
-        rest = shorter.trim_start();
-    }
-    rest.to_owned()
 }
 
 #[cfg(test)]

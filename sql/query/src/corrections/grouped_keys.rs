@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{
-    Constraint, Constraints, DFSchema, DataFusionError, FunctionalDependencies, Result,
-    not_impl_err,
+    Constraint, Constraints, DFSchema, FunctionalDependencies, Result, not_impl_err,
 };
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::planner::ContextProvider;
@@ -18,7 +17,6 @@ use datafusion::logical_expr::{LogicalPlan, TableScan};
 use sqlparser::ast::Query;
 use types::schema::Table;
 
-use super::messages;
 use super::syntax::group_by;
 use crate::plan_visitors::transform_plan;
 use crate::tables::provider::StoredTable;
@@ -27,14 +25,6 @@ use crate::tables::provider::StoredTable;
 pub trait KeyContext: ContextProvider {
     /// Sets whether the tables expose their primary keys.
     fn show_keys(&self, are_shown: bool);
-}
-
-/// Returns true if a query failed because GROUP BY does not contain a column.
-pub fn may_help(error: &DataFusionError) -> bool {
-    match error.find_root() {
-        DataFusionError::Plan(message) => messages::ungrouped(message).is_some(),
-        _ => false,
-    }
 }
 
 /// Plans a query with the primary keys of its tables. `plan_of` returns DataFusion's plan.

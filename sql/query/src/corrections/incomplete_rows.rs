@@ -12,10 +12,10 @@ use sqlparser::ast::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, SetExpr, TableFactor,
     TableWithJoins, Visit,
 };
-use types::{Error, ErrorCode, Result};
+use types::{Error, Result, SqlState};
 
 use super::syntax::from_relations::relation_names;
-use super::syntax::using::merges_columns;
+use crate::scope::merges_columns;
 
 /// The names of the relations whose whole rows are not available.
 #[derive(Clone, Default)]
@@ -119,5 +119,5 @@ fn refused(relation: &str) -> Error {
         "not supported: the whole row of \"{relation}\" in this clause after an outer join or \
          USING; list its columns"
     );
-    Error::new(ErrorCode::InvalidSql, message)
+    SqlState::Unsupported.invalid(message)
 }

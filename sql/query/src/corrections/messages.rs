@@ -1,97 +1,135 @@
-//! Gives errors of DataFusion the text that PostgreSQL has for them.
+//! Gives errors of DataFusion the SQLSTATE and the text that PostgreSQL has for them.
 //!
-//! DataFusion has no codes for these errors, so this module recognises their texts. A text that it
-//! does not know stays as it is.
+//! DataFusion has no codes for these errors, so this module recognises their texts. No other file
+//! may do that. A text that it does not know stays as it is.
 
+use datafusion::common::{DataFusionError, SchemaError};
 use sql_syntax::{names, unsupported};
+use types::SqlState::{
+    self, CardinalityViolation, DatetimeOverflow, DivisionByZero, GroupingError,
+    InvalidColumnReference, InvalidText, NumberOutOfRange, SyntaxError, TypeMismatch,
+    UndefinedFunction, UndefinedTable, Unsupported, WindowingError, WrongObjectType,
+};
+use types::{Error, ErrorCode};
 
 /// Beginnings of DataFusion's messages, and PostgreSQL's texts for them. The rest of such a message
 /// only helps developers of DataFusion.
-const STARTS: &[(&str, &str)] = &[
+const STARTS: &[(&str, SqlState, &str)] = &[
     (
         "Aggregate function calls cannot be nested",
+        GroupingError,
         "aggregate function calls cannot be nested",
     ),
     (
         "Window function calls cannot be nested",
+        WindowingError,
         "window function calls cannot be nested",
     ),
     (
         "Aggregate functions are not allowed in the WHERE clause",
+        GroupingError,
         "aggregate functions are not allowed in WHERE",
     ),
     (
         "Window function calls are not allowed in JOIN ON",
+        WindowingError,
         "window functions are not allowed in JOIN conditions",
     ),
     (
         "Window function calls are not allowed in filter predicates",
+        WindowingError,
         "window functions are not allowed in WHERE",
     ),
     (
         "Inconsistent data length across values list",
+        SyntaxError,
         "VALUES lists must all be the same length",
     ),
     (
         "Inconsistent metadata across values list",
+        TypeMismatch,
         "VALUES types cannot be matched; cast the values of each column to one type",
     ),
     (
         "Physical plan does not support logical expression",
+        Unsupported,
         "not supported: a subquery or row in this position",
     ),
     (
         "There is only support Literal types for field",
+        Unsupported,
         "not supported: this argument of a window function, unless it is a constant",
     ),
     (
         "Unsupported LIMIT expression",
+        Unsupported,
         "not supported: a LIMIT that is not a constant or a parameter",
     ),
     (
         "Unsupported OFFSET expression",
+        Unsupported,
         "not supported: an OFFSET that is not a constant or a parameter",
     ),
     (
         "Correlated scalar subquery ",
+        Unsupported,
         "not supported: this form of a subquery that uses columns of an outer query",
     ),
     (
         "In/Exist/SetComparison subquery can only be used",
+        Unsupported,
         "not supported: IN, EXISTS, ANY or ALL with a subquery in this position",
     ),
     (
         "Unnest should be rewritten",
+        Unsupported,
         "not supported: a set-returning function in this position",
     ),
     (
         "Unsupported Interval Expression",
+        Unsupported,
         "not supported: these fields after an INTERVAL",
     ),
     (
         "Scalar subquery returned more than one row",
+        CardinalityViolation,
         "more than one row returned by a subquery used as an expression",
     ),
     (
         "Nested comparison: ",
+        Unsupported,
         "not supported: comparing rows in this position; compare their values",
     ),
     (
         "Unsupported CAST from Struct(",
+        Unsupported,
         "not supported: rows of different types in one column; list their values instead",
     ),
     (
         "RANGE window frames are not supported for ORDER BY type Struct(",
+        Unsupported,
         "not supported: a row in the ORDER BY of a window; list its values instead",
     ),
     (
         "Too many columns! The subquery",
+        SyntaxError,
         "subquery must return only one column",
     ),
-    ("Divide by zero error", "division by zero"),
-    ("Overflow happened on: ", "value out of range: overflow"),
-    ("Unable to represent ", "interval out of range"),
+    ("Divide by zero error", DivisionByZero, "division by zero"),
+    (
+        "Overflow happened on: ",
+        NumberOutOfRange,
+        "value out of range: overflow",
+    ),
+    (
+        "Unable to represent ",
+        DatetimeOverflow,
+        "interval out of range",
+    ),
 ];
+
+/// The name of the type that DataFusion gives the difference of two timestamps.
+pub const DIFFERENCE: &str = "duration";
 
 /// Operators that DataFusion's messages contain between two types.
 const OPERATORS: [&str; 16] = [
@@ -113,13 +151,125 @@ const OPERATORS: [&str; 16] = [
     "AND",
 ];
 
-/// Returns PostgreSQL's text for a message of DataFusion, or `None` if the message is not known.
-pub fn postgres(message: &str) -> Option<String> {
-    if let Some((_, text)) = STARTS.iter().find(|(start, _)| message.starts_with(start)) {
-        return Some((*text).to_owned());
+/// Parts of DataFusion's other messages, which keep their text, with their states.
+const PARTS: [(&str, SqlState); 3] = [
+    ("not supported", Unsupported),
+    ("out of range", NumberOutOfRange),
+    ("invalid input syntax", InvalidText),
+];
+
+/// Returns the error for a message of DataFusion or Arrow.
+pub fn error(code: ErrorCode, message: &str) -> Error {
+    let message = clean(message);
+    if let Some(mut known) = postgres(&message) {
+        known.code = code;
+        return known;
+    }
+    let part = PARTS.iter().find(|(part, _)| message.contains(part));
+    let state = part.map_or(SqlState::of(code), |(_, state)| *state);
+    state.error(code, message)
+}
+
+/// Returns the error for a message about something that DataFusion has not implemented.
+pub fn unsupported(message: &str) -> Error {
+    let message = clean(message);
+    postgres(&message).unwrap_or_else(|| Unsupported.invalid(format!("not supported: {message}")))
+}
+
+/// Returns true if the error reports that two result columns have the same name, which SQL allows.
+pub fn is_duplicate_name(error: &DataFusionError) -> bool {
+    match error.find_root() {
+        DataFusionError::Plan(message) => message.contains("require unique expression names"),
+        DataFusionError::SchemaError(error, _) => matches!(
+            **error,
+            SchemaError::DuplicateQualifiedField { .. }
+                | SchemaError::DuplicateUnqualifiedField { .. }
+                | SchemaError::AmbiguousReference { .. }
+        ),
+        _ => false,
+    }
+}
+
+/// Returns the error for a reference to a table that is not in FROM.
+pub fn missing_table(name: &str) -> DataFusionError {
+    DataFusionError::External(Box::new(no_table(name)))
+}
+
+fn no_table(name: &str) -> Error {
+    let message = format!("missing FROM-clause entry for table \"{name}\"");
+    UndefinedTable.invalid(message).of_table(name)
+}
+
+/// Returns true if a query failed because GROUP BY does not contain a column.
+pub fn is_ungrouped(error: &DataFusionError) -> bool {
+    matches!(error.find_root(), DataFusionError::Plan(message) if ungrouped(message).is_some())
+}
+
+/// A column to which the two terms of a recursive query give different types.
+pub struct RecursiveColumn<'a> {
+    /// The name of the query.
+    pub query: &'a str,
+    /// The number of the column, from 1.
+    pub number: usize,
+    /// PostgreSQL's names of the types in the non-recursive and the recursive term.
+    pub types: (String, String),
+}
+
+/// Returns the column of a recursive query that an error is about.
+pub fn recursive_column(error: &DataFusionError) -> Option<RecursiveColumn<'_>> {
+    match error.find_root() {
+        DataFusionError::Plan(message) => of_recursion(message),
+        _ => None,
+    }
+}
+
+fn of_recursion(message: &str) -> Option<RecursiveColumn<'_>> {
+    let rest = message.strip_prefix("Recursive CTE '")?;
+    let (query, rest) = rest.split_once("' column ")?;
+    let (number, rest) = rest.split_once(" has type ")?;
+    let (first, rest) = rest.split_once(" in the non-recursive term but ")?;
+    let (second, _) = rest.split_once(" in the recursive term")?;
+    Some(RecursiveColumn {
+        query,
+        number: number.parse().ok()?,
+        types: (type_name(first), type_name(second)),
+    })
+}
+
+/// Removes the prefixes that DataFusion and Arrow add to their messages, and the backtrace.
+pub fn clean(message: &str) -> String {
+    const PREFIXES: [&str; 12] = [
+        "Error during planning: ",
+        "Execution error: ",
+        "SQL error: ",
+        "Schema error: ",
+        "Arrow error: ",
+        "Cast error: ",
+        "Parser error: ",
+        "Compute error: ",
+        "Invalid argument error: ",
+        "Arithmetic overflow: ",
+        "Optimizer rule 'simplify_expressions' failed",
+        "Internal error: ",
+    ];
+    let mut rest = message
+        .split("\n\nbacktrace:")
+        .next()
+        .unwrap_or(message)
+        .trim();
+    while let Some(shorter) = PREFIXES.iter().find_map(|prefix| rest.strip_prefix(prefix)) {
+        rest = shorter.trim_start();
+    }
+    rest.to_owned()
+}
+
+/// Returns PostgreSQL's error for a message of DataFusion, or `None` if the message is not known.
+fn postgres(message: &str) -> Option<Error> {
+    if let Some((_, state, text)) = STARTS.iter().find(|(start, ..)| message.starts_with(start)) {
+        return Some(state.invalid(*text));
     }
     if let Some(rest) = message.strip_prefix("Invalid input syntax ") {
-        return Some(format!("invalid input syntax {rest}"));
+        return Some(InvalidText.invalid(format!("invalid input syntax {rest}")));
     }
     missing_function(message)
         .or_else(|| missing_operator(message))
@@ -136,19 +286,19 @@ fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
     rest.split_once(after).map(|(found, _)| found)
 }
 
-fn missing_function(message: &str) -> Option<String> {
+fn missing_function(message: &str) -> Option<Error> {
     let call = between(message, "given name and argument types '", "'. You might")?;
     // The message contains an error of this crate, which already has PostgreSQL's text.
-    if let Some(call) = between(message, "planning: function ", " does not exist") {
-        return Some(format!("function {call} does not exist"));
+    if let Some(call) = between(message, "INVALID_SQL: function ", " does not exist") {
+        return Some(UndefinedFunction.invalid(format!("function {call} does not exist")));
     }
     let (name, given) = call.strip_suffix(')')?.split_once('(')?;
     let given: Vec<String> = types(given).into_iter().map(type_name).collect();
     let given = given.join(", ");
-    Some(format!("function {name}({given}) does not exist"))
+    Some(UndefinedFunction.invalid(format!("function {name}({given}) does not exist")))
 }
 
-fn missing_operator(message: &str) -> Option<String> {
+fn missing_operator(message: &str) -> Option<Error> {
     let operation = match message.strip_prefix("Cannot coerce arithmetic expression ") {
         Some(rest) => rest.strip_suffix(" to valid types")?,
         None => {
@@ -162,12 +312,12 @@ fn missing_operator(message: &str) -> Option<String> {
         Some((operator, operands))
     })?;
     let (left, right) = (type_name(left), type_name(right));
-    Some(format!(
+    Some(UndefinedFunction.invalid(format!(
         "operator does not exist: {left} {operator} {right}"
-    ))
+    )))
 }
 
-fn missing_type(message: &str) -> Option<String> {
+fn missing_type(message: &str) -> Option<Error> {
     let name = message.strip_prefix("Unsupported SQL type ")?;
     let name = match name.strip_prefix('"').and_then(|n| n.strip_suffix('"')) {
         Some(quoted) => quoted.to_owned(),
@@ -177,7 +327,7 @@ fn missing_type(message: &str) -> Option<String> {
 }
 
 /// Translates the errors for columns that GROUP BY does not contain.
-pub fn ungrouped(message: &str) -> Option<String> {
+fn ungrouped(message: &str) -> Option<Error> {
     let column = between(
         message,
         "column \"",
@@ -190,16 +340,16 @@ pub fn ungrouped(message: &str) -> Option<String> {
         [_, table, column] => format!("{table}.{column}"),
         _ => column.to_owned(),
     };
-    Some(format!(
+    Some(GroupingError.invalid(format!(
         "column \"{column}\" must appear in the GROUP BY clause or be used in an aggregate function"
-    ))
+    )))
 }
 
 /// Translates the errors for columns with different types, or different numbers of columns.
-fn unmatched(message: &str) -> Option<String> {
+fn unmatched(message: &str) -> Option<Error> {
     if let Some((operation, _)) = message.split_once(" queries have different number of columns") {
         let text = format!("each {operation} query must have the same number of columns");
-        return Some(text);
+        return Some(SyntaxError.invalid(text));
     }
     if let Some(rest) = message.strip_prefix("Inconsistent data type across values list") {
         let left = type_name(between(rest, "Was ", " but found ")?);
@@ -208,71 +358,78 @@ fn unmatched(message: &str) -> Option<String> {
         if left == right && left.ends_with("[]") {
             let text = "not supported: arrays with different numbers of dimensions in a column of \
                         VALUES; cast them to text";
-            return Some(text.to_owned());
+            return Some(Unsupported.invalid(text));
         }
-        return Some(format!("VALUES types {left} and {right} cannot be matched"));
+        return Some(
+            TypeMismatch.invalid(format!("VALUES types {left} and {right} cannot be matched")),
+        );
     }
-    if let Some(rest) = message.strip_prefix("Recursive CTE '") {
-        let (name, rest) = rest.split_once("' column ")?;
-        let (column, rest) = rest.split_once(" has type ")?;
-        let (first, rest) = rest.split_once(" in the non-recursive term but ")?;
-        let (second, _) = rest.split_once(" in the recursive term")?;
-        let (first, second) = (type_name(first), type_name(second));
-        return Some(format!(
+    if let Some(column) = of_recursion(message) {
+        let (name, (first, second), column) = (column.query, column.types, column.number);
+        return Some(TypeMismatch.invalid(format!(
             "recursive query \"{name}\" column {column} has type {first} in non-recursive term but \
              type {second} overall"
-        ));
+        )));
     }
     if message.starts_with("Cannot create filter with non-boolean predicate ") {
         let (_, given) = message.rsplit_once(" returning ")?;
         let given = type_name(given);
-        return Some(format!(
+        return Some(TypeMismatch.invalid(format!(
             "argument of WHERE or HAVING must be type boolean, not type {given}"
-        ));
+        )));
     }
     let rest = message.strip_prefix("Source table contains ")?;
     let (available, rest) = rest.split_once(" columns but only ")?;
     let (specified, _) = rest.split_once(' ')?;
-    Some(format!(
+    Some(InvalidColumnReference.invalid(format!(
         "table has {available} columns available but {specified} columns specified"
-    ))
+    )))
 }
 
 /// Translates the errors for functions and operators at places where they are not allowed.
-fn misplaced(message: &str) -> Option<String> {
+fn misplaced(message: &str) -> Option<Error> {
     if let Some(rest) = message.strip_prefix("Window function calls are not allowed in ") {
         let clause = rest.split(':').next().unwrap_or(rest);
-        return Some(format!("window functions are not allowed in {clause}"));
+        return Some(
+            WindowingError.invalid(format!("window functions are not allowed in {clause}")),
+        );
     }
-    for (kind, text) in [
-        ("Window function '", "window functions are not allowed here"),
+    for (kind, state, text) in [
+        (
+            "Window function '",
+            WindowingError,
+            "window functions are not allowed here",
+        ),
         (
             "Aggregate function '",
+            GroupingError,
             "aggregate functions are not allowed here",
         ),
     ] {
         if message.starts_with(kind) && message.contains("' is not supported in this position") {
-            return Some(text.to_owned());
+            return Some(state.invalid(text));
         }
     }
     // Unknown functions are reported elsewhere, so this one is a window function without OVER.
     if let Some(name) = between(message, "Invalid function '", "'") {
-        return Some(format!("window function {name} requires an OVER clause"));
+        return Some(
+            WrongObjectType.invalid(format!("window function {name} requires an OVER clause")),
+        );
     }
     // In `a.b`, DataFusion takes `a` for a column with fields. PostgreSQL takes it for a table.
     if let Some(names) = message.strip_prefix("could not parse compound identifier from [\"")
         && let [table, _] = names.split("\", \"").collect::<Vec<_>>().as_slice()
     {
-        return Some(format!("missing FROM-clause entry for table \"{table}\""));
+        return Some(no_table(table));
     }
     if message.starts_with("Cannot access field at argument ") {
         let of = type_name(between(message, ": type ", " is not Struct")?);
-        return Some(format!(
+        return Some(WrongObjectType.invalid(format!(
             "column notation applied to type {of}, which is not a composite type"
-        ));
+        )));
     }
     if let Some(name) = between(message, "The window ", " is defined multiple times") {
-        return Some(format!("window \"{name}\" is already defined"));
+        return Some(WindowingError.invalid(format!("window \"{name}\" is already defined")));
     }
     let operator =
         between(message, "Operator ", " is not yet supported").or_else(|| {
@@ -281,25 +438,26 @@ fn misplaced(message: &str) -> Option<String> {
                 other => Some(other),
             }
         })?;
-    Some(format!("operator {operator} is not supported"))
+    Some(Unsupported.invalid(format!("operator {operator} is not supported")))
 }
 
 /// Translates the errors for expressions that the planner does not support. DataFusion's messages
 /// contain whole syntax trees, so the result names only the kind of the expression.
-fn unknown_syntax(message: &str) -> Option<String> {
+fn unknown_syntax(message: &str) -> Option<Error> {
     let tree = message.strip_prefix("Unsupported ast node ")?;
     let tree = tree.strip_prefix("in sqltorel: ").unwrap_or(tree);
     if let Some((_, collation)) = tree.rsplit_once("collation: ObjectName(")
         && let Some(name) = between(collation, "value: \"", "\"")
     {
-        return Some(names::unsupported_collation(name));
+        return Some(Unsupported.invalid(names::unsupported_collation(name)));
     }
     let kind = tree.split([' ', '(']).next().unwrap_or(tree);
     if kind == "Prefixed" {
-        return Some("not supported: VARIADIC at this place".to_owned());
+        return Some(Unsupported.invalid("not supported: VARIADIC at this place"));
     }
     let feature = unsupported::of_name(&kind.to_ascii_lowercase());
-    Some(feature.unwrap_or_else(|| format!("not supported: an expression of the kind {kind}")))
+    let other = || format!("not supported: an expression of the kind {kind}");
+    Some(Unsupported.invalid(feature.unwrap_or_else(other)))
 }
 
 /// Splits a list of Arrow types, which may contain commas within parentheses.
@@ -352,6 +510,7 @@ fn type_name(arrow: &str) -> String {
         "Timestamp" if arrow.contains("UTC") => "timestamp with time zone",
         "Timestamp" => "timestamp without time zone",
         "Interval" => "interval",
+        "Duration" => DIFFERENCE,
         "Null" => "unknown",
         name if name.starts_with("Decimal") => "numeric",
         name if name.starts_with("Struct") => "record",
@@ -374,8 +533,8 @@ mod tests {
                 "function substr(numeric, text) does not exist",
             ),
             (
-                "Function 'sum' user-defined coercion failed with: Error during planning: function \
-                 sum(text) does not exist. No function matches the given name and argument types \
+                "Function 'sum' user-defined coercion failed with: External error: INVALID_SQL: \
+                 function sum(text) does not exist. No function matches the given name and argument types \
                  'sum(Utf8)'. You might need to add explicit type casts.",
                 "function sum(text) does not exist",
             ),
@@ -434,7 +593,7 @@ mod tests {
                 "table has 1 columns available but 2 columns specified",
             ),
         ] {
-            assert_eq!(postgres(message).as_deref(), Some(expected));
+            assert_eq!(postgres(message).unwrap().message, expected);
         }
         assert_eq!(postgres("division by zero"), None);
     }

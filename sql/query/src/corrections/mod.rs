@@ -6,7 +6,7 @@
 pub mod failure;
 pub mod grouped_keys;
 pub mod incomplete_rows;
-mod messages;
+pub mod messages;
 pub mod pg_typeof;
 pub mod relations;
 pub mod rewrite;

@@ -8,11 +8,12 @@
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
-use datafusion::common::{DataFusionError, Result};
+use datafusion::common::Result;
+use sql_functions::postgres::external;
 use sql_syntax::names;
 use sql_syntax::visitors::visit;
 use sqlparser::ast::{Expr, GroupByExpr, Query, Select, SelectItem, Value, Visitor};
-use types::{Error, ErrorCode};
+use types::{Error, SqlState};
 
 /// Maximum number of elements of CUBE, as in PostgreSQL.
 pub const CUBE_MAX: usize = 12;
@@ -30,10 +31,7 @@ const FLAGS_MAX: usize = 16 << 20;
 pub fn check(query: &Query) -> Result<()> {
     match visit(query, &mut Search) {
         ControlFlow::Continue(()) => Ok(()),
-        ControlFlow::Break(message) => {
-            let error = Error::new(ErrorCode::SqlExecutionError, message);
-            Err(DataFusionError::External(Box::new(error)))
-        }
+        ControlFlow::Break(error) => Err(external(error)),
     }
 }
 
@@ -41,9 +39,9 @@ pub fn check(query: &Query) -> Result<()> {
 struct Search;
 
 impl Visitor for Search {
-    type Break = String;
+    type Break = Error;
 
-    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<String> {
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Error> {
         let GroupByExpr::Expressions(items, _) = &select.group_by else {
             return ControlFlow::Continue(());
         };
@@ -51,7 +49,10 @@ impl Visitor for Search {
         for item in items {
             let (elements, sets_of_item) = match item {
                 Expr::Cube(elements) if elements.len() > CUBE_MAX => {
-                    return ControlFlow::Break(format!("CUBE is limited to {CUBE_MAX} elements"));
+                    return ControlFlow::Break(
+                        SqlState::LimitExceeded
+                            .failed(format!("CUBE is limited to {CUBE_MAX} elements")),
+                    );
                 }
                 Expr::Cube(elements) => (elements, 1_usize << elements.len()),
                 Expr::Rollup(elements) => (elements, elements.len() + 1),
@@ -68,12 +69,12 @@ impl Visitor for Search {
         // expressions.
         if sets > SETS_MAX || (sets > 1 && sets * exprs > FLAGS_MAX) {
             let message = format!("too many grouping sets present (maximum {SETS_MAX})");
-            return ControlFlow::Break(message);
+            return ControlFlow::Break(SqlState::LimitExceeded.failed(message));
         }
         if sets > 1 && has_two_names(items, &select.projection) {
             let message = "not supported: two names for the same expression in grouping sets; \
                            calculate one of them in a subquery";
-            return ControlFlow::Break(message.to_owned());
+            return ControlFlow::Break(SqlState::Unsupported.failed(message));
         }
         ControlFlow::Continue(())
     }

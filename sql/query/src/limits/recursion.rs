@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DataFusionError, Result, TableReference, plan_err};
+use datafusion::common::{Column, DataFusionError, Result, TableReference};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, RecursiveQuery};
@@ -21,6 +21,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, InputDistributionRequirements,
     PlanProperties,
 };
+use sql_functions::refuse;
 use sql_functions::values::{convert, wire_types};
 use sql_syntax::names;
 use sql_syntax::visitors::{visit, visit_mut};
@@ -29,6 +30,7 @@ use types::limits::RECURSION_ROUNDS_MAX;
 use types::{Error, ErrorCode};
 
 use super::work_tables::WorkTable;
+use crate::corrections::messages;
 use crate::corrections::rewrite::kept_types::{as_field, with_name_of};
 
 /// Equals [`RECURSION_ROUNDS_MAX`]. Unit tests exceed the limit, so it is smaller there.
@@ -125,36 +127,19 @@ fn cast(expr: ast::Expr, data_type: ast::DataType) -> ast::Expr {
 /// another type. Two different DECIMAL types become NUMERIC, an untyped NULL next to a text becomes
 /// TEXT, and the difference of timestamps becomes INTERVAL. Returns false for other errors.
 pub fn widen(query: &mut ast::Query, error: &DataFusionError) -> bool {
-    let DataFusionError::Plan(message) = error.find_root() else {
+    let Some(column) = messages::recursive_column(error) else {
         return false;
     };
-    let column = message
-        .strip_prefix("Recursive CTE '")
-        .and_then(|rest| rest.split_once("' column "))
-        .and_then(|(name, rest)| Some((name, rest.split_once(" has type ")?)));
-    let Some((name, (number, types))) = column else {
-        return false;
-    };
-    let to = match types.split_once(" in the non-recursive term but ") {
-        Some(("Null", of_others)) if of_others.starts_with("Utf8") => ast::DataType::Text,
-        Some((start, _)) if start.starts_with("Duration") => ast::DataType::Interval {
+    let to = match (column.types.0.as_str(), column.types.1.as_str()) {
+        ("unknown", "text") => ast::DataType::Text,
+        (messages::DIFFERENCE, _) => ast::DataType::Interval {
             fields: None,
             precision: None,
         },
-        Some((start, of_others))
-            if [start, of_others]
-                .iter()
-                .all(|of| of.starts_with("Decimal")) =>
-        {
-            ast::DataType::Numeric(ast::ExactNumberInfo::None)
-        }
+        ("numeric", "numeric") => ast::DataType::Numeric(ast::ExactNumberInfo::None),
         _ => return false,
     };
-    let number = number.parse::<usize>().ok();
-    let Some(at) = number.and_then(|number| number.checked_sub(1)) else {
-        return false;
-    };
-    let name = name.to_owned();
+    let (name, at) = (column.query.to_owned(), column.number.saturating_sub(1));
     visit_mut(query, &mut Widener { name, at, to }).is_break()
 }
 
@@ -307,7 +292,8 @@ fn check_aggregates(query: &RecursiveQuery) -> Result<()> {
             && !aggregate.aggr_expr.is_empty()
             && reads(&aggregate.input, &own)?
         {
-            return plan_err!(
+            return refuse!(
+                InvalidRecursion,
                 "aggregate functions are not allowed in a recursive query's recursive term"
             );
         }

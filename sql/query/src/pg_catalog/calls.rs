@@ -5,7 +5,7 @@ use sql_functions::postgres::{external, quote_ident};
 use sql_functions::values::{cast, enums};
 use types::cell::to_text;
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::fixed_names::{PG_CATALOG, ROOT};
 use super::objects::{PgCatalog, Relation, RelationKind, identifiers, qualified};
@@ -490,7 +490,7 @@ fn serial_sequence(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
             "column \"{column}\" of relation \"{}\" does not exist",
             table.name
         );
-        return Err(external(Error::new(ErrorCode::InvalidSql, message)));
+        return Err(external(SqlState::UndefinedColumn.invalid(message)));
     };
     let objects = catalog.objects().map_err(storage_error)?;
     let sequence = objects.relations.iter().find(|relation| {

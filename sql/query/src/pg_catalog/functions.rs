@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, ListBuilder, StringBuilder};
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{Result, ScalarValue, internal_err, plan_err};
+use datafusion::common::{Result, ScalarValue, internal_err};
 use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
 use sql_functions::postgres::type_name;
+use sql_functions::refuse;
 use sql_functions::values::convert;
 use types::value::{DataType, Value};
 
@@ -99,7 +100,8 @@ impl ScalarUDFImpl for OfCatalog {
             return Ok(given.to_vec());
         }
         let given: Vec<String> = given.iter().map(type_name).collect();
-        plan_err!(
+        refuse!(
+            UndefinedFunction,
             "function {}({}) does not exist",
             self.name(),
             given.join(", ")

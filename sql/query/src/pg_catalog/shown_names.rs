@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::Field;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, Result, plan_err};
+use datafusion::common::{Column, DFSchema, Result};
 use datafusion::logical_expr::expr::{Cast, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, ScalarUDF};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres;
+use sql_functions::refuse;
 
 use super::functions::{self, function};
 use super::objects::PgCatalog;
@@ -36,7 +37,8 @@ pub fn shown(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     };
     match name_function(tag, expr) {
         Some(function) => Ok(Some(function.call(vec![expr.clone()]))),
-        None => plan_err!(
+        None => refuse!(
+            SyntaxError,
             "cannot convert a column of type {tag} to text: convert it where it is selected, as in \
              oid::{tag}::text"
         ),

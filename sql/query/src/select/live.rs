@@ -25,7 +25,7 @@ use types::ids::Version;
 use types::limits::LIVE_QUERY_MAX_BYTES;
 use types::schema::Table;
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::plain_select::PlainSelect;
 use crate::corrections::failure::{Phase, refusal};
@@ -229,7 +229,9 @@ fn positions(table: &Table, names: Option<Vec<String>>) -> types::Result<Vec<usi
     let mut positions = Vec::new();
     for name in names {
         let at = table.columns.iter().position(|column| column.name == name);
-        let at = at.ok_or_else(|| invalid(&format!("column \"{name}\" does not exist")))?;
+        let at = at.ok_or_else(|| {
+            SqlState::UndefinedColumn.invalid(&format!("column \"{name}\" does not exist"))
+        })?;
         if !positions.contains(&at) {
             positions.push(at);
         }

@@ -19,7 +19,7 @@ use sqlparser::ast::{
 use storage::Snapshot;
 use types::schema::Table;
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::lookup;
 use crate::corrections::syntax::from_relations::{Relation, add_relations};
@@ -291,5 +291,5 @@ impl Visitor for Calls<'_> {
 
 fn refused(clause: &LockClause, problem: &str) -> Error {
     let message = format!("FOR {} {problem}", clause.lock_type);
-    Error::new(ErrorCode::InvalidSql, message)
+    SqlState::Unsupported.invalid(message)
 }

@@ -14,9 +14,9 @@ use sql_functions::values::convert::{self, RECORD, TYPE_KEY};
 use sql_functions::values::lists;
 use sqlparser::ast;
 use storage::Snapshot;
+use types::SqlState;
 use types::schema::TextLength;
 use types::value::DataType;
-use types::{Error, ErrorCode};
 
 use crate::corrections::rewrite::conversion::{is_conversion, is_jsonb};
 use crate::corrections::syntax::params;
@@ -77,7 +77,7 @@ impl QueryEngine {
                 let message = format!(
                     "not supported: a table with column \"{name}\" of type {other}; cast it to text"
                 );
-                return Err(Error::new(ErrorCode::InvalidSql, message).into());
+                return Err(SqlState::Unsupported.invalid(message).into());
             }
         }
         let is_calculated = |at: &usize| {

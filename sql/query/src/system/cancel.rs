@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::BooleanArray;
 use datafusion::arrow::datatypes::DataType as ArrowType;
+use datafusion::common::Result;
 use datafusion::common::cast::as_int32_array;
-use datafusion::common::{Result, plan_err};
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use sql_catalog::session::Session;
 use sql_catalog::work;
 use sql_functions::postgres::{external, type_name};
+use sql_functions::refuse;
 use types::{Error, ErrorCode};
 
 use super::{ActivityScope, SystemFacts};
@@ -83,7 +84,11 @@ impl ScalarUDFImpl for Cancel {
             }
             _ => {
                 let given: Vec<String> = given.iter().map(type_name).collect();
-                plan_err!("function {NAME}({}) does not exist", given.join(", "))
+                refuse!(
+                    UndefinedFunction,
+                    "function {NAME}({}) does not exist",
+                    given.join(", ")
+                )
             }
         }
     }

@@ -22,7 +22,7 @@ use sqlparser::ast;
 use types::schema::{Column, Table};
 use types::user_type::Domain;
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Result};
+use types::{Error, Result, SqlState};
 
 use super::expressions::{ExprPlanner, Logical, Scope, physical, rename_excluded};
 use crate::corrections::failure::{Phase, refusal};
@@ -135,13 +135,10 @@ impl CompiledExpr {
         if self.is_condition {
             return Ok(());
         }
-        Err(Error::new(
-            ErrorCode::InvalidSql,
-            format!(
-                "argument of {clause} must be type boolean, not type {}",
-                self.column.data_type.name().postgres
-            ),
-        ))
+        Err(SqlState::TypeMismatch.invalid(format!(
+            "argument of {clause} must be type boolean, not type {}",
+            self.column.data_type.name().postgres
+        )))
     }
 
     /// Returns the size of the constants that may be part of each result, in bytes.

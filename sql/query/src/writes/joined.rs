@@ -21,12 +21,12 @@ use sqlparser::parser::Parser;
 use storage::Snapshot;
 use types::schema::Table;
 use types::value::Value;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::eval::CompiledExpr;
 use super::expressions::Scope;
 use super::over_rows::Relation;
-use crate::corrections::failure::{Phase, refusal};
+use crate::corrections::failure::{Phase, boxed, refusal};
 use crate::corrections::incomplete_rows::Incomplete;
 use crate::corrections::syntax::listed_rows::SingleValues;
 use crate::corrections::syntax::{calls, result_names};
@@ -265,7 +265,7 @@ impl QueryEngine {
                 let called = joined.alias.unwrap_or(&joined.table.name);
                 let message =
                     format!("invalid reference to FROM-clause entry for table \"{called}\"");
-                return Err(Error::new(ErrorCode::InvalidSql, message).into());
+                return Err(SqlState::UndefinedTable.invalid(message).into());
             }
             alone?;
         }
@@ -281,7 +281,7 @@ impl QueryEngine {
             qualified.remove(at);
             kept.remove(at);
         }
-        let (functions, incomplete) = (SingleValues::of(query), Incomplete::of(query));
+        let (functions, incomplete) = (SingleValues::of(query)?, Incomplete::of(query));
         let scope = columns_of(qualified, &kept, functions, incomplete)?;
         let rows = self
             .run(planned.logical, planned.physical, columns, session.user)
@@ -310,7 +310,8 @@ impl QueryEngine {
         params: &[Param],
     ) -> types::Result<CompiledExpr> {
         let mut replaced = expr.clone();
-        columns.functions.replace(&mut replaced)?;
+        let listed = columns.functions.replace(&mut replaced);
+        listed.map_err(|failure| refusal(boxed(failure), Phase::Planning))?;
         let compiled = self.compile_with_rows(&columns.scope, None, &replaced, session, params)?;
         Ok(compiled.named_after(expr))
     }

@@ -16,7 +16,7 @@ use sql_catalog::answer::Rows;
 use sql_catalog::session::Param;
 use sql_functions::values::{convert, lists};
 use sqlparser::ast::{Query, With};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::corrections::failure::{Phase, refusal};
 use crate::corrections::syntax::{params, result_names};
@@ -73,7 +73,7 @@ impl WithTables {
                     "WITH query \"{name}\" has {width} columns available but {given} columns \
                      specified"
                 );
-                return Err(Error::new(ErrorCode::InvalidSql, message));
+                return Err(SqlState::InvalidColumnReference.invalid(message));
             }
             for (column, name) in rows.columns.iter_mut().zip(columns) {
                 column.name.clone_from(name);

@@ -8,6 +8,7 @@ use sql_syntax::statement::{
     AlterTable, CheckConstraint, CreateIndex, ForeignKeyConstraint, IndexKey, IndexedValue,
     TableChange, TableConstraint, UniqueConstraint,
 };
+use types::SqlState;
 use types::ids::{ColumnId, JobId};
 use types::job::JobWork;
 use types::limits::ROWS_AT_ONCE_MAX;
@@ -324,7 +325,9 @@ impl Edit<'_> {
     /// its place. Returns it with its position.
     fn take_index(&mut self, index: &str) -> Result<(usize, Index)> {
         let at = self.table.indexes.iter().position(|i| i.name == index);
-        let at = at.ok_or_else(|| failed(format!("index \"{index}\" does not exist")))?;
+        let at = at.ok_or_else(|| {
+            SqlState::UndefinedObject.failed(format!("index \"{index}\" does not exist"))
+        })?;
         let used = self.table.indexes.remove(at);
         let problem = if !used.unique {
             "is not a unique index"
@@ -372,7 +375,7 @@ impl Edit<'_> {
         if has_constraint(&self.table, name) {
             let table = &self.table.name;
             let message = format!("constraint \"{name}\" for relation \"{table}\" already exists");
-            return Err(failed(message).into());
+            return Err(SqlState::DuplicateObject.failed(message).into());
         }
         self.waits_for = used.built_by;
         let standalone = false;
@@ -422,7 +425,7 @@ impl Edit<'_> {
             "constraint \"{name}\" of relation \"{}\" does not exist",
             table.name
         );
-        Err(failed(message).into())
+        Err(SqlState::UndefinedObject.failed(message).into())
     }
 
     /// Drops the CHECK constraints and foreign keys that use a column.

@@ -2,6 +2,7 @@
 
 use sql_catalog::failure::Result;
 use sql_syntax::parse::columns_in;
+use types::SqlState;
 use types::ids::ColumnId;
 use types::schema::Column;
 
@@ -33,7 +34,7 @@ impl Edit<'_> {
                      on it; add CASCADE to drop it too",
                     self.table.name
                 );
-                return Err(failed(message).into());
+                return Err(SqlState::DependentObjects.failed(message).into());
             }
             self.drop(&name, true, true)?;
         }

@@ -4,9 +4,9 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_syntax::names::full_name;
 use sql_syntax::statement::{ColumnSequence, IdentityChange, SequenceOptions};
-use types::Error;
 use types::schema::DefaultExpr;
 use types::sequence::Sequence;
+use types::{Error, SqlState};
 
 use super::Edit;
 use crate::plan::column_sequences::{changed, owned, position_key, put_new};
@@ -106,7 +106,9 @@ impl Edit<'_> {
         // The sequence is missing here if the statement has changed it already.
         let twice = "not supported: two changes of the identity of a column in one statement; use \
                      two statements";
-        Ok(found.pop().ok_or_else(|| failed(twice.to_owned()))?)
+        Ok(found
+            .pop()
+            .ok_or_else(|| SqlState::Unsupported.failed(twice.to_owned()))?)
     }
 
     fn not_possible(&self, at: usize, problem: &str) -> Error {

@@ -6,8 +6,8 @@ use sql_syntax::names::{QualifiedName, check_new, check_new_dotted};
 use sql_syntax::parse;
 use sql_syntax::statement::{AlterTable, RelationKind, RenameIndex, TableChange, TablePart};
 use storage::keys::catalog as keys;
+use types::SqlState;
 use types::schema::{Index, Route};
-use types::{Error, ErrorCode};
 
 use super::Edit;
 use crate::plan::constraints::{has_constraint, is_index_name_taken};
@@ -71,7 +71,9 @@ impl Edit<'_> {
         check_new_dotted("table name", to)?;
         let name_key = keys::table_name(self.table.namespace_id, to);
         if self.context.snapshot().get(&name_key)?.is_some() {
-            return Err(failed(format!("relation \"{to}\" already exists")).into());
+            return Err(SqlState::DuplicateTable
+                .failed(format!("relation \"{to}\" already exists"))
+                .into());
         }
         let before = keys::table_name(self.table.namespace_id, &self.table.name);
         self.draft.delete(before);
@@ -114,13 +116,13 @@ impl Edit<'_> {
                 "not supported: SET SCHEMA, because the definition of table \"{name}\" contains a \
                  cast to an enum type or domain"
             );
-            return Err(Error::new(ErrorCode::InvalidSql, message).into());
+            return Err(SqlState::Unsupported.invalid(message).into());
         }
         let indexes = self.table.indexes.iter().map(|index| &index.name);
         for name in indexes.chain([&name]) {
             if column_sequences::is_taken(context, &namespace.record, name)? {
                 let message = format!("relation \"{name}\" already exists in schema \"{to}\"");
-                return Err(failed(message).into());
+                return Err(SqlState::DuplicateTable.failed(message).into());
             }
         }
         let sequences = column_sequences::owned(context, &self.table, None)?;
@@ -157,7 +159,7 @@ impl Edit<'_> {
         if has_constraint(&self.table, to) {
             let table = &self.table.name;
             let message = format!("constraint \"{to}\" for relation \"{table}\" already exists");
-            return Err(failed(message).into());
+            return Err(SqlState::DuplicateObject.failed(message).into());
         }
         if name == self.table.key_name() {
             self.table.key_name = Some(to.to_owned());
@@ -174,7 +176,7 @@ impl Edit<'_> {
         let Some(at) = indexes.position(|index| index.is_constraint() && index.name == name) else {
             let table = &self.table.name;
             let message = format!("constraint \"{name}\" for table \"{table}\" does not exist");
-            return Err(failed(message).into());
+            return Err(SqlState::UndefinedObject.failed(message).into());
         };
         self.rename_index_at(at, to)
     }
@@ -192,7 +194,9 @@ impl Edit<'_> {
 
     pub fn rename_index_at(&mut self, at: usize, to: &str) -> Result<bool> {
         if is_index_name_taken(self.context, &self.table, to)? {
-            return Err(failed(format!("relation \"{to}\" already exists")).into());
+            return Err(SqlState::DuplicateTable
+                .failed(format!("relation \"{to}\" already exists"))
+                .into());
         }
         let index = &mut self.table.indexes[at];
         let before = keys::index_name(self.table.namespace_id, &index.name);
@@ -212,7 +216,7 @@ impl Edit<'_> {
                 let exists = *name == table.key_name() || indexes.any(|index| index.name == *name);
                 let table = &table.name;
                 let message = format!("index \"{name}\" for table \"{table}\" does not exist");
-                (exists, failed(message))
+                (exists, SqlState::UndefinedObject.failed(message))
             }
         };
         match exists {

@@ -4,11 +4,10 @@ use sql_catalog::failure::Result;
 use sql_syntax::statement::UniqueConstraint;
 use types::job::AddedKey;
 use types::schema::{ForeignKey, PayloadMode};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::Edit;
 use crate::plan::constraints::{check_included, key_name};
-use crate::plan::context::failed;
 use crate::plan::dependents;
 use crate::plan::foreign_keys;
 use crate::plan::retype::Retyping;
@@ -81,7 +80,7 @@ impl Edit<'_> {
                 table.key_name(),
                 table.name
             );
-            Err(failed(message).into())
+            Err(SqlState::DependentObjects.failed(message).into())
         };
         let children = foreign_keys::referencing(self.context, table)?;
         // The statement may have changed the table's own foreign keys.

@@ -17,11 +17,12 @@ use sql_query::definitions::views::former_columns;
 use sql_syntax::names::{QualifiedName, fold};
 use sql_syntax::parse;
 use sqlparser::ast::{Distinct, Expr, Query, Select, SelectItem, SetExpr, TableFactor};
+use types::SqlState;
 use types::schema::{CheckOption, Table, View};
 
 use super::resolver::{Resolver, Shown, TARGET, is_grouped, qualified, unsupported};
 use crate::plan::alias::relation;
-use crate::plan::context::{Context, failed};
+use crate::plan::context::Context;
 use crate::plan::type_users::with_namespaces;
 
 const NOT_ONE_TABLE: &str = "it does not select from exactly one table or view";
@@ -67,7 +68,7 @@ impl Base {
             });
         };
         let refused = |reason: &str| {
-            failed(format!(
+            SqlState::WrongState.failed(format!(
                 "cannot {change} view \"{}\", because {reason}; change the tables that it reads \
                  instead",
                 record.name

@@ -18,7 +18,7 @@ use sqlparser::ast::{
 };
 use types::limits::VIEW_MAX_BYTES;
 use types::schema::Table;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, SqlState};
 
 use super::scopes::{Relation, Scopes};
 use crate::plan::alias::relation;
@@ -56,7 +56,7 @@ pub fn qualified(table: &str, column: &str) -> Expr {
 }
 
 pub fn unsupported(what: &str) -> Error {
-    Error::new(ErrorCode::InvalidSql, format!("not supported: {what}"))
+    SqlState::Unsupported.invalid(format!("not supported: {what}"))
 }
 
 /// The names that a subquery defines.
@@ -98,7 +98,7 @@ impl<'a> Resolver<'a> {
         table: &'a Table,
         others: &[TableWithJoins],
     ) -> Result<Resolver<'a>> {
-        let mut lookup = Scopes::new(context);
+        let lookup = Scopes::new(context);
         Ok(Resolver {
             called,
             columns,
@@ -169,7 +169,8 @@ impl<'a> Resolver<'a> {
         if !self.is_view(table) {
             return Ok(None);
         }
-        let missing = || invalid(format!("column {table}.{name} does not exist"));
+        let missing =
+            || SqlState::UndefinedColumn.invalid(format!("column {table}.{name} does not exist"));
         let shown = self.shown(name).ok_or_else(missing)?;
         let mut value = self.value(shown)?;
         if self.has_excluded && table == EXCLUDED {
@@ -215,9 +216,9 @@ impl<'a> Resolver<'a> {
             };
         }
         match shown {
-            Some(_) if self.others.iter().any(|of| of.has(name)) => {
-                Err(invalid(format!("column reference \"{name}\" is ambiguous")).into())
-            }
+            Some(_) if self.others.iter().any(|of| of.has(name)) => Err(SqlState::AmbiguousColumn
+                .invalid(format!("column reference \"{name}\" is ambiguous"))
+                .into()),
             Some(shown) => self.value(shown).map(Some),
             None => Ok(Some(self.of_others(name)?)),
         }
@@ -230,7 +231,9 @@ impl<'a> Resolver<'a> {
         let may_have = |of: &&Relation| of.has(name) || (!is_known && of.columns.is_none());
         let mut found = self.others.iter().filter(may_have);
         match (found.next().map(|of| of.name.as_deref()), found.next()) {
-            (None, _) => Err(invalid(format!("column \"{name}\" does not exist"))),
+            (None, _) => {
+                Err(SqlState::UndefinedColumn.invalid(format!("column \"{name}\" does not exist")))
+            }
             (Some(Some(table)), None) => Ok(qualified(table, name)),
             _ => Err(needs_table(name)),
         }
@@ -390,10 +393,6 @@ fn arguments(expr: &Expr) -> &[FunctionArg] {
         },
         _ => &[],
     }
-}
-
-fn invalid(message: String) -> Error {
-    Error::new(ErrorCode::InvalidSql, message)
 }
 
 fn whole_row() -> Error {

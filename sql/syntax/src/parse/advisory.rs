@@ -10,7 +10,7 @@ use sqlparser::tokenizer::Location;
 use types::Result;
 use types::value::DataType;
 
-use super::tokens::invalid;
+use super::tokens::unsupported;
 use crate::names::fold;
 use crate::statement::{AdvisoryCall, AdvisoryFunction, AdvisoryLocks};
 use crate::visitors::visit_expressions;
@@ -38,7 +38,7 @@ pub(super) fn calls(query: &Query, at: Location) -> Result<Option<AdvisoryLocks>
              {name}(…) alone",
             name = function.name
         );
-        invalid(&message, at)
+        unsupported(&message, at)
     })
 }
 

@@ -11,7 +11,7 @@ use super::column_sequences::calls;
 use super::dialect::{BoundedDialect, size};
 use super::dml::{query, value};
 use super::subscripts::subscripts;
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, invalid, unsupported};
 use crate::calls::with_part;
 use crate::names::CHANGING_FUNCTIONS;
 use crate::row_subqueries;
@@ -138,7 +138,7 @@ fn columns_of(
     if calls(query, &CHANGING_FUNCTIONS) {
         let message = "not supported: a subquery for several columns that calls a function such as \
                        random() or nextval()";
-        return Err(invalid(message, at));
+        return Err(unsupported(message, at));
     }
     if count.saturating_mul(text_length(query)) > COPIED_MAX_BYTES {
         return Err(invalid(

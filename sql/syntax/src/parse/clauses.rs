@@ -4,7 +4,7 @@ use types::Result;
 use types::limits::STATEMENTS_MAX;
 use types::temporary::OnCommit;
 
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, unsupported};
 use crate::names::{QualifiedName, sorts_by_bytes, unsupported_collation};
 use crate::statement::{DoBlock, DoStep, DropObject, DropRelations, Statement};
 
@@ -34,7 +34,7 @@ pub(super) fn collation(tokens: &mut Tokens<'_>) -> Result<bool> {
     let collation = tokens.qualified_name("a collation")?;
     match sorts_by_bytes(&collation.name) {
         true => Ok(true),
-        false => Err(invalid(&unsupported_collation(&collation.name), at)),
+        false => Err(unsupported(&unsupported_collation(&collation.name), at)),
     }
 }
 

@@ -1,15 +1,15 @@
 //! Parses the types of columns. PostgreSQL's names for the same types are accepted too.
 
 use sqlparser::tokenizer::Token;
-use types::Result;
 use types::limits::{ARRAY_DIMENSIONS_MAX, NAME_COLUMN_MAX_CHARS};
 use types::numeric::Digits;
 use types::opaque::OpaqueType;
 use types::schema::{SECOND_DIGITS_MAX, TEXT_LENGTH_MAX, TextLength};
 use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType};
+use types::{Result, SqlState};
 
 use super::clauses::collation;
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, invalid, unsupported};
 use crate::array_names;
 use crate::names::QualifiedName;
 use crate::unsupported;
@@ -96,10 +96,10 @@ fn with_brackets(tokens: &mut Tokens<'_>, element: ColumnType) -> Result<ColumnT
             "number of array dimensions ({dimensions}) exceeds the maximum allowed \
              ({ARRAY_DIMENSIONS_MAX})"
         );
-        return Err(invalid(&message, at));
+        return Err(invalid(&message, at).with_state(SqlState::LimitExceeded));
     }
     if let Some(TextLength::Char(_)) = element.length {
-        return Err(invalid(
+        return Err(unsupported(
             "not supported: arrays of CHAR(n); use VARCHAR(n)[]",
             at,
         ));
@@ -110,7 +110,7 @@ fn with_brackets(tokens: &mut Tokens<'_>, element: ColumnType) -> Result<ColumnT
     {
         let message = "arrays of times with a precision are not supported, because the elements \
                        would not be rounded; leave out the precision";
-        return Err(invalid(message, at));
+        return Err(unsupported(message, at));
     }
     // An array of an enum type has the data type TEXT[]; `type_name` names the enum type.
     let of = ElementType::try_from(match element.type_name {
@@ -137,7 +137,7 @@ pub(super) fn collation_of(tokens: &mut Tokens<'_>, of: DataType) -> Result<bool
     if found && item != DataType::Text {
         let of = of.name().postgres;
         let message = format!("collations are not supported by type {of}");
-        return Err(invalid(&message, at));
+        return Err(unsupported(&message, at));
     }
     Ok(found)
 }
@@ -176,7 +176,7 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
             tokens.step_back();
             let message = "not supported: columns of type BPCHAR without a length; use CHAR(n) or \
                            TEXT";
-            return Err(tokens.error(message));
+            return Err(tokens.unsupported(message));
         }
         "NAME" if !tokens.at(&Token::Period) => {
             return Ok(ColumnType {
@@ -210,7 +210,7 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     };
     if tokens.take(&Token::LParen) {
         tokens.step_back();
-        return Err(tokens.error(&format!(
+        return Err(tokens.unsupported(&format!(
             "{word}(n) is not supported, because the length would not be checked; write {word}"
         )));
     }
@@ -239,7 +239,7 @@ fn user_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     if tokens.at(&Token::LParen)
         && let Some(message) = unsupported::of_name(&type_name.name)
     {
-        return Err(invalid(&message, at));
+        return Err(unsupported(&message, at));
     }
     if tokens.at(&Token::LParen) {
         let message = format!("type modifier is not allowed for type \"{type_name}\"");
@@ -363,7 +363,7 @@ fn interval(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     if !is_complete && fields.any(|field| tokens.peek_words(&[*field])) {
         let message = "columns of type INTERVAL with fields such as DAY TO MINUTE are not \
                        supported; leave them out";
-        return Err(tokens.error(message));
+        return Err(tokens.unsupported(message));
     }
     Ok(ColumnType {
         second_digits: second_digits(tokens)?,

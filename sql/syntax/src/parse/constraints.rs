@@ -6,7 +6,7 @@ use types::Result;
 use types::schema::{CheckTime, ReferenceAction};
 
 use super::options::{index_storage, tablespace};
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, invalid, unsupported};
 use crate::statement::{
     CheckConstraint, ForeignKeyConstraint, SetConstraints, Statement, TableConstraint,
     UniqueConstraint,
@@ -169,7 +169,7 @@ pub(super) fn unique(
     if deferrable == Some(CheckTime::Deferred) {
         let message = "not supported: INITIALLY DEFERRED for UNIQUE and PRIMARY KEY; leave it out, \
                        and change the rows in one statement";
-        return Err(invalid(message, at));
+        return Err(unsupported(message, at));
     }
     Ok(UniqueConstraint {
         name,
@@ -197,7 +197,7 @@ pub(super) fn primary_key(
     let at = tokens.location();
     let key = unique(tokens, name, column)?;
     match key.deferrable {
-        true => Err(invalid(
+        true => Err(unsupported(
             "not supported: DEFERRABLE for a primary key; leave it out",
             at,
         )),

@@ -1,7 +1,7 @@
 //! COPY, with which PostgreSQL's clients write and read many rows at once.
 
 use sqlparser::tokenizer::Token;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::dialect::BoundedDialect;
 use super::dml;
@@ -85,7 +85,7 @@ pub fn copy(text: &str) -> Result<CopyStatement> {
     if !tokens.take_words(&["STDIN"]) && !tokens.take_words(&["STDOUT"]) {
         let message = "not supported: the server cannot copy files or run programs; use STDIN or \
                        STDOUT";
-        return Err(tokens.error(message));
+        return Err(tokens.unsupported(message));
     }
     let mut given = Given::default();
     let _optional = tokens.take_words(&["WITH"]);
@@ -172,9 +172,8 @@ impl Given {
         let name = tokens.name_or_string_any("an option")?.to_ascii_lowercase();
         if name == "force" {
             if !tokens.take_words(&["QUOTE"]) {
-                return Err(error(
-                    "not supported: FORCE NULL and FORCE NOT NULL of COPY",
-                ));
+                return Err(SqlState::Unsupported
+                    .invalid("not supported: FORCE NULL and FORCE NOT NULL of COPY"));
             }
             self.force_quote = Some(match tokens.take(&Token::Mul) {
                 true => Vec::new(),
@@ -217,10 +216,14 @@ impl Given {
             "quote" => self.quote = Some(byte(name, value.as_deref())?),
             "escape" => self.escape = Some(byte(name, value.as_deref())?),
             "encoding" if matches!(lower.as_deref(), Some("utf8" | "utf-8" | "unicode")) => {}
-            "encoding" => return Err(error("not supported: the encoding must be UTF8")),
+            "encoding" => {
+                return Err(
+                    SqlState::Unsupported.invalid("not supported: the encoding must be UTF8")
+                );
+            }
             _ => {
                 let message = format!("not supported: option \"{name}\" of COPY");
-                return Err(error(&message));
+                return Err(SqlState::Unsupported.invalid(&message));
             }
         }
         Ok(())

@@ -100,18 +100,18 @@ fn declare(tokens: &mut Tokens<'_>) -> Result<CursorStatement> {
     }
     if tokens.peek_words(&["WITH"]) && with::command(tokens).writes {
         let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
-        return Err(tokens.error(message));
+        return Err(tokens.unsupported(message));
     }
     let start = tokens.location();
     let parsed = dml::locking_query(tokens)?;
     let locks = !parsed.locks.is_empty();
     if locks && is_holdable {
         let message = "DECLARE CURSOR WITH HOLD ... FOR UPDATE is not supported";
-        return Err(tokens.error(message));
+        return Err(tokens.unsupported(message));
     }
     if locks && scroll {
         let message = "DECLARE SCROLL CURSOR ... FOR UPDATE is not supported";
-        return Err(tokens.error(message));
+        return Err(tokens.unsupported(message));
     }
     Ok(CursorStatement::Declare {
         name,

@@ -15,7 +15,7 @@ use super::column_sequences::changes_sequences;
 use super::dialect::BoundedDialect;
 use super::indexes::conflict_target;
 use super::insert_targets::Targets;
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, invalid, unsupported};
 use super::{advisory, select_into};
 use crate::statement::{
     ConflictAction, Delete, Insert, InsertSource, InsertValue, OnConflict, Overriding, Statement,
@@ -51,7 +51,7 @@ pub(super) fn query(tokens: &mut Tokens<'_>) -> Result<Box<Query>> {
 fn without_locks(query: Box<Query>, at: Location) -> Result<Box<Query>> {
     if !query.locks.is_empty() {
         let message = "not supported: FOR UPDATE and FOR SHARE in this query";
-        return Err(invalid(message, at));
+        return Err(unsupported(message, at));
     }
     Ok(query)
 }
@@ -64,14 +64,14 @@ pub(super) fn locking_query(tokens: &mut Tokens<'_>) -> Result<Box<Query>> {
 
 fn checked(query: Box<Query>, at: Location) -> Result<Box<Query>> {
     if has_other_syntax(&query) {
-        return Err(invalid(
+        return Err(unsupported(
             "the query contains a clause that is not supported",
             at,
         ));
     }
     if let Some(what) = not_a_read(&query.body) {
         let message = format!("{what} is not supported in a query");
-        return Err(invalid(&message, at));
+        return Err(unsupported(&message, at));
     }
     if visit(&query, &mut Writes).is_break() {
         let message = "WITH clause containing a data-modifying statement must be at the top level";
@@ -155,7 +155,7 @@ pub(super) fn insert_columns(tokens: &mut Tokens<'_>) -> Result<Option<Vec<Strin
         Some(targets) if targets.has_subscripts() => {
             let message = "not supported: subscripts in the columns of INSERT in MERGE; assign the \
                            whole array";
-            Err(invalid(message, at))
+            Err(unsupported(message, at))
         }
         targets => Ok(targets.map(|targets| targets.names)),
     }
@@ -206,7 +206,7 @@ fn returns_rows(value: &InsertValue) -> bool {
 fn selected(row: &[InsertValue], tokens: &Tokens<'_>) -> Result<Box<Query>> {
     let items = row.iter().enumerate().map(|(at, value)| match value {
         InsertValue::Expr(expr) => Ok(column_names::item(at, expr.clone())),
-        InsertValue::Default => Err(tokens.error(
+        InsertValue::Default => Err(tokens.unsupported(
             "not supported: DEFAULT next to a set-returning function; leave out the column",
         )),
     });

@@ -7,7 +7,7 @@ use types::limits::{SQL_BLOCK_DEPTH_MAX, STATEMENTS_MAX};
 use types::{Error, Result};
 
 use super::dialect::BoundedDialect;
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, invalid, unsupported};
 use crate::statement::{CONDITIONS, DoBlock, DoBranch, DoStep, Statement};
 use crate::visitors::has_locks;
 
@@ -94,7 +94,7 @@ struct BlockParser<'a> {
 impl BlockParser<'_> {
     fn block(&mut self) -> Result<DoBlock> {
         if self.tokens.peek_words(&["DECLARE"]) {
-            return Err(self.tokens.error("not supported: variables in DO"));
+            return Err(self.tokens.unsupported("not supported: variables in DO"));
         }
         self.tokens.expect_words(&["BEGIN"])?;
         let steps = self.steps()?;
@@ -119,7 +119,7 @@ impl BlockParser<'_> {
             ignored.push(known.ok_or_else(|| {
                 let known = CONDITIONS.join(", ");
                 let message = format!("not supported: EXCEPTION WHEN {name}; known are {known}");
-                invalid(&message, at)
+                unsupported(&message, at)
             })?);
             if !self.tokens.take_words(&["OR"]) {
                 break;
@@ -129,7 +129,7 @@ impl BlockParser<'_> {
         let at = self.tokens.location();
         match self.steps()?.is_empty() {
             true => Ok(()),
-            false => Err(invalid("not supported: statements after EXCEPTION", at)),
+            false => Err(unsupported("not supported: statements after EXCEPTION", at)),
         }
     }
 
@@ -185,7 +185,7 @@ impl BlockParser<'_> {
     fn statement(&mut self) -> Result<Statement> {
         let at = self.tokens.location();
         if self.tokens.peek_words(&["DO"]) {
-            return Err(invalid("not supported: DO in DO", at));
+            return Err(unsupported("not supported: DO in DO", at));
         }
         let is_query = self.tokens.at_query();
         let statement = (self.parse_statement)(&mut self.tokens)?;
@@ -202,11 +202,11 @@ impl BlockParser<'_> {
             .is_some_and(|word| KINDS.contains(&word))
         {
             let message = match kind {
-                "SELECT" => "query has no destination for result data".to_owned(),
-                "SELECT INTO" => "SELECT INTO needs a variable; use CREATE TABLE AS".to_owned(),
-                _ => format!("not supported: {kind} in DO"),
+                "SELECT" => "query has no destination for result data",
+                "SELECT INTO" => "SELECT INTO needs a variable; use CREATE TABLE AS",
+                _ => return Err(unsupported(&format!("not supported: {kind} in DO"), at)),
             };
-            return Err(invalid(&message, at));
+            return Err(invalid(message, at));
         }
         without_locks(statement, at)
     }
@@ -257,5 +257,5 @@ fn without_locks(statement: Statement, at: Location) -> Result<Statement> {
 }
 
 fn no_locks(at: Location) -> Error {
-    invalid("not supported: FOR UPDATE and FOR SHARE in DO", at)
+    unsupported("not supported: FOR UPDATE and FOR SHARE in DO", at)
 }

@@ -17,7 +17,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
     }
     if !has_as && (tokens.at(&Token::SemiColon) || tokens.at_end()) {
         let message = "not supported: shell types; use CREATE DOMAIN or an enum type";
-        return Err(tokens.error(message));
+        return Err(tokens.unsupported(message));
     }
     if !(has_as && tokens.take_words(&["ENUM"])) {
         return Err(tokens.expected("AS ENUM or AS (…)"));

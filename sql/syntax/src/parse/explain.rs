@@ -5,7 +5,7 @@ use sqlparser::tokenizer::Token;
 use types::Result;
 
 use super::dml::{delete, insert, locking_query, update};
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, invalid, unsupported};
 use crate::statement::{ExplainOptions, Statement};
 
 /// Options of PostgreSQL that have no effect, because all plans show the same details.
@@ -38,7 +38,7 @@ pub(super) fn explain(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if options.runs {
         let message = "not supported: EXPLAIN ANALYZE of a statement that changes rows; leave out \
                        ANALYZE";
-        return Err(invalid(message, at));
+        return Err(unsupported(message, at));
     }
     Ok(Statement::ExplainWrite(Box::new(written), options))
 }
@@ -62,7 +62,7 @@ fn option(tokens: &mut Tokens<'_>, options: &mut ExplainOptions) -> Result<()> {
             "text" => false,
             _ => {
                 let message = format!("not supported: EXPLAIN (FORMAT {format}); use TEXT or JSON");
-                return Err(invalid(&message, at));
+                return Err(unsupported(&message, at));
             }
         };
         return Ok(());

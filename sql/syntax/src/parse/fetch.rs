@@ -5,7 +5,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 use types::Result;
 
-use super::tokens::{invalid, unquoted};
+use super::tokens::{unquoted, unsupported};
 
 /// Replaces all FETCH clauses. A clause without a number selects one row. It can also begin with
 /// FETCH NEXT, and end with ROW ONLY. A clause with WITH TIES stays a FETCH.
@@ -80,7 +80,7 @@ fn plain_count(tokens: &mut [TokenWithSpan], count: &[usize]) -> Result<()> {
         _ => {
             let message = "not supported: an expression in FETCH … WITH TIES; use a number or a \
                            parameter";
-            return Err(invalid(message, tokens[*open].span.start));
+            return Err(unsupported(message, tokens[*open].span.start));
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use types::Result;
 use types::grant::{Grantee, Privilege};
 use types::schema::Role;
 
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, unsupported};
 use super::users::role;
 use crate::statement::{ChangeGrants, GrantTargets, NamedObject, NoEffect, Statement};
 
@@ -93,7 +93,7 @@ fn known(name: &str, at: Location) -> Result<Privilege> {
             "not supported: the privilege {name} on these objects; a user needs a role to create \
              objects (ALTER USER … SET ROLE)"
         );
-        invalid(&message, at)
+        unsupported(&message, at)
     })
 }
 
@@ -138,7 +138,7 @@ fn unprotected(
         if !is_grant || !are_of(&["CONNECT", "TEMPORARY", "TEMP"]) {
             let message = "not supported: privileges on a database, except GRANT CONNECT and \
                            TEMPORARY; a user needs a role to create objects (ALTER USER … SET ROLE)";
-            return Err(tokens.error(message));
+            return Err(tokens.unsupported(message));
         }
         tokens.list(|tokens| tokens.name("a database"))?;
         return Ok(Some(Vec::new()));

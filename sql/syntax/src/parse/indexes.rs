@@ -82,7 +82,7 @@ fn index_condition(tokens: &mut Tokens<'_>, is_gin: bool) -> Result<Option<Expr>
     tablespace(tokens)?;
     match is_gin {
         true if tokens.peek_words(&["WHERE"]) => {
-            Err(tokens.error("not supported: WHERE for a GIN index"))
+            Err(tokens.unsupported("not supported: WHERE for a GIN index"))
         }
         true => Ok(Some(Expr::IsNull(Box::new(Expr::Value(
             Value::SingleQuotedString("gin".to_owned()).into(),

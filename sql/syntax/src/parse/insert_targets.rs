@@ -2,11 +2,11 @@
 
 use sqlparser::ast::{Expr, Ident, Subscript};
 use sqlparser::tokenizer::{Location, Token};
-use types::Result;
+use types::{Result, SqlState};
 
 use super::dialect::size;
 use super::subscripts::subscripts;
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, invalid, unsupported};
 use crate::calls::with_part;
 use crate::statement::{InsertSource, InsertValue};
 use crate::visitors::has_subquery;
@@ -40,7 +40,7 @@ impl Targets {
             let own = subscripts(tokens, earlier.iter().sum())?;
             if earlier.contains(&0) || (!earlier.is_empty() && own.is_empty()) {
                 let message = format!("column \"{name}\" specified more than once");
-                return Err(invalid(&message, at));
+                return Err(invalid(&message, at).with_state(SqlState::DuplicateColumn));
             }
             names.push(name);
             all.push(own);
@@ -74,7 +74,7 @@ impl Targets {
         let InsertSource::Values(rows) = source else {
             let message = "not supported: subscripts in the columns of INSERT without VALUES; \
                            assign the whole array";
-            return Err(invalid(message, at));
+            return Err(unsupported(message, at));
         };
         // Each row gets a copy of the subscripts.
         let copied = self.copied().len() / size_of::<Expr>();
@@ -93,7 +93,7 @@ impl Targets {
             {
                 let before = std::mem::replace(&mut row[*place], InsertValue::Default);
                 row[*place] =
-                    assigned(before, value, subscripts).map_err(|why| invalid(why, at))?;
+                    assigned(before, value, subscripts).map_err(|why| unsupported(why, at))?;
             }
         }
         Ok(columns)

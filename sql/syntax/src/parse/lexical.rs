@@ -6,7 +6,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 use types::Result;
 use types::value::DataType;
 
-use super::tokens::{invalid, keyword, unquoted};
+use super::tokens::{invalid, keyword, unquoted, unsupported};
 use crate::names::JOIN_NAME;
 use crate::unsupported;
 
@@ -222,7 +222,7 @@ fn check_features(tokens: &[TokenWithSpan]) -> Result<()> {
         if !name.is_empty()
             && let Some(message) = unsupported::of_name(&name.to_ascii_lowercase())
         {
-            return Err(invalid(&message, token.span.start));
+            return Err(unsupported(&message, token.span.start));
         }
         last = Some(&token.token);
     }

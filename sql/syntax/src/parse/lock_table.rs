@@ -30,7 +30,7 @@ pub(super) fn lock_table(tokens: &mut Tokens<'_>) -> Result<Statement> {
         let mode = mode.ok_or_else(|| {
             let message = "not supported: this mode of LOCK TABLE; use ACCESS EXCLUSIVE, EXCLUSIVE, \
                            SHARE ROW EXCLUSIVE or SHARE";
-            tokens.error(message)
+            tokens.unsupported(message)
         })?;
         is_shared = mode + 1 == MODES.len();
     }

@@ -37,7 +37,7 @@ pub(super) fn merge(tokens: &mut Tokens<'_>) -> Result<Statement> {
         return Err(tokens.expected("WHEN"));
     }
     if tokens.peek_words(&["RETURNING"]) {
-        return Err(tokens.error("not supported: RETURNING in MERGE"));
+        return Err(tokens.unsupported("not supported: RETURNING in MERGE"));
     }
     Ok(Statement::Merge(Box::new(Merge {
         table,
@@ -64,7 +64,7 @@ fn clause(tokens: &mut Tokens<'_>, table: &str) -> Result<MergeClause> {
     let is_matched = !tokens.take_words(&["NOT"]);
     tokens.expect_words(&["MATCHED"])?;
     if tokens.peek_words(&["BY"]) {
-        return Err(tokens.error("not supported: WHEN NOT MATCHED BY in MERGE"));
+        return Err(tokens.unsupported("not supported: WHEN NOT MATCHED BY in MERGE"));
     }
     let condition = match tokens.take_words(&["AND"]) {
         true => Some(tokens.expr()?),

@@ -93,10 +93,10 @@ pub use select_into::selects_into;
 pub use split::{simplified, split};
 use sqlparser::ast::Query;
 use sqlparser::tokenizer::{Location, Token};
-use tokens::{Tokens, invalid};
+use tokens::Tokens;
 pub use transactions::transaction_modes;
 use types::limits::STATEMENTS_MAX;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 pub use with::{WithCommand, with_command};
 
 use crate::statement::Statement;
@@ -160,13 +160,14 @@ fn statement(tokens: &mut Tokens<'_>) -> Result<Statement> {
 /// exist here, the error names the feature instead of the first unknown word. `start` is the index
 /// of the statement's first token.
 fn explained(tokens: &Tokens<'_>, start: usize, error: Error) -> Error {
-    let message = &error.message;
-    let is_refused = message.starts_with("syntax error") || message.starts_with("not supported");
+    let is_refused = matches!(error.state, SqlState::SyntaxError | SqlState::Unsupported);
     let Some((line, column)) = error.details.position.filter(|_| is_refused) else {
         return error;
     };
     let feature = unsupported::of_statement(&tokens.statement_from(start));
-    feature.map_or(error, |text| invalid(&text, Location { line, column }))
+    feature.map_or(error, |text| {
+        tokens::unsupported(&text, Location { line, column })
+    })
 }
 
 fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {

@@ -6,7 +6,7 @@ use types::Result;
 
 use super::clauses::{if_exists, if_not_exists};
 use super::options::{Options, is_of_storage};
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, invalid, unsupported};
 use super::tuning::{compression, parameters, statistics_target};
 use crate::names::QualifiedName;
 use crate::statement::{
@@ -99,7 +99,7 @@ pub(super) fn create_extension(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let name = tokens.name("an extension")?;
     if !BUILT_IN.contains(&name.as_str()) {
         let message = format!("extension \"{name}\" is not available");
-        return Err(invalid(&message, at));
+        return Err(unsupported(&message, at));
     }
     let _optional = tokens.take_words(&["WITH"]);
     loop {

@@ -3,7 +3,7 @@
 use sqlparser::tokenizer::{Location, Token};
 use types::{Error, Result};
 
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, invalid, unsupported};
 
 /// The options of a WITH clause. The parser of a statement takes the options that the statement
 /// supports, and then calls [`Options::none_left`] to refuse all others.
@@ -106,7 +106,7 @@ impl Options {
             let message = "not supported: security_invoker = false; a view has the permissions of \
                            its reader, so use GRANT on its tables";
             return Err(match entry.boolean() {
-                Some(_) => invalid(message, entry.at),
+                Some(_) => unsupported(message, entry.at),
                 None => entry.expected("true"),
             });
         }

@@ -4,7 +4,7 @@
 use sqlparser::ast::{Expr, UnaryOperator, Value};
 use sqlparser::tokenizer::{Token, Tokenizer};
 use types::value::DataType;
-use types::{Error, ErrorCode, Result};
+use types::{Result, SqlState};
 
 use super::column_types::{ColumnType, column_type};
 use super::declared_types::{DeclaredType, with_declared_types};
@@ -108,7 +108,7 @@ pub fn prepare(text: &str) -> Result<PrepareStatement> {
     );
     if !is_allowed {
         let message = format!("not supported: PREPARE of {}", prepared.kind());
-        return Err(Error::new(ErrorCode::InvalidSql, message));
+        return Err(SqlState::Unsupported.invalid(message));
     }
     let mut offsets = Offsets::new(text);
     let casts = named_types.into_iter().map(|(start, end)| {

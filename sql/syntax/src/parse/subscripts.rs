@@ -2,8 +2,8 @@
 
 use sqlparser::ast::Subscript;
 use sqlparser::tokenizer::Token;
-use types::Result;
 use types::limits::ASSIGNED_SUBSCRIPTS_MAX;
+use types::{Result, SqlState};
 
 use super::tokens::Tokens;
 
@@ -13,10 +13,12 @@ pub(super) fn subscripts(tokens: &mut Tokens<'_>, count: usize) -> Result<Vec<Su
     let mut subscripts = Vec::new();
     while tokens.take(&Token::LBracket) {
         if count + subscripts.len() == ASSIGNED_SUBSCRIPTS_MAX {
-            return Err(tokens.error(&format!(
-                "the assignments to a column can have at most {ASSIGNED_SUBSCRIPTS_MAX} \
+            return Err(tokens
+                .error(&format!(
+                    "the assignments to a column can have at most {ASSIGNED_SUBSCRIPTS_MAX} \
                  subscripts; assign the whole value"
-            )));
+                ))
+                .with_state(SqlState::LimitExceeded));
         }
         let first = (!tokens.at(&Token::Colon))
             .then(|| tokens.expr())
@@ -34,7 +36,9 @@ pub(super) fn subscripts(tokens: &mut Tokens<'_>, count: usize) -> Result<Vec<Su
         tokens.expect(&Token::RBracket)?;
     }
     match tokens.at(&Token::Period) {
-        true => Err(tokens.error("not supported: assignments to fields; assign the whole value")),
+        true => {
+            Err(tokens.unsupported("not supported: assignments to fields; assign the whole value"))
+        }
         false => Ok(subscripts),
     }
 }

@@ -7,6 +7,7 @@ use sqlparser::tokenizer::{Location, Token};
 use types::Result;
 use types::limits::TTL_MAX_SECONDS;
 use types::schema::{AccessLevel, DefaultExpr, TableKind};
+use types::{Error, SqlState};
 
 use super::clauses::{drop_relations, if_not_exists, on_commit};
 use super::column_types::{ColumnType, collation_of, column_type};
@@ -16,7 +17,7 @@ use super::constraints::{
 use super::expressions::expression_text;
 use super::likes::like;
 use super::options::{OptionValue, Options, tablespace};
-use super::tokens::{Tokens, invalid};
+use super::tokens::{Tokens, invalid, unsupported};
 use super::tuning::compression;
 use super::{column_sequences, create_as};
 use crate::statement::{
@@ -198,10 +199,10 @@ fn column(tokens: &mut Tokens<'_>, elements: &mut Elements) -> Result<()> {
     let at = tokens.location();
     let name = tokens.name("a column")?;
     if elements.columns.iter().any(|column| column.name == name) {
-        return Err(invalid(
-            &format!("column \"{name}\" specified more than once"),
-            at,
-        ));
+        return Err(
+            invalid(&format!("column \"{name}\" specified more than once"), at)
+                .with_state(SqlState::DuplicateColumn),
+        );
     }
     let (declared, mut sequence) = match column_sequences::serial(tokens) {
         Some((data_type, sequence)) => (ColumnType::from(data_type), Some(sequence)),
@@ -315,7 +316,7 @@ fn set_primary_key(elements: &mut Elements, key: UniqueConstraint, at: Location)
 /// Returns an error if a constraint is next that no column can have.
 pub(super) fn unsupported_constraint(tokens: &Tokens<'_>) -> Result<()> {
     match tokens.peek_words(&["GENERATED"]) {
-        true => Err(tokens.error("GENERATED is not supported")),
+        true => Err(tokens.unsupported("GENERATED is not supported")),
         false => Ok(()),
     }
 }
@@ -351,8 +352,8 @@ fn default_of(expr: &Expr, at: Location) -> Result<Option<DefaultExpr>> {
     match expr {
         Expr::Value(value) if value.value == Value::Null => Ok(None),
         expr if is_literal(expr) => Ok(Some(DefaultExpr::Literal(expression_text(expr)?))),
-        expr => match default_problem(expr) {
-            Some(problem) => Err(invalid(&problem, at)),
+        expr => match default_problem(expr, at) {
+            Some(problem) => Err(problem),
             None => Ok(Some(DefaultExpr::Expression(expression_text(expr)?))),
         },
     }
@@ -360,7 +361,7 @@ fn default_of(expr: &Expr, at: Location) -> Result<Option<DefaultExpr>> {
 
 /// Returns the reason why an expression cannot be a default, or `None` if its syntax is valid for a
 /// default.
-fn default_problem(expr: &Expr) -> Option<String> {
+fn default_problem(expr: &Expr, at: Location) -> Option<Error> {
     let found = visit_expressions(expr, |expr| match expr {
         // The planner must know the sequences, to check the right to use them.
         Expr::Function(function)
@@ -368,21 +369,21 @@ fn default_problem(expr: &Expr) -> Option<String> {
                 && column_sequences::next_call(expr).is_none() =>
         {
             let problem = "not supported: setval, or nextval with a computed name, in DEFAULT";
-            ControlFlow::Break(problem.to_owned())
+            ControlFlow::Break(unsupported(problem, at))
         }
         Expr::Value(value) => match &value.value {
-            Value::Placeholder(name) => ControlFlow::Break(format!("there is no parameter {name}")),
+            Value::Placeholder(name) => {
+                ControlFlow::Break(invalid(&format!("there is no parameter {name}"), at))
+            }
             _ => ControlFlow::Continue(()),
         },
-        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => {
-            ControlFlow::Break("cannot use column reference in DEFAULT expression".to_owned())
-        }
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => ControlFlow::Break(invalid(
+            "cannot use column reference in DEFAULT expression",
+            at,
+        )),
         _ => ControlFlow::Continue(()),
     });
-    match found {
-        ControlFlow::Break(problem) => Some(problem),
-        ControlFlow::Continue(()) => None,
-    }
+    found.break_value()
 }
 
 fn default_function(expr: &Expr) -> Option<DefaultExpr> {

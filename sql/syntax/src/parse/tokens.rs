@@ -7,7 +7,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer, TokenizerError, Word};
 use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::dialect::BoundedDialect;
 use super::reserved::RESERVED;
@@ -76,6 +76,11 @@ impl<'a> Tokens<'a> {
     pub(super) fn error(&self, message: &str) -> Error {
         let at = self.parser.peek_token_ref().span.start;
         invalid(message, if at.line == 0 { self.end } else { at })
+    }
+
+    /// Same as [`Tokens::error`], for a feature that does not exist here.
+    pub(super) fn unsupported(&self, message: &str) -> Error {
+        unsupported(message, self.location())
     }
 
     /// Returns a syntax error at the next token. `what` describes the token that was expected.
@@ -588,6 +593,11 @@ fn syntax_error(token: Option<&str>) -> String {
 pub(super) fn invalid(message: &str, at: Location) -> Error {
     let text = format!("{message} (line {}, column {})", at.line, at.column);
     Error::new(ErrorCode::InvalidSql, text).at_position(at.line, at.column)
+}
+
+/// Same as [`invalid`], for a feature that does not exist here.
+pub(super) fn unsupported(message: &str, at: Location) -> Error {
+    invalid(message, at).with_state(SqlState::Unsupported)
 }
 
 pub(super) fn of_tokenizer(error: TokenizerError) -> Error {

@@ -46,7 +46,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>, is_role: bool) -> Result<Statement
     if given.is_some() && !has_login {
         let message = "not supported: a password for a role that cannot log in; add LOGIN or \
                        leave out the password";
-        return Err(tokens.error(message));
+        return Err(tokens.unsupported(message));
     }
     let role = user_role.unwrap_or(Role::User);
     Ok(Statement::CreateUser(CreateUser {

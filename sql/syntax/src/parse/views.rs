@@ -134,14 +134,14 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         let mut options = Options::list(tokens)?;
         options.ignore_security()?;
         if options.take("check_option").is_some() {
-            return Err(tokens.error(NO_CHECK_CHANGE));
+            return Err(tokens.unsupported(NO_CHECK_CHANGE));
         }
         options.none_left("SECURITY_INVOKER and SECURITY_BARRIER")?;
         NO_CHANGE
     } else if tokens.take_words(&["RESET"]) {
         let names = tokens.parenthesized(|tokens| tokens.name("an option"))?;
         if names.iter().any(|name| name == "check_option") {
-            return Err(tokens.error(NO_CHECK_CHANGE));
+            return Err(tokens.unsupported(NO_CHECK_CHANGE));
         }
         NO_CHANGE
     } else {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Token;
-use types::Result;
+use types::{Result, SqlState};
 
 use super::dialect::BoundedDialect;
 use super::tokens::{Tokens, invalid, keyword};
@@ -83,7 +83,7 @@ pub(super) fn with(tokens: &mut Tokens<'_>) -> Result<Statement> {
         let part = part(tokens)?;
         if !names.insert(part.name.clone()) {
             let message = format!("WITH query name \"{}\" specified more than once", part.name);
-            return Err(invalid(&message, at));
+            return Err(invalid(&message, at).with_state(SqlState::DuplicateColumn));
         }
         parts.push(part);
         if !tokens.take(&Token::Comma) {
@@ -117,7 +117,7 @@ fn part(tokens: &mut Tokens<'_>) -> Result<WithPart> {
     }
     tokens.expect(&Token::LParen)?;
     if tokens.peek_words(&["MERGE"]) {
-        return Err(tokens.error("MERGE not supported in WITH query"));
+        return Err(tokens.unsupported("MERGE not supported in WITH query"));
     }
     let statement = statement(tokens)?;
     tokens.expect(&Token::RParen)?;

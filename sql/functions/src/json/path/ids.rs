@@ -8,10 +8,9 @@
 use std::collections::HashMap;
 
 use sql_catalog::work;
-use types::Result;
+use types::{Result, SqlState};
 
 use super::items::{Item, Pair};
-use crate::errors::failed;
 use crate::json::tree::{Digits, Json};
 
 const PER_BASE: i64 = 10_000_000_000;
@@ -99,7 +98,7 @@ impl<'v> Ids<'v> {
         };
         let id = position.map(|position| self.base.number * PER_BASE + position);
         id.ok_or_else(|| {
-            failed(
+            SqlState::Unsupported.failed(
                 "the method .keyvalue() of a JSON path is not supported for @ within an expression \
                  that begins with another value, as in $name[@.keyvalue().id]",
             )

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::fmt::{self, Display, Formatter};
 
 use chrono::{Datelike, NaiveDate, NaiveDateTime, NaiveTime, Timelike};
+use types::SqlState;
 
 use super::errors::{Result, Stop, unfit};
 use crate::errors::failed;
@@ -57,7 +58,7 @@ impl Moment {
             }
         }
         let message = format!("datetime format is not recognized: \"{text}\"");
-        Err(unfit(message))
+        Err(Stop::Unfit(SqlState::InvalidValue.failed(message)))
     }
 
     pub fn type_name(&self) -> &'static str {
@@ -105,12 +106,13 @@ impl Moment {
             _ if !time_zone::is_utc() => {
                 let message = "not supported: a comparison of times with and without a time zone, \
                                while the time zone of the session is not UTC";
-                return Err(failed(message));
+                return Err(SqlState::Unsupported.failed(message));
             }
             _ => return Ok(*self),
         };
         let instant = time_zone::current().to_instant(local);
-        let instant = instant.ok_or_else(|| failed("timestamp out of range"))?;
+        let instant =
+            instant.ok_or_else(|| SqlState::DatetimeOverflow.failed("timestamp out of range"))?;
         Ok(Moment::Timestamp(instant))
     }
 
@@ -307,8 +309,8 @@ impl Fields {
         let known = &mut self.values[field as usize];
         if *known != 0 && *known != value {
             let (name, ..) = FIELDS[field as usize];
-            return Err(unfit(format!(
-                "conflicting values for \"{name}\" field in formatting string"
+            return Err(Stop::Unfit(SqlState::InvalidDatetimeFormat.failed(
+                format!("conflicting values for \"{name}\" field in formatting string"),
             )));
         }
         *known = value;
@@ -368,9 +370,9 @@ fn number(field: Field, text: &str, is_followed: bool) -> Result<(i64, usize)> {
     let blanks = text.len() - start.len();
     let given = match is_followed {
         true => start.get(..width).ok_or_else(|| {
-            unfit(format!(
+            Stop::Unfit(SqlState::InvalidDatetimeFormat.failed(format!(
                 "source string too short for \"{name}\" formatting field"
-            ))
+            )))
         })?,
         false => start,
     };
@@ -379,13 +381,16 @@ fn number(field: Field, text: &str, is_followed: bool) -> Result<(i64, usize)> {
     let length = given.len() - unsigned.len() + digits;
     if digits == 0 || (is_followed && length < width) {
         let shown: String = start.chars().take(width).collect();
-        return Err(unfit(format!("invalid value \"{shown}\" for \"{name}\"")));
+        return Err(Stop::Unfit(
+            SqlState::InvalidDatetimeFormat
+                .failed(format!("invalid value \"{shown}\" for \"{name}\"")),
+        ));
     }
     let value = given[..length].parse::<i32>().map(i64::from);
     let value = value.map_err(|_| {
-        unfit(format!(
+        Stop::Unfit(SqlState::NumberOutOfRange.failed(format!(
             "value for \"{name}\" in source string is out of range"
-        ))
+        )))
     })?;
     // A fraction may have fewer digits than its unit, as `.5` for 500 milliseconds.
     let missing = match field {
@@ -453,14 +458,17 @@ fn date(text: &str, fields: &Fields) -> Result<Option<NaiveDate>> {
 
 fn of_date(date: Option<NaiveDate>) -> types::Result<NaiveDate> {
     date.ok_or_else(|| {
-        failed(format!(
+        SqlState::Unsupported.failed(format!(
             "not supported: years before 1 or after {YEAR_MAX} in a JSON path; compare the texts"
         ))
     })
 }
 
 fn out_of_range(text: &str) -> Stop {
-    unfit(format!("date/time field value out of range: \"{text}\""))
+    Stop::Unfit(
+        SqlState::DatetimeOverflow
+            .failed(format!("date/time field value out of range: \"{text}\"")),
+    )
 }
 
 fn time(text: &str, fields: &Fields) -> Result<NaiveTime> {
@@ -479,9 +487,9 @@ fn time(text: &str, fields: &Fields) -> Result<NaiveTime> {
 fn zone(text: &str, fields: &Fields) -> Result<i64> {
     let (hours, minutes) = (fields.get(Field::ZoneHour), fields.get(Field::ZoneMinute));
     if !(0..=ZONE_HOURS_MAX).contains(&hours) || !(0..60).contains(&minutes) {
-        return Err(unfit(format!(
+        return Err(Stop::Unfit(SqlState::InvalidZoneOffset.failed(format!(
             "time zone displacement out of range: \"{text}\""
-        )));
+        ))));
     }
     let seconds = hours * SECONDS_PER_HOUR + minutes * SECONDS_PER_MINUTE;
     Ok(fields.zone_sign * seconds)

@@ -7,16 +7,16 @@ use std::str::FromStr;
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
 use types::limits::JSON_PATH_DIGITS_MAX;
 use types::value::{DataType, Value};
-use types::{Error, Result};
+use types::{Error, Result, SqlState};
 
+use super::errors::Stop;
 use super::errors::{self, unfit};
 use super::syntax::Operator;
-use crate::errors::failed;
 use crate::numbers::decimal_math;
 use crate::values::cast;
 
 fn too_long() -> Error {
-    failed(format!(
+    SqlState::LimitExceeded.failed(format!(
         "a JSON path calculates with numbers of at most {JSON_PATH_DIGITS_MAX} digits"
     ))
 }
@@ -96,7 +96,8 @@ pub fn calculate(left: &str, op: Operator, right: &str) -> errors::Result<String
         Operator::Divide => decimal_math::quotient(&a, &b),
         Operator::Modulo => decimal_math::remainder(&a, &b),
     };
-    let result = result.ok_or_else(|| unfit("division by zero"))?;
+    let result =
+        result.ok_or_else(|| Stop::Unfit(SqlState::DivisionByZero.failed("division by zero")))?;
     Ok(text(&result)?)
 }
 
@@ -104,10 +105,10 @@ pub fn calculate(left: &str, op: Operator, right: &str) -> errors::Result<String
 pub fn check_double(number: &str) -> errors::Result<()> {
     match cast::from_text(number, DataType::Double) {
         Some(_) => Ok(()),
-        None => Err(unfit(
+        None => Err(Stop::Unfit(SqlState::NumberOutOfRange.failed(
             "numeric argument of jsonpath item method .double() is out of range for type double \
              precision",
-        )),
+        ))),
     }
 }
 
@@ -116,7 +117,9 @@ pub fn check_double(number: &str) -> errors::Result<()> {
 pub fn of_double(text: &str) -> errors::Result<String> {
     let unsigned = text.trim().trim_start_matches(['+', '-']);
     if unsigned.starts_with("0x") || unsigned.starts_with("0X") {
-        return Err(failed("hexadecimal numbers are not supported in a JSON path").into());
+        return Err(SqlState::Unsupported
+            .failed("hexadecimal numbers are not supported in a JSON path")
+            .into());
     }
     let double = match cast::from_text(text, DataType::Double) {
         Some(Value::Double(double)) if double.is_finite() => double,

@@ -2,8 +2,8 @@
 
 mod accessors;
 
-use types::Result;
 use types::limits::SQL_DEPTH_MAX;
+use types::{Result, SqlState};
 
 use super::numbers;
 use super::syntax::{Comparison, Condition, Operator, Path, Step};
@@ -32,7 +32,7 @@ pub fn parse(text: &str) -> Result<Path> {
     };
     if *parser.next() == Token::End {
         let message = format!("invalid input syntax for type jsonpath: \"{text}\"");
-        return Err(failed(message));
+        return Err(SqlState::InvalidText.failed(message));
     }
     let is_strict = parser.takes_keyword("strict");
     if !is_strict {
@@ -388,7 +388,7 @@ impl Parser<'_> {
 /// Returns the meaning of the flags of `like_regex`, which are those of XQuery.
 fn regex_options(flags: &str) -> Result<Options> {
     if let Some(unknown) = flags.chars().find(|flag| !FLAGS.contains(*flag)) {
-        return Err(failed(format!(
+        return Err(SqlState::InvalidText.failed(format!(
             "invalid input syntax for type jsonpath: unrecognized flag character \"{unknown}\" in \
              LIKE_REGEX predicate"
         )));

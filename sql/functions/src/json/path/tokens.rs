@@ -1,7 +1,7 @@
 //! Splits the text of a path into tokens.
 
 use types::limits::JSON_PATH_TOKENS_MAX;
-use types::{Error, Result};
+use types::{Error, Result, SqlState};
 
 use crate::errors::failed;
 
@@ -55,7 +55,7 @@ pub fn split(path: &str) -> Result<Vec<Placed<'_>>> {
             return Ok(tokens);
         }
         if tokens.len() > JSON_PATH_TOKENS_MAX {
-            return Err(failed(format!(
+            return Err(SqlState::LimitExceeded.failed(format!(
                 "a JSON path has at most {JSON_PATH_TOKENS_MAX} names, literals and operators"
             )));
         }

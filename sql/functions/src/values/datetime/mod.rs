@@ -25,7 +25,7 @@ pub mod zones;
 mod tests;
 
 use chrono::{NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
-use sql_syntax::parse;
+use sql_syntax::parse::string_literals;
 use types::ids::WallTimeUs;
 use types::value::{DataType, Value};
 
@@ -110,7 +110,7 @@ pub fn parse(text: &str, to: DataType, now: Option<WallTimeUs>) -> Result<Value,
 /// Returns true if a statement contains a text such as `'2024-07-01'`, which is another instant in
 /// each time zone.
 pub fn depends_on_time_zone(text: &str) -> bool {
-    parse::string_literals(text).any(|text| is_local(&text))
+    string_literals(text).any(|text| is_local(&text))
 }
 
 /// Returns true for a date or time without a zone. It is another instant in each time zone.

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
-use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::common::{DFSchema, Result};
 use datafusion::functions::string::octet_length;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::{self, Arg, ByRow, finite, midnight, type_name};
+use sql_functions::refuse;
 use sql_functions::values::{convert, enums, numerics};
 use sql_functions::{bounded, time_zone};
 use types::value::DataType;
@@ -128,7 +129,11 @@ fn check_texts(name: &str, given: &[ArrowType], taken: &[ArrowType]) -> Result<(
     {
         true => {
             let given: Vec<String> = given.iter().map(type_name).collect();
-            plan_err!("function {name}({}) does not exist", given.join(", "))
+            refuse!(
+                UndefinedFunction,
+                "function {name}({}) does not exist",
+                given.join(", ")
+            )
         }
         false => Ok(()),
     }
@@ -181,14 +186,20 @@ pub fn converted(function: &ScalarUDF, args: Vec<Expr>, schema: &DFSchema) -> Re
     for ((arg, given), wanted) in args.iter().zip(&types).zip(wanted) {
         if *wanted == Arg::Texts && given.is_string() && !matches!(arg, Expr::Literal(..)) {
             let name = function.name();
-            return plan_err!("function {name} takes an array of texts, such as ARRAY['a', 'b']");
+            return refuse!(
+                UndefinedFunction,
+                "function {name} takes an array of texts, such as ARRAY['a', 'b']"
+            );
         }
     }
     let args = args.into_iter().zip(taken.iter().zip(&types));
     args.map(|(arg, (taken, given))| match taken {
         ArrowType::Timestamp(..) if given.is_string() && !matches!(arg, Expr::Literal(..)) => {
             let name = function.name();
-            plan_err!("function {name} does not accept text; cast it to TIMESTAMP")
+            refuse!(
+                UndefinedFunction,
+                "function {name} does not accept text; cast it to TIMESTAMP"
+            )
         }
         ArrowType::Timestamp(..) if given.is_string() => {
             let to = Arc::new(convert::field("", DataType::DateTime, true));

@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err, plan_err};
+use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::planner::RawBinaryExpr;
 use datafusion::logical_expr::{
@@ -23,10 +23,10 @@ use sql_functions::lists::array_functions::{
     FUNCTIONS, OF_ONE_DIMENSION, Of, SLICE, SLICES, elements, key,
 };
 use sql_functions::postgres::{Growth, external, type_name};
+use sql_functions::refuse;
 use sql_functions::values::{convert, dimensions as shape, lists, wire_types};
 use sqlparser::ast::BinaryOperator;
 use types::value::{DataType, ElementType, Value};
-use types::{Error, ErrorCode};
 
 use super::comparable::is_text_literal;
 use super::conversion::{conversion, normalized};
@@ -187,7 +187,10 @@ pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<
     for (arg, kind) in args.iter().zip(function.args) {
         let is_array = element_of(arg, schema).is_some();
         if is_array && *kind == Of::Element {
-            return plan_err!("function {name} does not exist for an element that is an array");
+            return refuse!(
+                UndefinedFunction,
+                "function {name} does not exist for an element that is an array"
+            );
         }
         let own = dimensions::count(arg, schema).unwrap_or(most);
         if let (Some(labels), Some(own)) = (&labels, kind.dimensions(own)) {
@@ -256,9 +259,9 @@ fn passed_type(field: &FieldRef) -> DataType {
 fn check_arrays(name: &str, args: &[Expr], most: usize, schema: &DFSchema) -> Result<()> {
     let mut refused = OF_ONE_DIMENSION.iter();
     if most > 1
-        && let Some((_, refusal)) = refused.find(|(refused, _)| *refused == name)
+        && let Some((_, (state, refusal))) = refused.find(|(refused, _)| *refused == name)
     {
-        return plan_err!("{refusal}");
+        return Err(external(state.invalid(*refusal)));
     }
     let is_vector = |arg: &Expr| {
         let field = arg.field(schema);
@@ -424,7 +427,11 @@ pub fn comparison(
         let is_array = element_of(expr, schema).is_some();
         if !is_array && !matches!(expr, Expr::Literal(..)) {
             let given = expr.get_type(schema)?;
-            return plan_err!("operator does not exist: array {op} {}", type_name(&given));
+            return refuse!(
+                UndefinedFunction,
+                "operator does not exist: array {op} {}",
+                type_name(&given)
+            );
         }
         let array = match &labels {
             Some(labels) => {
@@ -496,8 +503,8 @@ impl ScalarUDFImpl for ArrayCall {
         };
         let result = passed_type(&self.result);
         each_row(&args, &self.args, result, |values| {
-            if let Some(refusal) = (function.refusal)(values) {
-                return Err(external(Error::new(ErrorCode::SqlExecutionError, refusal)));
+            if let Some((state, refusal)) = (function.refusal)(values) {
+                return Err(external(state.failed(refusal)));
             }
             // Check the size first, because one large element can replace many small ones.
             bounded::check_size((function.growth)(values) as u64)?;
@@ -609,12 +616,18 @@ pub fn plan_quantified(call: &ScalarFunction, schema: &DFSchema) -> Result<Optio
     let (value, array) = (&narrow(value, schema)?, &narrow(array, schema)?);
     let operands = [value.clone(), array.clone()];
     let Some(element) = common(&operands, schema) else {
-        return plan_err!("op ANY/ALL (array) requires array on right side");
+        return refuse!(
+            SyntaxError,
+            "op ANY/ALL (array) requires array on right side"
+        );
     };
     if element_of(value, schema).is_some() {
         let given = DataType::Array(element).name().postgres;
         let element = DataType::from(element).name().postgres;
-        return plan_err!("operator does not exist: {given} {op} {element}");
+        return refuse!(
+            UndefinedFunction,
+            "operator does not exist: {given} {op} {element}"
+        );
     }
     let convert = |expr: &Expr, to: DataType| {
         let to = Arc::new(convert::field("", to, true));
@@ -716,7 +729,7 @@ pub fn plan_variadic(call: &ScalarFunction, schema: &DFSchema) -> Result<Option<
     match call.args.as_slice() {
         [array] if call.func.inner().is::<Variadic>() => match array.get_type(schema)? {
             ArrowType::List(_) => Ok(Some(array.clone())),
-            _ => plan_err!("VARIADIC argument must be an array"),
+            _ => refuse!(SyntaxError, "VARIADIC argument must be an array"),
         },
         _ => Ok(None),
     }

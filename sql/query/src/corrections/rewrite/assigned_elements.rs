@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::common::{DFSchema, Result};
 use datafusion::functions_nested::expr_fn::make_array;
 use datafusion::logical_expr::Expr;
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::lists::array_functions::{SET_ELEMENT, SET_SLICE, SET_VALUE};
 use sql_functions::postgres;
+use sql_functions::refuse;
 use sql_functions::values::cast_pairs::is_assignable;
 use sql_functions::values::{convert, lists};
 use types::value::DataType;
@@ -26,7 +27,7 @@ use crate::corrections::syntax::arrays::VALUES;
 /// type.
 pub fn plan(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
     let [before, element, subscripts @ ..] = args else {
-        return plan_err!("an assignment needs a column and a value");
+        return refuse!(SyntaxError, "an assignment needs a column and a value");
     };
     let of = lists::data_type(&*before.field(schema)?);
     let planned = match (of, subscripts) {
@@ -58,11 +59,11 @@ pub fn plan(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
 /// If the old value is not an array, or if the new values or a subscript have the wrong type.
 pub fn plan_slice(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
     let [before, source, marks, bounds @ ..] = args else {
-        return plan_err!("an assignment needs a column and a value");
+        return refuse!(SyntaxError, "an assignment needs a column and a value");
     };
     let element = match lists::data_type(&*before.field(schema)?) {
         DataType::Array(element) => element.with_dimensions(1),
-        DataType::Json => return plan_err!("jsonb subscript does not support slices"),
+        DataType::Json => return refuse!(SyntaxError, "jsonb subscript does not support slices"),
         other => return checked(None, other),
     };
     let source = assigned(source, DataType::Array(element), schema)?;
@@ -92,7 +93,8 @@ fn numbers<'a>(all: impl Iterator<Item = &'a Expr>, schema: &DFSchema) -> Result
 fn checked(planned: Option<Expr>, of: DataType) -> Result<Expr> {
     match planned {
         Some(planned) => Ok(planned),
-        None => plan_err!(
+        None => refuse!(
+            SyntaxError,
             "cannot subscript type {} because it does not support subscripting",
             of.name().postgres
         ),
@@ -112,7 +114,8 @@ fn assigned(value: &Expr, to: DataType, schema: &DFSchema) -> Result<Expr> {
     let is_array = |of: DataType| matches!(of, DataType::Array(_));
     if !is_untyped && (!is_assignable(from, to) || is_array(from) != is_array(to)) {
         let (from, to) = (from.name().postgres, to.name().postgres);
-        return plan_err!(
+        return refuse!(
+            SyntaxError,
             "subscripted assignment requires type {to} but expression is of type {from}"
         );
     }

@@ -9,10 +9,11 @@
 //! client. A value that would have blanks, among values of other lengths, is refused.
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{Expr, lit};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres;
+use sql_functions::refuse;
 use sql_functions::values::type_names::{Modifier, modifier};
 use sql_functions::values::{convert, lists, wire_types};
 use types::value::DataType;
@@ -56,7 +57,7 @@ pub fn padded(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     };
     match postgres::function("rpad", None) {
         Some(function) => Ok(function.call(vec![expr, lit(i64::from(length))])),
-        None => plan_err!("function rpad does not exist"),
+        None => refuse!(UndefinedFunction, "function rpad does not exist"),
     }
 }
 
@@ -94,7 +95,10 @@ pub fn bpchar(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     };
     match has_no_blanks || is_char(&expr, schema) {
         true => Ok(expr),
-        false => plan_err!("not supported: BPCHAR without a length; cast to CHAR(n) or TEXT"),
+        false => refuse!(
+            Unsupported,
+            "not supported: BPCHAR without a length; cast to CHAR(n) or TEXT"
+        ),
     }
 }
 
@@ -241,12 +245,16 @@ pub fn check_cast(to: &Field) -> Result<()> {
 }
 
 fn unsupported_array<T>() -> Result<T> {
-    plan_err!("not supported: arrays of type character; cast the elements to TEXT")
+    refuse!(
+        Unsupported,
+        "not supported: arrays of type character; cast the elements to TEXT"
+    )
 }
 
 fn different_lengths<T>(what: &str, length: Option<u32>) -> Result<T> {
     let length = length.map_or(String::new(), |length| format!("({length})"));
-    plan_err!(
+    refuse!(
+        Unsupported,
         "{what} of character{length} and texts of other lengths is not supported; cast all of \
          them to TEXT"
     )

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err, plan_err};
+use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err};
 use datafusion::logical_expr::expr::{Cast, ScalarFunction, WindowFunction};
 use datafusion::logical_expr::type_coercion::binary::binary_numeric_coercion;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::type_name;
+use sql_functions::refuse;
 use sql_functions::values::composites::{has_plain_equality, has_row_type};
 use sql_functions::values::{convert, enums, lists, numerics};
 use sql_syntax::names::OF_ONE_TYPE;
@@ -131,7 +132,8 @@ pub fn check(left: &Field, op: &str, right: &Field) -> Result<()> {
     if is_typed && (left == "record" || right == "record") {
         return not_impl_err!("operator {op} for {left} and {right}; cast both rows to one type");
     }
-    plan_err!(
+    refuse!(
+        UndefinedFunction,
         "operator does not exist: {left} {op} {right}; cast one of them to the type of the other"
     )
 }
@@ -173,7 +175,11 @@ pub fn check_texts(text: &Expr, op: &str, pattern: &Expr, schema: &DFSchema) -> 
     for operand in [text, pattern] {
         match operand.field(schema) {
             Ok(of) if kind(of.data_type()).is_some_and(|kind| kind != Kind::Text) => {
-                return plan_err!("operator does not exist: {} {op}", name_of(&of));
+                return refuse!(
+                    UndefinedFunction,
+                    "operator does not exist: {} {op}",
+                    name_of(&of)
+                );
             }
             _ => {}
         }
@@ -207,7 +213,10 @@ pub fn check_columns(what: &str, first: &DFSchema, other: &DFSchema) -> Result<(
         }
         if enum_arrays::is_next_to_texts(left, right) || enum_arrays::is_next_to_texts(right, left)
         {
-            return plan_err!("{what} could not convert type text[] to an array of an enum type");
+            return refuse!(
+                CannotCast,
+                "{what} could not convert type text[] to an array of an enum type"
+            );
         }
         rows::check_alike(what, left, right)?;
     }
@@ -222,8 +231,14 @@ fn unmatched<T>(what: &str, left: &Field, right: &Field) -> Result<T> {
         .map(|field| enums::is_enum(field.data_type()) && convert::opaque_type(field).is_none());
     let (left, right) = (name_of(left), name_of(right));
     match are_enums {
-        [true, true] => plan_err!("{what} could not convert type {right} to {left}"),
-        _ => plan_err!("{what} types {left} and {right} cannot be matched"),
+        [true, true] => refuse!(
+            CannotCast,
+            "{what} could not convert type {right} to {left}"
+        ),
+        _ => refuse!(
+            TypeMismatch,
+            "{what} types {left} and {right} cannot be matched"
+        ),
     }
 }
 
@@ -234,7 +249,8 @@ fn unmatched<T>(what: &str, left: &Field, right: &Field) -> Result<T> {
 pub fn check_condition(what: &str, expr: &Expr, schema: &DFSchema) -> Result<()> {
     match expr.get_type(schema) {
         Ok(ArrowType::Boolean | ArrowType::Null) | Err(_) => Ok(()),
-        Ok(of) => plan_err!(
+        Ok(of) => refuse!(
+            TypeMismatch,
             "argument of {what} must be type boolean, not type {}",
             type_name(&of)
         ),

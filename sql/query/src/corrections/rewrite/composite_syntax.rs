@@ -9,7 +9,7 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef, Field
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{
     Column, DFSchema, DataFusionError, Result, ScalarValue, TableReference, internal_err,
-    not_impl_err, plan_err,
+    not_impl_err,
 };
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawScalarExpr};
 use datafusion::logical_expr::{
@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
     Signature, Volatility, lit,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::refuse;
 use sql_functions::values::composites::{self, RowType, Shape};
 use sql_functions::values::{convert, type_names};
 use sql_syntax::names::ALL_FIELDS;
@@ -102,7 +103,7 @@ fn declared_type(expr: &Expr, schema: &DFSchema) -> Result<FieldRef> {
 fn fields_of(row: &Field) -> Result<&Fields> {
     match row.data_type() {
         ArrowType::Struct(fields) => Ok(fields),
-        _ => plan_err!("type {} is not composite", name_of(row)),
+        _ => refuse!(SyntaxError, "type {} is not composite", name_of(row)),
     }
 }
 
@@ -116,10 +117,15 @@ fn field(row: Expr, of: &Field, name: &str) -> Result<(Expr, Field)> {
     let mut found = named.enumerate().filter(|(_, (known, _))| known == name);
     let (at, field) = match (found.next(), found.next()) {
         (Some((at, (_, field))), None) => (at, composites::extracted(field)),
-        (Some(_), Some(_)) => return plan_err!("column reference \"{name}\" is ambiguous"),
+        (Some(_), Some(_)) => {
+            return refuse!(AmbiguousColumn, "column reference \"{name}\" is ambiguous");
+        }
         (None, _) => {
             let of = name_of(of);
-            return plan_err!("column \"{name}\" not found in data type {of}");
+            return refuse!(
+                UndefinedColumn,
+                "column \"{name}\" not found in data type {of}"
+            );
         }
     };
     // Use the value itself if possible, because the result of ROW loses types such as JSON.
@@ -156,12 +162,18 @@ fn column_list(columns: &[Expr], schema: &DFSchema) -> Result<Expr> {
 /// Plans a call of a function that fills rows from JSON.
 fn populated(function: &str, args: &[Expr], schema: &DFSchema) -> Result<Expr> {
     let [base, json] = args else {
-        return plan_err!("function {function} takes a row and JSON");
+        return refuse!(
+            UndefinedFunction,
+            "function {function} takes a row and JSON"
+        );
     };
     let (mut base, of) = row_argument(base, schema)?;
     let mut to = type_names::shape(&of)?;
     if !matches!(to.base(), Shape::Row(_)) {
-        return plan_err!("first argument of {function} must be a row type");
+        return refuse!(
+            SyntaxError,
+            "first argument of {function} must be a row type"
+        );
     }
     let mut json = json.clone();
     parameters::set_type(&mut json, convert::field("", DataType::Json, true));
@@ -171,7 +183,10 @@ fn populated(function: &str, args: &[Expr], schema: &DFSchema) -> Result<Expr> {
         || given.data_type().is_null())
     {
         let of = name_of(&given);
-        return plan_err!("argument must be JSON, not type {of}; cast it to JSON");
+        return refuse!(
+            SyntaxError,
+            "argument must be JSON, not type {of}; cast it to JSON"
+        );
     }
     let function = Populate {
         function: function.to_owned(),

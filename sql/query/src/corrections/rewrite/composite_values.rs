@@ -13,7 +13,7 @@ use sql_functions::values::{array_text, cast};
 use types::limits::{ARRAY_DIMENSIONS_MAX, ARRAY_ELEMENTS_MAX};
 use types::schema::{Column, TextLength};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 fn failed(message: impl Into<String>) -> Error {
     Error::new(ErrorCode::SqlExecutionError, message)
@@ -58,7 +58,7 @@ pub fn converted(value: Value, to: &Shape, is_cast: bool) -> Result<Value> {
         (other, _) => {
             let from = other.data_type().map_or("unknown", |of| of.name().postgres);
             let message = format!("cannot cast type {from} to {}", to.name());
-            Err(Error::new(ErrorCode::TypeMismatch, message))
+            Err(SqlState::CannotCast.mismatch(message))
         }
     }
 }
@@ -86,9 +86,8 @@ fn check_list(item: &Shape, length: usize) -> Result<()> {
         return Err(Error::new(ErrorCode::ValueTooLarge, message));
     }
     match item.base() {
-        Shape::Plain(column) if column.char_length().is_some() => Err(failed(
-            "not supported: values in arrays of CHAR(n); use VARCHAR(n)[]",
-        )),
+        Shape::Plain(column) if column.char_length().is_some() => Err(SqlState::Unsupported
+            .failed("not supported: values in arrays of CHAR(n); use VARCHAR(n)[]")),
         Shape::Plain(column) if matches!(column.data_type, DataType::Array(_)) => {
             Err(several_dimensions(item))
         }
@@ -97,7 +96,7 @@ fn check_list(item: &Shape, length: usize) -> Result<()> {
 }
 
 fn several_dimensions(item: &Shape) -> Error {
-    failed(format!(
+    SqlState::Unsupported.failed(format!(
         "not supported: arrays of type {} with several dimensions; use one dimension",
         item.name()
     ))
@@ -243,7 +242,7 @@ fn dimensions(array: &str) -> Result<usize> {
     let characters = array.chars().filter(|c| !c.is_ascii_whitespace());
     match characters.take_while(|c| *c == '[').count() {
         count @ ..=ARRAY_DIMENSIONS_MAX => Ok(count),
-        count => Err(failed(format!(
+        count => Err(SqlState::LimitExceeded.failed(format!(
             "number of array dimensions ({count}) exceeds the maximum allowed \
              ({ARRAY_DIMENSIONS_MAX})"
         ))),

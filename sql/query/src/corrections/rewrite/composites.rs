@@ -9,7 +9,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray};
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err, plan_err};
+use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
@@ -18,6 +18,7 @@ use datafusion::logical_expr::{
 use sql_catalog::work;
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::{Growth, external, to_jsonb, type_name};
+use sql_functions::refuse;
 use sql_functions::values::composites::Shape;
 use sql_functions::values::{convert, lists, type_names};
 use types::ids::TypeId;
@@ -87,7 +88,12 @@ fn check_cast(from: &Field, to: &Shape) -> Result<()> {
         },
         (_, Shape::Plain(_)) if !has_rows => Ok(()),
         (given, _) if given.is_null() || given.is_string() => Ok(()),
-        (given, _) => plan_err!("cannot cast type {} to {}", type_name(given), to.name()),
+        (given, _) => refuse!(
+            CannotCast,
+            "cannot cast type {} to {}",
+            type_name(given),
+            to.name()
+        ),
     }
 }
 

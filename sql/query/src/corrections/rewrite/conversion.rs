@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
 use datafusion::common::tree_node::TreeNode;
-use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, plan_err};
+use datafusion::common::{DFSchema, Result, ScalarValue, internal_err};
 use datafusion::functions_nested::expr_fn::array_to_string;
 use datafusion::logical_expr::expr::{Cast, ScalarFunction, TryCast};
 use datafusion::logical_expr::{
@@ -18,6 +18,7 @@ use datafusion::logical_expr::{
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::numbers::arithmetic::out_of_range;
 use sql_functions::postgres::{self, each_row};
+use sql_functions::refuse;
 use sql_functions::time_zone::{self, TimeZone};
 use sql_functions::values::cast_pairs::is_castable;
 use sql_functions::values::datetime::time_tz::TIMETZ;
@@ -25,7 +26,7 @@ use sql_functions::values::type_names::{Modifier, letter, modifier, without_modi
 use sql_functions::values::{cast, catalog_texts, convert, domains, enums, lists, wire_types};
 use types::enum_type::EnumType;
 use types::value::{DataType, ElementType, NoElementType, Value};
-use types::{Error, ErrorCode, cell};
+use types::{Error, cell};
 
 use super::kept_types::as_field;
 use super::{chars, dimensions, view_texts, whole_literals};
@@ -38,7 +39,10 @@ use crate::pg_catalog;
 pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) -> Result<Expr> {
     // A conversion does not check the constraints of a domain.
     if domains::is_used(to) {
-        return plan_err!("not supported: arrays of domains, and TRY_CAST to a domain");
+        return refuse!(
+            Unsupported,
+            "not supported: arrays of domains, and TRY_CAST to a domain"
+        );
     }
     let expr = as_plain_text(expr, schema);
     let Ok(from) = expr.field(schema) else {
@@ -176,14 +180,17 @@ pub fn check_cast(expr: &Expr, to: &Field, schema: &DFSchema) -> Result<()> {
     let is_byte = wire_types::of(&from) == Some(wire_types::CHAR)
         || modifier_of(expr) == Some(Modifier::Byte);
     if is_byte && to.data_type().is_numeric() {
-        return plan_err!("not supported: a cast from \"char\" to a number; use ascii()");
+        return refuse!(
+            Unsupported,
+            "not supported: a cast from \"char\" to a number; use ascii()"
+        );
     }
     let is_nested = from.data_type().is_nested() || to.data_type().is_nested();
     if is_nested || is_castable(given, wanted) {
         return Ok(());
     }
     let (given, wanted) = (given.name().postgres, wanted.name().postgres);
-    plan_err!("cannot cast type {given} to {wanted}")
+    refuse!(CannotCast, "cannot cast type {given} to {wanted}")
 }
 
 /// Returns the modifier of the type to which an expression converts its operand.
@@ -203,7 +210,11 @@ fn to_array(
 ) -> Result<Expr> {
     let modifier = modifier(lists::innermost(to).0);
     if let Some(Modifier::Digits(digits)) = modifier {
-        return plan_err!("{}", NoElementType(DataType::Numeric(Some(digits))));
+        return refuse!(
+            Unsupported,
+            "{}",
+            NoElementType(DataType::Numeric(Some(digits)))
+        );
     }
     // As in PostgreSQL, a cast does not change the dimensions.
     let dimensions = dimensions::count(&expr, schema).unwrap_or(element.dimensions());
@@ -226,7 +237,7 @@ fn check_labels(from: &Field, to: &EnumType) -> Result<()> {
             _ => postgres::type_name(from.data_type()),
         },
     };
-    plan_err!("cannot cast type {given} to {}[]", to.name)
+    refuse!(CannotCast, "cannot cast type {given} to {}[]", to.name)
 }
 
 /// Converts a text or an array to `to`, which is a field for arrays of an enum type.
@@ -420,7 +431,7 @@ fn check_enum(from: &Field, to: &Field) -> Result<()> {
     }
     let given = given.map_or_else(|| postgres::type_name(from.data_type()), |of| of.name);
     let wanted = wanted.map_or_else(|| "enum".to_owned(), |of| of.name);
-    plan_err!("cannot cast type {given} to {wanted}")
+    refuse!(CannotCast, "cannot cast type {given} to {wanted}")
 }
 
 /// Returns true if Arrow's cast converts every value exactly. The optimizer can simplify such a
@@ -517,7 +528,7 @@ fn data_error(error: Error, to: DataType) -> Error {
         | DataType::Bytes
         | DataType::Enum
         | DataType::Opaque(_) => error,
-        _ => Error::new(ErrorCode::SqlExecutionError, error.message),
+        _ => error.state.failed(error.message),
     }
 }
 

@@ -35,7 +35,7 @@ use datafusion::logical_expr::{
     Signature, Volatility, binary_expr, lit,
 };
 
-use types::{Error, ErrorCode};
+use types::SqlState;
 
 use super::correlated_checks::{
     can_guard, compared_values, contains_subquery, has_grouping_sets, has_subquery,
@@ -498,7 +498,7 @@ impl Joiner {
         }
         let message = "the query has too many nested subqueries that refer to enclosing queries; \
                        use joins instead";
-        let error = Error::new(ErrorCode::SqlExecutionError, message);
+        let error = SqlState::LimitExceeded.failed(message);
         Err(DataFusionError::External(Box::new(error)))
     }
 
@@ -538,7 +538,7 @@ impl Joiner {
         if join.join_type != JoinType::Inner {
             let message = "not supported: a subquery that uses both sides of an outer join in its \
                            condition; use LEFT JOIN LATERAL";
-            let error = Error::new(ErrorCode::InvalidSql, message);
+            let error = SqlState::Unsupported.invalid(message);
             return Err(DataFusionError::External(Box::new(error)));
         }
         let (mut within, mut after) = (Vec::new(), Vec::new());
@@ -677,10 +677,8 @@ impl ScalarUDFImpl for OnlyRow {
         };
         let rows = rows.to_array(args.number_rows)?;
         if max(rows.as_primitive::<Int64Type>()) > Some(1) {
-            let error = Error::new(
-                ErrorCode::SqlExecutionError,
-                "more than one row returned by a subquery used as an expression",
-            );
+            let error = SqlState::CardinalityViolation
+                .failed("more than one row returned by a subquery used as an expression");
             return Err(DataFusionError::External(Box::new(error)));
         }
         Ok(value.clone())

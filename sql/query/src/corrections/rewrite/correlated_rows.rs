@@ -17,8 +17,8 @@ use datafusion::logical_expr::{
 };
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::values::{convert, lists};
+use types::SqlState;
 use types::value::DataType;
-use types::{Error, ErrorCode};
 
 use super::conversion::{to_labels, to_type};
 use super::interval_keys::is_interval;
@@ -263,7 +263,7 @@ impl OuterKeys {
         if plan.exists(|node| Ok(is_recursive(node) && self.is_used_in(node)?))? {
             let message = "not supported: a WITH RECURSIVE that uses columns of an outer query; \
                            start the recursion from all outer rows, and join its result";
-            let error = Error::new(ErrorCode::InvalidSql, message);
+            let error = SqlState::Unsupported.invalid(message);
             return Err(DataFusionError::External(Box::new(error)));
         }
         not_impl_err!("a correlated subquery with {}", plan.display())

@@ -5,12 +5,13 @@
 //! Also refuses functions that do not know such arrays. DataFusion's functions take the rows for
 //! the elements.
 
-use datafusion::common::{DFSchema, Result, not_impl_err, plan_err};
+use datafusion::common::{DFSchema, Result, not_impl_err};
 use datafusion::functions_nested::expr_fn::make_array;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::{Cast, TryCast};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::{OR_EMPTY, POSITIONS, SUBSCRIPTS, has_dimensions, with_dimensions};
+use sql_functions::refuse;
 use sql_functions::values::{array_text, lists};
 use types::limits::ARRAY_DIMENSIONS_MAX;
 use types::value::ElementType;
@@ -82,7 +83,8 @@ pub fn of_rows(elements: &[Expr], schema: &DFSchema) -> Result<Option<Expr>> {
             let rows = kept_types::typed(make_array(elements.to_vec()), schema);
             Ok(Some(with_dimensions(rows)))
         }
-        most => plan_err!(
+        most => refuse!(
+            LimitExceeded,
             "number of array dimensions ({}) exceeds the maximum allowed ({ARRAY_DIMENSIONS_MAX})",
             most + 1
         ),

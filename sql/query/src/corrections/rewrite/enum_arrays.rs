@@ -4,10 +4,11 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
-use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::Expr;
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::external;
+use sql_functions::refuse;
 use sql_functions::values::{array_text, convert, enums, lists};
 use types::enum_type::EnumType;
 use types::value::DataType;
@@ -70,7 +71,10 @@ impl Labels {
             return Ok(operand.clone());
         }
         if self.of.is_none() && !from.data_type().is_null() {
-            return plan_err!("cannot determine the enum type of an array; cast it");
+            return refuse!(
+                SyntaxError,
+                "cannot determine the enum type of an array; cast it"
+            );
         }
         conversion(operand.clone(), &Arc::new(to), false, schema)
     }

@@ -4,13 +4,14 @@
 //! The metadata of a field contains its enum type.
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
-use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, plan_err};
+use datafusion::common::{DFSchema, Result, ScalarValue, internal_err};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit,
 };
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::external;
+use sql_functions::refuse;
 use sql_functions::values::{convert, enums, lists};
 use sql_syntax::names::OF_ONE_TYPE;
 use types::enum_type::EnumType;
@@ -77,7 +78,10 @@ pub fn plan_call(call: &ScalarFunction, schema: &DFSchema) -> Result<Option<Expr
     }
     let mut types = call.args.iter().filter_map(|arg| enum_field(arg, schema));
     let Some(of) = types.next().and_then(|field| enums::of(&field)) else {
-        return plan_err!("could not determine actual enum type: use {name}(NULL::type)");
+        return refuse!(
+            SyntaxError,
+            "could not determine actual enum type: use {name}(NULL::type)"
+        );
     };
     let value = |at: usize| {
         let label = of.labels.get(at).map(|label| enums::to_bytes(label));
@@ -93,7 +97,12 @@ pub fn plan_call(call: &ScalarFunction, schema: &DFSchema) -> Result<Option<Expr
             let end = bound(to, &of)?.map_or(of.labels.len(), |at| at + 1);
             list((from..end).map(value).collect(), &of)
         }
-        _ => return plan_err!("function {name} takes a value of an enum type"),
+        _ => {
+            return refuse!(
+                UndefinedFunction,
+                "function {name} takes a value of an enum type"
+            );
+        }
     }))
 }
 
@@ -109,12 +118,12 @@ fn bound(expr: &Expr, of: &EnumType) -> Result<Option<usize>> {
         other => other,
     };
     let Expr::Literal(literal, _) = literal else {
-        return plan_err!("the bounds of enum_range must be constant");
+        return refuse!(SyntaxError, "the bounds of enum_range must be constant");
     };
     let Some(text) = literal.try_as_str().flatten() else {
         return match literal.is_null() {
             true => Ok(None),
-            false => plan_err!("the bounds of enum_range must be constant"),
+            false => refuse!(SyntaxError, "the bounds of enum_range must be constant"),
         };
     };
     enums::literal(text, of).map_err(external)?;

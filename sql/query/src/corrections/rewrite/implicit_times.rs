@@ -3,11 +3,12 @@
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::type_name;
+use sql_functions::refuse;
 use sql_functions::time_zone;
 use sql_functions::values::convert;
 use types::value::DataType;
@@ -56,7 +57,8 @@ fn cast_in_zone(cast: Cast, schema: &DFSchema) -> Result<Transformed<Expr>> {
         let converted = conversion::to_type(*cast.expr, DataType::DateTime);
         return Ok(Transformed::yes(converted));
     }
-    plan_err!(
+    refuse!(
+        Unsupported,
         "not supported: an implicit conversion from {} to {}, while the time zone is {}; write a \
          cast",
         type_name(&given),

@@ -1,11 +1,12 @@
 //! Compares intervals as PostgreSQL does: a month is as long as 30 days, and a day as long as 24
 //! hours. DataFusion would compare the months first, then the days.
 
-use datafusion::common::{DFSchema, Result, ScalarValue, plan_err};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, lit};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres;
+use sql_functions::refuse;
 use sql_functions::values::interval;
 
 use super::comparable;
@@ -42,14 +43,17 @@ pub fn key(expr: Expr) -> Result<Expr> {
     };
     match postgres::interval_key(interval) {
         Some(key) => Ok(key),
-        None => plan_err!("type interval has no order"),
+        None => refuse!(SyntaxError, "type interval has no order"),
     }
 }
 
 fn parsed(text: &str) -> Result<Expr> {
     match interval::parse(text).and_then(interval::to_arrow) {
         Some(parsed) => Ok(lit(ScalarValue::IntervalMonthDayNano(Some(parsed)))),
-        None => plan_err!("invalid input syntax for type interval: \"{text}\""),
+        None => refuse!(
+            SyntaxError,
+            "invalid input syntax for type interval: \"{text}\""
+        ),
     }
 }
 

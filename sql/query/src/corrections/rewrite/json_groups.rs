@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Fields};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, Result, not_impl_err, plan_err};
+use datafusion::common::{Column, DFSchema, Result, not_impl_err};
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::expr::{
     AggregateFunction, Case, InSubquery, SetComparison, Sort, WindowFunction,
@@ -23,6 +23,7 @@ use datafusion::logical_expr::{
 };
 use sql_functions::aggregates::intervals;
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::refuse;
 use sql_functions::values::composites::{has_plain_equality, has_row_type};
 use sql_functions::values::lists;
 use types::value::DataType;
@@ -411,7 +412,7 @@ fn arguments(name: &str, is_distinct: bool, args: &mut [Expr], schema: &DFSchema
     match name {
         _ if !is_changed => Ok(false),
         "count" => Ok(true),
-        "min" | "max" => plan_err!("function {name}(jsonb) does not exist"),
+        "min" | "max" => refuse!(UndefinedFunction, "function {name}(jsonb) does not exist"),
         _ => not_impl_err!(
             "{name}(DISTINCT …) of values that contain JSON, NUMERIC or INTERVAL; use a subquery \
              with SELECT DISTINCT"

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{Column, DFSchema, Result, ScalarValue, plan_err};
+use datafusion::common::{Column, DFSchema, Result, ScalarValue};
 use datafusion::functions_nested::expr_fn::make_array;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::planner::{
@@ -18,6 +18,7 @@ use datafusion::logical_expr::planner::{
 use datafusion::logical_expr::{BinaryExpr, Expr, GetFieldAccess, Operator, ScalarUDF, lit};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::{self, type_name};
+use sql_functions::refuse;
 use sql_functions::values::{convert, wire_types};
 use sql_syntax::unsupported;
 use sqlparser::ast::BinaryOperator;
@@ -78,7 +79,10 @@ impl Operand {
 /// Returns the error for the operator `@@` of texts.
 fn text_search<T>() -> Result<T> {
     let message = unsupported::of_name("@@").unwrap_or_default();
-    plan_err!("{message}; for a JSON path, cast the left operand to JSON")
+    refuse!(
+        Unsupported,
+        "{message}; for a JSON path, cast the left operand to JSON"
+    )
 }
 
 /// Returns true if the values of an expression are JSON.
@@ -151,7 +155,11 @@ impl ExprPlanner for JsonSyntax {
         );
         let refused = |why: &str| {
             let (left, right) = (left.type_name(), right.type_name());
-            plan_err!("operator does not exist: {left} {} {right}{why}", expr.op)
+            refuse!(
+                UndefinedFunction,
+                "operator does not exist: {left} {} {right}{why}",
+                expr.op
+            )
         };
         let is_of_json = match (name, &left, &right) {
             (_, Operand::Unknown, _) | (_, _, Operand::Unknown) => false,
@@ -193,7 +201,8 @@ impl ExprPlanner for JsonSyntax {
                 return Ok(PlannerResult::Planned(planned));
             }
             return match expr.expr.get_type(schema) {
-                Ok(of) if of.is_string() => plan_err!(
+                Ok(of) if of.is_string() => refuse!(
+                    SyntaxError,
                     "cannot subscript type text because it does not support subscripting; cast it \
                      to JSON"
                 ),
@@ -204,7 +213,7 @@ impl ExprPlanner for JsonSyntax {
             GetFieldAccess::NamedStructField { name } => lit(name),
             GetFieldAccess::ListIndex { key } => *key,
             GetFieldAccess::ListRange { .. } => {
-                return plan_err!("jsonb subscript does not support slices");
+                return refuse!(SyntaxError, "jsonb subscript does not support slices");
             }
         };
         call("[]", vec![expr.expr, step]).map(PlannerResult::Planned)
@@ -331,7 +340,10 @@ fn json_checked(func: &ScalarUDF, mut args: Vec<Expr>, schema: &DFSchema) -> Res
         parameters::set_type(arg, convert::field("", DataType::Json, true));
         if let Operand::Other(of) = Operand::of(arg, schema) {
             let of = type_name(&of);
-            return plan_err!("argument must be JSON, not type {of}; cast it to JSON");
+            return refuse!(
+                SyntaxError,
+                "argument must be JSON, not type {of}; cast it to JSON"
+            );
         }
     }
     Ok(args)
@@ -477,7 +489,10 @@ pub fn comparison(
         (Operand::Json, Operand::Json | Operand::Literal) | (Operand::Literal, Operand::Json) => {}
         (Operand::Json, Operand::Other(_)) | (Operand::Other(_), Operand::Json) => {
             let (left, right) = (of_left.type_name(), of_right.type_name());
-            return plan_err!("operator does not exist: {left} {op} {right}");
+            return refuse!(
+                UndefinedFunction,
+                "operator does not exist: {left} {op} {right}"
+            );
         }
         _ => return Ok(None),
     }
@@ -527,7 +542,10 @@ pub fn sort_keys(expr: Expr, values: Vec<Expr>, schema: &DFSchema) -> Result<(Ex
     let key = |of: Expr| match Operand::of(&of, schema) {
         Operand::Other(other) => {
             let other = type_name(&other);
-            plan_err!("operator does not exist: jsonb = {other}")
+            refuse!(
+                UndefinedFunction,
+                "operator does not exist: jsonb = {other}"
+            )
         }
         _ => json_key(of),
     };
@@ -558,7 +576,10 @@ pub fn compared(function: &ScalarFunction, schema: &DFSchema) -> Result<Option<E
     for arg in args {
         if let Operand::Other(other) = Operand::of(arg, schema) {
             let (name, other) = (name.to_ascii_uppercase(), type_name(&other));
-            return plan_err!("{name} types jsonb and {other} cannot be matched");
+            return refuse!(
+                TypeMismatch,
+                "{name} types jsonb and {other} cannot be matched"
+            );
         }
     }
     // Only JSONB can be compared, so a string literal has this type.
@@ -579,7 +600,7 @@ pub fn call(name: &str, args: Vec<Expr>) -> Result<Expr> {
             Arc::new(function),
             args,
         ))),
-        None => plan_err!("operator {name} does not exist"),
+        None => refuse!(UndefinedFunction, "operator {name} does not exist"),
     }
 }
 

@@ -2,11 +2,12 @@
 //! would suggest a function with a similar name, which may do something else.
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err, plan_err};
+use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::refuse;
 use sql_functions::values::composites::has_row_type;
 use sql_syntax::unsupported;
 
@@ -39,7 +40,7 @@ pub fn check(function: &ScalarUDF, args: &[Expr], schema: &DFSchema) -> Result<(
         return not_impl_err!("casts to reg{of} outside of queries; compare the names as texts");
     }
     if let Some(message) = unsupported::of_name(name) {
-        return plan_err!("{message}");
+        return refuse!(Unsupported, "{message}");
     }
     missing(name, args, schema)
 }
@@ -66,7 +67,11 @@ pub fn check_aggregate(name: &str, args: &[Expr], schema: &DFSchema) -> Result<(
 
 fn missing(name: &str, args: &[Expr], schema: &DFSchema) -> Result<()> {
     let types: Vec<String> = args.iter().map(|arg| type_of(arg, schema)).collect();
-    plan_err!("function {name}({}) does not exist", types.join(", "))
+    refuse!(
+        UndefinedFunction,
+        "function {name}({}) does not exist",
+        types.join(", ")
+    )
 }
 
 /// Returns PostgreSQL's name of an argument's type.
@@ -100,7 +105,7 @@ impl ScalarUDFImpl for Missing {
     }
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
-        plan_err!("function {} does not exist", self.name)
+        refuse!(UndefinedFunction, "function {} does not exist", self.name)
     }
 
     fn invoke_with_args(&self, _args: ScalarFunctionArgs) -> Result<ColumnarValue> {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
-use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::{
     AggregateFunction, AggregateFunctionParams, Cast, ScalarFunction,
 };
@@ -18,6 +18,7 @@ use sql_functions::aggregates::totals;
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::lenient::OF_PAIRS;
 use sql_functions::postgres::{MINUS, NUMERIC_KEY, SERIES, type_name};
+use sql_functions::refuse;
 use sql_functions::values::interval::is_interval;
 use sql_functions::values::{convert, numerics};
 use sql_syntax::names::OF_ONE_TYPE;
@@ -150,7 +151,7 @@ pub fn binary(left: &Expr, op: Operator, right: &Expr, schema: &DFSchema) -> Res
     let fits = |expr: &Expr, of: &ArrowType| is_number(of) || of.is_null() || is_text_literal(expr);
     if !fits(left, &a) || !fits(right, &b) || is_missing {
         let (a, b) = (type_name(&a), type_name(&b));
-        return plan_err!("operator does not exist: {a} {op} {b}");
+        return refuse!(UndefinedFunction, "operator does not exist: {a} {op} {b}");
     }
     let same = |left, right| {
         Expr::BinaryExpr(BinaryExpr {
@@ -467,6 +468,10 @@ fn signed(operand: Expr, schema: &DFSchema) -> Result<Expr> {
         number if numerics::is_numeric(&number) => negative(operand),
         // The results of functions such as `cardinality` become signed only later.
         ArrowType::UInt64 => Ok(Expr::Negative(Box::new(to_type(operand, DataType::BigInt)))),
-        other => plan_err!("operator does not exist: - {}", type_name(&other)),
+        other => refuse!(
+            UndefinedFunction,
+            "operator does not exist: - {}",
+            type_name(&other)
+        ),
     }
 }

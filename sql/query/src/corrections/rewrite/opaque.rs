@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
-use datafusion::common::{DFSchema, Result, internal_err, plan_err};
+use datafusion::common::{DFSchema, Result, internal_err};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::each_row;
+use sql_functions::refuse;
 use sql_functions::values::{cast, convert, enums};
 use sqlparser::ast::BinaryOperator;
 use types::opaque::{Call, Function, OpaqueType};
@@ -53,7 +54,10 @@ pub fn operator(
     }
     let (left, right) = (left.field(schema)?, right.field(schema)?);
     let (left, right) = (name_of(&left), name_of(&right));
-    plan_err!("operator does not exist: {left} {op} {right}")
+    refuse!(
+        UndefinedFunction,
+        "operator does not exist: {left} {op} {right}"
+    )
 }
 
 /// Returns the call of a function or operator. Returns `None` if no type has one with this name for

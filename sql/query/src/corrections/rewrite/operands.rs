@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::{DFSchema, DataFusionError, Result, ScalarValue, plan_err};
+use datafusion::common::{DFSchema, DataFusionError, Result, ScalarValue};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{Expr, lit};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::lists::array_functions;
+use sql_functions::refuse;
 use sql_functions::values::assignment::normalized;
 use sql_functions::values::{
     array_text, cast, convert, enums, lists, numbers, numerics, wire_types,
@@ -217,13 +218,19 @@ pub fn match_type(expr: Expr, other: &Operand) -> Result<Expr> {
         return Ok(match data_type {
             DataType::Enum => match other.enum_type() {
                 Some(of) => lit(enums::literal(text, of).map_err(external)?),
-                None => return plan_err!("cannot determine the enum type of \"{text}\"; cast it"),
+                None => {
+                    return refuse!(
+                        SyntaxError,
+                        "cannot determine the enum type of \"{text}\"; cast it"
+                    );
+                }
             },
             DataType::Decimal { .. } => match exact_decimal(text.trim()) {
                 Some(decimal) => decimal,
                 None => {
                     value(text, data_type)?;
-                    return plan_err!(
+                    return refuse!(
+                        Unsupported,
                         "not supported: a quoted number with more than {DECIMAL_PRECISION_MAX} \
                          digits next to a NUMERIC(p, s); cast it to NUMERIC"
                     );
@@ -273,7 +280,8 @@ fn check_digits(text: &str, array: &Value, element: ElementType) -> Result<()> {
     };
     match key_of(Value::Text(text.to_owned()))? == key_of(array.clone())? {
         true => Ok(()),
-        false => plan_err!(
+        false => refuse!(
+            Unsupported,
             "not supported: a quoted array with more digits than the NUMERIC(p, s)[] next to it; \
              cast both to NUMERIC[]"
         ),

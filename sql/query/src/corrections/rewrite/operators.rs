@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::difference;
 use sql_functions::postgres::{checked_float, function, midnight, shifted, type_name};
+use sql_functions::refuse;
 use sql_functions::values::interval::is_interval;
 use sql_functions::values::{convert, numerics};
 use sqlparser::ast::BinaryOperator;
@@ -100,7 +101,7 @@ pub fn check_bits(left: &Expr, op: Operator, right: &Expr, schema: &DFSchema) ->
     match has_fraction(&a) || has_fraction(&b) {
         true => {
             let (a, b) = (type_name(&a), type_name(&b));
-            plan_err!("operator does not exist: {a} {op} {b}")
+            refuse!(UndefinedFunction, "operator does not exist: {a} {op} {b}")
         }
         false => Ok(()),
     }
@@ -250,7 +251,8 @@ fn temporal(
         Operator::Plus | Operator::Minus if is_interval(a) && is_interval(b) => None,
         _ if a.is_null() || b.is_null() => None,
         _ => {
-            return plan_err!(
+            return refuse!(
+                UndefinedFunction,
                 "operator does not exist: {} {op} {}",
                 type_name(a),
                 type_name(b)

@@ -5,13 +5,14 @@
 //! value, at least that of its primary key.
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, Result, ScalarValue, plan_err};
+use datafusion::common::{Column, Result, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, lit};
 use sql_functions::postgres::OUTER_ROW;
 
 use super::{json_syntax, table_rows};
+use crate::corrections::messages::missing_table;
 use crate::plan_visitors::transform_plan;
 
 /// Rewrites whole rows, such as `b` in `to_json(b)` or `count(b.*)`, so that they are NULL where an
@@ -109,7 +110,7 @@ fn replacement(call: &ScalarFunction, inputs: &[LogicalPlan]) -> Result<Option<E
         .iter()
         .map(|input| json_syntax::columns_of(table, input.schema()));
     let Some(columns) = columns.find(|columns| !columns.is_empty()) else {
-        return plan_err!("missing FROM-clause entry for table \"{table}\"");
+        return Err(missing_table(table));
     };
     let replaced = match (
         is_filled(&columns, inputs),

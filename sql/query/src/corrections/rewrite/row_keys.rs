@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef, Fields};
-use datafusion::common::{DFSchema, Result, internal_err, plan_err};
+use datafusion::common::{DFSchema, Result, internal_err};
 use datafusion::functions::core::expr_fn::r#struct;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{
@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
     Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::refuse;
 use sql_functions::values::composites::has_row_type;
 use sql_functions::values::numerics::is_numeric;
 
@@ -80,7 +81,10 @@ pub fn compared(
 /// Checks that the keys of two rows can be compared.
 fn check_alike(left: &Fields, right: &Fields) -> Result<()> {
     if left.len() != right.len() {
-        return plan_err!("cannot compare record types with different numbers of columns");
+        return refuse!(
+            SyntaxError,
+            "cannot compare record types with different numbers of columns"
+        );
     }
     for (number, (left, right)) in (1..).zip(left.iter().zip(right)) {
         let (of_left, of_right) = (left.data_type(), right.data_type());
@@ -93,7 +97,8 @@ fn check_alike(left: &Fields, right: &Fields) -> Result<()> {
         let is_typed = !of_left.is_null() && !of_right.is_null();
         if is_typed && (is_mixed || comparable::check(left, "=", right).is_err()) {
             let (left, right) = (comparable::name_of(left), comparable::name_of(right));
-            return plan_err!(
+            return refuse!(
+                TypeMismatch,
                 "cannot compare dissimilar column types {left} and {right} at record column \
                  {number}"
             );

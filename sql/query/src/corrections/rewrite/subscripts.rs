@@ -5,13 +5,14 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::common::{DFSchema, Result};
 use datafusion::functions_nested::expr_fn::{array_element, array_slice, make_array};
 use datafusion::logical_expr::planner::RawFieldAccessExpr;
 use datafusion::logical_expr::{Expr, GetFieldAccess, lit};
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::lists::array_functions::{SLICE, SLICES, SUBSCRIPT, SUBSCRIPTS};
 use sql_functions::postgres;
+use sql_functions::refuse;
 use sql_functions::values::convert;
 use types::limits::ARRAY_DIMENSIONS_MAX;
 use types::value::DataType;
@@ -56,7 +57,8 @@ pub fn plan(access: &RawFieldAccessExpr, schema: &DFSchema) -> Result<Option<Exp
     };
     all.push(subscript);
     if all.len() > ARRAY_DIMENSIONS_MAX {
-        return plan_err!(
+        return refuse!(
+            LimitExceeded,
             "number of array dimensions ({}) exceeds the maximum allowed ({ARRAY_DIMENSIONS_MAX})",
             all.len()
         );
@@ -93,7 +95,7 @@ fn of_rows(array: Expr, subscript: &Subscript, schema: &DFSchema) -> Result<Expr
         let at = conversion(at.clone(), &bigint, false, schema)?;
         match postgres::function("int8larger", None) {
             Some(larger) => Ok(larger.call(vec![at, lit(least)])),
-            None => plan_err!("function int8larger does not exist"),
+            None => refuse!(UndefinedFunction, "function int8larger does not exist"),
         }
     };
     Ok(match subscript {

@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, StructArray};
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef, Fields};
-use datafusion::common::{
-    Column, DFSchema, DataFusionError, Result, ScalarValue, internal_err, plan_err,
-};
+use datafusion::common::{Column, DFSchema, DataFusionError, Result, ScalarValue, internal_err};
 use datafusion::logical_expr::expr::{Case, ScalarFunction};
 use datafusion::logical_expr::{
     BinaryExpr, Cast, ColumnarValue, Expr, Operator, ReturnFieldArgs, ScalarFunctionArgs,
@@ -16,10 +14,12 @@ use datafusion::logical_expr::{
 };
 use sql_catalog::work;
 use sql_functions::postgres::record_text;
+use sql_functions::refuse;
 
 use super::json_syntax::columns_of;
 use super::kept_types::as_field;
 use super::rows;
+use crate::corrections::messages::missing_table;
 
 /// Name of the function that stands for a row. Its arguments are the names and the values of the
 /// columns: name, value, name, value and so on.
@@ -44,11 +44,11 @@ pub fn plan_call(args: &[Expr], schema: &DFSchema) -> Result<Expr> {
         [value] => return Ok(value.clone()),
         [_, Expr::Literal(name, _)] => name.try_as_str().flatten().unwrap_or_default(),
         [written, listed @ ..] => return listed_row(written, listed, schema),
-        [] => return plan_err!("a row has exactly one table"),
+        [] => return refuse!(SyntaxError, "a row has exactly one table"),
     };
     let mut columns = columns_of(name, schema);
     if columns.is_empty() {
-        return plan_err!("missing FROM-clause entry for table \"{name}\"");
+        return Err(missing_table(name));
     }
     // The first argument is false for `ROW(t.*)`, whose fields do not keep the names.
     if args.first() == Some(&lit(false)) {

@@ -2,10 +2,11 @@
 //! the rows are sorted, to types that can be added.
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{DFSchema, Result, not_impl_err, plan_err};
+use datafusion::common::{DFSchema, Result, not_impl_err};
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, lit};
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::refuse;
 use sql_functions::values::convert::is_instant;
 use sql_functions::values::interval::is_interval;
 use sql_functions::values::numerics::is_numeric;
@@ -45,7 +46,7 @@ pub fn typed(partition: &mut [Expr], order: &[Sort], schema: &DFSchema) -> Resul
         ArrowType::LargeBinary => {
             return not_impl_err!("RANGE with an offset for type {}", name_of(&field));
         }
-        _ => return plan_err!("{REFUSED} {}", name_of(&field)),
+        _ => return refuse!(Unsupported, "{REFUSED} {}", name_of(&field)),
     };
     for offset in &mut args[2..] {
         let given = offset.field(schema)?;
@@ -57,7 +58,8 @@ pub fn typed(partition: &mut [Expr], order: &[Sort], schema: &DFSchema) -> Resul
             _ => is_exact(of),
         };
         if !fits && !of.is_null() && !is_text_literal(offset) {
-            return plan_err!(
+            return refuse!(
+                Unsupported,
                 "{REFUSED} {} and offset type {}",
                 name_of(&field),
                 name_of(&given)

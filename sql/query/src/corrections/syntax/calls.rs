@@ -9,7 +9,7 @@ use sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query,
     Select, SelectItem, TableFactor, UnaryOperator, Value, Visitor,
 };
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::{empty_lists, set_functions};
 
@@ -73,7 +73,7 @@ impl Visitor for Checker {
                 && matches!(expr, Expr::Array(array) if array.elem.is_empty())
             {
                 let message = "cannot determine type of empty array";
-                return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
+                return ControlFlow::Break(SqlState::IndeterminateType.invalid(message));
             }
         }
         ControlFlow::Continue(())
@@ -90,7 +90,7 @@ impl Visitor for Checker {
         {
             let message = "not supported: a column definition list for unnest; use one array for \
                            each column";
-            return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
+            return ControlFlow::Break(SqlState::Unsupported.invalid(message));
         }
         if has_arguments(factor) {
             self.places.push(Some(IN_FROM));
@@ -108,9 +108,9 @@ impl Visitor for Checker {
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Error> {
         if let Expr::Function(function) = expr
             && let Some(name) = name_of(function)
-            && let Some(message) = self.problem(function, &name)
+            && let Some(error) = self.problem(function, &name)
         {
-            return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
+            return ControlFlow::Break(error);
         }
         if let Expr::Subquery(subquery)
         | Expr::InSubquery { subquery, .. }
@@ -126,7 +126,7 @@ impl Visitor for Checker {
         if row_subqueries::is_unsupported_comparison(expr) {
             let message = "not supported: comparing a row with a subquery, except with = ANY and \
                            <> ALL; use EXISTS";
-            return ControlFlow::Break(Error::new(ErrorCode::InvalidSql, message));
+            return ControlFlow::Break(SqlState::Unsupported.invalid(message));
         }
         if let Some(message) = refuses_rows(expr) {
             self.places.push(Some(message));
@@ -143,49 +143,52 @@ impl Visitor for Checker {
 }
 
 impl Checker {
-    fn problem(&self, function: &Function, name: &str) -> Option<String> {
+    fn problem(&self, function: &Function, name: &str) -> Option<Error> {
         let FunctionArguments::List(list) = &function.args else {
             return None;
         };
         if name == "pg_get_keywords" {
             // Here it would return only the first of PostgreSQL's columns.
-            return Some(format!(
+            return Some(SqlState::Unsupported.invalid(format!(
                 "not supported: {name} in this position; use it in FROM"
-            ));
+            )));
         }
         if name == "unnest" || set_functions::returns_rows(name) {
             let place = self.places.last().copied().flatten();
             return match function.over {
-                Some(_) => Some(format!(
+                Some(_) => Some(SqlState::WrongObjectType.invalid(format!(
                     "OVER specified, but {name} is not a window function nor an aggregate function"
-                )),
-                None => place.map(str::to_owned),
+                ))),
+                None => place.map(|text| SqlState::Unsupported.invalid(text)),
             };
         }
         match (name, list.args.as_slice()) {
-            ("count", []) => {
-                Some("count(*) must be used to call a parameterless aggregate function".to_owned())
-            }
+            ("count", []) => Some(
+                SqlState::WrongObjectType
+                    .invalid("count(*) must be used to call a parameterless aggregate function"),
+            ),
             ("mode" | "percentile_cont" | "percentile_disc", _)
                 if function.within_group.is_empty() =>
             {
-                Some(format!(
+                Some(SqlState::WrongObjectType.invalid(format!(
                     "WITHIN GROUP is required for ordered-set aggregate {name}"
-                ))
+                )))
             }
-            ("row", args @ [_, _, ..]) if args.iter().any(is_wildcard) => {
-                Some("not supported: table.* in ROW for this table; list the columns".to_owned())
-            }
+            ("row", args @ [_, _, ..]) if args.iter().any(is_wildcard) => Some(
+                SqlState::Unsupported
+                    .invalid("not supported: table.* in ROW for this table; list the columns"),
+            ),
             ("json_object_agg" | "jsonb_object_agg", _)
                 if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) =>
             {
-                Some(format!(
+                Some(SqlState::Unsupported.invalid(format!(
                     "not supported: DISTINCT in {name}; use SELECT DISTINCT in a subquery"
-                ))
+                )))
             }
-            ("nth_value", [_, number]) if is_below_one(number) => {
-                Some("argument of nth_value must be greater than zero".to_owned())
-            }
+            ("nth_value", [_, number]) if is_below_one(number) => Some(
+                SqlState::InvalidNthValue
+                    .invalid("argument of nth_value must be greater than zero"),
+            ),
             _ => None,
         }
     }

@@ -10,7 +10,7 @@ use sqlparser::ast::{
     Distinct, Expr, OrderByExpr, OrderByKind, OrderByOptions, Query, Select, SelectItem, SetExpr,
     Value, VisitorMut,
 };
-use types::{Error, ErrorCode, Result};
+use types::{Error, Result, SqlState};
 
 use super::copies::{Copies, count_copied};
 
@@ -57,14 +57,13 @@ impl Translator {
                     column.clone()
                 }
                 _ => {
-                    let message = match select.projection.iter().all(|at| expr_of(at).is_some()) {
-                        true => format!("DISTINCT ON position {digits} is not in select list"),
-                        false => format!(
+                    return Err(match select.projection.iter().all(|at| expr_of(at).is_some()) {
+                        true => SqlState::InvalidColumnReference.invalid(format!("DISTINCT ON position {digits} is not in select list")),
+                        false => SqlState::Unsupported.invalid(format!(
                             "not supported: DISTINCT ON ({digits}) with SELECT *; write the name \
                              of the column"
-                        ),
-                    };
-                    return Err(Error::new(ErrorCode::InvalidSql, message));
+                        )),
+                    });
                 }
             };
         }

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use sql_syntax::names::fold;
 use sql_syntax::visitors::visit_expressions_mut;
 use sqlparser::ast::{Expr, Ident, SelectItem, Value};
-use types::{Error, ErrorCode, Result};
+use types::{Result, SqlState};
 
 use super::copies::{Copies, count_copied};
 
@@ -43,7 +43,7 @@ pub fn combined(
                         "not supported: different spellings of {element} in GROUP BY DISTINCT; \
                          write it in one way"
                     );
-                    return Err(Error::new(ErrorCode::InvalidSql, message));
+                    return Err(SqlState::Unsupported.invalid(message));
                 }
             }
         }

@@ -12,7 +12,7 @@ use sqlparser::ast::{
     DataType, Expr, NamedWindowDefinition, NamedWindowExpr, Query, Select, Value, VisitorMut,
     WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
 };
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::copies::{Copies, count_copied};
 use super::ordered_sets::cast;
@@ -182,18 +182,20 @@ fn copy_named(
     while let Some(name) = window.window_name.take() {
         let name = fold(&name);
         let Some(at) = named.iter().position(|known| fold(&known.0) == name) else {
-            return Err(invalid(format!("window \"{name}\" does not exist")));
+            return Err(
+                SqlState::WindowingError.invalid(format!("window \"{name}\" does not exist"))
+            );
         };
         let base = match &named[at].1 {
             NamedWindowExpr::WindowSpec(base) if base.window_frame.is_none() => base,
             _ => {
                 let message =
                     format!("cannot copy window \"{name}\" because it has a frame clause");
-                return Err(invalid(message));
+                return Err(SqlState::WindowingError.invalid(message));
             }
         };
         let overridden = |clause| {
-            invalid(format!(
+            SqlState::WindowingError.invalid(format!(
                 "cannot override {clause} clause of window \"{name}\""
             ))
         };

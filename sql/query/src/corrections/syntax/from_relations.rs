@@ -1,6 +1,6 @@
 //! Lists the relations in FROM, and finds those that an outer join can fill with NULL.
 
-use sql_syntax::names::fold;
+use sql_syntax::names::{alias_of, fold};
 use sqlparser::ast::{Ident, JoinOperator, TableFactor, TableWithJoins};
 
 /// A relation in FROM.
@@ -20,12 +20,7 @@ impl Relation<'_> {
     /// Same as [`Relation::name`], but as it is written.
     pub fn qualifier(&self) -> Option<Ident> {
         match self.factor {
-            TableFactor::Table {
-                alias: Some(alias), ..
-            }
-            | TableFactor::Derived {
-                alias: Some(alias), ..
-            } => Some(alias.name.clone()),
+            factor if let Some(alias) = alias_of(factor) => Some(alias.name.clone()),
             TableFactor::Table { name, .. } => name.0.last()?.as_ident().cloned(),
             _ => None,
         }

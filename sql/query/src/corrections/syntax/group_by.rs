@@ -11,7 +11,7 @@ use sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query, Select,
     SelectItem, Value, VisitorMut,
 };
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::copies::{Copies, count_copied};
 use super::distinct_sets;
@@ -192,7 +192,7 @@ fn sets(item: &Expr, copies: &mut Copies) -> Result<Vec<Vec<Expr>>> {
     };
     if is_cube && elements.len() > CUBE_MAX {
         let message = format!("CUBE is limited to {CUBE_MAX} elements");
-        return Err(Error::new(ErrorCode::SqlExecutionError, message));
+        return Err(SqlState::LimitExceeded.failed(message));
     }
     let number = match is_cube {
         true => 1 << elements.len(),
@@ -256,13 +256,13 @@ fn column<'a>(part: &Expr, shown: &'a [SelectItem]) -> Result<Option<&'a Expr>> 
     };
     let Some(exprs) = shown.iter().map(expr).collect::<Option<Vec<&Expr>>>() else {
         let message = "not supported: the number of a column in grouping sets after SELECT *";
-        return Err(Error::new(ErrorCode::InvalidSql, message));
+        return Err(SqlState::Unsupported.invalid(message));
     };
     let at = digits.parse().ok().and_then(|at: usize| at.checked_sub(1));
     match at.and_then(|at| exprs.get(at).copied()) {
         Some(Expr::Value(_)) => {
             let message = "not supported: a constant in grouping sets";
-            Err(Error::new(ErrorCode::InvalidSql, message))
+            Err(SqlState::Unsupported.invalid(message))
         }
         Some(expr) => Ok(Some(expr)),
         None => {

@@ -11,7 +11,7 @@ use sqlparser::ast::{
     FunctionArgExpr, FunctionArguments, GroupByExpr, OrderByExpr, OrderBySort, Query, Select,
     Value, VisitorMut,
 };
-use types::{Error, ErrorCode, Result};
+use types::{Error, Result, SqlState};
 
 use super::copies::{Copies, count_copied};
 use super::ordered_sets::cast;
@@ -146,10 +146,10 @@ impl Translator {
         let has_operator =
             |key: &OrderByExpr| matches!(key.options.sort, Some(OrderBySort::Using(_)));
         let message = match values.filter(|values| values.len() == keys.len()) {
-            None => format!(
+            None => return Err(SqlState::UndefinedFunction.invalid(format!(
                 "function {name} does not exist with these arguments; it takes one for each key \
                  of ORDER BY"
-            ),
+            ))),
             Some(values) if self.has_sets.last() == Some(&true) && names_column(&values) => {
                 format!(
                     "not supported: columns as arguments of {name} with grouping sets; use \
@@ -164,7 +164,7 @@ impl Translator {
             }
             Some(values) => return Ok(values),
         };
-        Err(Error::new(ErrorCode::InvalidSql, message))
+        Err(SqlState::Unsupported.invalid(message))
     }
 }
 

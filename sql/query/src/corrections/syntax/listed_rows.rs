@@ -1,371 +1,208 @@
-//! Replaces `t.*` and `t` with the columns of the table where the planner cannot do so:
+//! Finds the names that stand for whole rows, and replaces `t.*` and `t` with the columns of the
+//! table where the planner cannot do so:
+//! - A name that is no column, but a table, becomes a call of [`ROW_OF`].
 //! - In `ROW(t.*, 1)`, `(t.*, 1)` and `VALUES (t.*)`, `t.*` stands for the separate columns.
 //! - DataFusion hides the tables of outer queries when it plans a call. A row of such a table
 //!   therefore becomes a call of [`ROW_OF`] that lists the columns.
 //! - For a function with single values, such as `generate_series(1, 2) g`, `g.*` is the value.
 //!
-//! The names of the columns come from planning a query of only that table. If this fails, the row
-//! stays as it is, and the planner reports it.
+//! If the columns of a table are not known, its row stays as it is, and the planner reports it.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use sql_syntax::names::{self, SYSTEM_COLUMNS};
-use sql_syntax::numbered_names::shown;
-use sql_syntax::visitors::{flow, visit, visit_mut};
+use sql_catalog::failure::Result;
+use sql_syntax::names::{self, SYSTEM_COLUMNS, fold};
+use sql_syntax::numbered_names::numbered;
+use sql_syntax::visitors::visit;
 use sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, JoinOperator, Query,
-    Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableFactor, TableWithJoins,
-    Value, VisitMut, Visitor, VisitorMut, With,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, OrderBy,
+    Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableFactor, Value,
+    Visitor,
 };
-use sqlparser::dialect::PostgreSqlDialect;
-use sqlparser::parser::Parser;
-use types::{Error, ErrorCode, Result};
+use types::SqlState;
 
-use super::copies::{Copies, count_copied};
-use super::set_functions::{call, only_column, unnamed};
-use super::whole_rows::ROW_OF;
+use super::copies::Copies;
+use super::set_functions::{ROW_OF, call, name_and_columns, unnamed};
+use crate::scope::{self, Lookup, Pass, Scope, Table, TableColumns, parts};
 use crate::tables::stored_rows::ROW_ID;
 
-/// Returns the names of the columns of a query, or `None` if it cannot be planned.
-pub type Columns<'a> = &'a dyn Fn(Query) -> Option<Vec<String>>;
-
-/// The names in a query that may stand for whole rows.
-#[derive(Default)]
-pub struct Uses {
-    /// The names before `.*`, except in the lists of queries that read this table themselves.
-    wildcards: BTreeSet<String>,
-    /// The names of tables and their aliases.
-    tables: BTreeSet<String>,
-    /// The aliases of functions whose only column has another name.
-    functions: BTreeSet<String>,
-    /// The names without a table, most of which are columns.
-    plain: BTreeSet<String>,
+/// Rewrites the rows in a query.
+///
+/// # Errors
+/// `SQL_EXECUTION_ERROR` if this would create too many expressions. `INVALID_SQL` for a row of an
+/// outer query that can be NULL.
+pub fn list(query: &mut Query, columns: TableColumns<'_>) -> Result<()> {
+    let mut uses = Uses::default();
+    let _: ControlFlow<()> = visit(query, &mut uses);
+    match uses.has_wildcard || !uses.plain.is_disjoint(&uses.tables) {
+        true => scope::walk(query, columns, &mut Lister::default()),
+        false => Ok(()),
+    }
 }
 
-impl Uses {
-    /// Searches a query.
-    pub fn of(query: &Query) -> Uses {
-        let mut uses = Uses::default();
-        let _: ControlFlow<()> = visit(query, &mut uses);
-        uses
-    }
-
-    /// Returns true if a name without `.*` may stand for a row.
-    pub fn has_plain_rows(&self) -> bool {
-        !self.plain.is_disjoint(&self.tables)
-    }
-
-    /// Rewrites the rows in the query. With `plain_rows`, this includes those without `.*`.
-    ///
-    /// # Errors
-    /// `SQL_EXECUTION_ERROR` if this would create too many expressions. `INVALID_SQL` for a row of
-    /// an outer query that can be NULL.
-    pub fn list(&self, query: &mut Query, columns: Columns<'_>, plain_rows: bool) -> Result<()> {
-        let tables = if plain_rows {
-            &self.tables
-        } else {
-            &self.functions
-        };
-        let plain = self.plain.intersection(tables);
-        let wanted: BTreeSet<String> = plain.chain(&self.wildcards).cloned().collect();
-        if wanted.is_empty() {
-            return Ok(());
-        }
-        let lister = Lister {
-            wanted,
-            plain_rows,
-            columns,
-            scopes: Vec::new(),
-            copies: Copies::default(),
-        };
-        lister.run(query)
-    }
+/// The names in a query that may stand for whole rows. Most queries have none.
+#[derive(Default)]
+struct Uses {
+    /// True if there is a `t.*`.
+    has_wildcard: bool,
+    /// The names of tables and their aliases.
+    tables: BTreeSet<String>,
+    /// The names without a table, most of which are columns.
+    plain: BTreeSet<String>,
 }
 
 impl Visitor for Uses {
     type Break = ();
 
     fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
-        for name in select.projection.iter().filter_map(item_table) {
-            let mut own = select.from.iter().flat_map(factors);
-            if !own.any(|factor| name_of(factor).as_ref() == Some(&name)) {
-                self.wildcards.insert(name);
-            }
-        }
+        self.has_wildcard |= select.projection.iter().any(|of| item_table(of).is_some());
         ControlFlow::Continue(())
     }
 
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
-        if let Some(name) = name_of(factor) {
-            if only_column(factor).is_some_and(|column| column != name) {
-                self.functions.insert(name.clone());
-            }
-            self.tables.insert(name);
-        }
+        self.tables.extend(match (names::alias_of(factor), factor) {
+            (Some(alias), _) => Some(fold(&alias.name)),
+            (None, TableFactor::Table { name, .. }) => names::last_part(name),
+            (None, function) => name_and_columns(function).map(|(name, _)| name),
+        });
         ControlFlow::Continue(())
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         match expr {
-            Expr::Identifier(name) => self.plain.extend([names::fold(name)]),
-            Expr::QualifiedWildcard(table, _) => self.wildcards.extend(names::last_part(table)),
+            Expr::Identifier(name) => self.plain.extend([fold(name)]),
+            Expr::QualifiedWildcard(..) => self.has_wildcard = true,
             Expr::Function(Function {
                 args: FunctionArguments::List(list),
                 ..
-            }) => {
-                self.wildcards
-                    .extend(list.args.iter().filter_map(arg_table));
-            }
+            }) => self.has_wildcard |= list.args.iter().any(|arg| arg_table(arg).is_some()),
             _ => {}
         }
         ControlFlow::Continue(())
     }
 }
 
-/// The functions with single values in a FROM: the alias of each, and the name of its column.
+/// The functions with single values in a FROM.
 #[derive(Clone, Default)]
-pub struct SingleValues(Vec<(String, String)>);
+pub struct SingleValues(Vec<Table>);
 
 impl SingleValues {
     /// Finds the functions in the FROM of a query.
-    pub fn of(query: &Query) -> SingleValues {
+    pub fn of(query: &Query) -> Result<SingleValues> {
         let SetExpr::Select(select) = &*query.body else {
-            return SingleValues::default();
+            return Ok(SingleValues::default());
         };
-        let all = select.from.iter().flat_map(factors);
-        SingleValues(
-            all.filter_map(|factor| name_of(factor).zip(only_column(factor)))
-                .collect(),
-        )
+        let mut tables = scope::tables_of(&select.from, &|_| Ok(None))?;
+        tables.retain(|table| table.is_value);
+        Ok(SingleValues(tables))
     }
 
     /// Replaces their rows in an expression over the columns of this FROM, as in RETURNING.
     ///
     /// # Errors
-    /// As [`Uses::list`].
+    /// As [`list`].
     pub fn replace(&self, expr: &mut Expr) -> Result<()> {
-        let table = |(name, column): &(String, String)| Table {
-            name: name.clone(),
-            source: Source::Value(column.clone()),
-            may_be_null: false,
-        };
-        let tables = self.0.iter().map(table).collect();
-        let lister = Lister {
-            wanted: BTreeSet::new(),
-            plain_rows: false,
-            columns: &|_| None,
-            scopes: vec![Scope {
-                tables,
-                ..Scope::default()
-            }],
-            copies: Copies::default(),
-        };
-        lister.run(expr)
+        match self.0.is_empty() {
+            true => Ok(()),
+            false => scope::walk_expr(expr, &self.0, &mut Lister::default()),
+        }
     }
 }
 
-/// A table in FROM.
-struct Table {
-    name: String,
-    source: Source,
-    /// True if an outer join can fill its columns with NULL. The whole row is NULL then.
-    may_be_null: bool,
-}
-
-enum Source {
-    /// A function with single values, and the name of its column.
-    Value(String),
-    /// The FROM of a query that has the columns of the table.
-    From(Vec<TableWithJoins>),
-    /// The names of the columns, if they could be found.
-    Columns(Option<Vec<String>>),
-}
-
-/// The names that a query defines.
 #[derive(Default)]
-struct Scope {
-    with: Option<With>,
-    /// Number of the queries in `with` that have been visited.
-    visited: usize,
-    tables: Vec<Table>,
-}
-
-struct Lister<'a> {
-    /// The names of the tables whose rows may be used.
-    wanted: BTreeSet<String>,
-    plain_rows: bool,
-    columns: Columns<'a>,
-    /// One scope for each enclosing query. The innermost one is last.
-    scopes: Vec<Scope>,
+struct Lister {
     copies: Copies,
 }
 
-/// The index of a table's scope in [`Lister::scopes`], and the index of the table in this scope.
-type Place = (usize, usize);
-
-impl Lister<'_> {
-    fn run(mut self, sql: &mut impl VisitMut) -> Result<()> {
-        visit_mut(sql, &mut self).break_value().map_or(Ok(()), Err)
-    }
-
-    fn find(&self, name: &str) -> Option<Place> {
-        let mut scopes = self.scopes.iter().enumerate().rev();
-        scopes.find_map(|(depth, scope)| {
-            Some((
-                depth,
-                scope.tables.iter().position(|table| table.name == name)?,
-            ))
-        })
-    }
-
-    fn is_outer(&self, (depth, _): Place) -> bool {
-        depth + 1 < self.scopes.len()
-    }
-
-    /// Returns the names and values of the columns of a table.
-    fn columns(&mut self, (depth, at): Place) -> Result<Option<Vec<(String, Expr)>>> {
-        let table = &self.scopes[depth].tables[at];
-        if let Source::From(from) = &table.source {
-            let query = self.query(depth, &table.name, from);
-            self.copies.add(query.as_ref().map_or(0, count_copied))?;
-            self.scopes[depth].tables[at].source = Source::Columns(query.and_then(self.columns));
-        }
-        let table = &self.scopes[depth].tables[at];
-        let names = match &table.source {
-            Source::Value(name) => std::slice::from_ref(name),
-            Source::Columns(Some(names)) => names.as_slice(),
-            Source::Columns(None) | Source::From(_) => return Ok(None),
+impl Lister {
+    /// Returns the names and values of the columns of a table, if they are known.
+    fn columns(&mut self, table: &Table) -> Result<Option<Vec<(String, Expr)>>> {
+        let known = &table.columns.known;
+        let Some(of) = table.written.last().filter(|_| table.columns.is_complete) else {
+            return Ok(None);
         };
-        self.copies.add(2 * names.len())?;
-        let is_shown = |name: &&String| *name != ROW_ID && !SYSTEM_COLUMNS.contains(&name.as_str());
-        let column = |name: &String| {
-            let parts = [&table.name, name].map(|part| Ident::with_quote('"', part));
-            (
-                shown(name).to_owned(),
-                Expr::CompoundIdentifier(parts.into()),
-            )
-        };
-        Ok(Some(names.iter().filter(is_shown).map(column).collect()))
-    }
-
-    /// Returns a query for the columns of a table, with the WITH queries that its scope can use.
-    fn query(&self, depth: usize, table: &str, from: &[TableWithJoins]) -> Option<Query> {
-        let text = format!("SELECT {}.*", Ident::with_quote('"', table));
-        let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(&text);
-        let mut query = *parser.and_then(|mut parser| parser.parse_query()).ok()?;
-        if let SetExpr::Select(select) = &mut *query.body {
-            select.from = from.to_vec();
-        }
-        for scope in &self.scopes[..=depth] {
-            let Some(mut with) = scope.with.clone() else {
-                continue;
+        self.copies.add(2 * known.len())?;
+        let mut seen = BTreeSet::new();
+        let repeated: BTreeSet<&String> = known.iter().filter(|name| !seen.insert(*name)).collect();
+        let column = |(at, name): (usize, &String)| {
+            // The planner has numbered the columns of a subquery that have the same name.
+            let planned = match repeated.contains(name) {
+                true => &numbered(name, at),
+                false => name,
             };
-            with.cte_tables
-                .truncate(scope.visited + usize::from(with.recursive));
-            match &mut query.with {
-                Some(all) => {
-                    all.recursive |= with.recursive;
-                    all.cte_tables.append(&mut with.cte_tables);
-                }
-                None if with.cte_tables.is_empty() => {}
-                None => query.with = Some(with),
-            }
-        }
-        Some(query)
+            let parts = [of, planned].map(|part| Ident::with_quote('"', part));
+            (name.clone(), Expr::CompoundIdentifier(parts.into()))
+        };
+        let is_shown = |(_, name): &(usize, &String)| {
+            *name != ROW_ID && !SYSTEM_COLUMNS.contains(&name.as_str())
+        };
+        Ok(Some(
+            known
+                .iter()
+                .enumerate()
+                .filter(is_shown)
+                .map(column)
+                .collect(),
+        ))
     }
 
     /// Returns the values of the columns of the table with this name.
-    fn values(&mut self, name: Option<String>) -> Result<Option<Vec<Expr>>> {
-        let Some(place) = name.and_then(|name| self.find(&name)) else {
+    fn values(&mut self, scope: &Scope, name: &ObjectName) -> Result<Option<Vec<Expr>>> {
+        let Some((table, _)) = scope.table(&parts(name)) else {
             return Ok(None);
         };
-        let columns = self.columns(place)?;
+        let columns = self.columns(table)?;
         Ok(columns.map(|all| all.into_iter().map(|(_, value)| value).collect()))
     }
 
-    /// Replaces each `t.*` in a list with the columns.
-    fn spread(&mut self, list: &mut Vec<Expr>) -> Result<()> {
-        for expr in std::mem::take(list) {
-            let name = match &expr {
-                Expr::QualifiedWildcard(table, _) => names::last_part(table),
-                _ => None,
-            };
-            list.extend(self.values(name)?.unwrap_or_else(|| vec![expr]));
-        }
-        Ok(())
-    }
-
-    fn spread_values(&mut self, body: &mut SetExpr) -> Result<()> {
-        match body {
-            SetExpr::Values(values) => values
-                .rows
-                .iter_mut()
-                .try_for_each(|row| self.spread(&mut row.content)),
-            SetExpr::SetOperation { left, right, .. } => {
-                self.spread_values(left)?;
-                self.spread_values(right)
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Returns the expression for a row that the planner cannot create. `written` is the name if it
-    /// has no `.*`. It can then also be that of a column, which takes precedence.
-    fn row(&mut self, name: &str, written: Option<&Expr>) -> Result<Option<Expr>> {
-        let Some(place) = self.find(name) else {
+    /// has no `.*`. It can then also be that of an unknown column, which takes precedence.
+    fn row(
+        &mut self,
+        scope: &Scope,
+        name: &[String],
+        written: Option<&Expr>,
+    ) -> Result<Option<Expr>> {
+        let Some((table, distance)) = scope.table(name) else {
             return Ok(None);
         };
-        let table = &self.scopes[place.0].tables[place.1];
-        let is_value = matches!(table.source, Source::Value(_));
-        let is_needed = match &table.source {
-            Source::Value(column) => written.is_none() || column != name,
-            _ => self.is_outer(place) && (written.is_none() || self.plain_rows),
-        };
-        if is_needed && table.may_be_null && !is_value {
-            let message = format!(
-                "not supported: in a subquery, the whole row of the outer table \"{name}\", which \
-                 an outer join can make NULL; list the columns"
-            );
-            return Err(Error::new(ErrorCode::InvalidSql, message));
+        if !table.is_value && distance == 0 {
+            return Ok(written.map(|name| call(ROW_OF, vec![unnamed(name.clone())])));
         }
-        let columns = if is_needed {
-            self.columns(place)?
-        } else {
-            None
-        };
-        let Some(mut columns) = columns.filter(|columns| !columns.is_empty()) else {
+        if table.is_nullable && !table.is_value {
+            let message = format!(
+                "not supported: in a subquery, the whole row of the outer table \"{}\", which an \
+                 outer join can make NULL; list the columns",
+                name.join(".")
+            );
+            return Err(SqlState::Unsupported.invalid(message).into());
+        }
+        let Some(mut columns) = self.columns(table)?.filter(|all| !all.is_empty()) else {
             return Ok(None);
         };
-        if is_value && written.is_none() {
+        if table.is_value && written.is_none() {
             return Ok(columns.pop().map(|(_, value)| value));
         }
         let mut args = vec![written.cloned().unwrap_or(Expr::Value(Value::Null.into()))];
         for (name, value) in columns {
-            args.extend((!is_value).then(|| Expr::Value(Value::SingleQuotedString(name).into())));
+            let name = Expr::Value(Value::SingleQuotedString(name).into());
+            args.extend((!table.is_value).then_some(name));
             args.push(value);
         }
         Ok(Some(call(ROW_OF, args.into_iter().map(unnamed).collect())))
     }
 
-    fn arguments(&mut self, function: &mut Function) -> Result<()> {
+    fn arguments(&mut self, scope: &Scope, function: &mut Function) -> Result<()> {
         let FunctionArguments::List(list) = &mut function.args else {
             return Ok(());
         };
         let is_row = names::last_part(&function.name).is_some_and(|name| name == "row");
-        let is_alone = list.args.len() == 1;
         for arg in std::mem::take(&mut list.args) {
-            let name = arg_table(&arg);
-            let place = name.as_ref().and_then(|name| self.find(name));
-            let is_known = place.is_some_and(|(depth, at)| {
-                let is_value = matches!(self.scopes[depth].tables[at].source, Source::Value(_));
-                !is_value && !self.is_outer((depth, at))
-            });
-            let new = match name {
-                // The planner creates the row in `to_json(t.*)` itself.
-                Some(_) if is_alone && is_known && !is_row => None,
-                Some(name) if !is_row => self.row(&name, None)?.map(|row| vec![row]),
-                name => self.values(name)?,
+            let new = match arg_table(&arg) {
+                Some(name) if is_row => self.values(scope, name)?,
+                Some(name) => self.row(scope, &parts(name), None)?.map(|row| vec![row]),
+                None => None,
             };
             match new {
                 Some(new) => list.args.extend(new.into_iter().map(unnamed)),
@@ -374,232 +211,79 @@ impl Lister<'_> {
         }
         Ok(())
     }
+}
 
-    fn select(&mut self, select: &mut Select) -> Result<()> {
-        let mut tables = Vec::new();
-        for at in 0..select.from.len() {
-            self.add_tables(&select.from[..=at], false, &mut tables)?;
-        }
-        if let Some(scope) = self.scopes.last_mut() {
-            scope.tables = tables;
-        }
-        for item in std::mem::take(&mut select.projection) {
-            let item = self.with_name(item);
-            let place = item_table(&item).and_then(|name| self.find(&name));
-            let place = place.filter(|place| self.is_outer(*place));
-            let Some(columns) = place
-                .map(|place| self.columns(place))
-                .transpose()?
-                .flatten()
-            else {
-                select.projection.push(item);
-                continue;
-            };
-            select
-                .projection
-                .extend(columns.into_iter().map(|(name, expr)| {
-                    let alias = Ident::with_quote('"', name);
-                    SelectItem::ExprWithAlias { expr, alias }
-                }));
-        }
-        Ok(())
-    }
-
-    /// Gives an item its name as an alias if it may become a call, which would have another name.
-    fn with_name(&self, item: SelectItem) -> SelectItem {
-        let may_change = |name: String| {
-            self.find(&name).is_some_and(|(depth, at)| {
-                match &self.scopes[depth].tables[at].source {
-                    Source::Value(column) => *column != name,
-                    _ => self.plain_rows && self.is_outer((depth, at)),
-                }
-            })
-        };
-        match item {
-            SelectItem::UnnamedExpr(Expr::Identifier(alias)) if may_change(names::fold(&alias)) => {
-                let expr = Expr::Identifier(alias.clone());
-                SelectItem::ExprWithAlias { expr, alias }
-            }
-            other => other,
-        }
-    }
-
-    /// Adds the wanted tables in the last item of `from`.
-    fn add_tables(
+impl Pass for Lister {
+    /// Lists the columns of `t.*` for a table of an outer query.
+    fn select(
         &mut self,
-        from: &[TableWithJoins],
-        is_filled: bool,
-        tables: &mut Vec<Table>,
+        scope: &Scope,
+        select: &mut Select,
+        _: Option<&mut OrderBy>,
     ) -> Result<()> {
-        use JoinOperator::{FullOuter, Left, LeftOuter, Right, RightOuter};
-        let Some((item, before)) = from.split_last() else {
-            return Ok(());
-        };
-        let joined = item.joins.iter().map(|join| &join.relation);
-        for (at, factor) in std::iter::once(&item.relation).chain(joined).enumerate() {
-            let (earlier, later) = item.joins.split_at(at);
-            let may_be_null = is_filled
-                || earlier.last().is_some_and(|own| {
-                    matches!(own.join_operator, Left(_) | LeftOuter(_) | FullOuter(_))
-                })
-                || later.iter().any(|join| {
-                    matches!(join.join_operator, Right(_) | RightOuter(_) | FullOuter(_))
-                });
-            if let TableFactor::NestedJoin {
-                table_with_joins,
-                alias: None,
-            } = factor
-            {
-                self.add_tables(
-                    std::slice::from_ref(&**table_with_joins),
-                    may_be_null,
-                    tables,
-                )?;
+        for item in std::mem::take(&mut select.projection) {
+            let columns = match item_table(&item).and_then(|name| scope.table(&parts(name))) {
+                Some((table, 1..)) => self.columns(table)?,
+                _ => None,
+            };
+            let named = |(name, expr): (String, Expr)| {
+                let alias = Ident::with_quote('"', name);
+                SelectItem::ExprWithAlias { expr, alias }
+            };
+            match columns {
+                Some(columns) => select.projection.extend(columns.into_iter().map(named)),
+                None => select.projection.push(item),
             }
-            let Some(name) = name_of(factor).filter(|name| self.wanted.contains(name)) else {
-                continue;
-            };
-            let source = match (only_column(factor), factor) {
-                (Some(column), _) => Source::Value(column),
-                (
-                    None,
-                    TableFactor::Table { args: None, .. }
-                    | TableFactor::Derived { lateral: false, .. },
-                ) => {
-                    let (relation, joins) = (factor.clone(), Vec::new());
-                    Source::From(vec![TableWithJoins { relation, joins }])
-                }
-                // The table can use the columns of those before it.
-                (None, _) => {
-                    let (relation, joins) = (item.relation.clone(), earlier.to_vec());
-                    let own = TableWithJoins { relation, joins };
-                    let from: Vec<TableWithJoins> = before.iter().cloned().chain([own]).collect();
-                    self.copies.add(from.iter().map(count_copied).sum())?;
-                    Source::From(from)
-                }
-            };
-            tables.push(Table {
-                name,
-                source,
-                may_be_null,
-            });
         }
         Ok(())
     }
-}
 
-impl VisitorMut for Lister<'_> {
-    type Break = Error;
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
-        let with = query.with.clone();
-        self.scopes.push(Scope {
-            with,
-            ..Scope::default()
-        });
-        flow(self.spread_values(&mut query.body))
-    }
-
-    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
-        self.scopes.pop();
-        // The queries of WITH are the first ones that are visited within a query.
-        if let Some(Scope {
-            with: Some(with),
-            visited,
-            ..
-        }) = self.scopes.last_mut()
-            && let Some(part) = with.cte_tables.get_mut(*visited)
-        {
-            *part.query = query.clone();
-            *visited += 1;
+    /// Replaces each `t.*` in a list with the columns.
+    fn list(&mut self, scope: &Scope, list: &mut Vec<Expr>) -> Result<()> {
+        for expr in std::mem::take(list) {
+            let values = match &expr {
+                Expr::QualifiedWildcard(table, _) => self.values(scope, table)?,
+                _ => None,
+            };
+            list.extend(values.unwrap_or_else(|| vec![expr]));
         }
-        ControlFlow::Continue(())
+        Ok(())
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Error> {
-        // A function in FROM becomes a subquery later, so the other tables are outer ones for it.
-        if is_function(factor) {
-            self.scopes.push(Scope::default());
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Error> {
-        if is_function(factor) {
-            self.scopes.pop();
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
-        flow(self.select(select))
-    }
-
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        match expr {
-            Expr::Tuple(values) => flow(self.spread(values)),
-            _ => ControlFlow::Continue(()),
-        }
-    }
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+    fn expr(&mut self, scope: &Scope, expr: &mut Expr) -> Result<()> {
         let row = match &mut *expr {
-            Expr::Function(function) => return flow(self.arguments(function)),
-            Expr::QualifiedWildcard(table, _) => {
-                self.row(&names::last_part(table).unwrap_or_default(), None)
+            Expr::Function(function) => return self.arguments(scope, function),
+            Expr::QualifiedWildcard(table, _) => self.row(scope, &parts(table), None)?,
+            Expr::Identifier(name)
+                if let name = [fold(name)]
+                    && scope.table(&name).is_some()
+                    && matches!(scope.column(&name[0])?, Lookup::Missing { .. }) =>
+            {
+                self.row(scope, &name, Some(expr))?
             }
-            Expr::Identifier(name) => {
-                self.row(&names::fold(name), Some(&Expr::Identifier(name.clone())))
-            }
-            _ => Ok(None),
+            _ => None,
         };
-        flow(row.map(|row| {
-            if let Some(row) = row {
-                *expr = row;
-            }
-        }))
+        if let Some(row) = row {
+            *expr = row;
+        }
+        Ok(())
     }
-}
-
-fn is_function(factor: &TableFactor) -> bool {
-    matches!(
-        factor,
-        TableFactor::Table { args: Some(_), .. }
-            | TableFactor::Function { .. }
-            | TableFactor::UNNEST { .. }
-    )
 }
 
 /// Returns `t` for the argument `t.*`.
-fn arg_table(arg: &FunctionArg) -> Option<String> {
+pub fn arg_table(arg: &FunctionArg) -> Option<&ObjectName> {
     match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => names::last_part(table),
+        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => Some(table),
         _ => None,
     }
 }
 
 /// Returns `t` for the item `t.*`.
-fn item_table(item: &SelectItem) -> Option<String> {
+pub fn item_table(item: &SelectItem) -> Option<&ObjectName> {
     match item {
         SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), _) => {
-            names::last_part(table)
+            Some(table)
         }
-        _ => None,
-    }
-}
-
-fn factors(from: &TableWithJoins) -> impl Iterator<Item = &TableFactor> {
-    std::iter::once(&from.relation).chain(from.joins.iter().map(|join| &join.relation))
-}
-
-/// Returns the name by which a query refers to a table.
-fn name_of(factor: &TableFactor) -> Option<String> {
-    match factor {
-        _ if let Some(alias) = names::alias_of(factor) => Some(names::fold(&alias.name)),
-        TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => {
-            names::last_part(name)
-        }
-        TableFactor::UNNEST { .. } => Some("unnest".to_owned()),
         _ => None,
     }
 }

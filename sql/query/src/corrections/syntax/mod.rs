@@ -14,14 +14,13 @@
 //! - [`named_arguments`] completes the arguments of calls, and [`other_names`] translates calls
 //!   that are casts or operators.
 //! - [`set_functions`] implements set-returning functions, and [`using`] implements `JOIN … USING`.
-//! - [`scopes`] decides which table a name in a subquery means, and [`outer_names`] then writes the
-//!   columns of outer queries in a form that DataFusion finds.
+//! - [`inner_names`] decides which table a name in a subquery means, and [`outer_names`] then
+//!   writes the columns of outer queries in a form that DataFusion finds.
 //! - [`repeated_columns`] finds ambiguous columns of subqueries, and [`hidden_names`] renames WITH
 //!   queries that have the name of an outer one.
 //! - [`from_relations`] lists the relations in FROM.
 //! - [`ctid`] hides the system column that identifies rows from `*`.
-//! - [`recursive_queries`] checks WITH RECURSIVE, [`calls`] checks calls of functions, and
-//!   [`table_names`] checks that tables have different names.
+//! - [`recursive_queries`] checks WITH RECURSIVE, and [`calls`] checks calls of functions.
 //! - [`catalog_queries`] and [`empty_tables`] rewrite what only queries of PostgreSQL's catalog
 //!   use.
 //! - [`row_limit`] evaluates LIMIT and OFFSET for queries whose rows DataFusion does not count, and
@@ -63,6 +62,7 @@ pub mod having;
 pub mod hidden_names;
 pub mod hypothetical;
 pub mod idioms;
+pub mod inner_names;
 mod list_aggregates;
 pub mod listed_rows;
 pub mod literal;
@@ -81,11 +81,9 @@ pub mod repeated_columns;
 pub mod result_names;
 pub mod row_fields;
 pub mod row_limit;
-pub mod scopes;
 pub mod search_cycle;
 pub mod set_functions;
 pub mod sorted_sets;
-pub mod table_names;
 mod times;
 pub mod using;
 pub mod value_lists;

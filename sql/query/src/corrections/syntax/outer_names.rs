@@ -18,14 +18,18 @@
 
 use std::ops::ControlFlow;
 
+use sql_catalog::failure::Result;
 use sql_syntax::names;
-use sql_syntax::visitors::{visit_expressions, visit_mut};
+use sql_syntax::visitors::visit_expressions;
+use sqlparser::ast::{Cte, OrderBy};
 use sqlparser::ast::{
-    Expr, Ident, ObjectName, ObjectNamePart, Query, Select, SelectItem,
-    SelectItemQualifiedWildcardKind, SetExpr, TableFactor, TableWithJoins, VisitorMut,
+    Expr, Ident, ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
+    TableFactor,
 };
 
+use super::from_relations::relation_names;
 use super::set_functions::{call, names_column, unnamed};
+use crate::scope::{Pass, Scope, Table, parts, walk};
 
 /// Stands for the catalog or schema of a table if FROM does not name them. DataFusion then accepts
 /// any. No column or table has this name, because it contains a control character.
@@ -36,125 +40,75 @@ pub const MAKE_ARRAY: &str = "make_array";
 /// Same as [`MAKE_ARRAY`], but the elements can be arrays of different lengths.
 pub const MAKE_CELLS: &str = "$cells";
 
-/// The catalog, the schema and the name of a table.
-type TableName = Vec<String>;
-
 /// Rewrites the references in all subqueries.
-pub fn qualify(query: &mut Query) {
-    let mut qualifier = Qualifier { scopes: Vec::new() };
-    let _: ControlFlow<()> = visit_mut(query, &mut qualifier);
+///
+/// # Errors
+/// Those of the statement's limits.
+pub fn qualify(query: &mut Query) -> Result<()> {
+    walk(query, &|_| Ok(None), &mut Qualifier)
 }
 
-struct Qualifier {
-    /// The tables in FROM of each enclosing query. The innermost query is last.
-    scopes: Vec<Vec<TableName>>,
-}
+struct Qualifier;
 
-impl Qualifier {
-    /// Returns true between the start and the end of a subquery. A query and its SELECT have one
-    /// scope each.
-    fn is_in_subquery(&self) -> bool {
-        self.scopes.len() > 2
-    }
-
-    /// Returns the whole name of a table if it belongs to an outer query. A table of the innermost
-    /// query hides others with its name.
-    fn outer_table(&self, written: &[Ident]) -> Option<&TableName> {
-        let written: Vec<String> = written.iter().map(names::fold).collect();
-        let is_meant = |name: &&TableName| name.ends_with(&written);
-        let (own, outer) = self.scopes.split_last()?;
-        match own.iter().any(|name| is_meant(&name)) {
-            true => None,
-            false => outer.iter().rev().flatten().find(is_meant),
+impl Pass for Qualifier {
+    fn with_query(&mut self, scope: &Scope, table: &mut Cte, _: usize, _: bool) {
+        if scope.depth > 1 {
+            name_columns(&mut table.query);
         }
     }
-}
 
-impl VisitorMut for Qualifier {
-    type Break = ();
-
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+    fn table(&mut self, scope: &Scope, factor: &mut TableFactor, _: &mut Table) -> Result<()> {
         if let TableFactor::Derived {
             lateral, subquery, ..
         } = factor
-            && (*lateral || self.is_in_subquery())
+            && (*lateral || scope.depth > 1)
         {
             name_columns(subquery);
         }
-        ControlFlow::Continue(())
+        Ok(())
     }
 
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
-        if let Some(with) = &mut query.with
-            && !self.scopes.is_empty()
-        {
-            let queries = with.cte_tables.iter_mut().map(|part| &mut *part.query);
-            queries.for_each(name_columns);
-        }
-        // ORDER BY can also refer to these tables, although it belongs to the query and not to the
-        // SELECT.
-        self.scopes.push(match &*query.body {
-            SetExpr::Select(select) => tables(&select.from),
-            _ => Vec::new(),
-        });
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_query(&mut self, _query: &mut Query) -> ControlFlow<()> {
-        self.scopes.pop();
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
-        let tables = tables(&select.from);
+    /// Gives `t.*` the namespace of the only table in FROM that it can mean.
+    fn select(
+        &mut self,
+        scope: &Scope,
+        select: &mut Select,
+        _: Option<&mut OrderBy>,
+    ) -> Result<()> {
+        use SelectItemQualifiedWildcardKind::ObjectName as Named;
         for item in &mut select.projection {
-            if let SelectItem::QualifiedWildcard(
-                SelectItemQualifiedWildcardKind::ObjectName(table),
-                _,
-            ) = item
+            if let SelectItem::QualifiedWildcard(Named(name), _) = item
+                && let written @ [_] = parts(name).as_slice()
+                && let mut found = scope.own_tables().filter(|of| of.is_called(written))
+                && let (Some(table), None) = (found.next(), found.next())
+                && !table.is_merged
             {
-                add_namespace(table, &tables);
+                *name = ObjectName::from(table.qualifier());
             }
         }
-        self.scopes.push(tables);
-        ControlFlow::Continue(())
+        Ok(())
     }
 
-    fn post_visit_select(&mut self, _select: &mut Select) -> ControlFlow<()> {
-        self.scopes.pop();
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+    fn expr(&mut self, scope: &Scope, expr: &mut Expr) -> Result<()> {
         if let Expr::CompoundIdentifier(parts) = expr
             && let Some((column, written)) = parts.split_last()
-            && let Some(table) = self.outer_table(written)
+            && let written = Vec::from_iter(written.iter().map(names::fold))
+            && let Some((table, 1..)) = scope.table(&written)
+            && table.written.ends_with(&written)
+            && !table.is_merged
         {
-            let table = table.iter().map(|part| Ident::with_quote('"', part));
-            *parts = table.chain([column.clone()]).collect();
+            let any =
+                vec![Ident::with_quote('"', ANY); 3_usize.saturating_sub(table.written.len())];
+            *parts = [any, table.qualifier(), vec![column.clone()]].concat();
         }
         if let Expr::Array(array) = expr
-            && self.is_in_subquery()
+            && scope.depth > 1
             && names_column(&array.elem)
         {
             let elements = std::mem::take(&mut array.elem).into_iter();
             *expr = call(MAKE_ARRAY, elements.map(unnamed).collect());
         }
-        ControlFlow::Continue(())
-    }
-}
-
-/// Replaces a name without a namespace with the name of the only table in FROM that it can mean.
-fn add_namespace(name: &mut ObjectName, tables: &[TableName]) {
-    let [ObjectNamePart::Identifier(written)] = name.0.as_slice() else {
-        return;
-    };
-    let written = names::fold(written);
-    let mut found = tables.iter().filter(|table| table.last() == Some(&written));
-    if let (Some(table), None) = (found.next(), found.next()) {
-        let parts = table.iter().filter(|part| *part != ANY);
-        let parts: Vec<Ident> = parts.map(|part| Ident::with_quote('"', part)).collect();
-        *name = ObjectName::from(parts);
+        Ok(())
     }
 }
 
@@ -172,7 +126,7 @@ fn name_columns(subquery: &mut Query) {
     let Some(select) = first_select(&mut subquery.body) else {
         return;
     };
-    let own = tables(&select.from);
+    let own: Vec<_> = select.from.iter().flat_map(relation_names).collect();
     for item in &mut select.projection {
         let SelectItem::UnnamedExpr(expr) = item else {
             continue;
@@ -183,8 +137,9 @@ fn name_columns(subquery: &mut Query) {
                 let Some((column, written)) = parts.split_last() else {
                     continue;
                 };
-                let written: Vec<String> = written.iter().map(names::fold).collect();
-                let is_own = own.iter().any(|table| table.ends_with(&written));
+                let table = written.last().map(names::fold);
+                let is_outer = written.first().is_some_and(|first| first.value == ANY);
+                let is_own = !is_outer && own.iter().any(|(name, _)| Some(name) == table.as_ref());
                 (column.clone(), is_own)
             }
             _ => continue,
@@ -208,33 +163,6 @@ fn first_select(body: &mut SetExpr) -> Option<&mut Select> {
     }
 }
 
-/// Returns the names of the tables in FROM.
-fn tables(from: &[TableWithJoins]) -> Vec<TableName> {
-    let factors = from.iter().flat_map(|table| {
-        let joined = table.joins.iter().map(|join| &join.relation);
-        std::iter::once(&table.relation).chain(joined)
-    });
-    factors.flat_map(names_of).collect()
-}
-
-fn names_of(factor: &TableFactor) -> Vec<TableName> {
-    let written: Vec<String> = match factor {
-        TableFactor::NestedJoin {
-            table_with_joins,
-            alias: None,
-        } => return tables(std::slice::from_ref(&**table_with_joins)),
-        _ if let Some(alias) = names::alias_of(factor) => vec![names::fold(&alias.name)],
-        TableFactor::Table { name, .. } => {
-            let parts = name.0.iter().filter_map(ObjectNamePart::as_ident);
-            parts.map(names::fold).collect()
-        }
-        _ => return Vec::new(),
-    };
-    let mut name = vec![ANY.to_owned(); 3_usize.saturating_sub(written.len())];
-    name.extend(written);
-    vec![name]
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -255,7 +183,7 @@ mod tests {
              SELECT customer.id FROM demo.customer) AS o",
         ] {
             let mut changed = query(&sql.replace("<customer>", "customer"));
-            qualify(&mut changed);
+            qualify(&mut changed).unwrap();
             let expected = query(&sql.replace("<customer>", &whole));
             assert_eq!(changed.to_string(), expected.to_string());
         }
@@ -265,7 +193,7 @@ mod tests {
     fn arrays_in_subqueries_can_have_outer_columns() {
         let sql = "SELECT ARRAY[a], ARRAY(SELECT ARRAY[a, 1]), ARRAY(SELECT ARRAY[1]) FROM b";
         let mut changed = query(sql);
-        qualify(&mut changed);
+        qualify(&mut changed).unwrap();
         let expected = query(&sql.replace("ARRAY[a, 1]", "\"make_array\"(a, 1)"));
         assert_eq!(changed.to_string(), expected.to_string());
     }
@@ -280,7 +208,7 @@ mod tests {
             ("SELECT a.* FROM b.a, c.a", "SELECT a.* FROM b.a, c.a"),
         ] {
             let mut changed = query(sql);
-            qualify(&mut changed);
+            qualify(&mut changed).unwrap();
             assert_eq!(changed.to_string(), query(expected).to_string());
         }
     }
@@ -289,7 +217,7 @@ mod tests {
     fn outer_columns_of_a_lateral_subquery_have_names() {
         let sql = "SELECT * FROM a, LATERAL (SELECT x, a.y, b.y, z FROM b ORDER BY b.z) AS c";
         let mut changed = query(sql);
-        qualify(&mut changed);
+        qualify(&mut changed).unwrap();
         let outer = format!("\"{ANY}\".\"{ANY}\".\"a\".y AS y");
         let expected = query(&sql.replace("x, a.y", &format!("x AS x, {outer}")));
         assert_eq!(changed.to_string(), expected.to_string());

@@ -20,7 +20,7 @@ use types::cell::to_text;
 use types::limits::PARAM_USES_MAX_BYTES;
 use types::numeric::Numeric;
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::arrays::{WITH_ELEMENT, WITH_SLICE};
 use super::{each_element, number_arguments};
@@ -356,7 +356,7 @@ fn check_name(function: &Function) -> Result<()> {
     }) {
         Some(name) => {
             let message = format!("function {name} does not exist");
-            Err(Error::new(ErrorCode::InvalidSql, message))
+            Err(SqlState::UndefinedFunction.invalid(message))
         }
         None => Ok(()),
     }

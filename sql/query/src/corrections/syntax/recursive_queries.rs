@@ -12,7 +12,7 @@ use sqlparser::ast::{
     Expr, JoinOperator, LimitClause, Query, Select, SetExpr, SetOperator, TableFactor,
     TableWithJoins, Visit, Visitor, VisitorMut,
 };
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 /// Checks all queries in WITH RECURSIVE. It also rewrites those that do not refer to themselves,
 /// because DataFusion would ignore their ORDER BY and LIMIT too.
@@ -110,7 +110,7 @@ fn check_one(name: &str, query: &mut Query) -> Result<()> {
     } = &*query.body
     else {
         return match is_recursive {
-            true => Err(refused(format!(
+            true => Err(SqlState::InvalidRecursion.invalid(format!(
                 "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] \
                  recursive-term"
             ))),
@@ -128,18 +128,17 @@ fn check_one(name: &str, query: &mut Query) -> Result<()> {
         _ => Some("within its non-recursive term"),
     };
     if let Some(place) = place {
-        return Err(refused(format!(
+        return Err(SqlState::InvalidRecursion.invalid(format!(
             "recursive reference to query \"{name}\" must not appear {place}"
         )));
     }
     match ignored_part(query) {
-        Some("WITH") => Err(refused(
+        Some("WITH") => Err(SqlState::Unsupported.invalid(
             "not supported: WITH before both terms of a recursive query; use the outer WITH"
                 .to_owned(),
         )),
-        Some(part) => Err(refused(format!(
-            "{part} in a recursive query is not implemented"
-        ))),
+        Some(part) => Err(SqlState::Unsupported
+            .invalid(format!("{part} in a recursive query is not implemented"))),
         None => Ok(()),
     }
 }
@@ -181,10 +180,6 @@ fn nest(query: &mut Query) {
         ..query.clone()
     };
     *query.body = SetExpr::Query(Box::new(inner));
-}
-
-fn refused(message: String) -> Error {
-    Error::new(ErrorCode::InvalidSql, message)
 }
 
 /// Counts the references to a WITH query.

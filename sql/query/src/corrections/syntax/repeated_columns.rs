@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use datafusion::common::{Column, Result, plan_err};
+use datafusion::common::{Column, Result};
 use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
 };
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use sql_functions::refuse;
 use sql_syntax::row_subqueries::ALL_COLUMNS;
 use sql_syntax::visitors::visit_mut;
 use sql_syntax::{names, parse};
@@ -70,10 +71,11 @@ fn complete(alias: &mut TableAlias, plan: &LogicalPlan) -> Result<()> {
     }
     if alias.name.value == ALL_COLUMNS && specified != available {
         let amount = if specified < available { "many" } else { "few" };
-        return plan_err!("subquery has too {amount} columns");
+        return refuse!(SyntaxError, "subquery has too {amount} columns");
     }
     if specified > available {
-        return plan_err!(
+        return refuse!(
+            InvalidColumnReference,
             "table \"{}\" has {available} columns available but {specified} columns specified",
             names::fold(&alias.name)
         );

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use datafusion::common::{DataFusionError, SchemaError};
 use sql_syntax::column_names::{column_name, projection};
 use sql_syntax::numbered_names::REPEATED;
 use sql_syntax::visitors::{visit_expressions, visit_mut};
@@ -58,20 +57,6 @@ pub fn rename(query: &Query, columns: &mut [String]) {
         if let Some(column) = column.and_then(|at| columns.get_mut(at)) {
             *column = name;
         }
-    }
-}
-
-/// Returns true if the error reports that two result columns have the same name, which SQL allows.
-pub fn is_duplicate_name(error: &DataFusionError) -> bool {
-    match error.find_root() {
-        DataFusionError::Plan(message) => message.contains("require unique expression names"),
-        DataFusionError::SchemaError(error, _) => matches!(
-            **error,
-            SchemaError::DuplicateQualifiedField { .. }
-                | SchemaError::DuplicateUnqualifiedField { .. }
-                | SchemaError::AmbiguousReference { .. }
-        ),
-        _ => false,
     }
 }
 

@@ -18,7 +18,7 @@ use sqlparser::ast::{
     TableWithJoins, Value, Visitor, VisitorMut,
 };
 use types::limits::COLUMNS_MAX;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::copies::{Copies, count_copied};
 use super::ordered_sets::cast;
@@ -365,7 +365,7 @@ impl Expander<'_> {
         }
         if columns.len() > values.len() {
             let (table, has, given) = (names::fold(&alias.name), values.len(), columns.len());
-            return Err(invalid(format!(
+            return Err(SqlState::InvalidColumnReference.invalid(format!(
                 "table \"{table}\" has {has} columns available but {given} columns specified"
             )));
         }
@@ -433,7 +433,7 @@ fn arguments(
                 (true, _) => json,
                 (false, false) => return Ok((base.clone(), json.clone(), None)),
                 (false, true) => {
-                    return Err(invalid(format!(
+                    return Err(SqlState::Unsupported.invalid(format!(
                         "not supported: a column definition list for {function} with a row; use \
                          NULL::record"
                     )));
@@ -442,7 +442,7 @@ fn arguments(
         }
         _ => {
             let message = format!("function {function} with these arguments does not exist");
-            return Err(invalid(message));
+            return Err(SqlState::UndefinedFunction.invalid(message));
         }
     };
     let missing =
@@ -458,7 +458,7 @@ fn arguments(
     match names.len() {
         0 => Err(missing()),
         1..=COLUMNS_MAX => Ok((call(COLUMN_LIST, list), json.clone(), Some(names))),
-        _ => Err(invalid(format!(
+        _ => Err(SqlState::LimitExceeded.invalid(format!(
             "a column definition list can have at most {COLUMNS_MAX} entries"
         ))),
     }

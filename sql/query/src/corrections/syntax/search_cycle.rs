@@ -7,10 +7,11 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use datafusion::common::{DataFusionError, Result, not_impl_err, plan_err};
+use datafusion::common::{DataFusionError, Result, not_impl_err};
 use datafusion::logical_expr::LogicalPlan;
 use sql_catalog::work;
 use sql_functions::lists::paths::{LEVEL, PATH};
+use sql_functions::refuse;
 use sql_syntax::names::fold;
 use sql_syntax::row_subqueries::ALL_COLUMNS;
 use sql_syntax::visitors::visit_mut;
@@ -127,7 +128,8 @@ impl Clauses {
 
     fn check(&self, columns: &[String]) -> Result<()> {
         if columns.len() > COLUMNS_MAX {
-            return plan_err!(
+            return refuse!(
+                LimitExceeded,
                 "a query with SEARCH or CYCLE can have at most {COLUMNS_MAX} columns"
             );
         }
@@ -136,22 +138,34 @@ impl Clauses {
             let mut seen = BTreeSet::new();
             for name in by {
                 if !columns.contains(name) {
-                    return plan_err!("{kind} column \"{name}\" not in WITH query column list");
+                    return refuse!(
+                        SyntaxError,
+                        "{kind} column \"{name}\" not in WITH query column list"
+                    );
                 }
                 if !seen.insert(name) {
-                    return plan_err!("{kind} column \"{name}\" specified more than once");
+                    return refuse!(
+                        DuplicateColumn,
+                        "{kind} column \"{name}\" specified more than once"
+                    );
                 }
             }
         }
         let added = self.added();
         for (at, name) in added.iter().enumerate() {
             if columns.contains(name) || added[..at].contains(name) {
-                return plan_err!("column name \"{name}\" already used in WITH query column list");
+                return refuse!(
+                    UndefinedColumn,
+                    "column name \"{name}\" already used in WITH query column list"
+                );
             }
         }
         let mut values = self.cycle.iter().flat_map(|cycle| &cycle.values);
         match values.any(|value| names_column(value) || has_query(value)) {
-            true => plan_err!("the values after TO and DEFAULT in CYCLE must be constants"),
+            true => refuse!(
+                SyntaxError,
+                "the values after TO and DEFAULT in CYCLE must be constants"
+            ),
             false => Ok(()),
         }
     }
@@ -218,10 +232,11 @@ fn rewrite(with: &mut With, at: usize, plan: Plan<'_>) -> Result<()> {
         ..
     } = &mut *query.body
     else {
-        return plan_err!("WITH query is not recursive");
+        return refuse!(SyntaxError, "WITH query is not recursive");
     };
     if matches!(**left, SetExpr::SetOperation { .. }) {
-        return plan_err!(
+        return refuse!(
+            SyntaxError,
             "with a SEARCH or CYCLE clause, the left side of the UNION must be a SELECT"
         );
     }
@@ -253,7 +268,7 @@ fn rewrite(with: &mut With, at: usize, plan: Plan<'_>) -> Result<()> {
 fn columns(with: &With, at: usize, plan: Plan<'_>) -> Result<Vec<String>> {
     let table = &with.cte_tables[at];
     let (SetExpr::SetOperation { left, .. }, true) = (&*table.query.body, with.recursive) else {
-        return plan_err!("WITH query is not recursive");
+        return refuse!(SyntaxError, "WITH query is not recursive");
     };
     let given = table.alias.columns.iter().map(|column| fold(&column.name));
     let mut given: Vec<String> = given.collect();
@@ -299,7 +314,10 @@ fn select_of(term: &mut SetExpr) -> Result<&mut Select> {
         SetExpr::Select(select) => Ok(select),
         SetExpr::Query(query) => select_of(&mut query.body),
         _ => {
-            plan_err!("with a SEARCH or CYCLE clause, the right side of the UNION must be a SELECT")
+            refuse!(
+                SyntaxError,
+                "with a SEARCH or CYCLE clause, the right side of the UNION must be a SELECT"
+            )
         }
     }
 }
@@ -360,7 +378,10 @@ fn pass_on(select: &mut Select, name: &str, columns: &[String], added: &[String]
             _ => false,
         };
         if items.len() > COLUMNS_MAX {
-            return plan_err!("each UNION query must have the same number of columns");
+            return refuse!(
+                SyntaxError,
+                "each UNION query must have the same number of columns"
+            );
         }
         match is_own {
             true => items.extend(

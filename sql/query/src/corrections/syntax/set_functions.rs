@@ -8,7 +8,6 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::common::{DataFusionError, Result, SchemaError};
 use sql_functions::postgres::POSITIONS;
 use sql_syntax::names::{self};
 use sql_syntax::numbered_names;
@@ -50,15 +49,6 @@ fn known(name: &ObjectName) -> Option<&'static SetFunction> {
     named(&names::fold(name.as_ident()?))
 }
 
-/// Returns the name of the only column of a function in FROM that returns single values instead of
-/// rows. Returns `None` for other tables.
-pub fn only_column(factor: &TableFactor) -> Option<String> {
-    let (_, columns) = name_and_columns(factor)?;
-    let [own] = <[String; 1]>::try_from(columns).ok()?;
-    let given = names::alias_of(factor).and_then(|alias| alias.columns.first());
-    Some(given.map_or(own, |column| names::fold(&column.name)))
-}
-
 /// Returns the name of a function in FROM, and its columns before a list after the alias renames
 /// them. Returns `None` if only the planner knows the columns.
 pub fn name_and_columns(factor: &TableFactor) -> Option<(String, Vec<String>)> {
@@ -97,39 +87,23 @@ pub fn name_and_columns(factor: &TableFactor) -> Option<(String, Vec<String>)> {
     Some((name, columns))
 }
 
-/// A function in FROM whose alias also stands for its only column, such as `elements` in `SELECT
-/// elements FROM jsonb_array_elements(x) elements`.
-pub struct PlainRows {
-    alias: String,
-    column: &'static str,
-}
-
-/// Rewrites the functions in a query. Returns those whose alias also stands for their column.
-/// `is_scalar` returns false for the names of aggregates and window functions.
+/// Rewrites the functions in a query. `is_scalar` returns false for the names of aggregates and
+/// window functions.
 ///
 /// # Errors
 /// `SQL_EXECUTION_ERROR` if this would create too many expressions.
-pub fn translate(query: &mut Query, is_scalar: &dyn Fn(&str) -> bool) -> Result<Vec<PlainRows>> {
+pub fn translate(query: &mut Query, is_scalar: &dyn Fn(&str) -> bool) -> types::Result<()> {
     let mut translator = Translator {
         is_scalar,
-        plain: Vec::new(),
         copies: Copies::default(),
     };
-    if let ControlFlow::Break(error) = visit_mut(query, &mut translator) {
-        return Err(DataFusionError::External(Box::new(error)));
-    }
-    let plain = translator.plain;
-    if !plain.is_empty() {
-        // Functions such as `to_json` would take the alias for a whole row, so replace it there.
-        // Elsewhere it causes an error, after which `name_columns` replaces it.
-        let _: ControlFlow<()> = visit_mut(query, &mut RowNamer { plain: &plain });
-    }
-    Ok(plain)
+    visit_mut(query, &mut translator)
+        .break_value()
+        .map_or(Ok(()), Err)
 }
 
 struct Translator<'a> {
     is_scalar: &'a dyn Fn(&str) -> bool,
-    plain: Vec<PlainRows>,
     copies: Copies,
 }
 
@@ -248,12 +222,6 @@ impl Translator<'_> {
         });
         let called = names::fold(&alias.name);
         let given = std::mem::take(&mut alias.columns);
-        if let ([column], true, false) = (function.columns, given.is_empty(), is_numbered)
-            && let Some(column) = column.name
-        {
-            let alias = called.clone();
-            self.plain.push(PlainRows { alias, column });
-        }
         let mut columns: Vec<(Expr, String)> = function
             .columns
             .iter()
@@ -497,78 +465,5 @@ pub fn argument<'a>(function: &'a Function, name: &str) -> Option<&'a Expr> {
             Some(argument)
         }
         _ => None,
-    }
-}
-
-/// Replaces the aliases of functions in FROM with their columns, if the error says that there is no
-/// column with the name of an alias. Returns false for any other error.
-pub fn name_columns(query: &mut Query, plain: &[PlainRows], error: &DataFusionError) -> bool {
-    let missing = match error.find_root() {
-        DataFusionError::SchemaError(error, _) => match &**error {
-            SchemaError::FieldNotFound { field, .. } if field.relation.is_none() => &field.name,
-            _ => return false,
-        },
-        _ => return false,
-    };
-    if !plain.iter().any(|rows| rows.alias == *missing) {
-        return false;
-    }
-    let _: ControlFlow<()> = visit_mut(query, &mut ColumnNamer { plain });
-    true
-}
-
-struct ColumnNamer<'a> {
-    plain: &'a [PlainRows],
-}
-
-/// Replaces aliases with columns in the arguments of functions that accept whole rows.
-struct RowNamer<'a> {
-    plain: &'a [PlainRows],
-}
-
-impl VisitorMut for RowNamer<'_> {
-    type Break = ();
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        let Expr::Function(call) = expr else {
-            return ControlFlow::Continue(());
-        };
-        let name = call
-            .name
-            .0
-            .last()
-            .and_then(|name| name.as_ident())
-            .map(names::fold);
-        let takes_rows = name.is_some_and(|name| {
-            name.contains("_build_") || name.starts_with("to_json") || name == "row_to_json"
-        });
-        if let (true, FunctionArguments::List(list)) = (takes_rows, &mut call.args) {
-            for arg in &mut list.args {
-                if let FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) = arg {
-                    name_column_of(arg, self.plain);
-                }
-            }
-        }
-        ControlFlow::Continue(())
-    }
-}
-
-/// Replaces the alias of a function in FROM with its column.
-fn name_column_of(expr: &mut Expr, plain: &[PlainRows]) {
-    if let Expr::Identifier(ident) = expr {
-        let name = names::fold(ident);
-        if let Some(rows) = plain.iter().find(|rows| rows.alias == name) {
-            let column = Ident::with_quote('"', rows.column);
-            *expr = Expr::CompoundIdentifier(vec![ident.clone(), column]);
-        }
-    }
-}
-
-impl VisitorMut for ColumnNamer<'_> {
-    type Break = ();
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        name_column_of(expr, self.plain);
-        ControlFlow::Continue(())
     }
 }

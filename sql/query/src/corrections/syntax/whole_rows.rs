@@ -3,16 +3,14 @@
 //! replaces with the columns.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::ops::ControlFlow;
 
-use datafusion::common::{DFSchema, DataFusionError, SchemaError};
+use datafusion::common::DFSchema;
 use sql_syntax::names;
-use sql_syntax::visitors::{visit, visit_expressions_mut, visit_mut};
+use sql_syntax::visitors::visit_expressions_mut;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Query,
-    Select, SelectItem, TableFactor, Value, Visitor, VisitorMut,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, SelectItem, Value,
 };
 
 pub use super::set_functions::ROW_OF;
@@ -88,36 +86,6 @@ fn row_of(table: &ObjectName, kind: Value) -> Option<Expr> {
     Some(call(ROW_OF, args.into()))
 }
 
-/// Returns true for the error of a row whose table the planner does not find.
-pub fn is_missing(error: &DataFusionError) -> bool {
-    matches!(error.find_root(), DataFusionError::Plan(text) if text.starts_with("missing FROM"))
-}
-
-/// Replaces the names of tables that stand for rows, if the error says that there is no column with
-/// such a name. Returns false for any other error.
-pub fn replace_names(query: &mut Query, error: &DataFusionError) -> bool {
-    let DataFusionError::SchemaError(error, _) = error.find_root() else {
-        return false;
-    };
-    let SchemaError::FieldNotFound { field, .. } = &**error else {
-        return false;
-    };
-    let mut tables = Tables(BTreeSet::new());
-    let ControlFlow::Continue(()) = visit(query, &mut tables);
-    if field.relation.is_some() || !tables.0.contains(&field.name) {
-        return false;
-    }
-    // A name that is also that of a column keeps its meaning, because the planner looks for the
-    // column first.
-    let mut replacer = Replacer {
-        tables: tables.0,
-        count: 0,
-        depth: 0,
-    };
-    let ControlFlow::Continue(()) = visit_mut(query, &mut replacer);
-    replacer.count > 0
-}
-
 /// Replaces the name `t` of a table with `t.*` in an expression over these columns, unless a column
 /// has the same name. `other` is a further name that stands for a row.
 pub fn replace_names_in(expr: &mut Expr, schema: &DFSchema, other: Option<&str>) {
@@ -134,73 +102,4 @@ pub fn replace_names_in(expr: &mut Expr, schema: &DFSchema, other: Option<&str>)
         }
         ControlFlow::Continue(())
     });
-}
-
-/// The names and aliases of the tables in FROM.
-struct Tables(BTreeSet<String>);
-
-impl Visitor for Tables {
-    type Break = Infallible;
-
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Infallible> {
-        let alias = match factor {
-            TableFactor::Table { alias, .. }
-            | TableFactor::Derived { alias, .. }
-            | TableFactor::NestedJoin { alias, .. } => alias.as_ref().map(|alias| &alias.name),
-            _ => None,
-        };
-        let name: Option<&Ident> = match (alias, factor) {
-            (None, TableFactor::Table { name, .. }) => {
-                name.0.last().and_then(|name| name.as_ident())
-            }
-            (alias, _) => alias,
-        };
-        self.0.extend(name.map(names::fold));
-        ControlFlow::Continue(())
-    }
-}
-
-struct Replacer {
-    tables: BTreeSet<String>,
-    count: usize,
-    /// Nesting depth of the visited query, from 1.
-    depth: usize,
-}
-
-impl VisitorMut for Replacer {
-    type Break = Infallible;
-
-    fn pre_visit_query(&mut self, _: &mut Query) -> ControlFlow<Infallible> {
-        self.depth += 1;
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Infallible> {
-        self.depth -= 1;
-        ControlFlow::Continue(())
-    }
-
-    /// Keeps the names of the columns of subqueries, because outer queries refer to them.
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Infallible> {
-        for item in &mut select.projection {
-            if let SelectItem::UnnamedExpr(Expr::Identifier(name)) = item
-                && self.depth > 1
-                && self.tables.contains(&names::fold(name))
-            {
-                let (expr, alias) = (Expr::Identifier(name.clone()), name.clone());
-                *item = SelectItem::ExprWithAlias { expr, alias };
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
-        if let Expr::Identifier(name) = expr
-            && self.tables.contains(&names::fold(name))
-        {
-            *expr = call(ROW_OF, vec![unnamed(Expr::Identifier(name.clone()))]);
-            self.count += 1;
-        }
-        ControlFlow::Continue(())
-    }
 }

@@ -9,7 +9,7 @@ use sqlparser::ast::{
     BinaryOperator, DataType, Expr, Fetch, LimitClause, OrderBy, OrderByExpr, OrderByKind, Query,
     SelectItem, SetExpr, Value, VisitorMut, WindowSpec, WindowType,
 };
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::copies::{Copies, count_copied};
 use super::ordered_sets::cast;
@@ -63,13 +63,13 @@ impl Translator {
             _ => {
                 let message = "not supported: WITH TIES after DISTINCT, UNION, INTERSECT or \
                                EXCEPT; use a subquery";
-                return Err(invalid(message));
+                return Err(SqlState::Unsupported.invalid(message));
             }
         };
         if select.projection.iter().any(returns_rows) {
             let message = "not supported: WITH TIES and a set-returning function in the select \
                            list; use a subquery";
-            return Err(invalid(message));
+            return Err(SqlState::Unsupported.invalid(message));
         }
         let keys = keys.iter().map(|key| -> Result<OrderByExpr> {
             let expr = selected(&select.projection, &key.expr)?;
@@ -135,7 +135,7 @@ fn numbered<'i>(items: &'i [SelectItem], digits: &str) -> Result<Option<&'i Expr
                     "not supported: WITH TIES after * and ORDER BY {digits}; write the name of the \
                      column"
                 );
-                return Err(Error::new(ErrorCode::InvalidSql, message));
+                return Err(SqlState::Unsupported.invalid(message));
             }
         };
     }

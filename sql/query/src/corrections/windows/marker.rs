@@ -2,10 +2,11 @@
 //! DataFusion has no field. `replace` removes it before the query runs.
 
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{Result, plan_err};
+use datafusion::common::Result;
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use sql_functions::refuse;
 
 /// Name of the function. Its arguments are: true for RANGE with an offset, the words after EXCLUDE,
 /// and the offsets of the start and the end. For such a RANGE, the sorted value is added later.
@@ -34,6 +35,9 @@ impl ScalarUDFImpl for Marker {
     }
 
     fn invoke_with_args(&self, _args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        plan_err!("not supported: this window frame in this position")
+        refuse!(
+            Unsupported,
+            "not supported: this window frame in this position"
+        )
     }
 }

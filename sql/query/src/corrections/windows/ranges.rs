@@ -10,6 +10,7 @@ use sql_functions::postgres::external;
 use sql_functions::time_zone;
 use sql_functions::values::datetime::zones::{UTC, Zone};
 use sql_functions::values::{convert, interval, numerics};
+use types::SqlState;
 use types::infinity;
 use types::interval::Interval;
 
@@ -170,7 +171,9 @@ fn shifted(value: &Point, offset: &Offset, is_back: bool) -> Result<Option<Point
                 });
             return match at {
                 Some(at) => Ok(Some(Point::Whole(at.into()))),
-                None => exec_err!("timestamp out of range"),
+                None => Err(external(
+                    SqlState::DatetimeOverflow.failed("timestamp out of range"),
+                )),
             };
         }
         (Offset::Calendar(..), _) => return internal_err!("a timestamp is not a whole number"),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::compute::SortOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err, plan_err};
+use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, not_impl_err};
 use datafusion::logical_expr::expr::{WindowFunction, WindowFunctionParams};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
@@ -15,6 +15,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_planner::is_window_frame_bound_valid;
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::refuse;
 
 use super::aggregates;
 use super::frames::{Bound, Exclusion, Frame, Units};
@@ -111,7 +112,8 @@ fn called(call: &WindowFunction, has_own_frame: bool, schema: &DFSchema) -> Resu
     };
     let of = number.get_type(schema)?;
     if !(of.is_integer() || of.is_null() || of.is_string()) {
-        return plan_err!(
+        return refuse!(
+            UndefinedFunction,
             "function {} does not exist for a number that is not an integer",
             fun.name()
         );

@@ -1,9 +1,8 @@
 //! Parses accessors, such as `.name`, `[1 to last]` and `? (condition)`.
 
-use types::Result;
+use types::{Result, SqlState};
 
 use super::Parser;
-use crate::errors::failed;
 use crate::json::path::syntax::{LEAVES, Method, Range, Step};
 use crate::json::path::tokens::Token;
 
@@ -118,7 +117,7 @@ impl Parser<'_> {
         let level = number.parse::<i32>().ok();
         let level = level.and_then(|level| u32::try_from(level).ok());
         let level = level.ok_or_else(|| {
-            failed(format!(
+            SqlState::NumberOutOfRange.failed(format!(
                 "value \"{number}\" is out of range for type integer"
             ))
         })?;

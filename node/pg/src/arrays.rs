@@ -1,9 +1,12 @@
 //! Arrays in PostgreSQL's text and binary formats. The SQL service returns them as JSON, and takes
 //! them as literals such as `{a,b}`.
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{BufMut, BytesMut};
+use fallible_iterator::FallibleIterator;
 use pgwire::api::Type;
 use pgwire::api::results::FieldFormat;
+use postgres_protocol::IsNull;
+use postgres_protocol::types::{ArrayDimension, ArrayValues, array_from_sql, array_to_sql};
 use serde_json::value::RawValue;
 use sql::query::{pg_array_of, pg_element_of};
 use sql::values::cast;
@@ -134,11 +137,12 @@ fn push_quoted(out: &mut String, text: &str) {
 
 /// Appends an array in binary format: its dimensions, the type of its elements, and the elements.
 fn push_binary(out: &mut BytesMut, list: &str, element: &Type) -> Result<()> {
-    let mut dimensions: Vec<usize> = Vec::new();
+    let mut dimensions = Vec::new();
     let mut found = items(list)?;
     let mut length = found.len();
     while length > 0 {
-        dimensions.push(length);
+        let (len, lower_bound) = (i32::try_from(length).map_err(invalid)?, 1);
+        dimensions.push(ArrayDimension { len, lower_bound });
         check_dimensions(dimensions.len())?;
         if !found.iter().any(|item| is_list(item.get(), element)) {
             break;
@@ -151,90 +155,62 @@ fn push_binary(out: &mut BytesMut, list: &str, element: &Type) -> Result<()> {
         }
         found = inner.into_iter().flatten().collect();
     }
-    let number = |length: usize| i32::try_from(length).map_err(invalid);
-    let has_null = found.iter().any(|item| item.get() == "null");
-    out.put_i32(number(dimensions.len())?);
-    out.put_i32(has_null.into());
-    out.put_u32(element.oid());
-    for length in dimensions {
-        out.put_i32(number(length)?);
-        // The first subscript.
-        out.put_i32(1);
-    }
     let data_type = data_type(element);
-    for item in found {
+    let write = |item: Box<RawValue>, out: &mut BytesMut| {
         if item.get() == "null" {
-            out.put_i32(-1);
-            continue;
+            return Ok(IsNull::Yes);
         }
-        let mut bytes = BytesMut::new();
         let value = values::value(item.get(), data_type)?;
-        values::push_value(&mut bytes, value, element, FieldFormat::Binary)?;
-        out.put_i32(number(bytes.len())?);
-        out.put_slice(&bytes);
-    }
-    Ok(())
+        values::push_value(out, value, element, FieldFormat::Binary)?;
+        Ok(IsNull::No)
+    };
+    array_to_sql(dimensions, element.oid(), found, write, out)
+        .map_err(|error| error.downcast().map_or_else(invalid, |ours| *ours))
 }
 
 // ---- Parameters -------------------------------------------------------------------------------
 
 /// Returns the literal for an array in binary format. Returns None if the bytes are not an array.
-pub fn from_binary(mut bytes: &[u8], element: &Type) -> Option<String> {
-    let dimensions = usize::try_from(bytes.try_get_i32().ok()?).ok()?;
-    // Skip the flag for NULLs, and the type of the elements, which is known.
-    bytes.try_get_i32().ok()?;
-    bytes.try_get_u32().ok()?;
-    if dimensions > ARRAY_DIMENSIONS_MAX {
+pub fn from_binary(bytes: &[u8], element: &Type) -> Option<String> {
+    let array = array_from_sql(bytes).ok()?;
+    let lengths = array.dimensions().map(|dimension| Ok(dimension.len));
+    let lengths: Vec<i32> = lengths.collect().ok()?;
+    if lengths.len() > ARRAY_DIMENSIONS_MAX {
         return None;
     }
-    let mut lengths = Vec::with_capacity(dimensions);
-    for _ in 0..dimensions {
-        lengths.push(usize::try_from(bytes.try_get_i32().ok()?).ok()?);
-        // The first subscript.
-        bytes.try_get_i32().ok()?;
-    }
-    let mut literal = String::new();
+    let (mut items, mut literal) = (array.values(), String::new());
     match lengths.is_empty() || lengths.contains(&0) {
         true => literal.push_str("{}"),
-        false => take_row(&mut bytes, &lengths, element, &mut literal)?,
+        false => take_row(&mut items, &lengths, element, &mut literal)?,
     }
-    bytes.is_empty().then_some(literal)
+    matches!(items.next(), Ok(None)).then_some(literal)
 }
 
 /// Takes an array with these lengths, which are greater than 0, and appends its literal.
 fn take_row(
-    bytes: &mut &[u8],
-    lengths: &[usize],
+    items: &mut ArrayValues<'_>,
+    lengths: &[i32],
     element: &Type,
     literal: &mut String,
 ) -> Option<()> {
     let Some((length, of_rows)) = lengths.split_first() else {
-        return take_element(bytes, element, literal);
+        match items.next().ok()?? {
+            None => literal.push_str("NULL"),
+            Some(bytes) => match values::from_binary(bytes, element)? {
+                Value::Text(text) => push_quoted(literal, &text),
+                other => push_quoted(literal, &to_text(&cast(other, DataType::Text).ok()?)),
+            },
+        }
+        return Some(());
     };
     literal.push('{');
     for at in 0..*length {
         if at > 0 {
             literal.push(',');
         }
-        take_row(bytes, of_rows, element, literal)?;
+        take_row(items, of_rows, element, literal)?;
     }
     literal.push('}');
-    Some(())
-}
-
-fn take_element(bytes: &mut &[u8], element: &Type, literal: &mut String) -> Option<()> {
-    // A negative length means NULL.
-    let Ok(size) = usize::try_from(bytes.try_get_i32().ok()?) else {
-        literal.push_str("NULL");
-        return Some(());
-    };
-    let (value, rest) = bytes.split_at_checked(size)?;
-    *bytes = rest;
-    let text = match values::from_binary(value, element)? {
-        Value::Text(text) => text,
-        other => to_text(&cast(other, DataType::Text).ok()?),
-    };
-    push_quoted(literal, &text);
     Some(())
 }
 

@@ -1,15 +1,7 @@
 //! Reads the expiry date of a certificate, a field of X.509 (RFC 5280, section 4.1) that rustls
 //! does not expose.
 
-use chrono::{DateTime, NaiveDate, NaiveDateTime, Utc};
 use rustls::pki_types::CertificateDer;
-
-const INTEGER: u8 = 0x02;
-const SEQUENCE: u8 = 0x30;
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-/// Tag of the version field, `[0]` constructed. The oldest certificates omit the field.
-const VERSION: u8 = 0xa0;
 
 /// Returns the time at which the first of these certificates expires, in seconds since 1970; none
 /// if one of them cannot be read.
@@ -19,65 +11,13 @@ pub fn not_after_s(chain: &[CertificateDer<'_>]) -> Option<i64> {
 }
 
 fn of_one(der: &[u8]) -> Option<i64> {
-    let (certificate, _) = value(SEQUENCE, der)?;
-    let (mut fields, _) = value(SEQUENCE, certificate)?;
-    if let Some((_version, rest)) = value(VERSION, fields) {
-        fields = rest;
-    }
-    let (_serial, fields) = value(INTEGER, fields)?;
-    let (_signature, fields) = value(SEQUENCE, fields)?;
-    let (_issuer, fields) = value(SEQUENCE, fields)?;
-    let (validity, _) = value(SEQUENCE, fields)?;
-    let (_not_before, rest) = time(validity)?;
-    time(rest).map(|(not_after, _)| not_after.timestamp())
-}
-
-/// Splits `der` into its first value, which must have this tag, and the remaining bytes.
-fn value(tag: u8, der: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (head, rest) = der.split_at_checked(2)?;
-    if head[0] != tag {
-        return None;
-    }
-    let (length, rest) = match head[1] {
-        short @ 0..0x80 => (usize::from(short), rest),
-        // The lower seven bits give the number of bytes of the length.
-        long => {
-            let (bytes, rest) = rest.split_at_checked(usize::from(long & 0x7f))?;
-            let length = bytes.iter().try_fold(0_usize, |length, byte| {
-                length.checked_mul(256)?.checked_add(usize::from(*byte))
-            });
-            (length?, rest)
-        }
-    };
-    rest.split_at_checked(length)
-}
-
-fn time(der: &[u8]) -> Option<(DateTime<Utc>, &[u8])> {
-    let text = |bytes| std::str::from_utf8(bytes).ok();
-    if let Some((bytes, rest)) = value(GENERALIZED_TIME, der) {
-        return Some((parse(text(bytes)?)?, rest));
-    }
-    let (bytes, rest) = value(UTC_TIME, der)?;
-    let text = text(bytes)?;
-    // UTCTime has two digits for years from 1950 to 2049.
-    let century = if text.get(..2)? < "50" { "20" } else { "19" };
-    Some((parse(&format!("{century}{text}"))?, rest))
-}
-
-/// Parses `YYYYMMDDHHMMSSZ`, the only form that certificates may use.
-fn parse(text: &str) -> Option<DateTime<Utc>> {
-    let number = |range: std::ops::Range<usize>| text.get(range)?.parse::<u32>().ok();
-    if text.len() != 15 || !text.ends_with('Z') {
-        return None;
-    }
-    let year = i32::try_from(number(0..4)?).ok()?;
-    let date = NaiveDate::from_ymd_opt(year, number(4..6)?, number(6..8)?)?;
-    let at: NaiveDateTime = date.and_hms_opt(number(8..10)?, number(10..12)?, number(12..14)?)?;
-    Some(at.and_utc())
+    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+    Some(certificate.validity().not_after.timestamp())
 }
 
 #[cfg(test)]
 mod tests {
+    use chrono::NaiveDate;
     use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 
     use super::*;

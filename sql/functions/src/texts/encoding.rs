@@ -1,15 +1,21 @@
 //! `encode` and `decode`, whose base64 has padding and line breaks, unlike DataFusion's. Also
 //! `convert_from` and `convert_to`, which know only the encoding UTF-8.
 
+use base64::Engine;
+use base64::alphabet::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
+use types::SqlState;
 use types::value::{DataType, Value};
 
 use crate::by_row::{Arg, Function, Returns};
 use crate::errors::failed;
 use crate::values::bytes::{from_escapes, from_hex, to_escapes};
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-/// Number of base64 characters in a line.
-const LINE_LENGTH: usize = 76;
+/// Like PostgreSQL, this ignores the bits that are left over in the last character.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&STANDARD, PAD.with_decode_allow_trailing_bits(true));
+/// Number of bytes in a line of base64, which has 76 characters.
+const LINE_BYTES: usize = 57;
 
 pub const FUNCTIONS: &[Function] = &[
     Function {
@@ -43,14 +49,15 @@ pub const FUNCTIONS: &[Function] = &[
         result: Returns::Always(DataType::Bytes),
         call: |args| match args {
             [Value::Text(text), Value::Text(format)] => {
-                let (bytes, what) = match format.to_ascii_lowercase().as_str() {
-                    "hex" => (from_hex(text), "hexadecimal data"),
-                    "base64" => (from_base64(text), "base64 data"),
-                    "escape" => (from_escapes(text), "input syntax for type bytea"),
-                    _ => return Err(unknown(format)),
+                let bytes = match format.to_ascii_lowercase().as_str() {
+                    "hex" => from_hex(text).ok_or_else(|| failed("invalid hexadecimal data")),
+                    "base64" => from_base64(text).ok_or_else(|| failed("invalid base64 data")),
+                    "escape" => from_escapes(text).ok_or_else(|| {
+                        SqlState::InvalidText.failed("invalid input syntax for type bytea")
+                    }),
+                    _ => Err(unknown(format)),
                 };
-                let bytes = bytes.ok_or_else(|| failed(format!("invalid {what}")))?;
-                Ok(Value::Bytes(bytes))
+                bytes.map(Value::Bytes)
             }
             _ => Ok(Value::Null),
         },
@@ -64,7 +71,7 @@ pub const FUNCTIONS: &[Function] = &[
                 check_utf8(encoding)?;
                 let invalid = |byte: u8| {
                     let message = "invalid byte sequence for encoding \"UTF8\"";
-                    failed(format!("{message}: 0x{byte:02x}"))
+                    SqlState::InvalidCharacter.failed(format!("{message}: 0x{byte:02x}"))
                 };
                 if bytes.contains(&0) {
                     return Err(invalid(0));
@@ -101,7 +108,7 @@ fn check_utf8(encoding: &str) -> types::Result<()> {
         "utf8" | "utf-8" | "unicode" => Ok(()),
         _ => {
             let message = format!("not supported: encoding \"{encoding}\"; use UTF8");
-            Err(failed(message))
+            Err(SqlState::Unsupported.failed(message))
         }
     }
 }
@@ -111,44 +118,11 @@ fn unknown(format: &str) -> types::Error {
 }
 
 fn base64(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for group in bytes.chunks(3) {
-        if !text.is_empty() && text.len() % (LINE_LENGTH + 1) == LINE_LENGTH {
-            text.push('\n');
-        }
-        let at = |at: usize| u32::from(group.get(at).copied().unwrap_or(0));
-        let bits = at(0) << 16 | at(1) << 8 | at(2);
-        for digit in 0..4 {
-            text.push(match digit <= group.len() {
-                true => char::from(ALPHABET[(bits >> (18 - 6 * digit) & 63) as usize]),
-                false => '=',
-            });
-        }
-    }
-    text
+    let lines = bytes.chunks(LINE_BYTES).map(|line| BASE64.encode(line));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 fn from_base64(text: &str) -> Option<Vec<u8>> {
-    let text: Vec<u8> = text
-        .bytes()
-        .filter(|byte| !byte.is_ascii_whitespace())
-        .collect();
-    let digits = text.iter().take_while(|byte| **byte != b'=').count();
-    let is_padded = text.len().is_multiple_of(4) && text.len() - digits <= 2;
-    if !is_padded || text[digits..].iter().any(|byte| *byte != b'=') {
-        return None;
-    }
-    let mut bytes = Vec::with_capacity(digits * 3 / 4);
-    for group in text[..digits].chunks(4) {
-        let mut bits = 0_u32;
-        for at in 0..4 {
-            let digit = match group.get(at) {
-                Some(byte) => ALPHABET.iter().position(|letter| letter == byte)?,
-                None => 0,
-            };
-            bits = bits << 6 | u32::try_from(digit).ok()?;
-        }
-        bytes.extend(&bits.to_be_bytes()[1..group.len()]);
-    }
-    Some(bytes)
+    let digits: String = text.split_ascii_whitespace().collect();
+    BASE64.decode(digits).ok()
 }

@@ -165,6 +165,12 @@ pub struct ResultSet {
     /// Human-readable message, from a statement that returns no rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
+    /// The kind of the statement as PostgreSQL names it, such as `INSERT` or `CREATE TABLE`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tag: Option<String>,
+    /// What the statement has skipped or ignored. The message contains it, too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
     /// Receipt of a write. For a transaction it is in the result of COMMIT.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub receipt: Option<Receipt>,

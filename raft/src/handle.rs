@@ -272,6 +272,11 @@ impl Raft {
         &self.replica.cluster_id
     }
 
+    /// The newest apply version that all members support, as far as this node knows.
+    pub fn common_apply_version(&self) -> Option<u32> {
+        crate::consensus::common_apply_version(&self.replica.core)
+    }
+
     /// The current leader as this node knows it.
     pub fn leadership(&self) -> Leadership {
         self.replica.leadership.borrow().clone()

@@ -24,6 +24,7 @@ use super::sql::Sql;
 use super::topics::LeaseReturn;
 use crate::delivery::OnUndelivered;
 use crate::forward::{ForwardError, Forwarder};
+use crate::sql::SqlService;
 
 /// Maximum time to wait for another term after a response was lost. It is longer than followers
 /// need to elect a new leader. If the term is still the same afterwards, the leader is alive and
@@ -58,6 +59,11 @@ impl Dispatcher {
     /// Returns the auth service, with which the HTTP and PostgreSQL servers authenticate users.
     pub fn auth(&self) -> &AuthService {
         &self.services.auth
+    }
+
+    /// Returns the SQL service, whose parser and cache the PostgreSQL server uses.
+    pub fn sql(&self) -> &SqlService {
+        &self.services.sql
     }
 
     /// Returns the default isolation level of the cluster at the log index `seen` or later.

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use raft::apply::apply_entry;
 use raft::codec;
 use raft::type_config::{LeaderId, LogEntry, LogId, Payload, Proposal};
+use sql::Param;
 use sql::{Catalog, Entropy, Inject, Planner, QueryEngine, Session, Statement, Transaction};
 use storage::rocks::RocksEngine;
 use storage::{Batch, Durability, Engine, Snapshot};
@@ -125,7 +126,11 @@ fn plan(database: &Database, insert: &Statement) -> Vec<Envelope> {
     let state = database.storage.snapshot();
     let plan_one = |id: u32| {
         let [author, body] = ["ann", "a short message"].map(|text| Value::Text(text.into()));
-        database.plan(&state, insert, &[Value::BigInt(id.into()), author, body])
+        database.plan(
+            &state,
+            insert,
+            &[Value::BigInt(id.into()), author, body].map(Param::from),
+        )
     };
     (1..=INSERTS).map(plan_one).collect()
 }
@@ -192,7 +197,7 @@ impl Database {
         }
     }
 
-    fn plan(&self, state: &Arc<dyn Snapshot>, statement: &Statement, params: &[Value]) -> Envelope {
+    fn plan(&self, state: &Arc<dyn Snapshot>, statement: &Statement, params: &[Param]) -> Envelope {
         let session = Session {
             user: "root",
             effective_user: "root",

@@ -289,7 +289,7 @@ fn idempotency(job: &Job) -> Result<Option<Idempotency>> {
         return Ok(None);
     };
     let answer = match sql::job_answer(job) {
-        Some(answer) => rendered(&answer, &job.started_by, RESULT_MAX_BYTES)?,
+        Some((answer, tag)) => rendered(&answer, tag, &job.started_by, RESULT_MAX_BYTES)?,
         None => request.answer.clone(),
     };
     Ok(Some(Idempotency {

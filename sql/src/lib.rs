@@ -13,8 +13,9 @@ pub mod recreate;
 
 pub use plan::{
     Ahead, CurrentGrants, DeferredReference, Description, DueMessages, DueSearch, ExpirySearch,
-    JobPlan, Load, LoadedRows, Mark, NextExpiry, Plan, Planner, ReadAhead, StepInput, Transaction,
-    after_rollback, attach_request, default_isolation, job_answer, overlay, runs_query, steps_min,
+    GivenType, JobPlan, Load, LoadedRows, Mark, NextExpiry, Plan, Planner, ReadAhead, StepInput,
+    Transaction, after_rollback, attach_request, default_isolation, job_answer, overlay,
+    runs_query, steps_min,
 };
 pub use sql_catalog::answer::{Answer, ResultColumn, Rows};
 pub use sql_catalog::catalog::{Catalog, Found};
@@ -36,9 +37,10 @@ pub use sql_query::{
     ArrowWriter, LiveFilter, LiveQuery, LiveRow, LiveSelect, Portion, QueryDisk, QueryEngine,
     RowStream,
 };
+pub use sql_syntax::erased::Erased;
 pub use sql_syntax::parse::{Parsed, ParsedText, StatementCache, file_names, split};
 pub use sql_syntax::statement::Statement;
-pub use sql_syntax::{names, parse, statement};
+pub use sql_syntax::{names, param, parse, statement};
 
 /// Lets tests measure the memory of statements.
 #[cfg(test)]

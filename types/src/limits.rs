@@ -816,9 +816,8 @@ pub const SQL_INLINE_MAX_BYTES: usize = 64 * KIB;
 /// Texts of PostgreSQL clients that are longer than [`SQL_INLINE_MAX_BYTES`], and that one node
 /// splits into statements at the same time. Beyond: they wait, in the order of their arrival.
 pub const PG_LONG_TEXTS_MAX: usize = 2;
-/// Bytes that repeated casts of array parameters may add to a statement. A longer statement may
-/// double. Beyond: further uses of the parameters get no cast.
-pub const REPEATED_CASTS_MAX_BYTES: usize = 64 * KIB;
+/// Length of the type that a parameter carries. Beyond: `INVALID_PARAMETER`.
+pub const PARAM_TYPE_MAX_BYTES: usize = 80;
 /// Maximum work of a statement on a thread that serves requests, in steps of about a microsecond.
 /// Beyond: the statement is started again on a separate thread.
 pub const STATEMENT_INLINE_STEPS: usize = 2_000;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use sql::Param;
 use sql::query::{ClusterRow, GroupRow, SystemFacts, TopicOffsetRow};
 use sql::{
     Entropy, Failure, Inject, PasswordHasher, Plan, Planner, QueryEngine, Session, Statement,
@@ -180,9 +181,10 @@ impl Database {
             // Try no parameters first, because most statements have none.
             for params in [&params[..0], &params[..1], &params] {
                 let state = Arc::clone(&state);
-                let planned = self
-                    .planner
-                    .plan(state, statement, &session, params, in_transaction);
+                let params = Param::all(params);
+                let planned =
+                    self.planner
+                        .plan(state, statement, &session, &params, in_transaction);
                 match planned.await {
                     Ok(plan) => return Ok(plan),
                     Err(Failure::Refused(error)) => failed = failed.or(Some(error)),
@@ -271,6 +273,7 @@ fn is_planned(statement: &Statement) -> bool {
             | Statement::Commit
             | Statement::Rollback
             | Statement::Chain { .. }
+            | Statement::Session(_)
             | Statement::Savepoint(_)
             | Statement::ReleaseSavepoint(_)
             | Statement::RollbackTo(_)

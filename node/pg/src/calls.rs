@@ -72,6 +72,12 @@ impl Client {
         }
     }
 
+    /// See [`service::sql::SqlService::carries_types`].
+    pub fn carries_types(&self) -> bool {
+        let edge = self.admission.node();
+        edge.is_some_and(|edge| edge.dispatcher.sql().carries_types())
+    }
+
     /// Admits a call of this client, see [`service::admission::Admission::admit_in_session`].
     pub async fn admit(&self, call: &Call) -> Result<(Arc<Edge>, Slot)> {
         let user = Some(self.caller.user.as_str());
@@ -146,9 +152,7 @@ mod tests {
         let call = |text: String| {
             sql_call(BoundStatement {
                 text,
-                params: Vec::new(),
-                namespace: None,
-                parts: Vec::new(),
+                ..BoundStatement::default()
             })
         };
         let small = call("SELECT 1".to_owned()).expect("is small");

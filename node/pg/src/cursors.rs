@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use sql::parse::Movement;
+use sql::statement::Movement;
 use types::limits::PG_PREPARED_MAX;
 use types::{Error, ErrorCode, Result, SqlState};
 

@@ -39,6 +39,7 @@ use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use service::admission::Admission;
 use service::share::Shares;
+use sql::statement::SessionStatement;
 use tokio::sync::OnceCell;
 use types::limits::{BODY_SMALL_BYTES, PG_MEMORY_MAX_BYTES};
 
@@ -49,7 +50,6 @@ use super::process_ids::ProcessIds;
 use super::results::{Outcome, ResultRows, described_fields};
 use super::session::{Session, session};
 use super::session_state::SessionState;
-use super::words::{has_no_rows, is_copy, is_query};
 use super::{copy, errors, long_texts, startup};
 
 /// Longest time that a login waits for the namespace `public`. It exists after the first login,
@@ -250,7 +250,6 @@ impl SimpleQueryHandler for Handler {
                 .feed(PgWireBackendMessage::EmptyQueryResponse(empty))
                 .await?;
         }
-        copy::check_order(&statements).await?;
         let done = run_all(client, &session, &statements).await;
         let is_copying = matches!(client.state(), PgWireConnectionState::CopyInProgress(_));
         if done.is_ok() && is_copying {
@@ -285,13 +284,15 @@ where
     C::Error: Debug,
     PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
 {
+    let parts = session.parts(statements).await?;
     for (at, text) in statements.iter().enumerate() {
-        session.begin_in_message(statements, at).await?;
-        if is_copy(text) {
-            copy::start(client, session, text, false).await?;
+        let sent = session.parse(text).await?;
+        session.begin_in_message(&parts, at).await?;
+        if let Some(SessionStatement::Copy(copy)) = sent.of_session() {
+            copy::start(client, session, copy.clone(), false).await?;
             continue;
         }
-        match session.run(text, Vec::new()).await? {
+        match session.run_sent(&sent, Vec::new()).await? {
             Outcome::Rows(result, tag) => {
                 let held = result.held();
                 let format = result.format();
@@ -463,11 +464,12 @@ impl ExtendedQueryHandler for Handler {
             // The portal is finished even if the statement fails.
             *state = PortalExecutionState::Finished;
             let prepared = &portal.statement.statement;
-            session.begin_execute(prepared.text()).await?;
-            if is_copy(prepared.text()) {
-                return copy::start(client, &session, prepared.text(), true).await;
+            let sent = session.parse(prepared.text()).await?;
+            session.begin_execute(&sent).await?;
+            if let Some(SessionStatement::Copy(copy)) = sent.of_session() {
+                return copy::start(client, &session, copy.clone(), true).await;
             }
-            match prepared.run(&session, &portal).await? {
+            match prepared.run(&session, &sent, &portal).await? {
                 Outcome::Rows(result, tag) => *state = ready(&portal, result, tag)?,
                 Outcome::Done(tag) => return send_execution_response(client, tag).await,
                 Outcome::Noticed(notices, tag) => {
@@ -573,15 +575,16 @@ async fn portal_fields(
     portal: &Portal<Arc<Prepared>>,
 ) -> PgWireResult<Option<Vec<FieldInfo>>> {
     let prepared = &portal.statement.statement;
-    if has_no_rows(prepared.text()) {
+    let sent = session.parse(prepared.text()).await?;
+    if sent.has_no_rows() {
         return Ok(None);
     }
     let mut state = portal.state.lock().await;
     let is_new = matches!(*state, PortalExecutionState::Initial);
-    if is_new && is_query(prepared.text()) && prepared.known_description().is_none() {
+    if is_new && sent.is_query() && prepared.known_description().is_none() {
         // The query may call `set_config`, and more statements may follow before Sync.
         session.begin_scope().await;
-        *state = match prepared.run(session, portal).await? {
+        *state = match prepared.run(session, &sent, portal).await? {
             Outcome::Rows(result, tag) => ready(portal, result, tag)?,
             Outcome::Done(_) | Outcome::Noticed(..) | Outcome::Deallocated(..) => {
                 PortalExecutionState::Finished

@@ -9,7 +9,6 @@
 mod arrays;
 mod calls;
 mod connection;
-mod control;
 mod copy;
 mod cursors;
 mod errors;
@@ -28,15 +27,14 @@ mod results;
 mod server;
 mod session;
 mod session_state;
-mod set_config;
 mod settings;
 mod sizes;
 mod socket;
 mod startup;
+mod statement;
 mod temporary;
 mod timeouts;
 mod values;
-mod words;
 
 pub use self::calls::run_as_root;
 pub use self::copy::{Reader as CopyReader, Table as CopyTable};

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use service::handler::Handler;
 use service::sql::{HoldSession, HoldSessionRequest, SessionHeld, SessionStep, locks_lost};
+use sql::statement::AdvisoryAction;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use types::Result;
@@ -11,7 +12,7 @@ use types::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS, LOCK_SESSION_INTERVAL_
 
 use super::calls::Client;
 use super::errors::is_lost;
-use super::words::{first_word, is_one_of, is_query, mentions};
+use super::statement::Sent;
 
 /// The advisory locks of a client. The client has a session at the leader only while it may hold
 /// such locks, because clients with a session lose their connection when the leader changes.
@@ -21,7 +22,7 @@ pub struct ClientLocks(Option<LockSession>);
 impl ClientLocks {
     /// Begins a session if there is none and this statement may take or release a lock. Returns an
     /// error if the locks are lost.
-    pub async fn before(&mut self, text: &str, client: &Client) -> Result<()> {
+    pub async fn before(&mut self, sent: &Sent<'_>, client: &Client) -> Result<()> {
         if self
             .0
             .as_ref()
@@ -29,16 +30,16 @@ impl ClientLocks {
         {
             return Err(locks_lost());
         }
-        if self.0.is_none() && (may_lock(text) || mentions(text, "advisory_unlock")) {
+        if self.0.is_none() && sent.locks_session(|_| true) {
             self.0 = Some(LockSession::begin(client.clone()).await?);
         }
         Ok(())
     }
 
     /// Ends the session if this statement has released the last lock, or has not got the first.
-    pub async fn after(&mut self, text: &str) {
+    pub async fn after(&mut self, sent: &Sent<'_>) {
         if let Some(session) = &self.0
-            && (mentions(text, "advisory_unlock") || mentions(text, "try_advisory_lock"))
+            && sent.locks_session(|action| action != AdvisoryAction::Lock)
         {
             let state = session.sender.send(SessionStep::EndUnused).await;
             if state.is_ok_and(|state| !state.is_held) {
@@ -72,17 +73,6 @@ impl ClientLocks {
     /// Returns the id of the session, which must be part of each call of the client.
     pub fn session(&self) -> Option<String> {
         self.0.as_ref().map(|session| session.sender.id.clone())
-    }
-}
-
-/// Returns the time that a statement may take. Migration tools wait for an advisory lock, or for a
-/// lock on a table, until another migration has ended. ALTER and CREATE may have to read all rows
-/// of a table.
-pub fn deadline_ms(text: &str) -> u64 {
-    let is_long = is_one_of(first_word(text), &["ALTER", "CREATE", "LOCK"]);
-    match is_long || may_lock(text) {
-        true => DEADLINE_MAX_MS,
-        false => DEADLINE_DEFAULT_MS,
     }
 }
 
@@ -151,34 +141,5 @@ impl Sender {
                 return;
             }
         }
-    }
-}
-
-/// Returns true if a statement may take an advisory lock that belongs to the session. Also returns
-/// true if the text only mentions the name of such a function, which is harmless.
-fn may_lock(text: &str) -> bool {
-    mentions(text, "advisory_lock") && is_query(text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_session_level_locks_need_a_session() {
-        assert!(may_lock("select PG_TRY_ADVISORY_LOCK_shared(1)"));
-        assert!(!may_lock("SELECT pg_advisory_xact_lock(1)"));
-        assert!(!may_lock("INSERT INTO t VALUES ('pg_advisory_lock')"));
-        assert!(!may_lock("SELECT 1") && !may_lock(""));
-    }
-
-    #[test]
-    fn statements_that_read_a_whole_table_may_take_longer() {
-        assert_eq!(
-            deadline_ms("alter table t ADD PRIMARY KEY (a)"),
-            DEADLINE_MAX_MS
-        );
-        assert_eq!(deadline_ms("SELECT pg_advisory_lock(1)"), DEADLINE_MAX_MS);
-        assert_eq!(deadline_ms("SELECT 1"), DEADLINE_DEFAULT_MS);
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps the reading of long SQL texts from delaying other connections.
 //!
-//! Before the SQL service gets a text, the connection splits it into statements and parses some of
-//! them, such as PREPARE. For a text of the maximum length, this takes much time and memory.
+//! Before the SQL service gets a text, the connection splits it into statements and looks for the
+//! places of parameters. For a text of the maximum length, this takes much time and memory.
 
 use tokio::sync::Semaphore;
 use tokio::task::block_in_place;

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use pgwire::api::Type;
 use pgwire::api::results::FieldFormat;
 use service::sql::Described;
-use sql::parse::{PrepareStatement, with_typed_nulls};
+use sql::parse::declared_params;
+use sql::statement::PrepareStatement;
 use sql::values::datetime::depends_on_time_zone;
 use sql::{Param, TimeZone};
 use types::limits::PG_PREPARED_MAX;
@@ -14,6 +15,7 @@ use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::memory::{Held, Memory};
+use super::statement::ChosenTypes;
 use super::{long_texts, parameters, values};
 
 /// The statements of one connection, by name.
@@ -25,7 +27,7 @@ pub struct Named {
     /// Text of the statement.
     pub text: String,
     /// Declared types of the parameters.
-    pub declared: Vec<Option<DataType>>,
+    pub chosen: ChosenTypes,
     /// Types of the parameters. `None` for an array, which is passed as text.
     params: Vec<Option<Type>>,
     /// Time zone of the session when the statement was prepared.
@@ -42,11 +44,11 @@ impl NamedStatements {
     /// many, and those of [`Memory::hold`].
     pub fn add(
         &mut self,
-        (statement, time_zone): (PrepareStatement, TimeZone),
+        (statement, chosen, time_zone): (&PrepareStatement, ChosenTypes, TimeZone),
         described: &Described,
         memory: &Memory,
     ) -> Result<()> {
-        let name = statement.name;
+        let name = statement.name.clone();
         if self.0.contains_key(&name) {
             let message = format!("prepared statement \"{name}\" already exists");
             return Err(SqlState::DuplicateStatement.failed(message));
@@ -63,8 +65,8 @@ impl NamedStatements {
         let params: Vec<Option<Type>> = params.collect();
         let bytes = name.len() + statement.text.len() + size_of_val(params.as_slice());
         let named = Named {
-            text: statement.text,
-            declared: statement.params,
+            text: statement.text.clone(),
+            chosen,
             params,
             time_zone,
             _held: memory.hold(size_of::<Named>() + bytes)?,
@@ -91,31 +93,13 @@ impl NamedStatements {
 }
 
 impl Named {
-    /// Checks that the statement can run in this time zone, see [`check_zone`].
+    /// Converts the statement's parameters from texts, in the time zone of the session.
     ///
     /// # Errors
-    /// INVALID_SQL if it cannot.
-    pub fn check_zone(&self, now: &TimeZone) -> Result<()> {
-        check_zone(&self.time_zone, now, &self.text)
-    }
-
-    /// Returns the text of the statement, in which the parameters that are NULL keep their types.
-    pub async fn text_for(&self, values: &[Param]) -> String {
-        let nulls = values
-            .iter()
-            .zip(&self.params)
-            .map(|(value, of)| parameters::declared_type(of.as_ref().filter(|_| value.is_null())?));
-        let nulls: Vec<_> = nulls.collect();
-        let typed = long_texts::read(&self.text, |text| with_typed_nulls(text, &nulls));
-        typed.await.into_owned()
-    }
-
-    /// Converts the values of the statement's parameters from texts.
-    ///
-    /// # Errors
-    /// INVALID_SQL if the statement has more or fewer parameters, and TYPE_MISMATCH if a text is
-    /// not a value of the parameter's type.
-    pub fn values(&self, texts: Vec<Option<String>>) -> Result<Vec<Param>> {
+    /// INVALID_SQL if the statement has more or fewer parameters, TYPE_MISMATCH if a text is not a
+    /// value of the parameter's type, and those of [`check_zone`].
+    pub async fn params(&self, texts: Vec<Option<String>>, zone: &TimeZone) -> Result<Vec<Param>> {
+        check_zone(&self.time_zone, zone, &self.text)?;
         if texts.len() != self.params.len() {
             let message = format!(
                 "wrong number of parameters for the prepared statement: expected {}, got {}",
@@ -124,15 +108,38 @@ impl Named {
             );
             return Err(Error::new(ErrorCode::InvalidSql, message));
         }
-        let values = texts.into_iter().zip(&self.params);
-        let values = values.map(|(text, of)| match (text, of) {
-            (None, _) => Ok(Value::Null),
-            (Some(text), None) => Ok(Value::Text(text)),
-            (Some(text), Some(of)) => {
-                parameters::read(Some(text.as_bytes()), FieldFormat::Text, of)
-            }
+        let nulls = texts.iter().zip(&self.params);
+        let nulls = nulls
+            .map(|(text, of)| parameters::declared_type(of.as_ref().filter(|_| text.is_none())?));
+        let nulls: Vec<_> = nulls.collect();
+        let nulls = long_texts::read(&self.text, |text| declared_params(text, &nulls, true)).await;
+        let _zone = zone.enter();
+        let params = texts.into_iter().zip(&self.params).enumerate();
+        let params = params.map(|(at, (text, of))| {
+            let value = match (text, of) {
+                (None, _) => Value::Null,
+                (Some(text), None) => Value::Text(text),
+                (Some(text), Some(of)) => {
+                    parameters::read(Some(text.as_bytes()), FieldFormat::Text, of)?
+                }
+            };
+            let declared = self.chosen.declared.get(&at).or(nulls.get(&at)).cloned();
+            Ok(Param { value, declared })
         });
-        values.collect()
+        params.collect()
+    }
+}
+
+/// Returns the types that PREPARE gives to parameters.
+pub async fn chosen_types(statement: &PrepareStatement) -> ChosenTypes {
+    let declared = |text| declared_params(text, &statement.params, false);
+    ChosenTypes {
+        values: statement
+            .params
+            .iter()
+            .map(|of| Some((*of)?.data_type))
+            .collect(),
+        declared: long_texts::read(&statement.text, declared).await,
     }
 }
 

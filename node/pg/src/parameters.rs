@@ -2,8 +2,7 @@
 
 use pgwire::api::Type;
 use pgwire::api::results::FieldFormat;
-use sql::Param;
-use sql::parse::DeclaredType;
+use sql::param::DeclaredType;
 use sql::values::cast;
 use sql::values::datetime::is_relative as is_relative_time;
 use types::Result;
@@ -15,7 +14,7 @@ use super::{arrays, values};
 ///
 /// # Errors
 /// Those of [`values::parameter`].
-pub fn read(bytes: Option<&[u8]>, format: FieldFormat, of: &Type) -> Result<Param> {
+pub fn read(bytes: Option<&[u8]>, format: FieldFormat, of: &Type) -> Result<Value> {
     let value = values::parameter(bytes, format, of)?;
     // Do not convert a text such as `today`. The SQL service does that with the time of the
     // statement.

@@ -14,15 +14,17 @@ use pgwire::api::{ClientInfo, Type};
 use pgwire::error::PgWireResult;
 use pgwire::messages::response::TransactionStatus;
 use service::sql::Described;
-use sql::TimeZone;
-use sql::parse::{DeclaredType, ParamUse, param_uses, with_declared_types, with_typed_nulls};
+use sql::param::TypeText;
+use sql::parse::{ParamUse, declared_params, param_uses};
+use sql::statement::SessionStatement;
+use sql::{Param, TimeZone};
 use tokio::sync::OnceCell;
 use types::{Error, ErrorCode, limits};
 
 use super::named::check_zone;
 use super::results::{Outcome, ResultRows, Shape, described_fields, format_of, shape};
 use super::session::{Session, session};
-use super::words::{is_about_cursors, is_query};
+use super::statement::{ChosenTypes, Sent};
 use super::{arrays, errors, long_texts, parameters, values};
 
 /// Approximate memory for the use and the described types of one parameter, in bytes.
@@ -33,6 +35,8 @@ pub struct Prepared {
     text: String,
     /// Types that the client has chosen for its parameters.
     chosen: Vec<Option<Type>>,
+    /// The types that parameters carry whatever their values are, by position.
+    declared: BTreeMap<usize, TypeText>,
     /// Time zone of the session when the statement was prepared.
     time_zone: TimeZone,
     /// The parameters and the result of the statement. They are determined when they are first
@@ -59,6 +63,7 @@ impl Prepared {
     pub fn size(&self) -> usize {
         // pgwire stores the types, too.
         let types = 2 * size_of_val(self.chosen.as_slice());
+        let types = types + self.declared.len() * limits::PARAM_TYPE_MAX_BYTES;
         self.text.len() + types + self.text.matches('$').count() * PARAM_USE_BYTES
     }
 
@@ -74,8 +79,11 @@ impl Prepared {
 
     async fn describe_again(&self, session: &Session) -> PgWireResult<Described> {
         let chosen = self.chosen.iter();
-        let chosen = chosen.map(|of| values::data_type(of.as_ref()?)).collect();
-        session.describe(&self.text, chosen).await
+        let chosen = ChosenTypes {
+            values: chosen.map(|of| values::data_type(of.as_ref()?)).collect(),
+            declared: self.declared.clone(),
+        };
+        session.describe(&self.text, &chosen).await
     }
 
     /// Returns true if the statement now has other columns than the client was told.
@@ -94,7 +102,12 @@ impl Prepared {
     /// [`errors::changed_result`] if it does not. Drivers then run the statement again, so a write
     /// that is committed must not get this error. It returns its rows if it only has additional
     /// columns, and gets another error otherwise.
-    async fn check_columns(&self, session: &Session, result: &mut ResultRows) -> PgWireResult<()> {
+    async fn check_columns(
+        &self,
+        session: &Session,
+        sent: &Sent<'_>,
+        result: &mut ResultRows,
+    ) -> PgWireResult<()> {
         let Some(expected) = self.description.get().map(shape) else {
             return Ok(());
         };
@@ -108,7 +121,8 @@ impl Prepared {
             self.accepted.get_or_init(|| found);
             return Ok(());
         }
-        let may_write = !is_query(&self.text) && !is_about_cursors(&self.text);
+        let may_write =
+            !sent.is_query() && !matches!(sent.of_session(), Some(SessionStatement::Cursor(_)));
         if !may_write || session.status().await != TransactionStatus::Idle {
             return has_changed.and(Err(errors::changed_result()));
         }
@@ -209,9 +223,13 @@ impl Prepared {
         }
     }
 
-    /// Returns the text of the statement with casts for the parameters that would lose their types:
-    /// those that are NULL, and arrays that got their type from another place.
-    async fn text_for(&self, given: &[Option<Bytes>], types: &[Type]) -> Cow<'_, str> {
+    /// Returns the types that parameters carry only with these values: those that are NULL, and
+    /// arrays that got their type from another place.
+    async fn declared_for(
+        &self,
+        given: &[Option<Bytes>],
+        types: &[Type],
+    ) -> BTreeMap<usize, TypeText> {
         let (mut nulls, mut arrays) = (Vec::new(), Vec::new());
         for (at, value) in given.iter().enumerate() {
             let is_array = self.is_inferred_array(at, &types[at]);
@@ -230,11 +248,14 @@ impl Prepared {
             list.push(parameters::declared_type(&types[at]));
         }
         if nulls.is_empty() && arrays.is_empty() {
-            return Cow::Borrowed(&self.text);
+            return BTreeMap::new();
         }
-        let typed =
-            |text| with_declared_types(&with_typed_nulls(text, &nulls), &arrays).into_owned();
-        long_texts::read(&self.text, typed).await.into()
+        let declared = |text| {
+            let mut all = declared_params(text, &arrays, false);
+            all.append(&mut declared_params(text, &nulls, true));
+            all
+        };
+        long_texts::read(&self.text, declared).await
     }
 
     /// Returns true for an array whose type the client has not chosen. Arrays of enum values do not
@@ -251,6 +272,7 @@ impl Prepared {
     pub async fn run(
         &self,
         session: &Session,
+        sent: &Sent<'_>,
         portal: &Portal<Arc<Prepared>>,
     ) -> PgWireResult<Outcome> {
         let time_zone = session.time_zone().await;
@@ -266,18 +288,22 @@ impl Prepared {
             self.description(session).await?;
         }
         let types = self.types_for(session, &portal.parameters).await?;
+        let more = self.declared_for(&portal.parameters, &types).await;
         let params = {
             let _zone = time_zone.enter();
             let given = portal.parameters.iter().enumerate();
-            let params =
-                given.map(|(at, bytes)| parameters::read(bytes.as_deref(), format(at), &types[at]));
-            params.collect::<Result<_, _>>()
+            let params = given.map(|(at, bytes)| {
+                Ok(Param {
+                    value: parameters::read(bytes.as_deref(), format(at), &types[at])?,
+                    declared: self.declared.get(&at).or(more.get(&at)).cloned(),
+                })
+            });
+            params.collect::<types::Result<_>>()
         };
         let params = params.map_err(|error| errors::of(&error))?;
-        let text = self.text_for(&portal.parameters, &types).await;
-        let mut outcome = session.run(&text, params).await?;
+        let mut outcome = session.run_sent(sent, params).await?;
         if let Outcome::Rows(result, _) = &mut outcome {
-            self.check_columns(session, result).await?;
+            self.check_columns(session, sent, result).await?;
         }
         Ok(outcome)
     }
@@ -295,7 +321,8 @@ fn type_in(described: &Described, at: usize) -> Option<Type> {
     }
 }
 
-/// Stores the text of a statement. The SQL service parses it when it is needed.
+/// Stores the text of a statement. It is parsed when it is needed, because the parsed statement
+/// can take much more memory.
 pub struct Preparer;
 
 #[async_trait]
@@ -326,12 +353,13 @@ impl QueryParser for Preparer {
         let declared = chosen
             .iter()
             .map(|of| parameters::declared_type(of.as_ref()?));
-        let declared: Vec<Option<DeclaredType>> = declared.collect();
-        let typed = |statement| with_declared_types(statement, &declared).into_owned();
+        let declared: Vec<_> = declared.collect();
+        let carried = |statement| declared_params(statement, &declared, false);
         match statements.as_slice() {
             [] => Ok(None),
             [statement] => Ok(Some(Arc::new(Prepared {
-                text: long_texts::read(statement, typed).await,
+                text: (*statement).to_owned(),
+                declared: long_texts::read(statement, carried).await,
                 chosen: chosen.to_vec(),
                 time_zone: session(client)?.time_zone().await,
                 description: OnceCell::new(),

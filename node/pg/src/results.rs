@@ -23,7 +23,6 @@ use types::{Error, ErrorCode, Result};
 use super::errors;
 use super::memory::{Held, Memory};
 use super::values::{self, ColumnType};
-use super::words::{command, without_comments};
 
 /// Response of the SQL service.
 #[derive(Deserialize)]
@@ -41,6 +40,10 @@ pub struct ResultRows {
     row_count: u64,
     /// Message for people, from a statement that returns no rows.
     pub message: Option<String>,
+    /// The tag. Members with an apply version below 11 send none.
+    tag: Option<String>,
+    #[serde(default)]
+    notices: Vec<String>,
     /// True for rows of a BINARY cursor.
     #[serde(skip)]
     pub is_binary: bool,
@@ -157,6 +160,8 @@ impl From<Rows> for ResultRows {
             row_count: result.rows.len() as u64,
             rows: Some(result.rows.into_iter().map(Row::Values).collect()),
             message: None,
+            tag: None,
+            notices: Vec::new(),
             is_binary: false,
             time_zone: TimeZone::UTC,
             interval_style: IntervalStyle::default(),
@@ -204,6 +209,8 @@ impl ResultRows {
             row_count: rows.len() as u64,
             rows: Some(rows),
             message: None,
+            tag: None,
+            notices: Vec::new(),
             is_binary: self.is_binary,
             time_zone: self.time_zone.clone(),
             interval_style: self.interval_style,
@@ -394,81 +401,23 @@ pub fn format_of(format: &Format, at: usize) -> FieldFormat {
     }
 }
 
-/// Returns the result of a statement with its tag.
-pub fn outcome(result: ResultRows, text: &str) -> Outcome {
-    let word = command(text);
+/// Returns the result of a statement. `tag` is the one of the statement.
+pub fn outcome(result: ResultRows, tag: &'static str) -> Outcome {
     if result.rows.is_some() {
-        let tag = match word.as_str() {
-            "INSERT" => "INSERT 0",
-            "UPDATE" => "UPDATE",
-            "DELETE" => "DELETE",
-            "EXPLAIN" => "EXPLAIN",
-            _ => "SELECT",
-        };
-        return Outcome::Rows(result, tag);
+        return Outcome::Rows(result, if tag == "INSERT" { "INSERT 0" } else { tag });
     }
     let count = usize::try_from(result.row_count).unwrap_or(usize::MAX);
-    let tag = match word.as_str() {
+    let tag = match result.tag.as_deref().unwrap_or(tag) {
         "INSERT" => Tag::new("INSERT").with_oid(0).with_rows(count),
-        "UPDATE" | "DELETE" | "MERGE" | "PUBLISH" | "REDRIVE" => Tag::new(&word).with_rows(count),
-        "SET" => Tag::new("SET CONSTRAINTS"),
-        "TRUNCATE" => Tag::new("TRUNCATE TABLE"),
-        "LOCK" => Tag::new("LOCK TABLE"),
-        "CREATE" | "SELECT" if has_query(&result) => Tag::new("SELECT").with_rows(count),
-        "CREATE" | "DROP" | "ALTER" => match object(text) {
-            Some(object) => Tag::new(&format!("{word} {object}")),
-            None => Tag::new(&word),
-        },
-        _ => Tag::new(&word),
+        tag @ ("SELECT" | "UPDATE" | "DELETE" | "MERGE" | "PUBLISH" | "REDRIVE") => {
+            Tag::new(tag).with_rows(count)
+        }
+        tag => Tag::new(tag),
     };
-    let notices = notices(result.message.as_deref().unwrap_or_default());
-    match notices.is_empty() {
+    match result.notices.is_empty() {
         true => Outcome::Done(tag),
-        false => Outcome::Noticed(notices, tag),
+        false => Outcome::Noticed(result.notices, tag),
     }
-}
-
-/// Returns true for the result of CREATE TABLE … AS or SELECT … INTO, whose message contains the
-/// number of rows.
-fn has_query(result: &ResultRows) -> bool {
-    let message = result.message.as_deref();
-    message.is_some_and(|message| message.ends_with(" row(s)"))
-}
-
-/// Returns the parts of a statement's message about which PostgreSQL notifies its clients, such as
-/// `table "t" does not exist, skipping`.
-fn notices(message: &str) -> Vec<String> {
-    let parts = message.split("; ");
-    let skipped = parts.filter(|part| part.ends_with(", skipping"));
-    skipped.map(str::to_owned).collect()
-}
-
-/// Returns the kind of object that a statement creates, changes or drops.
-fn object(text: &str) -> Option<&'static str> {
-    // USER comes last because of CREATE USER TABLE.
-    const OBJECTS: [&str; 13] = [
-        "TABLE",
-        "INDEX",
-        "VIEW",
-        "SEQUENCE",
-        "TOPIC",
-        "NAMESPACE",
-        "SCHEMA",
-        "TYPE",
-        "DOMAIN",
-        "EXTENSION",
-        "STATISTICS",
-        "USER",
-        "ROLE",
-    ];
-    const OPTIONS: [&str; 6] = ["OR", "REPLACE", "LOCAL", "GLOBAL", "TEMP", "TEMPORARY"];
-    let words = without_comments(text).split_whitespace().skip(1);
-    let words = words.map(str::to_ascii_uppercase);
-    let words = words.filter(|word| !OPTIONS.contains(&word.as_str()));
-    let words: Vec<String> = words.take(3).collect();
-    OBJECTS
-        .into_iter()
-        .find(|object| words.iter().any(|word| word == object))
 }
 
 #[cfg(test)]
@@ -479,56 +428,19 @@ mod tests {
         serde_json::from_str(json).expect("is a result")
     }
 
-    fn tag(text: &str) -> Tag {
-        match outcome(result(r#"{"row_count":2,"message":"done"}"#), text) {
-            Outcome::Done(tag) => tag,
-            _ => panic!("{text}"),
-        }
-    }
-
     #[test]
-    fn tags_are_those_of_postgresql() {
+    fn a_result_has_its_tag_and_notices() {
+        let json = r#"{"row_count":2,"tag":"UPDATE","notices":["a; b"]}"#;
+        let Outcome::Noticed(notices, tag) = outcome(result(json), "DO") else {
+            panic!("no notice");
+        };
         assert_eq!(
-            tag("insert into t values (1)"),
-            Tag::new("INSERT").with_oid(0).with_rows(2)
+            (notices, tag),
+            (vec!["a; b".into()], Tag::new("UPDATE").with_rows(2))
         );
-        assert_eq!(tag("UPDATE t SET a = 1"), Tag::new("UPDATE").with_rows(2));
-        assert_eq!(
-            tag("WITH a AS (SELECT 1) DELETE FROM t USING a"),
-            Tag::new("DELETE").with_rows(2)
-        );
-        assert_eq!(tag("/* a */ create user table t"), Tag::new("CREATE TABLE"));
-        assert_eq!(tag("DROP USER bob"), Tag::new("DROP USER"));
-        assert_eq!(tag("CREATE DOMAIN d AS INT"), Tag::new("CREATE DOMAIN"));
-        assert_eq!(
-            tag("create or replace temp view v as select 1"),
-            Tag::new("CREATE VIEW")
-        );
-        let created = result(r#"{"row_count":2,"message":"Table a.t created with 2 row(s)"}"#);
-        match outcome(created, "CREATE TABLE t AS SELECT 1") {
-            Outcome::Done(tag) => assert_eq!(tag, Tag::new("SELECT").with_rows(2)),
-            _ => panic!("no tag"),
-        }
-        assert_eq!(tag("CREATE SCHEMA s"), Tag::new("CREATE SCHEMA"));
-        assert_eq!(tag("SAVEPOINT a"), Tag::new("SAVEPOINT"));
-        assert_eq!(tag("vacuum analyze t"), Tag::new("VACUUM"));
-        assert_eq!(
-            tag("CREATE EXTENSION IF NOT EXISTS \"uuid-ossp\""),
-            Tag::new("CREATE EXTENSION")
-        );
-    }
-
-    #[test]
-    fn skipped_objects_are_notices() {
-        let json = r#"{"row_count":0,"message":
-                       "Table a.t dropped; table \"u\" does not exist, skipping"}"#;
-        match outcome(result(json), "DROP TABLE IF EXISTS a.t, u") {
-            Outcome::Noticed(notices, tag) => {
-                assert_eq!(notices, ["table \"u\" does not exist, skipping"]);
-                assert_eq!(tag, Tag::new("DROP TABLE"));
-            }
-            _ => panic!("no notice"),
-        }
+        let inserted = Tag::new("INSERT").with_oid(0).with_rows(2);
+        let of_older = outcome(result(r#"{"row_count":2}"#), "INSERT");
+        assert!(matches!(of_older, Outcome::Done(tag) if tag == inserted));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod events;
 mod fetch;
+mod own;
 mod read_only;
 mod workers;
 
@@ -25,9 +26,8 @@ use service::sql::{
     BeginLoad, BeginTransaction, BoundStatement, Describe, DescribeRequest, Described, LoadRequest,
 };
 use sql::names::QualifiedName;
-use sql::parse::{Arguments, ExecuteStatement};
-use sql::settings::shown_name;
-use sql::statement::{Isolation, TransactionModes};
+use sql::parse::with_casts;
+use sql::statement::{Isolation, SessionStatement, TransactionModes};
 use sql::{Param, TimeZone};
 use tokio::sync::Mutex;
 use types::ids::LogIndex;
@@ -36,18 +36,15 @@ use types::value::DataType;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::calls::{Client, answer, call, sql_call};
-use super::control::{CONTROLS, Control, USE};
 use super::errors;
 use super::listen::Listeners;
+use super::long_texts;
 use super::memory::Memory;
 use super::results::{Outcome, Response, ResultRows, outcome};
 use super::session_state::SessionState;
-use super::set_config::SetConfig;
-use super::settings::{ALL, Command, SHOWN_COLUMNS};
 use super::sizes::Sizes;
 use super::socket::SocketWatch;
-use super::words::{first_word, is_about_cursors, is_copy, is_one_of, is_query};
-use super::{locks, long_texts};
+use super::statement::{Action, ChosenTypes, Part, Sent};
 
 /// The session of one connection.
 pub struct Session {
@@ -112,16 +109,42 @@ impl Session {
 
     // ---- Statements ---------------------------------------------------------------------------
 
-    /// Runs one statement.
+    /// Parses one statement.
+    ///
+    /// # Errors
+    /// Those of the parser, unless the transaction has failed, which is reported instead.
+    pub async fn parse<'a>(&self, text: &'a str) -> PgWireResult<Sent<'a>> {
+        match self.parsed(text).await {
+            Ok(sent) => Ok(sent),
+            Err(error) => self.state.lock().await.check(None).and(Err(of(error))),
+        }
+    }
+
+    async fn parsed<'a>(&self, text: &'a str) -> Result<Sent<'a>> {
+        let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
+        let edge = self.client.admission.opened(deadline).await?;
+        let parsed = edge
+            .dispatcher
+            .sql()
+            .parse(text, &self.client.caller.user, deadline);
+        Sent::new(text, parsed.await?)
+    }
+
+    /// Parses and runs one statement.
     pub async fn run(&self, text: &str, params: Vec<Param>) -> PgWireResult<Outcome> {
+        self.run_sent(&self.parse(text).await?, params).await
+    }
+
+    /// Runs one statement.
+    pub async fn run_sent(&self, sent: &Sent<'_>, params: Vec<Param>) -> PgWireResult<Outcome> {
         let mut state = self.state.lock().await;
         let open = state.transaction.as_ref();
-        if open.is_some_and(|open| open.is_implicit) && is_one_of(first_word(text), &["SAVEPOINT"])
+        if open.is_some_and(|open| open.is_implicit) && matches!(sent.action, Action::Savepoint(_))
         {
             let message = "SAVEPOINT can only be used in transaction blocks";
             return Err(of(SqlState::NoTransaction.invalid(message)));
         }
-        let mut outcome = self.run_in(&mut state, text, params).await?;
+        let mut outcome = self.run_in(&mut state, sent, params).await?;
         if let Outcome::Rows(rows, _) = &mut outcome {
             rows.time_zone = state.chosen.time_zone.clone();
             rows.interval_style = state.chosen.settings.interval_style();
@@ -132,94 +155,54 @@ impl Session {
     /// Sets a savepoint for the node's own use. Unlike a client's SAVEPOINT, this also works in an
     /// implicit transaction.
     pub async fn set_savepoint(&self, name: &str) -> PgWireResult<()> {
-        let (mut state, text) = (self.state.lock().await, format!("SAVEPOINT {name}"));
-        self.run_in(&mut state, &text, Vec::new()).await.map(drop)
+        let text = format!("SAVEPOINT {name}");
+        let sent = self.parse(&text).await?;
+        let mut state = self.state.lock().await;
+        self.run_in(&mut state, &sent, Vec::new()).await.map(drop)
     }
 
     async fn run_in(
         &self,
         state: &mut SessionState,
+        sent: &Sent<'_>,
+        params: Vec<Param>,
+    ) -> PgWireResult<Outcome> {
+        state.check(Some(sent))?;
+        match &sent.action {
+            Action::Service => return self.execute(state, sent, params).await,
+            Action::Session(statement) => {
+                return Box::pin(self.run_own(state, statement, params)).await;
+            }
+            Action::SetConfig(calls) => {
+                return Box::pin(self.set_config(state, calls, params)).await;
+            }
+            Action::Commit => return self.commit(state).await,
+            Action::Rollback => return Ok(self.roll_back(state).await),
+            Action::Chain { commits } => return self.chain(state, *commits).await,
+            Action::Begin(modes) => self.begin_with(state, *modes).await?,
+            action => {
+                self.request(state, sent.text).await.map_err(of)?;
+                match action {
+                    Action::Savepoint(name) => state.set_savepoint(name.clone()),
+                    Action::ReleaseSavepoint(name) => state.release_savepoint(name),
+                    Action::RollbackTo(name) => state.roll_back_to(name),
+                    Action::Use(namespace) => state.select(std::slice::from_ref(namespace), false),
+                    _ => {}
+                }
+            }
+        }
+        Ok(done(sent.tag()))
+    }
+
+    /// Parses and executes a statement that is a part of another one.
+    async fn execute_text(
+        &self,
+        state: &mut SessionState,
         text: &str,
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
-        let control = long_texts::read(text, Control::parse).await.map_err(of)?;
-        state.check(control.as_ref())?;
-        match control {
-            Some(Control::Begin(modes)) => {
-                self.begin_with(state, modes).await?;
-                Ok(done("BEGIN"))
-            }
-            Some(Control::Commit) => self.commit(state).await,
-            Some(Control::Rollback) => Ok(self.roll_back(state).await),
-            Some(Control::Chain { commits }) => self.chain(state, commits).await,
-            Some(Control::Savepoint(name)) => {
-                self.request(state, text, params).await.map_err(of)?;
-                state.set_savepoint(name);
-                Ok(done("SAVEPOINT"))
-            }
-            Some(Control::ReleaseSavepoint(name)) => {
-                self.request(state, text, params).await.map_err(of)?;
-                state.release_savepoint(&name);
-                Ok(done("RELEASE"))
-            }
-            Some(Control::RollbackTo(name)) => {
-                self.request(state, text, params).await.map_err(of)?;
-                state.roll_back_to(&name);
-                Ok(done("ROLLBACK"))
-            }
-            Some(Control::Use(namespace)) => {
-                self.request(state, text, params).await.map_err(of)?;
-                state.select(&[namespace], false);
-                Ok(done("USE"))
-            }
-            None => match long_texts::read(text, Command::parse).await {
-                Some(command)
-                    if let Some(level) = command.isolation()
-                        && state.has_scope() =>
-                {
-                    self.set_isolation(state, level).await?;
-                    Ok(done("SET"))
-                }
-                Some(Command::SetModes { modes, is_default }) => {
-                    let modes = sql::parse::transaction_modes(&modes).map_err(of)?;
-                    match is_default {
-                        true => state.set_default_modes(modes).map_err(of)?,
-                        // Without a transaction, PostgreSQL only warns.
-                        false if !state.has_scope() => {}
-                        false => self.set_modes(state, modes).await?,
-                    }
-                    Ok(done("SET"))
-                }
-                Some(Command::Prepare) => {
-                    self.prepare(state, text).await.map_err(of)?;
-                    Ok(done("PREPARE"))
-                }
-                Some(Command::Execute) => {
-                    let (text, params) = self.prepared(state, text).await.map_err(of)?;
-                    self.execute(state, &text, params).await
-                }
-                Some(Command::SetConfig(SetConfig { columns, query })) => {
-                    let arguments = match self.execute(state, &query, params).await? {
-                        Outcome::Rows(rows, _) => rows.first_row().map_err(of)?,
-                        _ => Vec::new(),
-                    };
-                    state.set_config(columns, arguments).map_err(of)
-                }
-                Some(command) => {
-                    state.check_discard(&command).map_err(of)?;
-                    self.listen(state, &command).await.map_err(of)?;
-                    if command == Command::DiscardAll {
-                        state.locks.end().await;
-                    }
-                    if matches!(command, Command::DiscardAll | Command::DiscardTemporary) {
-                        state.tables.end().await;
-                    }
-                    state.command(command).map_err(of)
-                }
-                None if is_about_cursors(text) => self.run_cursor(state, text, params).await,
-                None => self.execute(state, text, params).await,
-            },
-        }
+        let sent = self.parsed(text).await.map_err(of)?;
+        self.execute(state, &sent, params).await
     }
 
     /// Runs a statement at the SQL service. The client can cancel it, except for a write that
@@ -227,79 +210,36 @@ impl Session {
     async fn execute(
         &self,
         state: &mut SessionState,
-        text: &str,
+        sent: &Sent<'_>,
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
         if state.is_read_only() {
-            self.check_reads(state, text).await.map_err(of)?;
+            self.check_reads(state, sent).await.map_err(of)?;
         }
-        if workers::runs_apart(state, text) {
+        if workers::runs_apart(state, sent) {
             self.suspend(state).await;
         } else if let Some(transaction) = &mut state.transaction {
             transaction.is_used = true;
         }
-        let can_cancel = state.transaction.is_some() || is_query(text);
-        state.locks.before(text, &self.client).await.map_err(of)?;
-        let created = state.tables.before(text, &self.client).await.map_err(of)?;
+        let can_cancel = state.transaction.is_some() || sent.is_query();
+        state.locks.before(sent, &self.client).await.map_err(of)?;
+        let created = state.tables.before(sent, &self.client).await.map_err(of)?;
         state.seen = state.seen.max(created.unwrap_or(0));
         let result = tokio::select! {
             biased;
-            result = self.request_timed(state, text, params, !can_cancel) => result,
+            result = self.request_timed(state, sent, params, !can_cancel) => result,
             () = self.cancelled(), if can_cancel => return Err(PgWireError::QueryCanceled),
-            () = self.consumer_gone(text) => return Err(PgWireError::QueryCanceled),
+            () = self.consumer_gone(sent) => return Err(PgWireError::QueryCanceled),
         };
         let mut result = result.map_err(of)?;
-        state.locks.after(text).await;
+        state.locks.after(sent).await;
         let held = result.hold(&self.memory);
         held.map_err(|error| match can_cancel {
             true => of(error),
             // The write is committed, although the client does not get its rows.
             false => of(error.maybe_applied()),
         })?;
-        Ok(outcome(result, text))
-    }
-
-    /// Prepares a statement for EXECUTE.
-    async fn prepare(&self, state: &mut SessionState, text: &str) -> Result<()> {
-        let statement = long_texts::read(text, sql::parse::prepare).await?;
-        if let Some(query) = &statement.types_query {
-            self.describe_in(state, query, &[]).await?;
-        }
-        let described = self.describe_in(state, &statement.text, &statement.params);
-        let described = described.await?;
-        let time_zone = state.chosen.time_zone.clone();
-        let prepared = (statement, time_zone);
-        state.named.add(prepared, &described, &self.memory)
-    }
-
-    /// Returns the text of the statement that EXECUTE runs, and its parameters.
-    async fn prepared(&self, state: &mut SessionState, text: &str) -> Result<(String, Vec<Param>)> {
-        let ExecuteStatement {
-            before,
-            after,
-            name,
-            arguments,
-        } = long_texts::read(text, sql::parse::execute).await?;
-        state.named.get(&name)?;
-        let texts = match arguments {
-            Arguments::Literals(texts) => texts,
-            Arguments::Query(query) => {
-                let result = self.request_timed(state, &query, Vec::new(), false).await?;
-                result.first_row()?
-            }
-        };
-        let named = state.named.get(&name)?;
-        named.check_zone(&state.chosen.time_zone)?;
-        let values = {
-            let _zone = state.chosen.time_zone.enter();
-            named.values(texts)?
-        };
-        let text = named.text_for(&values).await;
-        match before.is_empty() {
-            true => Ok((text, values)),
-            // The prepared statement can end with a comment.
-            false => Ok((format!("{before} {text}\n{after}"), values)),
-        }
+        Ok(outcome(result, sent.tag()))
     }
 
     /// Waits until the client cancels the running statement.
@@ -312,53 +252,27 @@ impl Session {
         std::future::pending::<()>().await;
     }
 
-    /// Describes a statement. `params` are the types that the client has chosen for its parameters.
-    pub async fn describe(
-        &self,
-        text: &str,
-        params: Vec<Option<DataType>>,
-    ) -> PgWireResult<Described> {
+    /// Describes a statement.
+    pub async fn describe(&self, text: &str, params: &ChosenTypes) -> PgWireResult<Described> {
+        let sent = self.parse(text).await?;
         let mut state = self.state.lock().await;
-        let control = long_texts::read(text, Control::parse).await.map_err(of)?;
-        state.check(control.as_ref())?;
-        let columns = match long_texts::read(text, Command::parse).await {
-            Some(Command::Show(name)) if name == ALL => SHOWN_COLUMNS.map(str::to_owned).to_vec(),
-            Some(Command::Show(name)) => vec![shown_name(&name).to_owned()],
-            Some(Command::SetConfig(calls)) => {
-                let arguments = self.describe_in(&mut state, &calls.query, &params).await;
-                let columns = calls.columns.into_iter();
-                let columns = columns.map(|column| (column.name, DataType::Text));
-                return Ok(Described {
+        state.check(Some(&sent))?;
+        match &sent.action {
+            Action::Service => self.describe_in(&mut state, text, params).await.map_err(of),
+            Action::Session(statement) => self.describe_own(&mut state, statement, params).await,
+            Action::SetConfig(calls) => {
+                let arguments = self.describe_in(&mut state, &calls.query, params).await;
+                let columns = calls
+                    .columns
+                    .iter()
+                    .map(|column| (column.name.clone(), DataType::Text));
+                Ok(Described {
                     columns: Some(columns.collect()),
                     ..arguments.map_err(of)?
-                });
+                })
             }
-            Some(Command::Execute) => {
-                let execute = long_texts::read(text, sql::parse::execute).await;
-                let execute = execute.map_err(of)?;
-                if !execute.before.is_empty() {
-                    return Ok(Described::default());
-                }
-                let named = state.named.get(&execute.name).map_err(of)?;
-                let (text, params) = (named.text.clone(), named.declared.clone());
-                let described = self.describe_in(&mut state, &text, &params).await;
-                // EXECUTE itself has no parameters.
-                return Ok(described.map_err(of)?.without_params());
-            }
-            None if is_about_cursors(text) => {
-                return self.describe_cursor(&mut state, text, &params).await;
-            }
-            None if control.is_none() && !is_copy(text) => {
-                let described = self.describe_in(&mut state, text, &params).await;
-                return described.map_err(of);
-            }
-            _ => return Ok(Described::default()),
-        };
-        let columns = columns.into_iter().map(|name| (name, DataType::Text));
-        Ok(Described {
-            columns: Some(columns.collect()),
-            ..Described::default()
-        })
+            _ => Ok(Described::default()),
+        }
     }
 
     /// Asks the SQL service to describe a statement.
@@ -366,13 +280,19 @@ impl Session {
         &self,
         state: &mut SessionState,
         text: &str,
-        params: &[Option<DataType>],
+        params: &ChosenTypes,
     ) -> Result<Described> {
-        let request = DescribeRequest {
+        let mut request = DescribeRequest {
             sql: text.to_owned(),
-            params: params.to_vec(),
+            params: params.values.clone(),
+            declared: params.declared.clone(),
             namespace: Some(state.chosen.namespace().to_owned()),
         };
+        if !request.declared.is_empty() && !self.client.carries_types() {
+            let declared = std::mem::take(&mut request.declared);
+            let typed = |text| with_casts(text, |at| declared.get(&at));
+            request.sql = long_texts::read(text, typed).await;
+        }
         let call = call(Describe::OPERATION, &request)?;
         let deadline = state.chosen.timeouts.deadline(DEADLINE_DEFAULT_MS);
         let described = self.ask(state, call, deadline.ms).await;
@@ -410,6 +330,29 @@ impl Session {
         }
     }
 
+    /// Returns the parts of the statements of a message that has several. An invalid statement
+    /// counts as a write.
+    ///
+    /// # Errors
+    /// INVALID_SQL if a statement follows COPY FROM, because the client's data follows the message.
+    pub async fn parts(&self, statements: &[&str]) -> PgWireResult<Vec<Part>> {
+        let mut parts = Vec::new();
+        for text in statements.iter().filter(|_| statements.len() > 1) {
+            let sent = self.parsed(text).await.ok();
+            parts.push(sent.as_ref().map_or(Part::Write, Sent::part));
+            if let Some(SessionStatement::Copy(copy)) = sent.as_ref().and_then(Sent::of_session)
+                && copy.is_from
+                && parts.len() < statements.len()
+            {
+                let message = "not supported: statements after COPY FROM STDIN in the same message";
+                return Err(of(SqlState::Unsupported.invalid(message)));
+            }
+            // Parsing never waits, so let other connections run.
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(parts)
+    }
+
     /// Prepares the session for the statement at position `at` of a message. PostgreSQL commits the
     /// statements of a message together, and COMMIT and ROLLBACK end their transaction even without
     /// a BEGIN. The statements after them are another transaction.
@@ -417,26 +360,16 @@ impl Session {
     /// No transaction begins if nothing can write. A single statement without a COMMIT or ROLLBACK
     /// after it needs none either, because it commits on its own. SET LOCAL ends with these
     /// statements even if no transaction begins.
-    pub async fn begin_in_message(&self, statements: &[&str], at: usize) -> PgWireResult<()> {
-        if statements.len() == 1 {
-            return Ok(());
-        }
-        let is_control = |text: &&str| {
-            let word = first_word(text);
-            !is_one_of(word, &[USE]) && is_one_of(word, CONTROLS)
-        };
-        let (before, after) = statements.split_at(at);
-        if before.last().is_some_and(|last| !is_control(last)) {
+    pub async fn begin_in_message(&self, parts: &[Part], at: usize) -> PgWireResult<()> {
+        let (before, after) = parts.split_at(at);
+        if after.is_empty() || before.last().is_some_and(|last| *last != Part::Control) {
             return Ok(());
         }
         self.begin_scope().await;
-        let end = after.iter().position(is_control);
-        let together = after.iter().take(end.unwrap_or(after.len()));
-        let of_server = together.filter(|text| Command::is_of_server(text));
-        let of_server: Vec<&str> = of_server.copied().collect();
-        let can_write =
-            |text: &&str| !is_query(text) && !is_one_of(first_word(text), &["CLOSE", USE]);
-        match of_server.iter().any(can_write) && (of_server.len() > 1 || end.is_some()) {
+        let end = after.iter().position(|part| *part == Part::Control);
+        let together = &after[..end.unwrap_or(after.len())];
+        let of_server = together.iter().filter(|part| **part != Part::Own).count();
+        match together.contains(&Part::Write) && (of_server > 1 || end.is_some()) {
             true => self.begin_implicitly().await,
             false => Ok(()),
         }
@@ -455,13 +388,12 @@ impl Session {
 
     /// Begins a transaction before a prepared statement, because PostgreSQL commits all statements
     /// up to Sync together. Begins none if the statement is the only one that can write.
-    pub async fn begin_execute(&self, text: &str) -> PgWireResult<()> {
+    pub async fn begin_execute(&self, sent: &Sent<'_>) -> PgWireResult<()> {
         let is_alone = self.is_followed_by_sync.load(Ordering::Relaxed);
         if !is_alone {
             self.begin_scope().await;
         }
-        let is_control = is_one_of(first_word(text), CONTROLS);
-        if is_alone || is_control || is_query(text) || !Command::is_of_server(text) {
+        if is_alone || sent.part() != Part::Write {
             return Ok(());
         }
         self.begin_implicitly().await
@@ -589,7 +521,7 @@ impl Session {
             self.begin(state, true).await.map_err(of)?;
         }
         let text = format!("BEGIN ISOLATION LEVEL {}", level.name());
-        let changed = self.request(state, &text, Vec::new()).await;
+        let changed = self.request(state, &text).await;
         if let Some(transaction) = &mut state.transaction {
             if changed.is_ok() {
                 transaction.modes.isolation = Some(level);
@@ -615,9 +547,9 @@ impl Session {
             }
             Some(false) => {}
         }
-        let mut committed = self.request(state, "COMMIT", Vec::new()).await;
+        let mut committed = self.request(state, "COMMIT").await;
         if committed.as_ref().is_err_and(|error| error.maybe_applied) {
-            let repeated = self.request(state, "COMMIT", Vec::new()).await;
+            let repeated = self.request(state, "COMMIT").await;
             // Only WRITE_CONFLICT tells that nothing was committed. After another error, such as
             // OVERLOADED, the outcome of the first request is still unknown.
             committed = repeated.map_err(|error| match error.code {
@@ -638,7 +570,7 @@ impl Session {
         if state.transaction.is_some() && !workers::is_suspended(state) {
             // An error means that the server has already rolled the transaction back, or that it
             // will do so when the transaction has been idle for a while.
-            drop(self.request(state, "ROLLBACK", Vec::new()).await);
+            drop(self.request(state, "ROLLBACK").await);
         }
         state.end_transaction(false);
         done("ROLLBACK")
@@ -648,13 +580,15 @@ impl Session {
 
     /// Sends a statement that controls the transaction or the session, such as COMMIT, to the SQL
     /// service. `statement_timeout` does not apply to it.
-    async fn request(
-        &self,
-        state: &mut SessionState,
-        text: &str,
-        params: Vec<Param>,
-    ) -> Result<ResultRows> {
-        self.request_within(state, text, params, DEADLINE_DEFAULT_MS)
+    async fn request(&self, state: &mut SessionState, text: &str) -> Result<ResultRows> {
+        if workers::is_suspended(state) {
+            Box::pin(self.resume(state)).await?;
+        }
+        let statement = BoundStatement {
+            text: text.to_owned(),
+            ..BoundStatement::default()
+        };
+        self.request_within(state, statement, DEADLINE_DEFAULT_MS)
             .await
     }
 
@@ -663,12 +597,36 @@ impl Session {
     async fn request_timed(
         &self,
         state: &mut SessionState,
-        text: &str,
+        sent: &Sent<'_>,
         params: Vec<Param>,
         may_commit: bool,
     ) -> Result<ResultRows> {
-        let deadline = state.chosen.timeouts.deadline(locks::deadline_ms(text));
-        let result = self.request_within(state, text, params, deadline.ms).await;
+        if workers::is_suspended(state) && !workers::runs_apart(state, sent) {
+            Box::pin(self.resume(state)).await?;
+        }
+        let mut statement = BoundStatement {
+            text: sent.text.to_owned(),
+            parsed: Some(sent.parsed.clone()),
+            params,
+            ..BoundStatement::default()
+        };
+        if statement
+            .params
+            .iter()
+            .any(|param| param.declared.is_some())
+            && !self.client.carries_types()
+        {
+            let declared = statement
+                .params
+                .iter_mut()
+                .map(|param| param.declared.take());
+            let declared: Vec<_> = declared.collect();
+            let typed = |text| with_casts(text, |at| declared.get(at)?.as_ref());
+            statement.text = long_texts::read(sent.text, typed).await;
+            statement.parsed = None;
+        }
+        let deadline = state.chosen.timeouts.deadline(sent.deadline_ms());
+        let result = self.request_within(state, statement, deadline.ms).await;
         result.map_err(|error| deadline.explain(error, may_commit))
     }
 
@@ -676,18 +634,12 @@ impl Session {
     async fn request_within(
         &self,
         state: &mut SessionState,
-        text: &str,
-        params: Vec<Param>,
+        statement: BoundStatement,
         deadline_ms: u64,
     ) -> Result<ResultRows> {
-        if workers::is_suspended(state) && !workers::runs_apart(state, text) {
-            Box::pin(self.resume(state)).await?;
-        }
         let call = sql_call(BoundStatement {
-            text: text.to_owned(),
-            params,
             namespace: Some(state.chosen.namespace().to_owned()),
-            parts: Vec::new(),
+            ..statement
         })?;
         let reply = self.serve(state, call, deadline_ms).await?;
         if let Some(rows) = reply.rows {

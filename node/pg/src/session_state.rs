@@ -9,25 +9,25 @@ use pgwire::api::results::Tag;
 use pgwire::error::PgWireResult;
 use service::session::ClientSession;
 use sql::names::quoted;
+use sql::parse::SetConfigColumn;
 use sql::settings::{DEFAULT_ISOLATION, shown_name, shown_timeout, timeout_ms};
-use sql::statement::{Isolation, TransactionModes};
+use sql::statement::{Discarded, Isolation, SessionStatement, TransactionModes};
 use sql::{ResultColumn, Rows, TimeZone};
 use types::ids::LogIndex;
 use types::sequence::TakenNumber;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result, SqlState};
 
-use super::control::Control;
 use super::cursors::Cursors;
 use super::errors;
 use super::locks::ClientLocks;
 use super::named::NamedStatements;
 use super::results::{Outcome, ResultRows};
-use super::set_config::Column;
 use super::settings::{
-    ALL, COPY_IN_PARTS, Command, DEFAULT_DEFERRABLE, DEFAULT_READ_ONLY, PUBLIC, SHOWN_COLUMNS,
-    Settings, check_size, is_custom, names, schemas, switch,
+    COPY_IN_PARTS, DEFAULT_DEFERRABLE, DEFAULT_READ_ONLY, PUBLIC, SHOWN_COLUMNS, Settings,
+    check_size, is_custom, names, schemas, switch,
 };
+use super::statement::Sent;
 use super::temporary::ClientTables;
 use super::timeouts::{TIMEOUTS, Timeouts};
 
@@ -258,12 +258,12 @@ impl SessionState {
     }
 
     /// Returns an error if the transaction has failed and the statement does not end that state.
-    pub fn check(&self, control: Option<&Control>) -> PgWireResult<()> {
+    pub fn check(&self, sent: Option<&Sent<'_>>) -> PgWireResult<()> {
         let has_failed = self
             .transaction
             .as_ref()
             .is_some_and(|open| open.has_failed);
-        match has_failed && !control.is_some_and(Control::ends_failure) {
+        match has_failed && !sent.is_some_and(Sent::ends_failure) {
             true => Err(errors::aborted()),
             false => Ok(()),
         }
@@ -271,12 +271,12 @@ impl SessionState {
 
     /// Refuses to discard temporary tables in a transaction, because a rollback would not restore
     /// them. PostgreSQL refuses only DISCARD ALL.
-    pub fn check_discard(&self, command: &Command) -> Result<()> {
-        match command {
+    pub fn check_discard(&self, what: Discarded) -> Result<()> {
+        match what {
             _ if self.transaction.is_none() => Ok(()),
-            Command::DiscardAll => Err(SqlState::ActiveTransaction
+            Discarded::All => Err(SqlState::ActiveTransaction
                 .invalid("DISCARD ALL cannot run inside a transaction block")),
-            Command::DiscardTemporary => Err(SqlState::Unsupported.invalid(
+            Discarded::Temporary => Err(SqlState::Unsupported.invalid(
                 "not supported: DISCARD TEMP in a transaction; use DROP TABLE, or end the \
                  transaction first",
             )),
@@ -414,21 +414,21 @@ impl SessionState {
     }
 
     /// Changes settings as `set_config` does, and returns the new values. `texts` is the row that
-    /// the query of [`SetConfig`](super::set_config::SetConfig) has returned: three values for each
+    /// the query of [`SetConfig`](sql::parse::SetConfig) has returned: three values for each
     /// `set_config`, and one for each `current_setting`. It is empty if there was no row.
     ///
     /// # Errors
     /// As SET.
     pub fn set_config(
         &mut self,
-        columns: Vec<Column>,
+        columns: &[SetConfigColumn],
         texts: Vec<Option<String>>,
     ) -> Result<Outcome> {
         let has_row = !texts.is_empty();
         let mut texts = texts.into_iter();
         let (mut fields, mut shown) = (Vec::new(), Vec::new());
         for column in columns {
-            fields.push(ResultColumn::new(column.name, DataType::Text));
+            fields.push(ResultColumn::new(&column.name, DataType::Text));
             let mut next = || texts.next().flatten();
             let first = next();
             shown.push(match column.is_change && has_row {
@@ -446,11 +446,7 @@ impl SessionState {
                         }
                         _ => value.clone(),
                     };
-                    self.command(Command::Set {
-                        name: name.clone(),
-                        value,
-                        is_local,
-                    })?;
+                    self.set(&name, value, is_local)?;
                     // NULL resets the setting, so the result is its default.
                     Value::Text(shown.map_or_else(|| self.setting(&name), Ok)?)
                 }
@@ -623,25 +619,22 @@ impl SessionState {
     }
 
     /// Runs a statement about the session itself.
-    pub fn command(&mut self, command: Command) -> Result<Outcome> {
-        let tag = Tag::new(command.tag());
+    pub fn command(&mut self, command: &SessionStatement) -> Result<Outcome> {
+        let tag = Tag::new(command.kind());
         match command {
-            Command::Set {
+            SessionStatement::Set {
                 name,
                 value,
                 is_local,
-            } => self.set(&name, value, is_local)?,
-            Command::Show(name) if name == ALL => {
-                return Ok(Outcome::Rows(self.all_settings()?, "SHOW"));
-            }
-            Command::Show(name) => {
-                let column = shown_name(&name).to_owned();
-                let rows = ResultRows::one(column, self.setting(&name)?);
+            } => self.set(name, value.clone(), *is_local)?,
+            SessionStatement::Show(None) => return Ok(Outcome::Rows(self.all_settings()?, "SHOW")),
+            SessionStatement::Show(Some(name)) => {
+                let rows = ResultRows::one(shown_name(name).to_owned(), self.setting(name)?);
                 return Ok(Outcome::Rows(rows, "SHOW"));
             }
-            Command::Reset(name) => self.set(&name, None, false)?,
-            Command::ResetAll => self.reset_all()?,
-            Command::DiscardAll => {
+            SessionStatement::Reset(Some(name)) => self.set(name, None, false)?,
+            SessionStatement::Reset(None) => self.reset_all()?,
+            SessionStatement::Discard(Discarded::All) => {
                 self.reset_all()?;
                 // A later error must not bring back the settings of a pool's previous client.
                 if self.scope.take().is_some() {
@@ -652,24 +645,13 @@ impl SessionState {
                 self.named.remove(None);
                 return Ok(Outcome::Deallocated(None, tag));
             }
-            Command::Deallocate(name) => {
+            SessionStatement::Discard(Discarded::Sequences) => self.numbers.clear(),
+            SessionStatement::Deallocate(name) => {
                 self.named.remove(name.as_deref());
-                return Ok(Outcome::Deallocated(name, tag));
+                return Ok(Outcome::Deallocated(name.clone(), tag));
             }
-            Command::Notify => {
-                let message = "not supported: NOTIFY; a topic gets its messages from the changes \
-                               of tables";
-                return Err(SqlState::Unsupported.invalid(message));
-            }
-            // `Session::run` has executed these statements.
-            Command::Prepare
-            | Command::Execute
-            | Command::SetModes { .. }
-            | Command::SetConfig(_) => {}
-            // `Session::run` has dropped the temporary tables.
-            Command::DiscardTemporary => {}
-            Command::DiscardSequences => self.numbers.clear(),
-            Command::Discard | Command::Listen(_) | Command::Unlisten(_) => {}
+            // The session has done what the others ask for.
+            _ => {}
         }
         Ok(Outcome::Done(tag))
     }
@@ -683,18 +665,20 @@ mod tests {
     fn show_returns_the_settings_of_the_session() {
         let path = ("search_path".to_owned(), "\"App\", public".to_owned());
         let mut state = SessionState::new([path].into(), 0).unwrap();
-        let mut show = |name: &str| match state.command(Command::Show(name.to_owned())) {
+        let mut show = |name: Option<&str>| match state
+            .command(&SessionStatement::Show(name.map(Into::into)))
+        {
             Ok(Outcome::Rows(rows, "SHOW")) => (rows.count(), rows.first_row()),
-            _ => panic!("SHOW {name} has no rows"),
+            _ => panic!("SHOW {name:?} has no rows"),
         };
         let first = vec![
             Some("application_name".to_owned()),
             Some(String::new()),
             None,
         ];
-        assert_eq!(show(ALL), (names().len(), Ok(first)));
+        assert_eq!(show(None), (names().len(), Ok(first)));
         let path = vec![Some("\"App\", public".to_owned())];
-        assert_eq!(show("search_path"), (1, Ok(path)));
+        assert_eq!(show(Some("search_path")), (1, Ok(path)));
     }
 
     #[test]
@@ -704,7 +688,7 @@ mod tests {
         for number in 0..types::limits::PG_SETTINGS_MAX {
             let name = format!("app.{number}");
             state.set_custom(&name, None, false).unwrap();
-            assert!(state.command(Command::ResetAll).is_ok());
+            assert!(state.reset_all().is_ok());
         }
         let error = state.set_custom("app.more", None, false).unwrap_err();
         assert_eq!(error.code, ErrorCode::ValueTooLarge);

@@ -1,19 +1,14 @@
-//! Statements about the session itself: SET, SHOW, RESET, DISCARD, PREPARE and DEALLOCATE. Drivers
-//! send them when they connect. They never reach the SQL service.
+//! The settings of a connection, and the values that they can have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sql::parse::{creates_by_execute, simplified};
 use sql::settings::{DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, SETTINGS as FIXED};
 use sql::statement::Isolation;
 use sql::temporary::PG_TEMP;
 use types::interval::IntervalStyle;
 use types::limits::{PG_SETTING_MAX_BYTES, PG_SETTINGS_MAX, SQL_INLINE_MAX_BYTES};
 use types::{Error, ErrorCode, Result, SqlState};
-
-use super::set_config::SetConfig;
-use super::words::{first_word, identifier, is_one_of, mentions, unquoted, without_comments};
 
 /// The namespace of a session that has not chosen another one.
 pub const PUBLIC: &str = types::schema::PUBLIC_NAMESPACE;
@@ -64,20 +59,6 @@ const OTHER_VALUES: &[(&str, &str)] = &[
     (INTERVAL_STYLE, VERBOSE),
 ];
 
-/// First words of the commands that are parsed without a tokenizer, so their comments and special
-/// quotes must be removed first.
-const READ_BY_WORDS: [&str; 7] = [
-    "DEALLOCATE",
-    "DISCARD",
-    "LISTEN",
-    "RESET",
-    "SET",
-    "SHOW",
-    "UNLISTEN",
-];
-
-/// The name that SHOW has for all settings.
-pub const ALL: &str = "all";
 /// The columns in the result of SHOW ALL.
 pub const SHOWN_COLUMNS: [&str; 3] = ["name", "setting", "description"];
 
@@ -92,206 +73,6 @@ pub fn names() -> BTreeSet<&'static str> {
 /// Copies share the texts, so that many savepoints need little memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings(BTreeMap<Arc<str>, Arc<str>>);
-
-/// A statement about the session.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
-    /// SET. No value stands for DEFAULT.
-    Set {
-        /// Name in lower case.
-        name: String,
-        /// The new value, without quotes. Only the value of `search_path` keeps its quotes.
-        value: Option<String>,
-        /// True for SET LOCAL, which ends with the transaction.
-        is_local: bool,
-    },
-    /// A query that calls `set_config`, which returns the new values.
-    SetConfig(SetConfig),
-    /// SET TRANSACTION or SET SESSION CHARACTERISTICS AS TRANSACTION.
-    SetModes {
-        /// The modes as text.
-        modes: String,
-        /// True for SET SESSION CHARACTERISTICS, which changes the modes of later transactions.
-        is_default: bool,
-    },
-    /// SHOW, with the setting's name in lower case.
-    Show(String),
-    /// RESET, with the setting's name in lower case.
-    Reset(String),
-    /// RESET ALL.
-    ResetAll,
-    /// DISCARD ALL.
-    DiscardAll,
-    /// DISCARD TEMP.
-    DiscardTemporary,
-    /// DISCARD SEQUENCES.
-    DiscardSequences,
-    /// DISCARD PLANS, which has nothing to discard.
-    Discard,
-    /// PREPARE. The session parses the statement.
-    Prepare,
-    /// EXECUTE of a prepared statement, also in CREATE TABLE … AS. The session parses the
-    /// statement.
-    Execute,
-    /// DEALLOCATE, with the statement's name, or none for ALL.
-    Deallocate(Option<String>),
-    /// LISTEN, with the name of a topic.
-    Listen(String),
-    /// UNLISTEN, with the name of a topic, or none for all topics.
-    Unlisten(Option<String>),
-    /// NOTIFY.
-    Notify,
-}
-
-impl Command {
-    /// Returns the command in a statement, or none if the SQL service has to run it.
-    pub fn parse(text: &str) -> Option<Command> {
-        let needs_simplifying = match first_word(text) {
-            word if is_one_of(word, &["SELECT"]) => mentions(text, "set_config"),
-            word => is_one_of(word, &READ_BY_WORDS),
-        };
-        // Tokenizing a longer text would block other connections, and no valid value is that long.
-        let text = match needs_simplifying && text.len() <= SQL_INLINE_MAX_BYTES {
-            true => simplified(text),
-            false => text.into(),
-        };
-        let text = without_comments(&text).trim_end().trim_end_matches(';');
-        let mut words = text.split_whitespace();
-        let first = words.next()?;
-        let rest = text[first.len()..].trim();
-        let second = words.next().unwrap_or_default().to_ascii_uppercase();
-        match first.to_ascii_uppercase().as_str() {
-            "SET" if second != "CONSTRAINTS" => Some(set(rest)),
-            "SELECT" => SetConfig::parse(rest).map(Command::SetConfig),
-            "SHOW" if !matches!(second.as_str(), "NAMESPACES" | "TABLES") => {
-                Some(Command::Show(setting(rest)))
-            }
-            "RESET" if second == "ALL" => Some(Command::ResetAll),
-            "RESET" if second != "CONSUMER" => Some(Command::Reset(setting(rest))),
-            "PREPARE" => Some(Command::Prepare),
-            "EXECUTE" if second != "AS" => Some(Command::Execute),
-            "CREATE" if mentions(text, "execute") && creates_by_execute(text) => {
-                Some(Command::Execute)
-            }
-            "DISCARD" if second == "ALL" => Some(Command::DiscardAll),
-            "DISCARD" if second.starts_with("TEMP") => Some(Command::DiscardTemporary),
-            "DISCARD" if second == "SEQUENCES" => Some(Command::DiscardSequences),
-            "DISCARD" => Some(Command::Discard),
-            "DEALLOCATE" => {
-                let name = match second.as_str() {
-                    "PREPARE" => words.next().unwrap_or_default(),
-                    _ => rest,
-                };
-                let all = name.eq_ignore_ascii_case("all");
-                Some(Command::Deallocate((!all).then(|| identifier(name))))
-            }
-            "LISTEN" => Some(Command::Listen(identifier(rest))),
-            "UNLISTEN" => Some(Command::Unlisten((rest != "*").then(|| identifier(rest)))),
-            "NOTIFY" => Some(Command::Notify),
-            _ => None,
-        }
-    }
-
-    /// Returns the level of SET transaction_isolation.
-    pub fn isolation(&self) -> Option<Isolation> {
-        let Command::Set {
-            name,
-            value: Some(value),
-            ..
-        } = self
-        else {
-            return None;
-        };
-        Isolation::named(value).filter(|_| name == "transaction_isolation")
-    }
-
-    /// Returns true if the SQL service runs the statement, or the prepared statement that it
-    /// executes.
-    pub fn is_of_server(text: &str) -> bool {
-        matches!(Command::parse(text), None | Some(Command::Execute))
-    }
-
-    /// Returns the tag of the command's response.
-    pub fn tag(&self) -> &'static str {
-        match self {
-            Command::Reset(_) | Command::ResetAll => "RESET",
-            Command::Set { .. } | Command::SetModes { .. } => "SET",
-            Command::SetConfig(_) => "SELECT",
-            Command::Show(_) => "SHOW",
-            Command::DiscardAll => "DISCARD ALL",
-            Command::DiscardSequences => "DISCARD SEQUENCES",
-            Command::Discard => "DISCARD PLANS",
-            Command::DiscardTemporary => "DISCARD TEMP",
-            Command::Prepare => "PREPARE",
-            Command::Execute => "EXECUTE",
-            Command::Deallocate(None) => "DEALLOCATE ALL",
-            Command::Deallocate(Some(_)) => "DEALLOCATE",
-            Command::Listen(_) => "LISTEN",
-            Command::Unlisten(_) => "UNLISTEN",
-            Command::Notify => "NOTIFY",
-        }
-    }
-}
-
-/// Returns the name of the setting that SHOW or RESET names, in lower case.
-fn setting(name: &str) -> String {
-    match name.to_ascii_lowercase().as_str() {
-        "transaction isolation level" => "transaction_isolation".to_owned(),
-        "time zone" => "timezone".to_owned(),
-        name => name.replace('"', ""),
-    }
-}
-
-/// Returns the text after a word, if the text begins with it.
-fn after<'a>(text: &'a str, word: &str) -> Option<&'a str> {
-    let (start, rest) = text.split_at_checked(word.len())?;
-    let ends = rest.is_empty() || rest.starts_with(char::is_whitespace);
-    (ends && start.eq_ignore_ascii_case(word)).then(|| rest.trim_start())
-}
-
-/// Parses the part of a SET statement after SET.
-fn set(text: &str) -> Command {
-    let of = |name: &str, value: &str, is_local: bool| Command::Set {
-        name: setting(name),
-        value: match value.trim() {
-            value if value.eq_ignore_ascii_case("default") => None,
-            value if setting(name) == "search_path" => Some(value.to_owned()),
-            value if is_custom(name) => Some(identifier(value)),
-            value => Some(unquoted(value)),
-        },
-        is_local,
-    };
-    let local = after(text, "LOCAL");
-    let is_local = local.is_some();
-    let text = local.or_else(|| after(text, "SESSION")).unwrap_or(text);
-    // SESSION AUTHORIZATION and SESSION CHARACTERISTICS can also follow LOCAL or SESSION.
-    let text = after(text, "SESSION").unwrap_or(text);
-    for (words, is_default) in [
-        ("CHARACTERISTICS AS TRANSACTION", true),
-        ("TRANSACTION", false),
-    ] {
-        if let Some(modes) = after(text, words) {
-            let modes = modes.to_owned();
-            return Command::SetModes { modes, is_default };
-        }
-    }
-    for (words, name) in [
-        ("TIME ZONE", "timezone"),
-        ("NAMES", "client_encoding"),
-        ("SCHEMA", "search_path"),
-        ("ROLE", "role"),
-        ("AUTHORIZATION", "session_authorization"),
-    ] {
-        if let Some(value) = after(text, words) {
-            return of(name, value, is_local);
-        }
-    }
-    let end = text.find(|c: char| c == '=' || c.is_whitespace());
-    let (name, rest) = text.split_at(end.unwrap_or(text.len()));
-    let rest = rest.trim_start();
-    let value = rest.strip_prefix('=').or_else(|| after(rest, "TO"));
-    of(name, value.unwrap_or(rest), is_local)
-}
 
 /// Returns the schemas in a `search_path`. Unqualified names are looked up in them, in order.
 ///
@@ -310,6 +91,20 @@ pub fn schemas(path: &str) -> Result<Vec<String>> {
         return Err(SqlState::Unsupported.error(ErrorCode::InvalidParameter, message));
     }
     Ok(schemas)
+}
+
+/// Returns the name that an identifier or a string stands for.
+fn identifier(text: &str) -> String {
+    let text = text.trim();
+    for quote in ["'", "\""] {
+        if let Some(inner) = text
+            .strip_prefix(quote)
+            .and_then(|text| text.strip_suffix(quote))
+        {
+            return inner.replace(&quote.repeat(2), quote);
+        }
+    }
+    text.to_ascii_lowercase()
 }
 
 impl Settings {
@@ -458,104 +253,6 @@ pub fn switch(value: &str) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn set_to(name: &str, value: &str) -> Option<Command> {
-        Some(Command::Set {
-            name: name.into(),
-            value: Some(value.into()),
-            is_local: false,
-        })
-    }
-
-    fn modes(modes: &str, is_default: bool) -> Option<Command> {
-        let modes = modes.to_owned();
-        Some(Command::SetModes { modes, is_default })
-    }
-
-    #[test]
-    fn the_forms_of_set_and_show() {
-        for (text, expected) in [
-            (
-                "SET client_encoding TO 'UTF8'",
-                set_to("client_encoding", "UTF8"),
-            ),
-            ("set datestyle=ISO;", set_to("datestyle", "ISO")),
-            ("SET a €", set_to("a", "€")),
-            ("SET /* a */ \"A.b\" = 'x' /* c='d' */", set_to("a.b", "x")),
-            ("SET a.b = X -- comment", set_to("a.b", "x")),
-            (r"SET a.b = E'it\'s --'", set_to("a.b", "it's --")),
-            ("SET a.b = $$default$$", set_to("a.b", "default")),
-            ("DISCARD ALL/* comment */", Some(Command::DiscardAll)),
-            ("SET tone today", set_to("tone", "today")),
-            (
-                "/* tool */ SET SESSION search_path = app, public",
-                set_to("search_path", "app, public"),
-            ),
-            ("SET SCHEMA 'App'", set_to("search_path", "'App'")),
-            ("SET TIME ZONE 'UTC'", set_to("timezone", "UTC")),
-            ("SET ROLE admin", set_to("role", "admin")),
-            (
-                "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ COMMITTED",
-                modes("ISOLATION LEVEL READ COMMITTED", true),
-            ),
-            ("SET TRANSACTION READ ONLY", modes("READ ONLY", false)),
-            (
-                "SET LOCAL TRANSACTION READ WRITE, ISOLATION  LEVEL SERIALIZABLE",
-                modes("READ WRITE, ISOLATION  LEVEL SERIALIZABLE", false),
-            ),
-            (
-                "SET SESSION AUTHORIZATION ann",
-                set_to("session_authorization", "ann"),
-            ),
-            (
-                "SET LOCAL SESSION AUTHORIZATION ann",
-                Some(Command::Set {
-                    name: "session_authorization".into(),
-                    value: Some("ann".into()),
-                    is_local: true,
-                }),
-            ),
-            (
-                "SET LOCAL lock_timeout = 5",
-                Some(Command::Set {
-                    name: "lock_timeout".into(),
-                    value: Some("5".into()),
-                    is_local: true,
-                }),
-            ),
-            (
-                "SHOW TRANSACTION ISOLATION LEVEL",
-                Some(Command::Show("transaction_isolation".into())),
-            ),
-            ("SHOW TIME ZONE", Some(Command::Show("timezone".into()))),
-            ("RESET TIME ZONE", Some(Command::Reset("timezone".into()))),
-            ("SET CONSTRAINTS ALL DEFERRED", None),
-            ("SHOW TABLES", None),
-            ("RESET CONSUMER GROUP 'g' ON t TO EARLIEST", None),
-            ("DISCARD ALL", Some(Command::DiscardAll)),
-            ("discard sequences;", Some(Command::DiscardSequences)),
-            ("PREPARE q AS SELECT 1", Some(Command::Prepare)),
-            ("execute q(1)", Some(Command::Execute)),
-            ("CREATE TABLE t AS EXECUTE q", Some(Command::Execute)),
-            ("CREATE TABLE t AS SELECT 1", None),
-            ("EXECUTE AS USER 'ann' (SELECT 1)", None),
-            (
-                "DEALLOCATE \"s1\"",
-                Some(Command::Deallocate(Some("s1".into()))),
-            ),
-            ("LISTEN Orders;", Some(Command::Listen("orders".into()))),
-            (
-                "listen \"app.Orders\"",
-                Some(Command::Listen("app.Orders".into())),
-            ),
-            ("UNLISTEN *", Some(Command::Unlisten(None))),
-            ("SELECT set_config('a', 'b', false), 1", None),
-            ("SELECT 1", None),
-            ("", None),
-        ] {
-            assert_eq!(Command::parse(text), expected, "{text}");
-        }
-    }
 
     #[test]
     fn fixed_settings_keep_their_value() {

@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use types::limits::PG_APPLICATION_NAME_MAX_BYTES;
 
-use super::words::mentions;
-
 /// Parameters of a startup message that are not settings.
 const OTHER_PARAMETERS: [&str; 4] = ["database", "options", "replication", "user"];
 
@@ -42,7 +40,7 @@ fn is_ignored(name: &str, value: &str, user: Option<&str>) -> bool {
         "client_encoding" => true,
         "datestyle" => !["dmy", "euro", "german", "ymd"]
             .iter()
-            .any(|order| mentions(value, order)),
+            .any(|order| value.to_ascii_lowercase().contains(order)),
         "role" | "session_authorization" if user == Some(value) => true,
         _ => value.is_empty() || OTHER_PARAMETERS.contains(&name) || name.starts_with("_pq_."),
     }

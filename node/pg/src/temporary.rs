@@ -11,18 +11,18 @@ use types::limits::TEMPORARY_SESSION_INTERVAL_MS;
 
 use super::calls::Client;
 use super::errors::is_lost;
-use super::words::{first_word, is_one_of, is_query, mentions};
+use super::statement::Sent;
 
-/// The temporary tables of a client. Their namespace exists from the first statement that may
-/// create one.
+/// The temporary tables of a client. Their namespace exists from the first statement that
+/// creates one.
 #[derive(Default)]
 pub struct ClientTables(Option<Held>);
 
 impl ClientTables {
-    /// Creates the namespace if this statement may need it. Returns the log index at which it was
+    /// Creates the namespace if this statement needs it. Returns the log index at which it was
     /// created, or none if nothing was created.
-    pub async fn before(&mut self, text: &str, client: &Client) -> Result<Option<LogIndex>> {
-        if self.0.is_some() || !may_create(text) {
+    pub async fn before(&mut self, sent: &Sent<'_>, client: &Client) -> Result<Option<LogIndex>> {
+        if self.0.is_some() || !sent.creates_temporary() {
             return Ok(None);
         }
         let (held, index) = Held::begin(client.clone()).await?;
@@ -99,32 +99,4 @@ async fn hold(
     let held = client.ask(HoldTemporary::OPERATION, &request);
     let (TemporaryHeld { namespace }, index) = held.await?;
     Ok((namespace, index))
-}
-
-/// Returns true if a statement may create a temporary table, view or sequence. Also returns true if
-/// the text only contains `temp`, which is harmless.
-fn may_create(text: &str) -> bool {
-    let creates = || is_one_of(first_word(text), &["CREATE", "DO", "SELECT", "WITH"]);
-    mentions(text, "temp") && creates() && !is_query(text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_statements_that_create_need_a_namespace() {
-        for text in [
-            "create temp table t (id int)",
-            "CREATE OR REPLACE TEMPORARY VIEW v AS SELECT 1",
-            "/* a */ CREATE TABLE pg_temp.t AS SELECT 1",
-            "SELECT 1 INTO TEMP t",
-            "DO $$ BEGIN CREATE TEMP TABLE t (id INT); END $$",
-        ] {
-            assert!(may_create(text), "{text}");
-        }
-        assert!(!may_create("CREATE TABLE t (id INT)"));
-        assert!(!may_create("INSERT INTO temp VALUES (1)"));
-        assert!(!may_create("SELECT * FROM temp"));
-    }
 }

@@ -224,7 +224,12 @@ impl StatementBatch<'_> {
             columns: sql::answer::lock_columns(locks),
             rows: vec![outcome.values],
         };
-        let json = render::result(&Answer::Rows(rows), &self.caller()?.user, self.room())?;
+        let json = render::result(
+            &Answer::Rows(rows),
+            "SELECT",
+            &self.caller()?.user,
+            self.room(),
+        )?;
         Ok(Fragment {
             json,
             receipt: None,

@@ -63,7 +63,12 @@ impl StatementBatch<'_> {
         jobs.wake();
         let done = jobs.wait_for_success(job, self.call.deadline).await?;
         let results = match sql::job_answer(&done.record) {
-            Some(answer) => vec![render::result(&answer, &self.caller()?.user, self.room())?],
+            Some((answer, tag)) => vec![render::result(
+                &answer,
+                tag,
+                &self.caller()?.user,
+                self.room(),
+            )?],
             None => results,
         };
         Ok((done.version.index, results))

@@ -3,14 +3,14 @@
 use api::SqlRequest;
 use api::workers::SqlBody;
 use serde_json::Value as Json;
-use sql::Param;
 use sql::values::cast;
+use sql::{Erased, Param, Parsed};
 use types::cell::to_text;
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
-use super::params;
+use super::{SqlService, params};
 
 /// A request to run statements. Clients of the HTTP API send it as JSON, and so do nodes to each
 /// other.
@@ -24,6 +24,8 @@ pub struct BoundStatement {
     pub namespace: Option<String>,
     /// The statements of a transaction, each with its own parameters. There is no `text` then.
     pub parts: Vec<BoundPart>,
+    /// The statements of `text`, if this node has parsed it.
+    pub parsed: Option<Erased<Parsed>>,
 }
 
 /// A statement of a list that is committed together.
@@ -40,9 +42,7 @@ impl BoundStatement {
     pub(super) fn of_text(text: String) -> BoundStatement {
         BoundStatement {
             text,
-            params: Vec::new(),
-            namespace: None,
-            parts: Vec::new(),
+            ..BoundStatement::default()
         }
     }
 
@@ -85,6 +85,7 @@ impl BoundStatement {
             text,
             namespace: request.namespace_id,
             parts: parts.collect::<Result<_>>()?,
+            parsed: None,
         })
     }
 
@@ -109,13 +110,35 @@ impl BoundStatement {
     /// Returns about how many bytes the text and the parameters need in memory. As JSON, they need
     /// at most eight times as many.
     pub fn size(&self) -> usize {
-        let texts = self.params.iter().map(Value::text_bytes).sum::<usize>();
-        self.text.len() + size_of_val(self.params.as_slice()) + texts
+        let texts = self.params.iter().map(|param| {
+            param.value.text_bytes() + param.declared.as_ref().map_or(0, |of| of.len())
+        });
+        self.text.len() + size_of_val(self.params.as_slice()) + texts.sum::<usize>()
     }
 }
 
-/// Converts a parameter to JSON. Also returns the name of its type, if JSON does not show it.
-fn json(value: &Value) -> (Json, Option<String>) {
+impl SqlService {
+    /// Returns true if every member knows parameters that carry their type.
+    pub fn carries_types(&self) -> bool {
+        const FIRST_VERSION: u32 = 11;
+        self.consensus.raft().common_apply_version() >= Some(FIRST_VERSION)
+    }
+}
+
+/// Converts a parameter to JSON and its entry in `param_types`, see [`params::read`].
+fn json(param: &Param) -> (Json, Option<String>) {
+    let (json, name) = value_json(&param.value);
+    match &param.declared {
+        Some(declared) => (
+            json,
+            Some(format!("{}::{declared}", name.unwrap_or_default())),
+        ),
+        None => (json, name),
+    }
+}
+
+/// Converts a value to JSON. Also returns the name of its type, if JSON does not show it.
+fn value_json(value: &Value) -> (Json, Option<String>) {
     let text = match value {
         Value::Null => return (Json::Null, None),
         Value::Boolean(value) => return ((*value).into(), None),
@@ -148,7 +171,7 @@ mod tests {
         };
         let statement = BoundStatement {
             text: "SELECT $1".to_owned(),
-            params: vec![
+            params: [
                 Value::Null,
                 Value::Boolean(true),
                 Value::BigInt(i64::MAX),
@@ -164,9 +187,16 @@ mod tests {
                 Value::Interval(interval),
                 Value::Uuid([7; 16]),
                 Value::Bytes(vec![0, 255]),
-            ],
+            ]
+            .into_iter()
+            .zip([None, Some("INT[]")].into_iter().cycle())
+            .map(|(value, declared)| Param {
+                value,
+                declared: declared.map(Into::into),
+            })
+            .collect(),
             namespace: Some("demo".to_owned()),
-            parts: Vec::new(),
+            ..BoundStatement::default()
         };
         let json = serde_json::to_vec(&statement.request()).expect("is JSON");
         assert!(json.len() <= 8 * statement.size());

@@ -157,7 +157,7 @@ impl StatementBatch<'_> {
             &reading.messages,
             &reading.view,
         )?;
-        let json = render::result(&wanted.shape.answer(rows), user, self.room())?;
+        let json = render::result(&wanted.shape.answer(rows), "SELECT", user, self.room())?;
         Ok(Fragment {
             json,
             receipt: None,
@@ -196,7 +196,12 @@ impl StatementBatch<'_> {
             .await?;
         let (Some(grant), Some(held)) = (reply.grant, held) else {
             return Ok(Fragment {
-                json: render::result(&wanted.shape.answer(Vec::new()), user, self.room())?,
+                json: render::result(
+                    &wanted.shape.answer(Vec::new()),
+                    "SELECT",
+                    user,
+                    self.room(),
+                )?,
                 receipt: None,
                 index: view.index,
             });
@@ -227,7 +232,7 @@ impl StatementBatch<'_> {
             // If the release fails, these messages are delivered again when the lease ends.
             self.service.topics.give_back(rest).await;
         }
-        let mut json = render::result(&wanted.shape.answer(rows), user, self.room())?;
+        let mut json = render::result(&wanted.shape.answer(rows), "SELECT", user, self.room())?;
         json.push_str(",\"lease_id\":");
         push_json_string(&mut json, &grant.lease_id);
         self.service.metrics.delivered(shown);

@@ -1,10 +1,12 @@
 //! Describes a statement, for clients that prepare it before they run it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::FutureExt;
 use serde::{Deserialize, Serialize};
-use sql::{Description, Parsed, ResultColumn, Statement};
+use sql::param::TypeText;
+use sql::{Description, GivenType, Parsed, ResultColumn, Statement};
 use types::Result;
 use types::limits::STATEMENT_INLINE_STEPS;
 use types::value::DataType;
@@ -24,6 +26,9 @@ pub struct DescribeRequest {
     pub sql: String,
     /// Types that the client has chosen for its parameters.
     pub params: Vec<Option<DataType>>,
+    /// The types that parameters carry, by position.
+    #[serde(default)]
+    pub declared: BTreeMap<usize, TypeText>,
     /// Namespace for unqualified names.
     pub namespace: Option<String>,
 }
@@ -132,7 +137,9 @@ impl SqlService {
         request: &DescribeRequest,
         call: &Call,
     ) -> Result<Reply<Described>> {
-        let statements = self.parse(&request.sql, call).await?;
+        let statements = self
+            .parse(&request.sql, &call.caller()?.user, call.deadline)
+            .await?;
         let described = match &*statements {
             // The planner has no access to messages, so describe CONSUME here.
             [statement @ Statement::Consume(consume)] => Description {
@@ -179,9 +186,19 @@ impl SqlService {
         call: &Call,
         statements: &Parsed,
     ) -> Result<Description> {
+        let carrying = request
+            .declared
+            .keys()
+            .next_back()
+            .map_or(0, |last| last + 1);
+        let given = (0..request.params.len().max(carrying)).map(|at| GivenType {
+            data_type: request.params.get(at).copied().flatten(),
+            declared: request.declared.get(&at).cloned(),
+        });
+        let given: Vec<GivenType> = given.collect();
         let describe = || {
             let (session, state) = (session.clone(), Arc::clone(&view.state));
-            let (statements, params) = (Arc::clone(statements), request.params.clone());
+            let (statements, params) = (Arc::clone(statements), given.clone());
             Box::pin(catch_panic(async move {
                 let _zone = session.time_zone.enter();
                 session.describe(state, &statements[0], &params).await

@@ -47,7 +47,12 @@ impl SqlService {
     ///
     /// # Errors
     /// `INVALID_SQL`, `EMPTY_SQL`, and those of [`SqlService::evaluate`] for a long text.
-    pub(super) async fn parse(&self, text: &str, call: &Call) -> Result<Parsed> {
+    pub async fn parse(&self, text: &str, user: &str, deadline: Instant) -> Result<Parsed> {
+        let parsed = self.cached_or_parsed(text, user, deadline).await;
+        parsed.inspect_err(|error| self.metrics.statement_failed(None, error.code))
+    }
+
+    async fn cached_or_parsed(&self, text: &str, user: &str, deadline: Instant) -> Result<Parsed> {
         if let Some(parsed) = self.statements.get(text) {
             return Ok(parsed);
         }
@@ -56,8 +61,7 @@ impl SqlService {
         } else {
             let text = text.to_owned();
             let parse = async move { ParsedText::new(&text) };
-            let user = &call.caller()?.user;
-            self.threads.run(user, call.deadline, parse).await??
+            self.threads.run(user, deadline, parse).await??
         };
         Ok(self.statements.add(text, parsed))
     }
@@ -151,7 +155,12 @@ impl Evaluation<'_> {
             }
             _ => session.user.name.as_str(),
         };
-        let json = render::result(&plan.answer, acting_as, self.room)?;
+        let json = render::result(
+            &plan.answer,
+            plan.answer.tag(statement),
+            acting_as,
+            self.room,
+        )?;
         // Keep the arguments of functions for advisory locks, which are called later.
         if !matches!(statement, Statement::AdvisoryLocks(_)) {
             plan.answer = Answer::done("");

@@ -122,12 +122,19 @@ impl SqlService {
 
     /// Parses the text of a request, or each of its parts.
     async fn statements_of(&self, request: &BoundStatement, call: &Call) -> Result<Parsed> {
+        if let Some(parsed) = &request.parsed {
+            return Ok(Arc::clone(parsed));
+        }
         if request.parts.is_empty() {
-            return self.parse(&request.text, call).await;
+            return self
+                .parse(&request.text, &call.caller()?.user, call.deadline)
+                .await;
         }
         let mut statements = Vec::with_capacity(request.parts.len());
         for (at, part) in (0..).zip(&request.parts) {
-            let parsed = self.parse(&part.text, call).await;
+            let parsed = self
+                .parse(&part.text, &call.caller()?.user, call.deadline)
+                .await;
             let [statement] = &*parsed.map_err(|error| error.at_statement(at))? else {
                 let message = "each element of statements must be a single statement";
                 return Err(invalid(message).at_statement(at));
@@ -147,10 +154,7 @@ impl SqlService {
         request: &Arc<BoundStatement>,
         call: &Call,
     ) -> HandlerResult<SqlResponse> {
-        let statements = self
-            .statements_of(request, call)
-            .await
-            .inspect_err(|error| self.metrics.statement_failed(None, error.code))?;
+        let statements = self.statements_of(request, call).await?;
         if !request.params.is_empty() && statements.len() > 1 {
             return Err(CallFailure::new(
                 ErrorCode::ParamsWithBatch,
@@ -165,8 +169,13 @@ impl SqlService {
                 "files are only allowed with a single statement",
             ));
         }
-        if let Some(message) = statements.iter().find_map(only_of_sessions) {
-            return Err(SqlState::Unsupported.invalid(message).into());
+        for (at, statement) in (0..).zip(statements.iter()) {
+            if let Some(message) = only_of_sessions(statement) {
+                return Err(SqlState::Unsupported
+                    .invalid(message)
+                    .at_statement(at)
+                    .into());
+            }
         }
         let reads = request.parts.is_empty() && statements.iter().all(Statement::is_read);
         // Another node forwards a read only together with writes, and then the read must see the
@@ -185,16 +194,24 @@ impl SqlService {
 
 /// Returns an error message for a statement that only sessions of PostgreSQL clients can have. They
 /// run it without this operation.
-fn only_of_sessions(statement: &Statement) -> Option<&'static str> {
-    match statement {
+fn only_of_sessions(statement: &Statement) -> Option<String> {
+    Some(match statement {
         Statement::Begin(modes) if modes.read_only == Some(true) => {
-            Some("not supported: READ ONLY transactions over HTTP; leave out READ ONLY")
+            "not supported: READ ONLY transactions over HTTP; leave out READ ONLY".to_owned()
         }
         Statement::Chain { .. } => {
-            Some("not supported: AND CHAIN over HTTP; begin another transaction with BEGIN")
+            "not supported: AND CHAIN over HTTP; begin another transaction with BEGIN".to_owned()
         }
-        _ => None,
-    }
+        Statement::Session(statement) => {
+            let kind = match statement.kind() {
+                "SHOW" => "SHOW, except for SHOW NAMESPACES and SHOW TABLES,",
+                "EXECUTE" => "EXECUTE, except for EXECUTE AS USER,",
+                kind => kind,
+            };
+            format!("{kind} is only supported over PostgreSQL's protocol")
+        }
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

@@ -2,11 +2,13 @@
 
 use serde_json::value::RawValue;
 use sql::Param;
+use sql::param::TypeText;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result, limits};
 
 /// Reads null, booleans, numbers, strings, and arrays of these, and converts them to their `types`.
-/// Returns INVALID_PARAMETER with the number of the parameter for anything else.
+/// A type such as `JSON::JSONB` or `::INT[]` ends with the one that the parameter carries. Returns
+/// INVALID_PARAMETER with the number of the parameter for anything else.
 pub fn read(params: &[api::Param], types: &[Option<String>]) -> Result<Vec<Param>> {
     check_count(params.len())?;
     params
@@ -14,10 +16,16 @@ pub fn read(params: &[api::Param], types: &[Option<String>]) -> Result<Vec<Param
         .enumerate()
         .map(|(i, param)| {
             let value = self::param(i + 1, param.json())?;
-            match types.get(i) {
-                Some(Some(name)) => typed(i + 1, value, name),
-                _ => Ok(value),
-            }
+            let Some(Some(name)) = types.get(i) else {
+                return Ok(value.into());
+            };
+            let (value, declared) = match name.split_once("::") {
+                Some(("", declared)) => (value, Some(declared)),
+                Some((name, declared)) => (typed(i + 1, value, name)?, Some(declared)),
+                None => (typed(i + 1, value, name)?, None),
+            };
+            let declared = declared.map(|of| carried(i + 1, of)).transpose()?;
+            Ok(Param { value, declared })
         })
         .collect()
 }
@@ -31,8 +39,17 @@ pub fn check_count(count: usize) -> Result<()> {
     Err(invalid(format!("too many parameters: the limit is {most}")))
 }
 
+/// Checks the size of the type that a parameter carries, which is copied to each of its places.
+fn carried(number: usize, name: &str) -> Result<TypeText> {
+    let dimensions = name.matches('[').count();
+    match name.len() > limits::PARAM_TYPE_MAX_BYTES || dimensions > limits::ARRAY_DIMENSIONS_MAX {
+        true => Err(invalid(format!("the type of ${number} is too long"))),
+        false => Ok(name.into()),
+    }
+}
+
 /// Converts a parameter to the type with this name.
-fn typed(number: usize, value: Value, name: &str) -> Result<Param> {
+fn typed(number: usize, value: Value, name: &str) -> Result<Value> {
     let data_type = match DataType::by_name(&name.to_ascii_uppercase()) {
         // The name does not tell the number of digits, so keep all of them.
         Some(DataType::Decimal { .. }) => DataType::Numeric(None),
@@ -47,7 +64,7 @@ fn typed(number: usize, value: Value, name: &str) -> Result<Param> {
     sql::values::cast(value, data_type)
 }
 
-fn param(number: usize, json: &str) -> Result<Param> {
+fn param(number: usize, json: &str) -> Result<Value> {
     let not_one = || {
         invalid(format!(
             "${number} must be null, a boolean, a number, a string or an array of these; send a \
@@ -103,9 +120,13 @@ mod tests {
 
     use super::*;
 
-    fn read(params: &str) -> Result<Vec<Param>> {
+    fn values(params: Vec<Param>) -> Vec<Value> {
+        params.into_iter().map(|param| param.value).collect()
+    }
+
+    fn read(params: &str) -> Result<Vec<Value>> {
         let params: Vec<api::Param> = serde_json::from_str(params).expect("JSON");
-        super::read(&params, &[])
+        super::read(&params, &[]).map(values)
     }
 
     fn decimal(unscaled: i128, scale: u8) -> Value {
@@ -152,7 +173,7 @@ mod tests {
         let types = ["numeric", "DATE", "INT", "UUID"].map(|name| Some(name.to_owned()));
         let exact = Numeric::parse("1.500").expect("is a number");
         assert_eq!(
-            super::read(&params, &types),
+            super::read(&params, &types).map(values),
             Ok(vec![
                 Value::Numeric(exact),
                 Value::Date(20_561),
@@ -161,7 +182,8 @@ mod tests {
                 Value::Text("x".into()),
             ])
         );
-        for (name, part) in [("mood", "mood"), ("DATE", "1.500")] {
+        let long = format!("::INT{}", "[]".repeat(9));
+        for (name, part) in [("mood", "mood"), ("DATE", "1.500"), (&long, "too long")] {
             let error = super::read(&params, &[Some(name.to_owned())]).expect_err(name);
             assert!(error.message.contains(part), "{}", error.message);
         }

@@ -170,7 +170,7 @@ impl StatementSession {
         &self,
         state: Arc<dyn Snapshot>,
         statement: &Statement,
-        given: &[Option<DataType>],
+        given: &[sql::GivenType],
     ) -> sql::Result<Description> {
         // No statement runs, so none can take numbers from sequences.
         let session = Session {

@@ -10,7 +10,7 @@ use types::{Error, Result, SqlState, limits};
 
 /// Returns the JSON object of a result without its closing brace, so that a receipt can follow.
 /// Returns SQL_EXECUTION_ERROR if the object is larger than `room`, in bytes.
-pub fn result(answer: &Answer, as_user: &str, room: usize) -> Result<String> {
+pub fn result(answer: &Answer, tag: &str, as_user: &str, room: usize) -> Result<String> {
     let mut out = String::with_capacity(128);
     match answer {
         Answer::Rows(rows) => {
@@ -22,6 +22,7 @@ pub fn result(answer: &Answer, as_user: &str, room: usize) -> Result<String> {
             message,
             row_count,
             returning,
+            notices,
         } => {
             out.push('{');
             if let Some(rows) = returning {
@@ -33,9 +34,15 @@ pub fn result(answer: &Answer, as_user: &str, room: usize) -> Result<String> {
                 format_args!("\"row_count\":{row_count},\"message\":"),
             );
             push_json_string(&mut out, message);
+            if !notices.is_empty() {
+                write_to(
+                    &mut out,
+                    format_args!(",\"notices\":{}", serde_json::json!(notices)),
+                );
+            }
         }
     }
-    out.push_str(",\"as_user\":");
+    write_to(&mut out, format_args!(",\"tag\":\"{tag}\",\"as_user\":"));
     push_json_string(&mut out, as_user);
     Ok(out)
 }
@@ -217,7 +224,7 @@ mod tests {
             ]],
         };
         let answer = Answer::Rows(rows);
-        let json = result(&answer, "alice", limits::RESULT_MAX_BYTES).expect("renders");
+        let json = result(&answer, "SELECT", "alice", limits::RESULT_MAX_BYTES).expect("renders");
         let response = parse(&response([(json.as_str(), None)], 1.25));
         let set = &response.results[0];
         assert_eq!(set.schema[0].flags, ["pk", "nn"]);
@@ -245,9 +252,9 @@ mod tests {
         };
         for (text, char_length) in [("x".repeat(100), None), ("x".to_owned(), Some(100))] {
             let few = rows(text.clone(), char_length, 3);
-            assert!(result(&few, "alice", 500).is_ok());
+            assert!(result(&few, "SELECT", "alice", 500).is_ok());
             let many = rows(text, char_length, 9);
-            let error = result(&many, "alice", 500).expect_err("too large");
+            let error = result(&many, "SELECT", "alice", 500).expect_err("too large");
             assert_eq!(error.code, ErrorCode::SqlExecutionError);
         }
     }
@@ -259,7 +266,12 @@ mod tests {
             columns: vec![column],
             rows: vec![vec![Value::Text("ä".into())], vec![Value::Null]],
         };
-        let json = result(&Answer::Rows(rows), "alice", limits::RESULT_MAX_BYTES);
+        let json = result(
+            &Answer::Rows(rows),
+            "SELECT",
+            "alice",
+            limits::RESULT_MAX_BYTES,
+        );
         let response = parse(&response([(json.expect("renders").as_str(), None)], 1.0));
         let set = &response.results[0];
         assert_eq!(set.schema[0].pg_type, Some(1042));
@@ -270,12 +282,8 @@ mod tests {
 
     #[test]
     fn a_receipt_follows_the_result() {
-        let answer = Answer::Done {
-            message: "Inserted 1 row(s)".into(),
-            row_count: 1,
-            returning: None,
-        };
-        let json = result(&answer, "bob", limits::RESULT_MAX_BYTES).expect("renders");
+        let answer = Answer::changed("Inserted 1 row(s)".into(), 1, None);
+        let json = result(&answer, "SELECT", "bob", limits::RESULT_MAX_BYTES).expect("renders");
         let range = ReceiptRange {
             topic: "demo.e".into(),
             partition: 2,

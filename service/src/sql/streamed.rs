@@ -86,10 +86,11 @@ impl SqlService {
     ) -> Result<ResultStream> {
         let rows_timeout = call.deadline.saturating_duration_since(Instant::now());
         let request: SqlRequest = call.json()?;
-        let statements = self.parse(&request.sql, call).await;
-        let statements = statements
-            .inspect_err(|error| self.metrics.statement_failed(None, error.code))
-            .and_then(|statements| streamable(call, &statements).map(|()| statements))?;
+        let statements = self
+            .parse(&request.sql, &call.caller()?.user, call.deadline)
+            .await;
+        let statements = statements?;
+        streamable(call, &statements)?;
         let params = params::read(
             request.params.as_deref().unwrap_or_default(),
             &request.param_types,

@@ -76,7 +76,7 @@ impl StatementBatch<'_> {
         };
         let done = |text: &str| -> Result<Fragment, (usize, CallFailure)> {
             let user = &self.caller().map_err(|error| (begin, error.into()))?.user;
-            let json = render::result(&Answer::done(text), user, self.room())
+            let json = render::result(&Answer::done(text), text, user, self.room())
                 .map_err(|error| (begin, error.into()))?;
             Ok(Fragment {
                 json,

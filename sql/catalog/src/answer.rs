@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_syntax::statement::Statement;
 use sql_syntax::statement::{AdvisoryCall, AdvisoryLocks};
 use types::enum_type::EnumType;
 use types::value::{DataType, Value};
@@ -20,17 +21,70 @@ pub enum Answer {
         row_count: u64,
         /// The rows of RETURNING.
         returning: Option<Rows>,
+        /// What the statement has skipped or ignored.
+        notices: Vec<String>,
     },
 }
 
 impl Answer {
     /// Returns a result without rows.
     pub fn done(message: impl Into<String>) -> Answer {
+        Answer::changed(message.into(), 0, None)
+    }
+
+    /// Returns the result of a statement that has changed rows.
+    pub fn changed(message: String, row_count: u64, returning: Option<Rows>) -> Answer {
+        let notices = Vec::new();
         Answer::Done {
-            message: message.into(),
-            row_count: 0,
-            returning: None,
+            message,
+            row_count,
+            returning,
+            notices,
         }
+    }
+
+    /// Returns the result of a statement that has no effect. Its message is also a notice.
+    pub fn ignored(message: String) -> Answer {
+        Answer::done("").with_notice(message)
+    }
+
+    /// Returns the result of a statement that does nothing because of IF EXISTS or IF NOT EXISTS.
+    pub fn skipped(reason: &str) -> Answer {
+        Answer::done("").with_skipped(reason)
+    }
+
+    /// Returns the tag of this result of a statement.
+    pub fn tag(&self, statement: &Statement) -> &'static str {
+        let is_skipped = matches!(self, Answer::Done { notices, .. } if !notices.is_empty());
+        match statement {
+            Statement::CreateTableAs(_) if is_skipped => "CREATE TABLE AS",
+            _ => statement.tag(),
+        }
+    }
+
+    /// Adds the notice that a part of the statement was skipped.
+    #[must_use]
+    pub fn with_skipped(self, reason: &str) -> Answer {
+        self.with_notice(format!("{reason}, skipping"))
+    }
+
+    /// Adds a notice, which also becomes a part of the message.
+    #[must_use]
+    pub fn with_notice(mut self, notice: String) -> Answer {
+        if let Answer::Done { notices, .. } = &mut self {
+            notices.push(notice.clone());
+        }
+        self.with_message(&notice)
+    }
+
+    /// Adds a part to the message.
+    #[must_use]
+    pub fn with_message(mut self, part: &str) -> Answer {
+        if let Answer::Done { message, .. } = &mut self {
+            message.push_str(if message.is_empty() { "" } else { "; " });
+            message.push_str(part);
+        }
+        self
     }
 }
 

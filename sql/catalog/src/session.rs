@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_syntax::names::QualifiedName;
+pub use sql_syntax::param::Param;
 use types::Result;
 use types::ids::WallTimeUs;
 use types::schema::{Namespace, Role, ScramVerifier};
@@ -15,10 +16,6 @@ use crate::sequences::SequenceSession;
 use crate::temporary;
 use crate::uploads::Uploads;
 use crate::user_types::UserTypes;
-
-/// The value of a parameter such as `$1`. A text is converted to the type that the statement
-/// requires. Other values are converted to the type of the operand next to them, as in `name = $1`.
-pub type Param = Value;
 
 /// The name in `search_path` that stands for the schema with the name of the user.
 const USER_SCHEMA: &str = "$user";

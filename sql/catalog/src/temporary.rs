@@ -4,10 +4,8 @@
 //! PostgreSQL, a name without a namespace is looked up there first, and `pg_temp` stands for this
 //! namespace. No statement can use the temporary namespace of another session.
 
+pub use sql_syntax::names::PG_TEMP;
 use types::{Error, ErrorCode, Result};
-
-/// The schema with which a statement names the temporary objects of its session.
-pub const PG_TEMP: &str = "pg_temp";
 
 /// The prefix of the names of temporary namespaces. A number follows it.
 pub const PREFIX: &str = "pg_temp_";

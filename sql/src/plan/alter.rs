@@ -42,7 +42,7 @@ use super::columns::{
     check_column, compile_default, default_value, new_column, require_defaults, set_default,
 };
 use super::constraints::contains_null_error;
-use super::context::{Context, failed, invalid, no_column, skipping};
+use super::context::{Context, failed, invalid, no_column};
 use super::dependents::drop_readers_of_column;
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::expressions::compile_route_text;
@@ -52,6 +52,16 @@ use super::whole::{self, Large};
 use super::{column_sequences, foreign_keys, indexes, jobs, sequences, temporary, type_users};
 
 pub(super) fn plan(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
+    let mut plan = plan_alter(context, alter)?;
+    for change in &alter.changes {
+        if let TableChange::NoEffect { what, .. } = change {
+            plan.answer = plan.answer.with_notice(format!("{what} has no effect"));
+        }
+    }
+    Ok(plan)
+}
+
+fn plan_alter(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
     if let Some(plan) = sequences::alter_as_relation(context, alter)? {
         return Ok(plan);
     }
@@ -63,7 +73,7 @@ pub(super) fn plan(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
         Err(Failure::Refused(error))
             if alter.if_exists && error.code == ErrorCode::TableNotFound =>
         {
-            return Ok(Plan::nothing(Answer::done(skipping(&error.message))));
+            return Ok(Plan::nothing(Answer::skipped(&error.message)));
         }
         found => found?,
     };

@@ -311,11 +311,6 @@ pub(super) fn no_column(table: &Table, name: &str) -> Error {
         .of_column(name)
 }
 
-/// Returns the message of a statement that does nothing because of IF EXISTS or IF NOT EXISTS.
-pub(super) fn skipping(reason: &str) -> String {
-    format!("{reason}, skipping")
-}
-
 /// Returns `TABLE_NOT_FOUND` for a namespace.
 pub(super) fn no_namespace(name: &str) -> Error {
     SqlState::UndefinedSchema.error(

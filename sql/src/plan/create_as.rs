@@ -13,7 +13,7 @@ use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::{Error, ErrorCode, SqlState};
 
 use super::changes::{RowChange, too_many_rows};
-use super::context::{Context, failed, skipping};
+use super::context::Context;
 use super::draft::{Plan, check_size};
 use super::insert::full_row;
 use super::rows::RowWriter;
@@ -27,7 +27,7 @@ pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Resul
     if context.snapshot().get(&name_key)?.is_some() {
         let message = format!("relation \"{}\" already exists", name.name);
         return match create.table.if_not_exists {
-            true => Ok(Plan::nothing(Answer::done(skipping(&message)))),
+            true => Ok(Plan::nothing(Answer::skipped(&message))),
             false => Err(SqlState::DuplicateTable.failed(message).into()),
         };
     }
@@ -54,11 +54,11 @@ pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Resul
     };
     let created = tables::create_in(context, &table, namespace)?;
     let row_count = rows.len() as u64;
-    let answer = Answer::Done {
-        message: format!("Table {target} created with {row_count} row(s)"),
+    let answer = Answer::changed(
+        format!("Table {target} created with {row_count} row(s)"),
         row_count,
-        returning: None,
-    };
+        None,
+    );
     if rows.is_empty() {
         return Ok(Plan { answer, ..created });
     }

@@ -81,11 +81,7 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -
         written => written?,
     }
     let message = format!("Deleted {row_count} row(s)");
-    let answer = Answer::Done {
-        message,
-        row_count,
-        returning: returned,
-    };
+    let answer = Answer::changed(message, row_count, returned);
     if changes.is_empty() {
         return Ok(Plan::nothing(answer));
     }

@@ -12,7 +12,7 @@ use types::limits::VIEW_DEPTH_MAX;
 use types::schema::{Column, Table};
 use types::{Error, SqlState};
 
-use super::context::{Context, failed, no_namespace, not_found, skipping};
+use super::context::{Context, failed, no_namespace, not_found};
 use super::draft::Draft;
 use super::edits::Edits;
 
@@ -31,7 +31,7 @@ pub(super) fn named(
         _ => ("Table", "VIEW"),
     };
     let mut relations: Vec<Found<Table>> = Vec::new();
-    let mut messages = Vec::new();
+    let mut answer = Answer::done("");
     for name in &drop.names {
         match context.find(name)? {
             Some(found) if found.record.view.is_some() != (kind == "view") => {
@@ -41,12 +41,15 @@ pub(super) fn named(
             Some(found) => {
                 let is_named = |other: &Found<Table>| other.record.id == found.record.id;
                 if !relations.iter().any(is_named) {
-                    messages.push(format!("{title} {} dropped", found.record.qualified_name()));
+                    answer = answer.with_message(&format!(
+                        "{title} {} dropped",
+                        found.record.qualified_name()
+                    ));
                     relations.push(found);
                 }
             }
             None if drop.if_exists => {
-                messages.push(skipping(&not_found(kind, name).message));
+                answer = answer.with_skipped(&not_found(kind, name).message);
             }
             None => {
                 if name.namespace.is_none() && !context.session.search_path.is_empty() {
@@ -62,7 +65,7 @@ pub(super) fn named(
             }
         }
     }
-    Ok((relations, Answer::done(messages.join("; "))))
+    Ok((relations, answer))
 }
 
 /// Drops tables and views. With `cascade`, also drops the views that read them, and the defaults

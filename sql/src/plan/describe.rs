@@ -13,6 +13,7 @@ use sql_functions::values::enums;
 use sql_query::params::{self, position};
 use sql_query::{Joined, WithTables};
 use sql_syntax::names::QualifiedName;
+use sql_syntax::param::TypeText;
 use sql_syntax::statement::{
     Assignment, ConflictAction, ExplainOptions, Given, Insert, InsertSource, InsertValue, Merge,
     MergeAction, Statement, WithStatement,
@@ -47,6 +48,15 @@ pub struct Description {
     pub columns: Option<Vec<ResultColumn>>,
 }
 
+/// What a client has chosen for a parameter of a statement that is described.
+#[derive(Clone, Debug, Default)]
+pub struct GivenType {
+    /// The type of its values.
+    pub data_type: Option<DataType>,
+    /// See [`Param::declared`].
+    pub declared: Option<TypeText>,
+}
+
 impl Description {
     /// Adds the parameters that are given instead of literals, as in `CONSUME FROM t LIMIT $1`.
     #[must_use]
@@ -73,7 +83,7 @@ impl Planner {
         read: Arc<dyn Snapshot>,
         statement: &Statement,
         session: &Session<'_>,
-        given: &[Option<DataType>],
+        given: &[GivenType],
     ) -> Result<Description> {
         if let Statement::ExecuteAs(execute) = statement {
             // The value of a parameter is not known yet. Use the caller, because the description is
@@ -104,7 +114,8 @@ impl Planner {
             in_transaction: false,
         };
         let mut found = Params {
-            types: given.to_vec(),
+            types: given.iter().map(|of| of.data_type).collect(),
+            declared: given.iter().map(|of| of.declared.clone()).collect(),
             ..Params::default()
         };
         match statement {
@@ -134,6 +145,7 @@ impl Planner {
                 let read = Arc::clone(&context.read);
                 let written = Box::pin(self.describe(read, written, session, given)).await?;
                 let found = Params {
+                    declared: found.declared,
                     types: written.params.into_iter().map(Some).collect(),
                     arrays: written.array_params.into_iter().collect(),
                     oids: written.oid_params.into_iter().collect(),
@@ -363,6 +375,8 @@ fn target(
 #[derive(Default)]
 struct Params {
     types: Vec<Option<DataType>>,
+    /// The types that the parameters carry.
+    declared: Vec<Option<TypeText>>,
     /// Positions of the parameters that are arrays.
     arrays: BTreeSet<usize>,
     /// Positions of the parameters that are object ids.
@@ -411,6 +425,7 @@ impl Params {
 
     /// Adds the types of the parameters that follow from their use in `query`.
     fn add_of(&mut self, context: &Context<'_>, query: &Query) -> Result<()> {
+        let query = &params::with_declared(query, &self.samples())?;
         let engine = &context.planner.engine;
         let types = engine.param_types(&context.read, query, &context.session)?;
         for (at, found) in types.into_iter().enumerate() {
@@ -444,9 +459,12 @@ impl Params {
     /// Returns a value for each parameter, with which the statement can be planned.
     fn samples(&self) -> Vec<Param> {
         let positions = 0..self.types.len();
-        let sample = |at| match self.arrays.contains(&at) {
-            true => Value::Text("{}".into()),
-            false => sample(self.type_of(at)),
+        let sample = |at| Param {
+            value: match self.arrays.contains(&at) {
+                true => Value::Text("{}".into()),
+                false => sample(self.type_of(at)),
+            },
+            declared: self.declared.get(at).cloned().flatten(),
         };
         positions.map(sample).collect()
     }
@@ -459,8 +477,11 @@ impl Params {
     /// Returns [`Params::samples`], but with empty texts for the parameters of unknown type.
     fn texts(&self) -> Vec<Param> {
         let samples = self.samples().into_iter().zip(&self.types);
-        let samples = samples.map(|(sample, of)| match (of, &sample) {
-            (None, Value::Null) => Value::Text(String::new()),
+        let samples = samples.map(|(sample, of)| match (of, &sample.value) {
+            (None, Value::Null) => Param {
+                value: Value::Text(String::new()),
+                ..sample
+            },
             _ => sample,
         });
         samples.collect()
@@ -680,7 +701,7 @@ fn assigned<'a>(table: &Table, assignments: &'a [Assignment], found: &mut Params
     others
 }
 
-fn sample(data_type: DataType) -> Param {
+fn sample(data_type: DataType) -> Value {
     match data_type {
         DataType::Boolean => Value::Boolean(true),
         DataType::SmallInt | DataType::Int | DataType::BigInt => Value::BigInt(1),

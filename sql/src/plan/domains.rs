@@ -23,7 +23,7 @@ use types::value::{DataType, Value};
 use types::{Error, ErrorCode, SqlState};
 
 use super::columns::{check_column, new_column};
-use super::context::{Context, failed, invalid, skipping};
+use super::context::{Context, failed, invalid};
 use super::draft::{Draft, Plan, json};
 use super::enum_types::{self, audit, described};
 use super::expressions::expression_text;
@@ -186,7 +186,7 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterDomain) -> Result<Plan> 
         let domain = &before.name;
         let message = format!("constraint \"{name}\" of domain \"{domain}\" does not exist");
         return match *if_exists {
-            true => Ok(Plan::nothing(Answer::done(skipping(&message)))),
+            true => Ok(Plan::nothing(Answer::skipped(&message))),
             false => Err(SqlState::UndefinedObject.failed(message).into()),
         };
     }

@@ -20,7 +20,7 @@ use types::user_type::{Composite, TypeRecord, UserType};
 use types::value::Value;
 
 use super::columns::literal_default;
-use super::context::{Context, failed, invalid, skipping};
+use super::context::{Context, failed, invalid};
 use super::conversions::routes_of_copies;
 use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::jobs;
@@ -101,8 +101,8 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterType) -> Result<Plan> {
             place,
         } => {
             if *if_not_exists && before.labelled(label).is_some() {
-                let message = skipping(&format!("enum label \"{label}\" already exists"));
-                return Ok(Plan::nothing(Answer::done(message)));
+                let message = format!("enum label \"{label}\" already exists");
+                return Ok(Plan::nothing(Answer::skipped(&message)));
             }
             check_label(before, label)?;
             if before.labels.len() == ENUM_LABELS_MAX {
@@ -322,7 +322,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject, action: &str) -> Re
     let Some(found) = find(context, &drop.name)? else {
         let missing = no_type(&drop.name);
         return match drop.if_exists {
-            true => Ok(Plan::nothing(Answer::done(skipping(&missing.message)))),
+            true => Ok(Plan::nothing(Answer::skipped(&missing.message))),
             false => Err(missing.into()),
         };
     };

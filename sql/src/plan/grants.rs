@@ -13,7 +13,7 @@ use types::limits::GRANTS_MAX;
 use types::schema::{AccessLevel, Role, Table, TableKind};
 use types::{Error, ErrorCode};
 
-use super::context::{Context, failed, invalid, skipping};
+use super::context::{Context, failed, invalid};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::users::no_user;
 use super::{column_sequences, jobs};
@@ -110,15 +110,14 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeGrants) -> Result<Pla
             true => "the privileges were granted before",
             false => "the privileges are not granted",
         });
-        return Ok(Plan::nothing(Answer::done(skipping(reason))));
+        return Ok(Plan::nothing(Answer::skipped(reason)));
     }
     let done = match (change.is_grant, remaining) {
-        (true, _) => "Granted".to_owned(),
-        (false, None) => "Revoked".to_owned(),
-        // Only a part that ends with "skipping" reaches PostgreSQL clients as a notice.
-        (false, Some(reason)) => format!("Revoked; {}", skipping(reason)),
+        (true, _) => Answer::done("Granted"),
+        (false, None) => Answer::done("Revoked"),
+        (false, Some(reason)) => Answer::done("Revoked").with_skipped(reason),
     };
-    Ok(draft.into_plan(Answer::done(done))?)
+    Ok(draft.into_plan(done)?)
 }
 
 fn revokes_reading(change: &ChangeGrants, privileges: &BTreeSet<Privilege>) -> bool {

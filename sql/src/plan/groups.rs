@@ -15,7 +15,7 @@ use types::schema::{Role, Topic};
 use types::value::Value;
 use types::{Error, ErrorCode};
 
-use super::context::{Context, invalid, skipping};
+use super::context::{Context, invalid};
 use super::draft::{AuditEntry, Draft, Plan};
 use super::topics::still_exists;
 
@@ -70,7 +70,14 @@ pub(super) fn nack(context: &Context<'_>, nack: &statement::Nack) -> Result<Plan
         return Err(invalid(message).into());
     }
     let error = match &options.error {
-        Some(Given::Param(at)) if context.params.get(at - 1) == Some(&Value::Null) => None,
+        Some(Given::Param(at))
+            if context
+                .params
+                .get(at - 1)
+                .is_some_and(|of| of.value.is_null()) =>
+        {
+            None
+        }
         error => error.as_ref(),
     };
     let error = error.map(|error| error.get(context.params, "error"));
@@ -173,7 +180,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &statement::DropGroup) -> Result
     if options.is_none() && context.snapshot().get(&key)?.is_none() {
         let missing = no_group(group, &topic.record);
         if drop.if_exists {
-            return Ok(Plan::nothing(Answer::done(skipping(&missing.message))));
+            return Ok(Plan::nothing(Answer::skipped(&missing.message)));
         }
         return Err(missing.into());
     }

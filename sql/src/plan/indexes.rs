@@ -22,7 +22,7 @@ use types::value::DataType;
 use types::{Error, ErrorCode, SqlState};
 
 use super::constraints::free_index_name;
-use super::context::{Context, failed, invalid, no_namespace, skipping};
+use super::context::{Context, invalid, no_namespace};
 use super::draft::{AuditEntry, Draft, Plan, json, within_envelope};
 use super::expressions::{compile, text_in};
 use super::index_entries::{IndexedRow, PreparedIndex, owner_and_row};
@@ -68,7 +68,7 @@ fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
             let job = stored.map(|stored| built_by(context, &name_key, &stored));
             return Ok(Plan {
                 job: job.transpose()?.flatten(),
-                ..Plan::nothing(Answer::done(skipping(&message)))
+                ..Plan::nothing(Answer::skipped(&message))
             });
         }
         return Err(SqlState::DuplicateTable.failed(message).into());
@@ -444,7 +444,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
         Err(Failure::Refused(error))
             if drop.if_exists && error.code == ErrorCode::TableNotFound =>
         {
-            return Ok(Plan::nothing(Answer::done(skipping(&error.message))));
+            return Ok(Plan::nothing(Answer::skipped(&error.message)));
         }
         found => found?,
     };
@@ -455,7 +455,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
         }
         let message = format!("index \"{}\" does not exist", drop.name);
         if drop.if_exists {
-            return Ok(Plan::nothing(Answer::done(skipping(&message))));
+            return Ok(Plan::nothing(Answer::skipped(&message)));
         }
         return Err(SqlState::UndefinedObject.failed(message).into());
     };
@@ -585,6 +585,11 @@ pub(super) fn remove(draft: &mut Draft, table: &Table, index: &Index) {
         jobs::cancel(draft, job);
     }
     draft.delete(keys::index_name(table.namespace_id, &index.name));
+    remove_entries(draft, table, index);
+}
+
+/// Deletes the entries of an index.
+pub(super) fn remove_entries(draft: &mut Draft, table: &Table, index: &Index) {
     let kind = match index.unique {
         true => Kind::UniqueIndex,
         false => Kind::Index,
@@ -605,7 +610,12 @@ fn index_ids(key: &[u8], stored: &[u8]) -> storage::Result<(TableId, IndexId)> {
     }
 }
 
-fn audit(context: &Context<'_>, draft: &mut Draft, action: &str, (table, name): (&Table, &str)) {
+pub(super) fn audit(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    action: &str,
+    (table, name): (&Table, &str),
+) {
     draft.audit_relation(
         &context.session,
         table.namespace_id,

@@ -80,11 +80,7 @@ async fn plan_for(
     let changes = writer.without_unchanged(changes)?;
     writer.write(&changes)?;
     let message = format!("Inserted {row_count} row(s)");
-    let answer = Answer::Done {
-        message,
-        row_count,
-        returning: returned,
-    };
+    let answer = Answer::changed(message, row_count, returned);
     if changes.is_empty() {
         return Ok(writer.draft.into_checks(answer));
     }

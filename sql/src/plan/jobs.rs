@@ -149,20 +149,17 @@ pub fn attach_request(
 /// Returns the result of an UPDATE or DELETE that a job has executed, with the number of changed
 /// rows. Returns `None` for other jobs, because the results of their statements do not depend on
 /// the job.
-pub fn job_answer(job: &Job) -> Option<Answer> {
+pub fn job_answer(job: &Job) -> Option<(Answer, &'static str)> {
     let JobWork::Rewrite(rewrite) = &job.work else {
         return None;
     };
     if rewrite.changes_definition() {
         return None;
     }
-    let done = match rewrite.set {
-        Some(_) => "Updated",
-        None => "Deleted",
+    let (done, tag) = match rewrite.set {
+        Some(_) => ("Updated", "UPDATE"),
+        None => ("Deleted", "DELETE"),
     };
-    Some(Answer::Done {
-        message: format!("{done} {} row(s)", rewrite.rows_changed),
-        row_count: rewrite.rows_changed,
-        returning: None,
-    })
+    let message = format!("{done} {} row(s)", rewrite.rows_changed);
+    Some((Answer::changed(message, rewrite.rows_changed, None), tag))
 }

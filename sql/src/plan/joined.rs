@@ -154,11 +154,7 @@ async fn finish(
     };
     let changes = writer.without_unchanged(changes)?;
     writer.write(&changes)?;
-    let answer = Answer::Done {
-        message: format!("{done} {row_count} row(s)"),
-        row_count,
-        returning: returned,
-    };
+    let answer = Answer::changed(format!("{done} {row_count} row(s)"), row_count, returned);
     if changes.is_empty() {
         return Ok(writer.draft.into_checks(answer));
     }

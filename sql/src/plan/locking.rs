@@ -352,7 +352,7 @@ fn restricted(
 /// Returns the condition that a row of the table has one of the selected keys.
 fn is_selected(table: &LockedTable, params: &mut Vec<Param>) -> Expr {
     let mut param = |value: &Value| {
-        params.push(value.clone());
+        params.push(value.clone().into());
         let name = format!("${}", params.len());
         Expr::Value(Literal::Placeholder(name).into())
     };

@@ -61,11 +61,7 @@ pub(super) async fn plan(context: &Context<'_>, merge: &Merge) -> Result<Plan> {
     let row_count = changes.len() as u64;
     let changes = writer.without_unchanged(changes)?;
     writer.write(&changes)?;
-    let answer = Answer::Done {
-        message: format!("Merged {row_count} row(s)"),
-        row_count,
-        returning: None,
-    };
+    let answer = Answer::changed(format!("Merged {row_count} row(s)"), row_count, None);
     if changes.is_empty() {
         return Ok(writer.draft.into_checks(answer));
     }

@@ -67,6 +67,7 @@ mod queues;
 mod read_set;
 mod redrive;
 mod references;
+mod reindex;
 mod reshaped;
 mod returning;
 mod retype;
@@ -115,7 +116,7 @@ pub use self::context::Planner;
 use self::context::{Context, may_act_as};
 pub use self::current_grants::CurrentGrants;
 pub use self::deferred::DeferredReference;
-pub use self::describe::Description;
+pub use self::describe::{Description, GivenType};
 pub use self::draft::Plan;
 pub use self::due_messages::{DueMessages, DueSearch};
 pub use self::expiry::{ExpirySearch, NextExpiry};
@@ -213,6 +214,7 @@ impl Planner {
             Statement::AlterTable(alter) => alter::plan(context, alter),
             Statement::CreateIndex(create) => indexes::create(context, create),
             Statement::RenameIndex(rename) => alter::rename_index(context, rename),
+            Statement::Reindex(reindex) => reindex::plan(context, reindex),
             Statement::DropIndex(drop) => indexes::drop(context, drop),
             Statement::CreateView(create) => views::create(context, create).await,
             Statement::DropViews(drop) => views::drop(context, drop),
@@ -265,6 +267,7 @@ impl Planner {
             | Statement::Chain { .. }
             | Statement::Savepoint(_)
             | Statement::ReleaseSavepoint(_)
+            | Statement::Session(_)
             | Statement::RollbackTo(_) => Err(not_planned(statement).into()),
         }
     }

@@ -14,7 +14,7 @@ use types::SqlState;
 use types::grant::GrantObject;
 use types::schema::{Namespace, PUBLIC_NAMESPACE, Role, Table};
 
-use super::context::{Context, failed, invalid, no_namespace, refuse_system, skipping};
+use super::context::{Context, invalid, no_namespace, refuse_system};
 use super::dependents::drop_with_dependents;
 use super::draft::{AuditEntry, Draft, Plan, json, within_envelope};
 use super::edits::Edits;
@@ -81,7 +81,7 @@ fn create_empty(context: &Context<'_>, create: &CreateNamespace) -> Result<Plan>
         let message = format!("namespace \"{}\" already exists", create.name);
         // Programs for earlier releases create `public` themselves.
         if create.if_not_exists || create.name == PUBLIC_NAMESPACE {
-            return Ok(Plan::nothing(Answer::done(skipping(&message))));
+            return Ok(Plan::nothing(Answer::skipped(&message)));
         }
         return Err(SqlState::DuplicateSchema.failed(message).into());
     }
@@ -110,7 +110,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropNamespace) -> Result<Plan> 
     else {
         let missing = no_namespace(&drop.name);
         if drop.if_exists {
-            return Ok(Plan::nothing(Answer::done(skipping(&missing.message))));
+            return Ok(Plan::nothing(Answer::skipped(&missing.message)));
         }
         return Err(missing.into());
     };

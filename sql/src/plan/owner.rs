@@ -8,7 +8,7 @@ use types::schema::Role;
 use types::{Error, SqlState};
 
 use super::column_sequences;
-use super::context::{Context, no_namespace, not_found, skipping};
+use super::context::{Context, no_namespace, not_found};
 use super::type_users::{self, no_type};
 use super::users::no_user;
 
@@ -22,7 +22,7 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeOwner) -> Result<Answ
     let name = &change.name;
     if let Some(missing) = missing(context, change.kind, name)? {
         return match change.if_exists {
-            true => Ok(Answer::done(skipping(&missing.message))),
+            true => Ok(Answer::skipped(&missing.message)),
             false => Err(missing.into()),
         };
     }
@@ -37,7 +37,7 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeOwner) -> Result<Answ
             return Err(SqlState::Unsupported.failed(message).into());
         }
     }
-    Ok(Answer::done(format!(
+    Ok(Answer::ignored(format!(
         "nothing changed: every user with role dba has the rights of an owner on {name}"
     )))
 }

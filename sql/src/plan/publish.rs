@@ -46,11 +46,11 @@ pub(super) async fn plan_as(context: &Context<'_>, publish: &Publish, user: &str
             body: payload.into(),
         });
     }
-    let answer = Answer::Done {
-        message: format!("Published {} message(s)", messages.len()),
-        row_count: messages.len() as u64,
-        returning: None,
-    };
+    let answer = Answer::changed(
+        format!("Published {} message(s)", messages.len()),
+        messages.len() as u64,
+        None,
+    );
     if messages.is_empty() {
         return Ok(Plan::nothing(answer));
     }

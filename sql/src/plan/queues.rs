@@ -21,7 +21,7 @@ use types::queue::{DeadLetterTopic, GroupOptions, QUEUES_VERSION};
 use types::schema::{Role, Topic};
 use types::value::{DataType, Value};
 
-use super::context::{Context, invalid, skipping};
+use super::context::{Context, invalid};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::groups::{name, no_group};
 
@@ -44,7 +44,7 @@ pub(super) fn define(context: &Context<'_>, define: &DefineGroup) -> Result<Plan
                 .failed(format!("{taken}; use ALTER CONSUMER GROUP"))
                 .into());
         }
-        Some(_) if before.is_some() => return Ok(Plan::nothing(Answer::done(skipping(&taken)))),
+        Some(_) if before.is_some() => return Ok(Plan::nothing(Answer::skipped(&taken))),
         // A group that a consumer has created still needs the options of IF NOT EXISTS.
         _ => {}
     }
@@ -122,7 +122,7 @@ fn pause_end(context: &Context<'_>, pause: &Pause) -> types::Result<Option<WallT
             engine.constant(expr, &context.session, &[])?
         }
         Pause::Until(Given::Param(number)) => {
-            let param = context.params.get(number - 1);
+            let param = context.params.get(number - 1).map(|param| &param.value);
             param.cloned().unwrap_or(Value::Null)
         }
     };

@@ -60,11 +60,7 @@ pub(super) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<Plan> {
     let mut message = vec![format!("Returned {count} message(s)")];
     message.extend((orphans > 0).then(|| format!("{orphans} belong to groups that were dropped")));
     message.extend(has_more.then(|| "more are left, so run the statement again".to_owned()));
-    let answer = Answer::Done {
-        message: message.join("; "),
-        row_count: count as u64,
-        returning: None,
-    };
+    let answer = Answer::changed(message.join("; "), count as u64, None);
     if letters.is_empty() {
         return Ok(Plan::nothing(answer));
     }

@@ -16,6 +16,7 @@ use sql_catalog::sequences::SequenceSession;
 use sql_catalog::session::{Param, Session};
 use sql_catalog::user_types::UserTypes;
 use sql_functions::time_zone;
+use sql_query::params::with_declared;
 use sql_query::{ChunkSize, StoredRow, rows_from};
 use sql_syntax::parse::{expression, expression_text};
 use sql_syntax::statement::{Assignment, Delete, InsertValue, Update};
@@ -185,8 +186,9 @@ fn start(
     let mut draft = Draft::default();
     draft.expect_unchanged(found);
     // The record of the job contains the parameters, whose types the table may not have.
-    draft.require_values(context.params);
-    let types = context.params.iter().filter_map(Value::data_type);
+    let values = context.params.iter().map(|param| &param.value);
+    draft.require_values(values.clone());
+    let types = values.filter_map(Value::data_type);
     if let Some(apply_version @ 2..) = types.map(DataType::apply_version).max() {
         draft.require_version(apply_version);
     }
@@ -203,7 +205,9 @@ fn start(
 
 /// Returns the text of an expression for a job, which looks up names in the namespace of the table.
 fn job_text(context: &Context<'_>, expr: &Expr) -> Result<String> {
-    Ok(expression_text(&with_namespaces(context, expr, None)?)?)
+    // The job stores only the values of parameters.
+    let expr = with_declared(expr, context.params)?;
+    Ok(expression_text(&with_namespaces(context, &expr, None)?)?)
 }
 
 /// Returns the work of a job for a statement of this session.
@@ -212,7 +216,7 @@ pub(super) fn work(
     set: Option<Vec<(String, Option<String>)>>,
     selection: Option<String>,
 ) -> Rewrite {
-    let params = (0..).zip(context.params);
+    let params = (0..).zip(context.params.iter().map(|param| &param.value));
     let deadline_us = i64::try_from(DEADLINE_MAX_MS * 1_000).unwrap_or(i64::MAX);
     Rewrite {
         set,
@@ -266,7 +270,7 @@ pub(super) fn params(rewrite: &Rewrite) -> types::Result<Vec<Param>> {
         let message = format!("cannot decode the parameters of a background job: {damaged}");
         Error::new(ErrorCode::InternalError, message)
     })?;
-    Ok(fields.into_iter().map(|(_, value)| value).collect())
+    Ok(fields.into_iter().map(|(_, value)| value.into()).collect())
 }
 
 /// Copies the next rows to their new keys.

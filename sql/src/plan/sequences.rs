@@ -19,7 +19,7 @@ use types::{Error, ErrorCode, SqlState};
 use super::column_sequences::{
     changed, find, follow_names, is_taken, new_sequence, position_key, put_new, remove,
 };
-use super::context::{Context, failed, no_column, no_namespace, skipping};
+use super::context::{Context, failed, no_column, no_namespace};
 use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::{column_sequences, jobs, temporary};
 
@@ -74,7 +74,7 @@ pub(super) fn create(context: &Context<'_>, create: &CreateSequence) -> Result<P
     if is_taken(context, &namespace.record, name)? {
         let message = format!("relation \"{name}\" already exists");
         if create.if_not_exists {
-            return Ok(Plan::nothing(Answer::done(skipping(&message))));
+            return Ok(Plan::nothing(Answer::skipped(&message)));
         }
         return Err(SqlState::DuplicateTable.failed(message).into());
     }
@@ -207,7 +207,7 @@ fn is_of_identity(context: &Context<'_>, sequence: &Sequence) -> Result<bool> {
 fn missing(what: &str, name: &QualifiedName, if_exists: bool) -> Result<Plan> {
     let message = format!("{what} \"{name}\" does not exist");
     match if_exists {
-        true => Ok(Plan::nothing(Answer::done(skipping(&message)))),
+        true => Ok(Plan::nothing(Answer::skipped(&message))),
         false => Err(Error::new(ErrorCode::TableNotFound, message).into()),
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn answer(context: &Context<'_>, statement: &Statement) -> Result<Ans
                 work::step(1)?;
                 check_exists(context, object)?;
             }
-            Ok(Answer::done(statement.message.clone()))
+            Ok(Answer::ignored(statement.message.clone()))
         }
         other => {
             let message = format!("{} is not answered from the catalog", other.kind());
@@ -42,7 +42,7 @@ pub(super) fn answer(context: &Context<'_>, statement: &Statement) -> Result<Ans
 }
 
 /// Returns a table or view whose columns the caller may see.
-fn visible(context: &Context<'_>, name: &QualifiedName) -> Result<Arc<Table>> {
+pub(super) fn visible(context: &Context<'_>, name: &QualifiedName) -> Result<Arc<Table>> {
     let (found, permissions) = (context.relation(name)?, context.permissions());
     let record = Arc::clone(&found.record);
     if permissions.visible(vec![found])?.is_empty() {

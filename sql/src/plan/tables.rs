@@ -13,7 +13,7 @@ use types::{Error, ErrorCode, SqlState};
 
 use super::columns::{new_column, require_defaults};
 use super::constraints::index_name;
-use super::context::{Context, failed, invalid, skipping};
+use super::context::{Context, invalid};
 use super::dependents::{drop_with_dependents, named};
 use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::edits::Edits;
@@ -38,7 +38,7 @@ pub(super) fn create_in(
     if context.snapshot().get(&name_key)?.is_some() {
         let message = format!("relation \"{}\" already exists", create.name.name);
         if create.if_not_exists {
-            return Ok(Plan::nothing(Answer::done(skipping(&message))));
+            return Ok(Plan::nothing(Answer::skipped(&message)));
         }
         return Err(SqlState::DuplicateTable.failed(message).into());
     }

@@ -10,7 +10,7 @@ use types::SqlState;
 use types::command::{ClearTopic, CommandKind, Expectation};
 use types::schema::{Role, Topic};
 
-use super::context::{Context, not_found, skipping};
+use super::context::{Context, not_found};
 use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::edits::Edits;
 
@@ -24,7 +24,7 @@ pub(super) fn create(context: &Context<'_>, create: &CreateTopic) -> Result<Plan
     if context.snapshot().get(&name_key)?.is_some() {
         let message = format!("topic \"{}\" already exists", create.name);
         if create.if_not_exists {
-            return Ok(Plan::nothing(Answer::done(skipping(&message))));
+            return Ok(Plan::nothing(Answer::skipped(&message)));
         }
         return Err(SqlState::DuplicateTable.failed(message).into());
     }
@@ -61,7 +61,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     else {
         let missing = not_found("topic", &drop.name);
         if drop.if_exists {
-            return Ok(Plan::nothing(Answer::done(skipping(&missing.message))));
+            return Ok(Plan::nothing(Answer::skipped(&missing.message)));
         }
         return Err(missing.into());
     };

@@ -92,11 +92,7 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -
         written => written?,
     }
     let message = format!("Updated {row_count} row(s)");
-    let answer = Answer::Done {
-        message,
-        row_count,
-        returning: returned,
-    };
+    let answer = Answer::changed(message, row_count, returned);
     if changes.is_empty() {
         return Ok(writer.draft.into_checks(answer));
     }

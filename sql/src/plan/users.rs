@@ -14,7 +14,7 @@ use types::limits::{NAME_MAX_BYTES, PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
 use types::schema::{Role, User};
 use types::{Error, ErrorCode, SqlState};
 
-use super::context::{Context, failed, invalid, skipping};
+use super::context::{Context, failed, invalid};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::unchanged::prefix_unchanged;
 use super::{jobs, owned};
@@ -37,7 +37,7 @@ pub(super) fn create(context: &Context<'_>, create: &CreateUser) -> Result<Plan>
     {
         let message = format!("role \"{}\" already exists", create.name);
         if create.if_not_exists {
-            return Ok(Plan::nothing(Answer::done(skipping(&message))));
+            return Ok(Plan::nothing(Answer::skipped(&message)));
         }
         return Err(SqlState::DuplicateObject.failed(message).into());
     }
@@ -136,19 +136,18 @@ pub(super) async fn drop(context: &Context<'_>, drop: &DropUsers) -> Result<Plan
         }
     }
     let mut draft = Draft::default();
-    let (mut messages, mut is_changed) = (Vec::new(), false);
+    let (mut answer, mut is_changed) = (Answer::done(""), false);
     let names: BTreeSet<&String> = drop.names.iter().collect();
     for name in names {
         let found = context.catalog().user(context.snapshot(), name)?;
         if drop.if_exists && found.is_none() {
-            messages.push(skipping(&no_user(name).message));
+            answer = answer.with_skipped(&no_user(name).message);
             continue;
         }
         drop_one(context, &mut draft, name).await?;
-        messages.push(format!("User {name} dropped"));
+        answer = answer.with_message(&format!("User {name} dropped"));
         is_changed = true;
     }
-    let answer = Answer::done(messages.join("; "));
     match is_changed {
         true => Ok(draft.into_plan(answer)?),
         false => Ok(Plan::nothing(answer)),

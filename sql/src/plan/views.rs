@@ -36,7 +36,7 @@ use types::limits::{COLUMNS_MAX, VIEW_DEPTH_MAX, VIEW_MAX_BYTES};
 use types::schema::{AccessLevel, Column, Role, Table, TableKind, View, ViewSource};
 use types::{Error, ErrorCode, SqlState};
 
-use super::context::{Context, failed, invalid, skipping};
+use super::context::{Context, failed, invalid};
 use super::dependents::{drop_with_dependents, levels_above, named};
 use super::draft::{AuditEntry, Draft, Plan, json, touch};
 use super::edits::Edits;
@@ -57,7 +57,7 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result
     if let Some(found) = &replaced {
         let exists = format!("relation \"{name}\" already exists");
         if create.if_not_exists {
-            return Ok(Plan::nothing(Answer::done(skipping(&exists))));
+            return Ok(Plan::nothing(Answer::skipped(&exists)));
         }
         if !create.or_replace {
             return Err(SqlState::DuplicateTable.failed(exists).into());

@@ -9,6 +9,7 @@ pub mod column_names;
 pub mod erased;
 pub mod names;
 pub mod numbered_names;
+pub mod param;
 pub mod parse;
 pub mod row_subqueries;
 pub mod set_returning;

@@ -24,8 +24,12 @@ pub const SEQUENCE_FUNCTIONS: [&str; 4] = ["currval", "lastval", "nextval", "set
 pub const JOIN_NAME: char = '\u{1f}';
 
 /// Precedes the number of a parameter whose cast only gives it its declared type, as in
-/// `$01::BIGINT`. Unlike the casts of users, this one does not name a result column.
+/// `$01::BIGINT`. Members with an apply version below 11 send such casts. Unlike those of users,
+/// they do not name a result column.
 pub const DECLARED_PARAM: &str = "$0";
+
+/// The schema with which a statement names the temporary objects of its session.
+pub const PG_TEMP: &str = "pg_temp";
 
 /// The name of the field that stands for all fields, as in `(value).*`.
 pub const ALL_FIELDS: &str = "*";

@@ -19,43 +19,23 @@ use pgwire::api::ClientInfo;
 use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
 use sql::names::QualifiedName;
-use sql::parse::{CopyStatement, CopySubject};
+use sql::statement::{CopyStatement, CopySubject};
 use sql::temporary::PG_TEMP;
 use types::SqlState;
 
 pub use self::read::Reader;
 pub use self::receive::Receiver;
 pub use self::table::Table;
+use super::errors;
 use super::results::Outcome;
 use super::session::Session;
-use super::words::is_copy;
-use super::{errors, long_texts};
-
-async fn parse(text: &str) -> PgWireResult<CopyStatement> {
-    let parsed = long_texts::read(text, sql::parse::copy).await;
-    parsed.map_err(|error| errors::of(&error))
-}
-
-/// Checks that COPY FROM comes last in a message, because the client's data follows the message.
-pub async fn check_order(statements: &[&str]) -> PgWireResult<()> {
-    let Some((_, others)) = statements.split_last() else {
-        return Ok(());
-    };
-    for text in others {
-        if is_copy(text) && parse(text).await?.is_from {
-            let message = "not supported: statements after COPY FROM STDIN in the same message";
-            return Err(errors::of(&SqlState::Unsupported.invalid(message)));
-        }
-    }
-    Ok(())
-}
 
 /// Runs a COPY statement. COPY FROM only begins here, and [`Receiver`] gets the data. `is_extended`
 /// is true for a prepared statement.
 pub async fn start<C>(
     client: &mut C,
     session: &Session,
-    text: &str,
+    copy: CopyStatement,
     is_extended: bool,
 ) -> PgWireResult<()>
 where
@@ -63,7 +43,6 @@ where
     C::Error: Debug,
     PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
 {
-    let copy = parse(text).await?;
     match copy.subject {
         CopySubject::Table { name, columns } if copy.is_from => {
             let frozen = copy.is_frozen.then(|| name.clone());

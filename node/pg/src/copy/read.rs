@@ -4,7 +4,7 @@
 use bytes::{Buf, BytesMut};
 use pgwire::api::Type;
 use pgwire::error::PgWireResult;
-use sql::parse::{CopyFormat, CopyOptions};
+use sql::statement::{CopyFormat, CopyOptions};
 use types::cell::to_text;
 use types::limits::{COLUMNS_MAX, PG_MESSAGE_MAX_BYTES};
 use types::value::Value;
@@ -438,7 +438,9 @@ mod tests {
 
     /// Reads the data in pieces of this size.
     fn read(statement: &str, data: &[u8], piece: usize) -> PgWireResult<Vec<Json>> {
-        let options = sql::parse::copy(statement).expect(statement).options;
+        let options = sql::parse::copy_statement(statement)
+            .expect(statement)
+            .options;
         let columns = vec![("a".to_owned(), Type::INT4), ("b".to_owned(), Type::TEXT)];
         let mut reader = Reader::new(options, columns);
         let mut rows = Vec::new();
@@ -506,7 +508,9 @@ mod tests {
 
     #[test]
     fn the_first_line_of_csv_can_name_the_columns() {
-        let options = sql::parse::copy("COPY t FROM STDIN CSV").unwrap().options;
+        let options = sql::parse::copy_statement("COPY t FROM STDIN CSV")
+            .unwrap()
+            .options;
         let mut reader = Reader::new(options, Vec::new());
         reader.add(b"a,\"b,c\"");
         assert_eq!(reader.names().unwrap(), None);

@@ -14,7 +14,7 @@ use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyFail, CopyInResponse};
 use sql::Param;
 use sql::names::QualifiedName;
-use sql::parse::{CopyFormat, CopyOptions};
+use sql::statement::{CopyFormat, CopyOptions};
 use tokio::sync::Mutex;
 use types::SqlState;
 use types::limits::{PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
@@ -22,6 +22,7 @@ use types::value::Value;
 
 use super::super::memory::Held;
 use super::super::session::{Session, session};
+use super::super::statement::ChosenTypes;
 use super::super::{errors, values};
 use super::read::Reader;
 use super::table::Table;
@@ -42,7 +43,7 @@ struct Input {
     columns: Vec<String>,
     reader: Reader,
     /// The values of complete rows that have not been inserted.
-    values: Vec<Param>,
+    values: Vec<Value>,
     /// Approximate size of these values, in bytes.
     bytes: usize,
     /// The connection's memory for these values and for the data of the reader.
@@ -74,14 +75,14 @@ where
     let columns = super::columns(session, &table, named).await?;
     // This returns the error for a table or column that does not exist.
     session
-        .describe(&table.select(&columns), Vec::new())
+        .describe(&table.select(&columns), &ChosenTypes::default())
         .await?;
     if columns.is_empty() {
         let message = "not supported: COPY FROM for a relation that is not a table";
         return Err(errors::of(&SqlState::Unsupported.invalid(message)));
     }
     let insert = table.insert(&columns, 1);
-    let described = session.describe(&insert, Vec::new()).await?;
+    let described = session.describe(&insert, &ChosenTypes::default()).await?;
     let types = described.params.into_iter().map(values::pg_type);
     let of_reader = columns.iter().cloned().zip(types).collect();
     let is_binary = options.format == CopyFormat::Binary;
@@ -157,7 +158,9 @@ impl Input {
         let rows = values.len() / self.columns.len();
         let text = self.table.insert(&self.columns, rows);
         let (first, last) = (self.inserted_line + 1, self.reader.line());
-        let inserted = session.run(&text, values).await;
+        let inserted = session
+            .run(&text, values.into_iter().map(Param::from).collect())
+            .await;
         inserted.map_err(|error| {
             let place = format!("COPY, lines {first} to {last}");
             if self.in_parts {
@@ -178,7 +181,7 @@ impl Input {
 }
 
 /// Returns about how many bytes a value has in a request.
-fn size(value: &Param) -> usize {
+fn size(value: &Value) -> usize {
     match value {
         Value::Text(text) => text.len(),
         _ => 8,

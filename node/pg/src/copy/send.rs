@@ -13,7 +13,7 @@ use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyOutResponse};
 use pgwire::messages::data::DataRow;
 use sql::Param;
-use sql::parse::{CopyFormat, CopyOptions, CopySubject};
+use sql::statement::{CopyFormat, CopyOptions, CopySubject};
 use types::limits::PG_COPY_PAGE_BYTES;
 use types::{Error, ErrorCode, SqlState};
 
@@ -242,6 +242,9 @@ impl Source {
             let value = values::parameter(*value, field.format(), field.datatype());
             Some(value.map_err(|error| errors::of(&error)))
         });
-        of_key.collect::<PgWireResult<_>>().map(Some)
+        of_key
+            .map(|value| value.map(Param::from))
+            .collect::<PgWireResult<_>>()
+            .map(Some)
     }
 }

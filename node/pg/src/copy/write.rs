@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use pgwire::messages::data::DataRow;
-use sql::parse::{CopyFormat, CopyOptions};
+use sql::statement::{CopyFormat, CopyOptions};
 use types::{Error, ErrorCode};
 
 use super::read::SIGNATURE;
@@ -181,7 +181,9 @@ mod tests {
     }
 
     fn written(statement: &str, values: &[Option<&str>]) -> String {
-        let options = sql::parse::copy(statement).expect(statement).options;
+        let options = sql::parse::copy_statement(statement)
+            .expect(statement)
+            .options;
         let mut writer = Writer::new(options, 2);
         writer.find_quoted(&["a", "b"]).expect(statement);
         let header = writer.header(["a", "b"].into_iter()).unwrap_or_default();
@@ -217,7 +219,7 @@ mod tests {
 
     #[test]
     fn binary_data_has_a_frame() {
-        let options = sql::parse::copy("COPY t TO STDOUT BINARY");
+        let options = sql::parse::copy_statement("COPY t TO STDOUT BINARY");
         let writer = Writer::new(options.expect("is valid").options, 1);
         let header = writer.header(std::iter::empty()).expect("exists");
         assert_eq!(header.len(), 19);

@@ -7,27 +7,33 @@ use bytes::Bytes;
 use pgwire::error::PgWireError;
 use service::call::Call;
 use service::topics::{ArrivalsRequest, STREAM};
+use sql::statement::{Discarded, SessionStatement};
 use types::Result;
 
 use super::Session;
 use crate::errors;
 use crate::listen::TopicEvent;
 use crate::session_state::SessionState;
-use crate::settings::Command;
 
 impl Session {
     /// Changes the topics that the client listens to, if the command asks for it. A new one is
     /// watched at once, so that no message is missed before the transaction commits.
-    pub(super) async fn listen(&self, state: &mut SessionState, command: &Command) -> Result<()> {
+    pub(super) async fn listen(
+        &self,
+        state: &mut SessionState,
+        command: &SessionStatement,
+    ) -> Result<()> {
         let mut channels = BTreeSet::clone(&state.chosen.channels);
         match command {
-            Command::Listen(channel) => {
+            SessionStatement::Listen(channel) => {
                 self.watch(state, channel).await?;
                 channels.retain(|known| self.listeners.has(known));
                 channels.insert(channel.clone());
             }
-            Command::Unlisten(Some(channel)) => channels.retain(|known| known != channel),
-            Command::Unlisten(None) | Command::DiscardAll => channels.clear(),
+            SessionStatement::Unlisten(Some(channel)) => channels.retain(|known| known != channel),
+            SessionStatement::Unlisten(None) | SessionStatement::Discard(Discarded::All) => {
+                channels.clear()
+            }
             _ => return Ok(()),
         }
         if !state.has_scope() {

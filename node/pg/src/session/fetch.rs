@@ -4,13 +4,13 @@ use pgwire::api::results::Tag;
 use pgwire::error::PgWireResult;
 use service::sql::Described;
 use sql::Param;
-use sql::parse::CursorStatement;
+use sql::statement::CursorStatement;
 use types::value::DataType;
 use types::{Error, ErrorCode, SqlState};
 
-use super::super::long_texts;
 use super::super::results::Outcome;
 use super::super::session_state::SessionState;
+use super::super::statement::ChosenTypes;
 use super::{Session, done, of};
 
 impl Session {
@@ -18,11 +18,10 @@ impl Session {
     pub(super) async fn run_cursor(
         &self,
         state: &mut SessionState,
-        text: &str,
+        statement: &CursorStatement,
         params: Vec<Param>,
     ) -> PgWireResult<Outcome> {
-        let statement = long_texts::read(text, sql::parse::cursor).await;
-        match statement.map_err(of)? {
+        match statement.clone() {
             CursorStatement::Declare {
                 name,
                 is_binary,
@@ -34,7 +33,8 @@ impl Session {
                     let message = "DECLARE CURSOR can only be used in transaction blocks";
                     return Err(of(SqlState::NoTransaction.invalid(message)));
                 }
-                let Outcome::Rows(mut rows, _) = self.execute(state, &query, params).await? else {
+                let Outcome::Rows(mut rows, _) = self.execute_text(state, &query, params).await?
+                else {
                     let message = "the query of the cursor has returned no rows";
                     return Err(of(Error::new(ErrorCode::InternalError, message)));
                 };
@@ -54,7 +54,7 @@ impl Session {
                     // Keep the transaction open: the leader rolls it back if it gets no statement
                     // for a while. A second BEGIN has no other effect, and fails if the transaction
                     // has ended.
-                    let used = self.request(state, "BEGIN", Vec::new()).await;
+                    let used = self.request(state, "BEGIN").await;
                     used.map_err(of)?;
                 }
                 let rows = state.cursors.fetch(&name, movement, &self.memory);
@@ -79,11 +79,10 @@ impl Session {
     pub(super) async fn describe_cursor(
         &self,
         state: &mut SessionState,
-        text: &str,
-        params: &[Option<DataType>],
+        statement: &CursorStatement,
+        params: &ChosenTypes,
     ) -> PgWireResult<Described> {
-        let statement = long_texts::read(text, sql::parse::cursor).await;
-        match statement.map_err(of)? {
+        match statement.clone() {
             CursorStatement::Declare { query, .. } => {
                 let described = self.describe_in(state, &query, params).await;
                 // DECLARE has the parameters of its query, but returns no rows.

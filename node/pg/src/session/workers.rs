@@ -15,13 +15,12 @@ use types::limits::DEADLINE_DEFAULT_MS;
 use super::Session;
 use crate::calls::call;
 use crate::session_state::SessionState;
-use crate::words::{first_word, is_one_of};
+use crate::statement::Sent;
 
 /// Returns true if the client has a transaction, but the statement runs without it.
-pub(super) fn runs_apart(state: &SessionState, text: &str) -> bool {
+pub(super) fn runs_apart(state: &SessionState, sent: &Sent<'_>) -> bool {
     let open = state.transaction.as_ref();
-    open.is_some_and(|open| !open.has_begun())
-        && is_one_of(first_word(text), &["CONSUME", "EXTEND"])
+    open.is_some_and(|open| !open.has_begun()) && sent.leases()
 }
 
 /// Returns true if the client has a transaction, but the leader has none for it.
@@ -33,8 +32,8 @@ pub(super) fn is_suspended(state: &SessionState) -> bool {
 impl Session {
     /// Waits until the client of a CONSUME has closed its connection. The statement must then stop
     /// waiting, or it would lease a message that nobody gets. Never ends for other statements.
-    pub(super) async fn consumer_gone(&self, text: &str) {
-        if is_one_of(first_word(text), &["CONSUME"])
+    pub(super) async fn consumer_gone(&self, sent: &Sent<'_>) {
+        if sent.consumes()
             && let Some(socket) = self.socket.get()
         {
             match Box::pin(socket.closed()).await {
@@ -49,7 +48,7 @@ impl Session {
     pub(super) async fn suspend(&self, state: &mut SessionState) {
         if !is_suspended(state) {
             // After an error, the transaction has ended already, or does when it has been idle.
-            drop(self.request(state, "ROLLBACK", Vec::new()).await);
+            drop(self.request(state, "ROLLBACK").await);
         }
         if let Some(open) = &mut state.transaction {
             open.id = None;
@@ -68,7 +67,7 @@ impl Session {
         }
         if let Some(level) = state.modes().isolation {
             let text = format!("BEGIN ISOLATION LEVEL {}", level.name());
-            self.request(state, &text, Vec::new()).await?;
+            self.request(state, &text).await?;
         }
         Ok(())
     }

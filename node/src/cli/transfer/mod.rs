@@ -10,7 +10,7 @@ pub(super) mod import;
 mod rows;
 
 use node_pg::CopyTable;
-use sql::parse::CopySubject;
+use sql::statement::CopySubject;
 
 use super::error::CliError;
 
@@ -29,7 +29,7 @@ pub enum FileFormat {
 /// Parses the name of a table as in SQL. Column names in parentheses can follow it.
 fn parse_table(text: &str) -> Result<(CopyTable, Vec<String>), CliError> {
     let wrong = |reason: &str| CliError::Usage(format!("invalid table {text:?}: {reason}"));
-    let copy = sql::parse::copy(&format!("COPY {text} TO STDOUT"));
+    let copy = sql::parse::copy_statement(&format!("COPY {text} TO STDOUT"));
     match copy.map_err(|error| wrong(&error.message))?.subject {
         CopySubject::Table { name, columns } if name.namespace.is_some() => {
             Ok((CopyTable::new(&name), columns))

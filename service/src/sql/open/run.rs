@@ -432,7 +432,7 @@ impl StatementBatch<'_> {
     }
 
     fn done(&self, text: &str, index: LogIndex) -> Result<Fragment, CallFailure> {
-        let json = render::result(&Answer::done(text), &self.caller()?.user, self.room())?;
+        let json = render::result(&Answer::done(text), text, &self.caller()?.user, self.room())?;
         Ok(Fragment {
             json,
             receipt: None,

@@ -1,5 +1,6 @@
 //! Types of parameters, comparisons of different types, and casts, as in PostgreSQL.
 
+use sql_catalog::session::Param;
 use types::ErrorCode;
 use types::cell::to_text;
 use types::schema::TableKind;
@@ -97,7 +98,7 @@ fn parameters_in_compiled_conditions_take_the_same_types() {
     let params = [Value::BigInt(7)];
     let condition = database
         .engine
-        .compile(&table, &expr("no = $1"), &alice(), &params)
+        .compile(&table, &expr("no = $1"), &alice(), &Param::all(&params))
         .expect("compiles");
     let matches = |no| condition.matches(&[text(no), Value::Null]);
     assert_eq!((matches("7"), matches("007")), (Ok(true), Ok(false)));

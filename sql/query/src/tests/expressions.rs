@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::session::Param;
 use sql_catalog::work;
 use types::ErrorCode;
 use types::schema::TableKind;
@@ -15,7 +16,7 @@ use crate::writes::scan::{Keep, TargetRows};
 fn constant(database: &Database, sql: &str, params: &[Value]) -> Value {
     database
         .engine
-        .constant(&expr(sql), &alice(), params)
+        .constant(&expr(sql), &alice(), &Param::all(params))
         .unwrap_or_else(|error| panic!("{sql}: {error}"))
 }
 
@@ -178,13 +179,13 @@ fn calculations_with_one_column_are_not_planned() {
     ] {
         let compile = || {
             let engine = &database.engine;
-            engine.compile(&table, &expr(sql), &alice(), &params)
+            engine.compile(&table, &expr(sql), &alice(), &Param::all(&params))
         };
         let compiled = work::briefly(work::COMPILE_STEPS, compile);
         let compiled = compiled.expect("is not planned").expect(sql);
         let planned = database
             .engine
-            .compile_in(&scope, &expr(sql), &alice(), &params)
+            .compile_in(&scope, &expr(sql), &alice(), &Param::all(&params))
             .expect(sql);
         let described =
             |of: &CompiledExpr| (of.data_type(), of.column().pg_type, of.name().to_owned());
@@ -355,7 +356,7 @@ fn matching_rows_are_found_for_each_kind_of_condition() {
                 keep: Keep::Rows,
             },
             &alice(),
-            params,
+            &Param::all(params),
         ))
         .map(|rows| {
             rows.into_iter()

@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 
 use sql_catalog::answer::Rows;
 use sql_catalog::failure::Failure;
+use sql_catalog::session::Param;
 use sql_catalog::session::{Entropy, Session};
 use sqlparser::ast;
 use sqlparser::dialect::PostgreSqlDialect;
@@ -250,14 +251,16 @@ impl Database {
         params: &[Value],
     ) -> Result<Rows, Error> {
         let query = query(sql);
-        run(self.engine.select(self.snapshot(), &query, session, params))
+        run(self
+            .engine
+            .select(self.snapshot(), &query, session, &Param::all(params)))
     }
 
     /// Same as [`Database::select`], but always uses DataFusion.
     pub fn select_with_datafusion(&self, sql: &str, params: &[Value]) -> Result<Rows, Error> {
         run(self
             .engine
-            .query(self.snapshot(), &query(sql), &alice(), params))
+            .query(self.snapshot(), &query(sql), &alice(), &Param::all(params)))
     }
 
     /// Returns the rows of a query that must succeed.

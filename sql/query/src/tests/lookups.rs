@@ -1,6 +1,7 @@
 //! Lookups return the same results as DataFusion.
 
 use sql_catalog::answer::Rows;
+use sql_catalog::session::Param;
 use sql_catalog::work;
 use sql_functions::values::cast;
 use storage::keys::{encoding, rows};
@@ -13,7 +14,9 @@ use super::fixture::{Database, alice, chat, column, query, text};
 /// Runs a query without DataFusion, or returns None if that is impossible.
 fn lookup(database: &Database, sql: &str, params: &[Value]) -> Option<Rows> {
     let (snapshot, parsed) = (database.snapshot(), query(sql));
-    let found = database.engine.lookup(&snapshot, &parsed, &alice(), params);
+    let found = database
+        .engine
+        .lookup(&snapshot, &parsed, &alice(), &Param::all(params));
     found.unwrap_or_else(|error| panic!("{sql}: {error}"))
 }
 

@@ -1,5 +1,6 @@
 //! Literals, operators and casts behave as in PostgreSQL.
 
+use sql_catalog::session::Param;
 use types::ErrorCode;
 use types::schema::TableKind;
 use types::value::{DataType, Value};
@@ -68,7 +69,12 @@ fn holds(condition: &str, params: &[Value]) -> bool {
         .expect("the table");
     let compiled = database
         .engine
-        .compile(&table.record, &expr(condition), &alice(), params)
+        .compile(
+            &table.record,
+            &expr(condition),
+            &alice(),
+            &Param::all(params),
+        )
         .expect(condition);
     let holds = compiled.matches(&row).expect(condition);
     assert_eq!(!found.rows.is_empty(), holds, "{condition}");
@@ -256,9 +262,11 @@ fn a_minus_may_precede_a_negative_parameter() {
         (Value::BigInt(5), Value::Int(-5)),
     ] {
         assert_eq!(
-            database
-                .engine
-                .constant(&expr("-$1"), &alice(), std::slice::from_ref(&param)),
+            database.engine.constant(
+                &expr("-$1"),
+                &alice(),
+                &Param::all(std::slice::from_ref(&param))
+            ),
             Ok(expected.clone())
         );
         let rows = database.select("SELECT -$1", &[param]).expect("-$1");

@@ -11,7 +11,7 @@ use types::schema::{Index, Route};
 
 use super::Edit;
 use crate::plan::constraints::{has_constraint, is_index_name_taken};
-use crate::plan::context::{Context, failed, not_found, skipping};
+use crate::plan::context::{Context, failed, not_found};
 use crate::plan::draft::{Plan, touch};
 use crate::plan::type_texts::names_type_of_namespace;
 use crate::plan::{column_sequences, indexes, temporary};
@@ -28,7 +28,7 @@ pub(in crate::plan) fn rename_index(context: &Context<'_>, rename: &RenameIndex)
         }
         let missing = not_found("relation", &rename.name);
         return match rename.if_exists {
-            true => Ok(Plan::nothing(Answer::done(skipping(&missing.message)))),
+            true => Ok(Plan::nothing(Answer::skipped(&missing.message))),
             false => Err(missing.into()),
         };
     };

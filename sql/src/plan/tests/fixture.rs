@@ -209,7 +209,12 @@ impl Database {
         self.run_with(who, text, &[])
     }
 
-    pub fn run_with(&self, who: &str, text: &str, params: &[Param]) -> Result<Answer, Error> {
+    pub fn run_with(&self, who: &str, text: &str, values: &[Value]) -> Result<Answer, Error> {
+        self.run_typed(who, text, &Param::all(values))
+    }
+
+    /// Same as [`Database::run_with`], for parameters that may carry types.
+    pub fn run_typed(&self, who: &str, text: &str, params: &[Param]) -> Result<Answer, Error> {
         let mut open: Option<Open> = None;
         let mut answer = Answer::done("");
         for statement in sql_syntax::parse(text)? {
@@ -266,7 +271,10 @@ impl Database {
         };
         self.end_job(id)?;
         match plan.writes {
-            true => Ok(job_answer(&self.job(id).expect("kept")).unwrap_or(plan.answer)),
+            true => {
+                Ok(job_answer(&self.job(id).expect("kept"))
+                    .map_or(plan.answer, |(answer, _)| answer))
+            }
             false => self.run_one(who, statement, params),
         }
     }

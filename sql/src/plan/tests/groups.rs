@@ -6,6 +6,7 @@ use storage::{Direction, Durability, Engine, KeyRange, Op};
 use types::ErrorCode;
 use types::command::CommandKind;
 use types::ids::Version;
+use types::value::Value;
 
 use super::fixture::{Database, assert_error, text};
 
@@ -93,12 +94,12 @@ fn a_group_that_does_not_exist_cannot_be_dropped() {
 #[test]
 fn acknowledgements_have_parameters() {
     let database = with_groups(&[]);
-    let run = |statement: &str, params: &[Param]| {
+    let run = |statement: &str, params: &[Value]| {
         let done = database.run_with("root", statement, params);
         done.map_err(|error| error.code)
     };
     let upto = "ACK e GROUP $1 UPTO OFFSET $2";
-    let params = [text("g"), Param::BigInt(7)];
+    let params = [text("g"), Value::BigInt(7)];
     run(upto, &params).expect(upto);
     let lease = "ACK e GROUP 'g' LEASE $1 OFFSETS ($2, 4)";
     run(lease, &[text("l"), text("3")]).expect(lease);
@@ -115,10 +116,10 @@ fn acknowledgements_have_parameters() {
         ]
     );
     for params in [
-        &[text("g"), Param::BigInt(-1)][..],
-        &[text("g"), Param::Null],
+        &[text("g"), Value::BigInt(-1)][..],
+        &[text("g"), Value::Null],
         &[text("g")],
-        &[text("g"), Param::BigInt(7), Param::BigInt(8)],
+        &[text("g"), Value::BigInt(7), Value::BigInt(8)],
     ] {
         let refused = run(upto, params).expect_err(upto);
         assert_eq!(refused, ErrorCode::InvalidParameter, "{params:?}");

@@ -392,3 +392,41 @@ fn an_index_with_the_keys_of_another_type_is_not_used() {
         database.ok("root", insert);
     }
 }
+
+#[test]
+fn reindex_restores_missing_entries_and_removes_stray_ones() {
+    let database = filled();
+    database.ok(
+        "root",
+        "CREATE INDEX by_b ON t (b); CREATE UNIQUE INDEX by_a ON t (a, id)",
+    );
+    let entries = || {
+        let all = [Kind::Index, Kind::UniqueIndex].map(|kind| database.under(&[kind as u8]));
+        all.concat()
+            .into_iter()
+            .map(|(key, _)| key.to_vec())
+            .collect::<Vec<_>>()
+    };
+    let whole = entries();
+    assert_eq!(whole.len(), 120);
+    let mut draft = crate::plan::draft::Draft::default();
+    draft.delete(whole[0].clone());
+    draft.delete(whole[119].clone());
+    draft.put([&whole[1][..], b"stray"].concat(), Vec::new());
+    let damage = draft.into_plan(crate::Answer::done("")).unwrap();
+    for (statement, is_whole) in [
+        ("REINDEX INDEX by_b", false),
+        ("REINDEX TABLE t", true),
+        (
+            "BEGIN; REINDEX INDEX by_a; REINDEX INDEX by_b; COMMIT",
+            true,
+        ),
+    ] {
+        database.apply(&[], &damage.commands).unwrap();
+        database.ok("root", statement);
+        assert_eq!(entries() == whole, is_whole, "{statement}");
+    }
+    let plan = database.plan("root", "REINDEX TABLE t").unwrap();
+    database.ok("root", "INSERT INTO t VALUES (100, 'new', 1, 1)");
+    assert!(database.apply(&plan.expectations, &plan.commands).is_err());
+}

@@ -117,11 +117,7 @@ fn the_answer_counts_the_affected_rows() {
     let update = "UPDATE t SET wide = wide || $1 WHERE n <> $2";
     let answer = database.run_with("root", update, &[Value::Text("y".into()), Value::BigInt(3)]);
     let count = ROWS / 10 * 9;
-    let updated = Answer::Done {
-        message: format!("Updated {count} row(s)"),
-        row_count: count as u64,
-        returning: None,
-    };
+    let updated = Answer::changed(format!("Updated {count} row(s)"), count as u64, None);
     assert_eq!(answer, Ok(updated));
     assert_eq!(
         one(&database, "SELECT COUNT(*) FROM t WHERE wide LIKE '%y'"),
@@ -131,6 +127,23 @@ fn the_answer_counts_the_affected_rows() {
     assert_eq!(deleted, format!("Deleted {count} row(s)"));
     assert_eq!(one(&database, "SELECT COUNT(*) FROM t"), "160");
     assert_eq!(stored(&database), STORED * 160);
+}
+
+#[test]
+fn a_job_keeps_the_types_that_parameters_carry() {
+    let database = large();
+    let params = [
+        (Value::BigInt(1), "BIGINT"),
+        (Value::Text("{7}".into()), "INT[]"),
+    ];
+    let params = params.map(|(value, of)| crate::Param {
+        value,
+        declared: Some(of.into()),
+    });
+    let update = "UPDATE t SET wide = wide || ($1 << 40) || $2[1]";
+    database.run_typed("root", update, &params).unwrap();
+    let changed = "SELECT COUNT(*) FROM t WHERE wide LIKE '%10995116277767'";
+    assert_eq!(one(&database, changed), ROWS.to_string());
 }
 
 #[test]

@@ -92,11 +92,7 @@ fn an_insert_writes_one_row_and_its_message() {
         .unwrap();
     assert_eq!(
         plan.answer,
-        Answer::Done {
-            message: "Inserted 1 row(s)".to_owned(),
-            row_count: 1,
-            returning: None
-        }
+        Answer::changed("Inserted 1 row(s)".to_owned(), 1, None)
     );
     let id = text("01HS0000000000000000000001");
     let key = rows::row(1, Some("user_123"), [&id]);

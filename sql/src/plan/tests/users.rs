@@ -4,6 +4,7 @@ use sql_catalog::session::Param;
 use storage::Engine;
 use types::ErrorCode;
 use types::schema::ScramVerifier;
+use types::value::Value;
 
 use super::fixture::{Database, NOW, assert_error, rows_of, text};
 
@@ -229,11 +230,11 @@ fn execute_as_user_uses_the_rows_of_the_user_and_is_audited() {
 #[test]
 fn the_user_of_execute_as_user_can_be_a_parameter() {
     let database = with_rows();
-    let run = |statement: &str, params: &[Param]| {
+    let run = |statement: &str, params: &[Value]| {
         let answer = database.run_with("agent", statement, params)?;
         Ok::<_, types::Error>(rows_of(answer).rows.len())
     };
-    let (alice, b) = (text("alice"), Param::BigInt(2));
+    let (alice, b) = (text("alice"), Value::BigInt(2));
     for (statement, params, rows) in [
         ("EXECUTE AS USER $1 (SELECT * FROM notes)", vec![&alice], 2),
         (
@@ -247,13 +248,13 @@ fn the_user_of_execute_as_user_can_be_a_parameter() {
             1,
         ),
     ] {
-        let params: Vec<Param> = params.into_iter().cloned().collect();
+        let params: Vec<Value> = params.into_iter().cloned().collect();
         assert_eq!(run(statement, &params), Ok(rows), "{statement}");
     }
     let all = "EXECUTE AS USER $1 (SELECT * FROM notes)";
     for (params, code) in [
         (vec![text("admin")], ErrorCode::PermissionDenied),
-        (vec![Param::Null], ErrorCode::InvalidParameter),
+        (vec![Value::Null], ErrorCode::InvalidParameter),
         (vec![alice.clone(), b], ErrorCode::InvalidParameter),
         (vec![], ErrorCode::InvalidParameter),
     ] {

@@ -18,7 +18,7 @@ use sqlparser::ast::{
 };
 use types::limits::VIEW_MAX_BYTES;
 use types::schema::Table;
-use types::{Error, ErrorCode, SqlState};
+use types::{Error, SqlState};
 
 use super::scopes::{Relation, Scopes};
 use crate::plan::alias::relation;

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use sqlparser::ast::{
     CastKind, DataType as SqlType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
-    Query, SelectItem, SetExpr, Value as Literal,
+    Ident, Query, SelectItem, SetExpr, Value as Literal,
 };
 use sqlparser::tokenizer::Location;
 use types::Result;
@@ -44,31 +44,8 @@ pub(super) fn calls(query: &Query, at: Location) -> Result<Option<AdvisoryLocks>
 
 /// Returns the calls of a SELECT that contains nothing else, or `None` for other queries.
 fn plain_calls(query: &Query) -> Option<AdvisoryLocks> {
-    let SetExpr::Select(select) = &*query.body else {
-        return None;
-    };
-    let is_plain = query.with.is_none()
-        && query.order_by.is_none()
-        && query.limit_clause.is_none()
-        && query.fetch.is_none()
-        && query.locks.is_empty()
-        && select.distinct.is_none()
-        && select.from.is_empty()
-        && select.selection.is_none()
-        && select.having.is_none();
-    if !is_plain {
-        return None;
-    }
     let (mut calls, mut items, mut params) = (Vec::new(), Vec::new(), Vec::new());
-    for item in &select.projection {
-        let (expr, alias) = match item {
-            SelectItem::UnnamedExpr(expr) => (expr, None),
-            SelectItem::ExprWithAlias { expr, alias } => (expr, Some(alias)),
-            _ => return None,
-        };
-        let Expr::Function(call) = expr else {
-            return None;
-        };
+    for (call, alias) in only_calls(query)? {
         let function = function_of(call)?;
         let arguments = arguments(call)?;
         if !function.takes(arguments.len()) {
@@ -111,13 +88,41 @@ fn plain_calls(query: &Query) -> Option<AdvisoryLocks> {
     })
 }
 
+/// Returns the calls of functions with their aliases, if the query consists of nothing else.
+pub(super) fn only_calls(query: &Query) -> Option<Vec<(&Function, Option<&Ident>)>> {
+    let SetExpr::Select(select) = &*query.body else {
+        return None;
+    };
+    let is_plain = query.with.is_none()
+        && query.order_by.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none()
+        && query.locks.is_empty()
+        && select.distinct.is_none()
+        && select.from.is_empty()
+        && select.selection.is_none()
+        && select.having.is_none();
+    if !is_plain {
+        return None;
+    }
+    let calls = select.projection.iter().map(|item| match item {
+        SelectItem::UnnamedExpr(Expr::Function(call)) => Some((call, None)),
+        SelectItem::ExprWithAlias {
+            expr: Expr::Function(call),
+            alias,
+        } => Some((call, Some(alias))),
+        _ => None,
+    });
+    calls.collect()
+}
+
 fn function_of(call: &Function) -> Option<AdvisoryFunction> {
     let name = call.name.0.last()?.as_ident()?;
     AdvisoryFunction::named(&fold(name))
 }
 
 /// Returns the arguments of a call, or `None` if they are not plain expressions.
-fn arguments(call: &Function) -> Option<Vec<&Expr>> {
+pub(super) fn arguments(call: &Function) -> Option<Vec<&Expr>> {
     let FunctionArguments::List(list) = &call.args else {
         return None;
     };

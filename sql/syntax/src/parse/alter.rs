@@ -17,7 +17,11 @@ use crate::statement::{
 pub(super) fn alter_table(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let if_exists = if_exists(tokens)?;
     let table = table_name(tokens)?;
-    if let Some(change) = owner(tokens, OwnedKind::Relation, (&table, if_exists))? {
+    if let Some(change) = owner(
+        tokens,
+        (OwnedKind::Relation, "ALTER TABLE"),
+        (&table, if_exists),
+    )? {
         return Ok(change);
     }
     let mut kind = RelationKind::Table;

@@ -8,7 +8,7 @@ use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
 use crate::erased::Erased;
-use crate::statement::{DoStep, Statement};
+use crate::statement::Statement;
 
 /// The statements of one text, in order.
 pub type Parsed = Arc<[Statement]>;
@@ -132,18 +132,9 @@ impl StatementCache {
 fn holds_password(statement: &Statement) -> bool {
     match statement {
         Statement::CreateUser(_) | Statement::AlterUser(_) => true,
-        Statement::Do(block) => any_holds_password(&block.steps),
+        Statement::Do(block) => block.has(holds_password),
         _ => false,
     }
-}
-
-fn any_holds_password(steps: &[DoStep]) -> bool {
-    steps.iter().any(|step| match step {
-        DoStep::Run(statement) => holds_password(statement),
-        DoStep::If(branches) => branches
-            .iter()
-            .any(|branch| any_holds_password(&branch.steps)),
-    })
 }
 
 #[cfg(test)]

@@ -95,10 +95,12 @@ pub(super) fn drop_each(tokens: &Tokens<'_>, mut drops: Vec<Statement>) -> Resul
     {
         return Ok(only);
     }
+    let tag = drops.first().map(Statement::tag);
     let steps = drops.into_iter().map(|drop| DoStep::Run(Box::new(drop)));
     Ok(Statement::Do(DoBlock {
         steps: steps.collect(),
         ignored: Vec::new(),
+        drops: tag,
     }))
 }
 

@@ -6,77 +6,14 @@ use types::{Error, ErrorCode, Result, SqlState};
 use super::dialect::BoundedDialect;
 use super::dml;
 use super::tokens::Tokens;
-use crate::names::QualifiedName;
+use crate::statement::{CopyFormat, CopyOptions, CopyStatement, CopySubject};
 
-/// A COPY statement. The code that serves PostgreSQL clients runs it as an INSERT or as a query,
-/// because the rows are sent in messages of PostgreSQL's protocol.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CopyStatement {
-    /// The table or query to copy.
-    pub subject: CopySubject,
-    /// True for `FROM STDIN`, which writes rows, and false for `TO STDOUT`.
-    pub is_from: bool,
-    /// True for FREEZE. If the table is empty, it can then get more rows than fit into a
-    /// transaction.
-    pub is_frozen: bool,
-    /// The form of the data.
-    pub options: CopyOptions,
-}
-
-/// The table or query of a COPY statement.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CopySubject {
-    /// A table.
-    Table {
-        /// The table's name.
-        name: QualifiedName,
-        /// The columns in the order of the data. Empty for all columns that are not generated.
-        columns: Vec<String>,
-    },
-    /// The text of a query.
-    Query(String),
-}
-
-/// The form of the data.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CopyOptions {
-    /// The format.
-    pub format: CopyFormat,
-    /// The byte between two values.
-    pub delimiter: u8,
-    /// The text that stands for NULL.
-    pub null: String,
-    /// True if the first line contains the names of the columns.
-    pub has_header: bool,
-    /// In CSV, the quote around values.
-    pub quote: u8,
-    /// In CSV, the byte that is written before a quote within a value.
-    pub escape: u8,
-    /// FORCE_QUOTE: in CSV, the columns whose values are always quoted. An empty list stands for
-    /// all columns.
-    pub force_quote: Option<Vec<String>>,
-}
-
-/// The formats of PostgreSQL.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CopyFormat {
-    /// One line per row, with escapes.
-    Text,
-    /// Comma-separated values.
-    Csv,
-    /// The binary format of each type.
-    Binary,
-}
-
-/// Parses a COPY statement.
+/// Parses the part of a COPY statement after its first word.
 ///
 /// # Errors
 /// `INVALID_SQL`, also for options of PostgreSQL that are not supported.
-pub fn copy(text: &str) -> Result<CopyStatement> {
-    let dialect = BoundedDialect::new();
-    let mut tokens = Tokens::new(text, &dialect)?;
-    tokens.expect_words(&["COPY"])?;
-    let subject = subject(&mut tokens)?;
+pub(super) fn copy(tokens: &mut Tokens<'_>) -> Result<CopyStatement> {
+    let subject = subject(tokens)?;
     let is_query = matches!(subject, CopySubject::Query(_));
     let is_from = !is_query && tokens.take_words(&["FROM"]);
     if !is_from {
@@ -91,19 +28,16 @@ pub fn copy(text: &str) -> Result<CopyStatement> {
     let _optional = tokens.take_words(&["WITH"]);
     if tokens.take(&Token::LParen) {
         loop {
-            given.option(&mut tokens)?;
+            given.option(tokens)?;
             if !tokens.take(&Token::Comma) {
                 break;
             }
         }
         tokens.expect(&Token::RParen)?;
     } else {
-        while !tokens.at_end() {
-            given.old_option(&mut tokens)?;
+        while !tokens.at_statement_end() {
+            given.old_option(tokens)?;
         }
-    }
-    if !tokens.at_end() {
-        return Err(tokens.expected("the end of the statement"));
     }
     if is_from && given.force_quote.is_some() {
         return Err(error("COPY force quote only available using COPY TO"));
@@ -301,6 +235,8 @@ fn error(message: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::names::QualifiedName;
+    use crate::parse::copy_statement as copy;
 
     fn options(text: &str) -> CopyOptions {
         copy(text).expect(text).options

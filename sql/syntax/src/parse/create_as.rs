@@ -2,9 +2,9 @@
 
 use types::Result;
 
-use super::dml;
 use super::tokens::Tokens;
-use crate::statement::{CreateTable, CreateTableAs, Statement};
+use super::{dml, prepare};
+use crate::statement::{CreateTable, CreateTableAs, SessionStatement, Statement};
 
 /// Parses the names of columns in `CREATE TABLE t (a, b) AS …`. Returns `None` if the statement
 /// defines columns instead.
@@ -27,6 +27,10 @@ pub(super) fn query(
     columns: Vec<String>,
 ) -> Result<Statement> {
     tokens.expect_words(&["AS"])?;
+    if tokens.peek_words(&["EXECUTE"]) {
+        let execute = SessionStatement::Execute(prepare::execute_into_table(tokens)?);
+        return Ok(Statement::Session(Box::new(execute)));
+    }
     let query = dml::query(tokens)?;
     let with_data = !tokens.take_words(&["WITH", "NO", "DATA"]);
     let _default = tokens.take_words(&["WITH", "DATA"]);

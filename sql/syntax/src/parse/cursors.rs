@@ -6,76 +6,14 @@ use types::Result;
 use super::dialect::BoundedDialect;
 use super::tokens::Tokens;
 use super::{dml, with};
+use crate::statement::{CursorStatement, Movement};
 
-/// A statement about cursors. The code that serves PostgreSQL clients runs it, because a cursor
-/// belongs to a connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CursorStatement {
-    /// DECLARE.
-    Declare {
-        /// The name of the new cursor.
-        name: String,
-        /// True for BINARY.
-        is_binary: bool,
-        /// False for NO SCROLL and for queries that lock rows. Such cursors only move forward.
-        is_scrollable: bool,
-        /// True for WITH HOLD, which lets the cursor outlive its transaction.
-        is_holdable: bool,
-        /// The text of the cursor's query.
-        query: String,
-    },
-    /// FETCH or MOVE.
-    Fetch {
-        /// The name of the cursor.
-        name: String,
-        /// The rows to fetch.
-        movement: Movement,
-        /// True for MOVE, which skips the rows instead of returning them.
-        is_move: bool,
-    },
-    /// CLOSE, with the name of the cursor, or none for ALL.
-    Close(Option<String>),
+pub(super) fn close(tokens: &mut Tokens<'_>) -> Result<CursorStatement> {
+    let name = (!tokens.take_words(&["ALL"])).then(|| tokens.name("a cursor"));
+    name.transpose().map(CursorStatement::Close)
 }
 
-/// The rows that a cursor fetches. It then stands on the last of them, or outside of the result if
-/// there were fewer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Movement {
-    /// A number of rows, backward if it is negative. Zero stands for the current row.
-    Rows(i64),
-    /// The row at this distance from the current one.
-    Relative(i64),
-    /// The row with this number, counted from the end if it is negative.
-    Absolute(i64),
-}
-
-/// Parses DECLARE, FETCH, MOVE or CLOSE.
-///
-/// # Errors
-/// `INVALID_SQL`.
-pub fn cursor(text: &str) -> Result<CursorStatement> {
-    let dialect = BoundedDialect::new();
-    let mut tokens = Tokens::new(text, &dialect)?;
-    let statement = if tokens.take_words(&["DECLARE"]) {
-        declare(&mut tokens)?
-    } else if tokens.take_words(&["CLOSE"]) {
-        CursorStatement::Close(match tokens.take_words(&["ALL"]) {
-            true => None,
-            false => Some(tokens.name("a cursor")?),
-        })
-    } else if tokens.take_words(&["MOVE"]) {
-        fetch(&mut tokens, true)?
-    } else {
-        tokens.expect_words(&["FETCH"])?;
-        fetch(&mut tokens, false)?
-    };
-    match tokens.at_end() {
-        true => Ok(statement),
-        false => Err(tokens.expected("the end of the statement")),
-    }
-}
-
-fn declare(tokens: &mut Tokens<'_>) -> Result<CursorStatement> {
+pub(super) fn declare(tokens: &mut Tokens<'_>) -> Result<CursorStatement> {
     let name = tokens.name("a name")?;
     let (mut is_binary, mut scroll, mut no_scroll) = (false, false, false);
     while !tokens.take_words(&["CURSOR"]) {
@@ -98,7 +36,7 @@ fn declare(tokens: &mut Tokens<'_>) -> Result<CursorStatement> {
     if !tokens.at_query() {
         return Err(tokens.expected("a query"));
     }
-    if tokens.peek_words(&["WITH"]) && with::command(tokens).writes {
+    if with::writes(tokens) {
         let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
         return Err(tokens.unsupported(message));
     }
@@ -122,7 +60,7 @@ fn declare(tokens: &mut Tokens<'_>) -> Result<CursorStatement> {
     })
 }
 
-fn fetch(tokens: &mut Tokens<'_>, is_move: bool) -> Result<CursorStatement> {
+pub(super) fn fetch(tokens: &mut Tokens<'_>, is_move: bool) -> Result<CursorStatement> {
     let movement = movement(tokens)?;
     if !tokens.take_words(&["FROM"]) {
         let _optional = tokens.take_words(&["IN"]);
@@ -175,6 +113,15 @@ fn rows(tokens: &mut Tokens<'_>) -> Result<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::parse::session::parsed;
+    use crate::statement::SessionStatement;
+
+    fn cursor(text: &str) -> Result<CursorStatement> {
+        parsed(text).map(|statement| match statement {
+            SessionStatement::Cursor(cursor) => cursor,
+            other => panic!("{other:?}"),
+        })
+    }
 
     #[test]
     fn the_query_of_a_cursor_keeps_its_text() {
@@ -250,7 +197,7 @@ mod tests {
             ),
             ("DECLARE c FOR SELECT 1", "expected CURSOR"),
             ("FETCH ABSOLUTE FROM c", "expected a number of rows"),
-            ("FETCH ALL FROM c, d", "the end of the statement"),
+            ("FETCH ALL FROM c, d", "the end of the text"),
             ("CLOSE", "expected a cursor"),
         ] {
             let error = cursor(text).expect_err(text);

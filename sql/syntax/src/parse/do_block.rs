@@ -107,7 +107,11 @@ impl BlockParser<'_> {
             }
         }
         self.tokens.expect_words(&["END"])?;
-        Ok(DoBlock { steps, ignored })
+        Ok(DoBlock {
+            steps,
+            ignored,
+            drops: None,
+        })
     }
 
     /// Parses the part of EXCEPTION after WHEN.

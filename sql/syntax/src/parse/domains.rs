@@ -78,7 +78,7 @@ fn impossible(kind: &str, at: Location) -> Error {
 
 pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let name = tokens.qualified_name("a domain")?;
-    if let Some(change) = owner(tokens, OwnedKind::Type, (&name, false))? {
+    if let Some(change) = owner(tokens, (OwnedKind::Type, "ALTER DOMAIN"), (&name, false))? {
         return Ok(change);
     }
     let change = change(tokens)?;

@@ -15,7 +15,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if has_as && tokens.at(&Token::LParen) {
         return composite_types::create(tokens, name);
     }
-    if !has_as && (tokens.at(&Token::SemiColon) || tokens.at_end()) {
+    if !has_as && (tokens.at_statement_end()) {
         let message = "not supported: shell types; use CREATE DOMAIN or an enum type";
         return Err(tokens.unsupported(message));
     }
@@ -42,7 +42,7 @@ fn labels(tokens: &mut Tokens<'_>) -> Result<Vec<String>> {
 
 pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let name = tokens.qualified_name("a type")?;
-    if let Some(change) = owner(tokens, OwnedKind::Type, (&name, false))? {
+    if let Some(change) = owner(tokens, (OwnedKind::Type, "ALTER TYPE"), (&name, false))? {
         return Ok(change);
     }
     if composite_types::at_change(tokens) {

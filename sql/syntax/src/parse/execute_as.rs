@@ -13,7 +13,7 @@ pub(super) fn execute_as(tokens: &mut Tokens<'_>) -> Result<Statement> {
     tokens.expect_words(&["AS", "USER"])?;
     let user = tokens.given_string("a user's id")?;
     tokens.expect(&Token::LParen)?;
-    let statement = if tokens.peek_words(&["WITH"]) && with::command(tokens).writes {
+    let statement = if with::writes(tokens) {
         with::with(tokens)?
     } else if tokens.at_query() {
         select(tokens)?
@@ -34,18 +34,4 @@ pub(super) fn execute_as(tokens: &mut Tokens<'_>) -> Result<Statement> {
         user,
         statement: Box::new(statement),
     }))
-}
-
-/// Returns the command inside EXECUTE AS USER, such as INSERT, without parsing it. Returns `None`
-/// for other texts.
-pub fn executed_command(text: &str) -> Option<String> {
-    let dialect = BoundedDialect::new();
-    let mut tokens = Tokens::new(text, &dialect).ok()?;
-    tokens.expect_words(&["EXECUTE", "AS", "USER"]).ok()?;
-    tokens.given_string("a user's id").ok()?;
-    tokens.expect(&Token::LParen).ok()?;
-    match tokens.peek_words(&["WITH"]) {
-        true => Some(with::command(&tokens).word.to_owned()),
-        false => tokens.statement_word(),
-    }
 }

@@ -55,6 +55,8 @@ mod row_fields;
 mod search_cycle;
 mod select_into;
 mod sequences;
+mod session;
+mod set_config;
 mod short_forms;
 pub mod split;
 mod subscripts;
@@ -75,31 +77,23 @@ mod tests;
 
 pub use cache::{Parsed, ParsedText, StatementCache};
 pub use column_sequences::{calls, count_calls};
-pub use copy::{CopyFormat, CopyOptions, CopyStatement, CopySubject, copy};
-pub use cursors::{CursorStatement, Movement, cursor};
-pub use declared_types::{DeclaredType, with_declared_types, with_typed_nulls};
+pub use declared_types::{declared_params, with_casts};
 pub use default_sequences::{default_sequences, rename_sequences};
 use dialect::BoundedDialect;
-pub use execute_as::executed_command;
 pub use expressions::{columns_in, columns_in_order, expression, expression_text, unqualified};
 pub use files::file_names;
 pub use param_places::{ParamUse, param_uses};
-pub use prepare::{
-    Arguments, ExecuteStatement, PrepareStatement, creates_by_execute, execute, prepare,
-    string_literals,
-};
+pub use prepare::string_literals;
 pub use replace::replace;
-pub use select_into::selects_into;
-pub use split::{simplified, split};
+pub use set_config::{SetConfig, SetConfigColumn};
+pub use split::split;
 use sqlparser::ast::Query;
 use sqlparser::tokenizer::{Location, Token};
 use tokens::Tokens;
-pub use transactions::transaction_modes;
 use types::limits::STATEMENTS_MAX;
 use types::{Error, ErrorCode, Result, SqlState};
-pub use with::{WithCommand, with_command};
 
-use crate::statement::Statement;
+use crate::statement::{CopyStatement, SessionStatement, Statement};
 use crate::unsupported;
 
 /// Parses the SQL text of a request.
@@ -133,6 +127,19 @@ pub fn parse(text: &str) -> Result<Vec<Statement>> {
     Ok(statements)
 }
 
+/// Parses a text that contains only a COPY statement.
+pub fn copy_statement(text: &str) -> Result<CopyStatement> {
+    match parse(text)?.as_slice() {
+        [Statement::Session(only)] if let SessionStatement::Copy(copy) = &**only => {
+            Ok(copy.clone())
+        }
+        _ => Err(Error::new(
+            ErrorCode::InvalidSql,
+            "expected a single COPY statement",
+        )),
+    }
+}
+
 /// Parses a text that contains only a query, such as the query in a view's record.
 pub fn query(text: &str) -> Result<Box<Query>> {
     let dialect = BoundedDialect::new();
@@ -147,11 +154,9 @@ pub fn query(text: &str) -> Result<Box<Query>> {
 /// Parses a statement, which must end at a semicolon or at the end of the text.
 fn statement(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let start = tokens.index();
-    let parsed = command(tokens).and_then(|statement| {
-        match tokens.at(&Token::SemiColon) || tokens.at_end() {
-            true => Ok(statement),
-            false => Err(tokens.expected("; or the end of the text")),
-        }
+    let parsed = command(tokens).and_then(|statement| match tokens.at_statement_end() {
+        true => Ok(statement),
+        false => Err(tokens.expected("; or the end of the text")),
     });
     parsed.map_err(|error| explained(tokens, start, error))
 }
@@ -171,7 +176,7 @@ fn explained(tokens: &Tokens<'_>, start: usize, error: Error) -> Error {
 }
 
 fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
-    if tokens.peek_words(&["WITH"]) && with::command(tokens).writes {
+    if with::writes(tokens) {
         return with::with(tokens);
     }
     if tokens.at_query() {
@@ -189,14 +194,18 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
         "LOCK" => lock_table::lock_table(tokens),
         "DO" => do_block::do_block(tokens, statement),
         "EXPLAIN" => explain::explain(tokens),
-        "EXECUTE" => execute_as::execute_as(tokens),
+        "EXECUTE" if tokens.peek_words(&["AS"]) => execute_as::execute_as(tokens),
         "CREATE" => create(tokens),
         "DROP" => drop_object(tokens),
         "ALTER" => alter(tokens),
         "GRANT" => grants::change(tokens, true),
         "REVOKE" => grants::change(tokens, false),
-        "SET" if tokens.take_words(&["CONSTRAINTS"]) => constraints::set_constraints(tokens),
-        "SHOW" => tables::show(tokens),
+        "SET" if session::take_keywords(tokens, &["CONSTRAINTS"]) => {
+            constraints::set_constraints(tokens)
+        }
+        "SHOW" if tokens.peek_words(&["NAMESPACES"]) || tokens.peek_words(&["TABLES"]) => {
+            tables::show(tokens)
+        }
         "DESCRIBE" | "DESC" => tables::describe(tokens),
         "USE" => namespaces::use_namespace(tokens),
         "CLEAR" => topics::clear(tokens),
@@ -207,7 +216,7 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
         "FENCE" => topics::fence(tokens).map(Statement::Fence),
         "REDRIVE" => topics::redrive(tokens),
         "PUBLISH" => queues::publish(tokens),
-        "RESET" => topics::reset(tokens),
+        "RESET" if tokens.peek_words(&["CONSUMER"]) => topics::reset(tokens),
         "BEGIN" | "START" => transactions::begin(tokens, &word),
         "COMMIT" | "END" => transactions::commit(tokens),
         "ROLLBACK" | "ABORT" => transactions::rollback(tokens),
@@ -215,13 +224,35 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
         "RELEASE" => transactions::release(tokens),
         "VACUUM" => no_effect::maintenance(tokens, "VACUUM"),
         "ANALYZE" | "ANALYSE" => no_effect::maintenance(tokens, "ANALYZE"),
-        "REINDEX" => no_effect::rebuild(tokens, "REINDEX"),
-        "CLUSTER" => no_effect::rebuild(tokens, "CLUSTER"),
+        "REINDEX" => no_effect::reindex(tokens),
+        "CLUSTER" => no_effect::cluster(tokens),
         "COMMENT" => comments::comment(tokens),
+        _ => of_session(tokens, &word).map(|statement| Statement::Session(Box::new(statement))),
+    }
+}
+
+/// Parses the part of a statement about the session after its first word.
+fn of_session(tokens: &mut Tokens<'_>, word: &str) -> Result<SessionStatement> {
+    match word {
+        "SET" => session::set(tokens),
+        "SHOW" => session::setting_or_all(tokens).map(SessionStatement::Show),
+        "RESET" => session::setting_or_all(tokens).map(SessionStatement::Reset),
+        "DISCARD" => session::discard(tokens),
+        "PREPARE" => prepare::prepare(tokens, statement).map(SessionStatement::Prepare),
+        "EXECUTE" => prepare::execute(tokens).map(SessionStatement::Execute),
+        "DEALLOCATE" => session::deallocate(tokens),
+        "LISTEN" => session::dotted_name(tokens, "a topic").map(SessionStatement::Listen),
+        "UNLISTEN" => session::unlisten(tokens),
+        "NOTIFY" => Err(tokens.unsupported(
+            "not supported: NOTIFY; a topic gets its messages from the changes of tables",
+        )),
+        "DECLARE" => cursors::declare(tokens).map(SessionStatement::Cursor),
+        "FETCH" | "MOVE" => cursors::fetch(tokens, word == "MOVE").map(SessionStatement::Cursor),
+        "CLOSE" => cursors::close(tokens).map(SessionStatement::Cursor),
+        "COPY" => copy::copy(tokens).map(SessionStatement::Copy),
         _ => {
             tokens.step_back();
-            let refusal = no_effect::refusal(&word);
-            Err(tokens.error(&refusal.unwrap_or_else(|| tokens.unexpected())))
+            Err(tokens.error(&tokens.unexpected()))
         }
     }
 }

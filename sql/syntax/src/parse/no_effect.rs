@@ -1,5 +1,4 @@
-//! Parses statements of PostgreSQL that have no effect here. A message that ends with `, skipping`
-//! is also a notice for PostgreSQL's clients.
+//! Parses statements of PostgreSQL that have no effect here.
 
 use sqlparser::tokenizer::Token;
 use types::Result;
@@ -10,7 +9,7 @@ use super::tokens::{Tokens, invalid, unsupported};
 use super::tuning::{compression, parameters, statistics_target};
 use crate::names::QualifiedName;
 use crate::statement::{
-    ChangeOwner, NamedObject, NoEffect, OwnedKind, Statement, TableChange, TablePart,
+    ChangeOwner, NamedObject, NoEffect, OwnedKind, Reindex, Statement, TableChange, TablePart,
 };
 use crate::unsupported;
 
@@ -34,7 +33,7 @@ pub(super) fn maintenance(tokens: &mut Tokens<'_>, kind: &'static str) -> Result
     }
     let options = ["FULL", "FREEZE", "VERBOSE", "ANALYZE", "ANALYSE"];
     while options.iter().any(|option| tokens.take_words(&[option])) {}
-    let objects = match tokens.at_end() || tokens.at(&Token::SemiColon) {
+    let objects = match tokens.at_statement_end() {
         true => Vec::new(),
         false => tokens.list(|tokens| {
             let table = tokens.qualified_name("a table")?;
@@ -52,41 +51,51 @@ pub(super) fn maintenance(tokens: &mut Tokens<'_>, kind: &'static str) -> Result
     }))
 }
 
-/// Parses the part of REINDEX or CLUSTER after its first word, which is `kind`.
-pub(super) fn rebuild(tokens: &mut Tokens<'_>, kind: &'static str) -> Result<Statement> {
+/// Takes the options of REINDEX or CLUSTER.
+fn rebuild_options(tokens: &mut Tokens<'_>) -> Result<()> {
     if tokens.at(&Token::LParen) {
         tokens.parenthesized(|tokens| tokens.name_or_string_any("an option"))?;
     }
     let _verbose = tokens.take_words(&["VERBOSE"]);
+    Ok(())
+}
+
+/// Parses the part of CLUSTER after its first word.
+pub(super) fn cluster(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    rebuild_options(tokens)?;
     let mut objects = Vec::new();
-    if kind == "CLUSTER" {
-        if !tokens.at_end() && !tokens.at(&Token::SemiColon) {
-            let table = tokens.qualified_name("a table")?;
-            objects.push(NamedObject::Relation(table, Vec::new()));
-        }
-        if tokens.take_words(&["USING"]) {
-            tokens.name("an index")?;
-        }
-    } else if tokens.take_words(&["INDEX"]) {
-        let _optional = tokens.take_words(&["CONCURRENTLY"]);
-        objects.push(NamedObject::Index(tokens.qualified_name("an index")?));
-    } else if tokens.take_words(&["TABLE"]) {
-        let _optional = tokens.take_words(&["CONCURRENTLY"]);
+    if !tokens.at_statement_end() {
         let table = tokens.qualified_name("a table")?;
         objects.push(NamedObject::Relation(table, Vec::new()));
-    } else {
-        let others = ["SCHEMA", "DATABASE", "SYSTEM"];
-        if !others.iter().any(|other| tokens.take_words(&[*other])) {
-            return Err(tokens.expected("INDEX, TABLE, SCHEMA, DATABASE or SYSTEM"));
-        }
-        let _optional = tokens.take_words(&["CONCURRENTLY"]);
-        tokens.name("a name")?;
+    }
+    if tokens.take_words(&["USING"]) {
+        tokens.name("an index")?;
     }
     Ok(Statement::NoEffect(NoEffect {
-        kind,
+        kind: "CLUSTER",
         objects,
-        message: format!("{kind} has nothing to do"),
+        message: "CLUSTER has nothing to do".to_owned(),
     }))
+}
+
+/// Parses the part of REINDEX after its first word. It has an effect only on a table or an index.
+pub(super) fn reindex(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    rebuild_options(tokens)?;
+    let mut kinds = ["INDEX", "TABLE", "SCHEMA", "DATABASE", "SYSTEM"].into_iter();
+    let Some(kind) = kinds.find(|kind| tokens.take_words(&[kind])) else {
+        return Err(tokens.expected("INDEX, TABLE, SCHEMA, DATABASE or SYSTEM"));
+    };
+    let _optional = tokens.take_words(&["CONCURRENTLY"]);
+    let name = tokens.qualified_name("a name")?;
+    Ok(match kind {
+        "INDEX" => Statement::Reindex(Reindex::Index(name)),
+        "TABLE" => Statement::Reindex(Reindex::Table(name)),
+        _ => Statement::NoEffect(NoEffect {
+            kind: "REINDEX",
+            objects: Vec::new(),
+            message: format!("REINDEX {kind} rebuilds nothing; use REINDEX TABLE"),
+        }),
+    })
 }
 
 /// Parses the part of CREATE EXTENSION after EXTENSION.
@@ -114,18 +123,6 @@ pub(super) fn create_extension(tokens: &mut Tokens<'_>) -> Result<Statement> {
         objects: Vec::new(),
         message: format!("extension \"{name}\" already exists, skipping"),
     }))
-}
-
-/// Returns the reason why a statement of PostgreSQL that begins with this word is refused, or
-/// `None` for another word.
-pub(super) fn refusal(word: &str) -> Option<String> {
-    Some(match word {
-        "CLOSE" | "COPY" | "DEALLOCATE" | "DECLARE" | "FETCH" | "LISTEN" | "MOVE" | "PREPARE"
-        | "UNLISTEN" => {
-            format!("{word} is only supported over PostgreSQL's protocol")
-        }
-        _ => return None,
-    })
 }
 
 /// Parses DROP … IF EXISTS for a kind of object that does not exist here, if it is next. Scripts
@@ -239,7 +236,7 @@ pub(super) fn column_change(tokens: &mut Tokens<'_>) -> Result<Option<&'static s
 /// Parses OWNER TO after the name of an object, if it is next.
 pub(super) fn owner(
     tokens: &mut Tokens<'_>,
-    kind: OwnedKind,
+    (kind, tag): (OwnedKind, &'static str),
     (name, if_exists): (&QualifiedName, bool),
 ) -> Result<Option<Statement>> {
     if !tokens.take_words(&["OWNER", "TO"]) {
@@ -252,6 +249,7 @@ pub(super) fn owner(
     };
     Ok(Some(Statement::ChangeOwner(ChangeOwner {
         kind,
+        tag,
         name: name.clone(),
         if_exists,
         owner,
@@ -262,6 +260,10 @@ pub(super) fn owner(
 pub(super) fn alter_namespace(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let if_exists = if_exists(tokens)?;
     let name = tokens.qualified_name("a name")?;
-    let change = owner(tokens, OwnedKind::Namespace, (&name, if_exists))?;
+    let change = owner(
+        tokens,
+        (OwnedKind::Namespace, "ALTER SCHEMA"),
+        (&name, if_exists),
+    )?;
     change.ok_or_else(|| tokens.expected("OWNER TO"))
 }

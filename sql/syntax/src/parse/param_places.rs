@@ -29,8 +29,8 @@ pub(super) struct Place {
     pub bytes: Range<usize>,
     /// True if the statement casts it here.
     pub is_cast: bool,
-    /// The bytes of the cast after it, if that is a simple cast to an array, such as `::int[]`.
-    pub array_cast: Option<Range<usize>>,
+    /// The bytes of the type after it, if that is a simple cast to an array, such as `::int[]`.
+    pub array_type: Option<Range<usize>>,
     /// True if it is only compared or stored here.
     pub is_compared: bool,
     /// True if it may be an operand of AND, OR or NOT, or a whole condition.
@@ -105,21 +105,21 @@ pub(super) fn places(text: &str) -> Vec<Place> {
                 let logic = [AND, NOT, ON, OR, WHERE];
                 let is_in_cast = is_first && open.last().is_some_and(|of| is_word(of, &[CAST]));
                 let bytes = offsets.of(current.span.start)..offsets.of(current.span.end);
-                let array_cast = match [1, 2, 3, 4].map(|next| token(at + next)) {
+                let array_type = match [1, 2, 3, 4].map(|next| token(at + next)) {
                     [
                         Token::DoubleColon,
                         Token::Word(_),
                         Token::LBracket,
                         Token::RBracket,
                     ] => Some(
-                        offsets.of(tokens[at + 1].span.start)..offsets.of(tokens[at + 4].span.end),
+                        offsets.of(tokens[at + 2].span.start)..offsets.of(tokens[at + 4].span.end),
                     ),
                     _ => None,
                 };
                 places.push(Place {
                     number,
                     bytes,
-                    array_cast,
+                    array_type,
                     is_cast: *after == Token::DoubleColon || (is_in_cast && is_word(after, &[AS])),
                     is_compared: is_compared(before, after, open.last()),
                     is_near_logic: is_word(before, &logic)

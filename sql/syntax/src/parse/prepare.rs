@@ -7,70 +7,30 @@ use types::value::DataType;
 use types::{Result, SqlState};
 
 use super::column_types::{ColumnType, column_type};
-use super::declared_types::{DeclaredType, with_declared_types};
 use super::dialect::BoundedDialect;
 use super::split::Offsets;
-use super::tokens::Tokens;
-use crate::statement::Statement;
+use super::tokens::{Tokens, string_of};
+use crate::param::DeclaredType;
+use crate::statement::{Arguments, ExecuteStatement, PrepareStatement, Statement};
 
 /// Types that a parameter can be declared with, although there is no cast to them.
 const PSEUDO_TYPES: [&str; 2] = ["record", "unknown"];
-
-/// A PREPARE statement.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PrepareStatement {
-    /// The name of the prepared statement.
-    pub name: String,
-    /// The declared types of its first parameters. `None` for a type that follows from the
-    /// statement.
-    pub params: Vec<Option<DataType>>,
-    /// A query that fails to plan if a declared type does not exist. `None` if all are built in.
-    pub types_query: Option<String>,
-    /// The text of the prepared statement.
-    pub text: String,
-}
-
-/// An EXECUTE statement, except for EXECUTE AS USER.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ExecuteStatement {
-    /// The text before EXECUTE in CREATE TABLE … AS EXECUTE. Empty for other statements.
-    pub before: String,
-    /// The text after the values of the parameters, such as WITH NO DATA.
-    pub after: String,
-    /// The name of the prepared statement.
-    pub name: String,
-    /// The values of the statement's parameters.
-    pub arguments: Arguments,
-}
-
-/// The values of parameters.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Arguments {
-    /// Literals as texts. NULL is `None`.
-    Literals(Vec<Option<String>>),
-    /// A query whose only row contains the values as texts.
-    Query(String),
-}
 
 /// Returns the string literals of a statement. An invalid statement has none.
 pub fn string_literals(text: &str) -> impl Iterator<Item = String> {
     let tokens = Tokenizer::new(&BoundedDialect::new(), text).tokenize();
     let tokens = tokens.unwrap_or_default().into_iter();
-    tokens.filter_map(|token| match token {
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Some(text),
-        Token::DollarQuotedString(text) => Some(text.value),
-        _ => None,
-    })
+    tokens.filter_map(|token| string_of(&token).map(str::to_owned))
 }
 
-/// Parses a PREPARE statement.
+/// Parses the part of PREPARE after its first word.
 ///
 /// # Errors
 /// `INVALID_SQL`, also for a statement that cannot be prepared.
-pub fn prepare(text: &str) -> Result<PrepareStatement> {
-    let dialect = BoundedDialect::new();
-    let mut tokens = Tokens::new(text, &dialect)?;
-    tokens.expect_words(&["PREPARE"])?;
+pub(super) fn prepare(
+    tokens: &mut Tokens<'_>,
+    parse_statement: fn(&mut Tokens<'_>) -> Result<Statement>,
+) -> Result<PrepareStatement> {
     let name = tokens.name("a name")?;
     let mut named_types = Vec::new();
     let declared = match tokens.at(&Token::LParen) {
@@ -92,10 +52,16 @@ pub fn prepare(text: &str) -> Result<PrepareStatement> {
         })?,
         false => Vec::new(),
     };
-    let before = tokens.expect_words(&["AS"]);
-    before.map_err(|error| super::explained(&tokens, 0, error))?;
+    tokens.expect_words(&["AS"])?;
+    // These contain statements themselves, so nothing would limit their depth.
+    if let Some(word) = ["DO", "PREPARE"]
+        .iter()
+        .find(|word| tokens.peek_words(&[word]))
+    {
+        return Err(tokens.unsupported(&format!("not supported: PREPARE of {word}")));
+    }
     let start = tokens.location();
-    let prepared = super::statement(&mut tokens)?;
+    let prepared = parse_statement(tokens)?;
     let is_allowed = matches!(
         prepared,
         Statement::Select(_)
@@ -110,6 +76,7 @@ pub fn prepare(text: &str) -> Result<PrepareStatement> {
         let message = format!("not supported: PREPARE of {}", prepared.kind());
         return Err(SqlState::Unsupported.invalid(message));
     }
+    let text = tokens.text();
     let mut offsets = Offsets::new(text);
     let casts = named_types.into_iter().map(|(start, end)| {
         let (start, end) = (offsets.of(start), offsets.of(end));
@@ -117,38 +84,29 @@ pub fn prepare(text: &str) -> Result<PrepareStatement> {
         format!("NULL::{}\nIS NULL", &text[start..end])
     });
     let casts: Vec<String> = casts.collect();
-    let text = with_declared_types(tokens.text_from(start), &declared).into_owned();
-    end(&mut tokens)?;
     let types_query = (!casts.is_empty()).then(|| format!("VALUES ({})", casts.join("), (")));
     Ok(PrepareStatement {
         name,
-        params: declared
-            .iter()
-            .map(|of| Some(of.as_ref()?.data_type))
-            .collect(),
+        params: declared,
         types_query,
-        text,
+        text: tokens.text_from(start).to_owned(),
     })
 }
 
-/// Returns true for CREATE TABLE … AS EXECUTE.
-pub fn creates_by_execute(text: &str) -> bool {
-    let dialect = BoundedDialect::new();
-    let tokens = Tokens::new(text, &dialect);
-    tokens.is_ok_and(|mut tokens| tokens.skip_past("AS") && tokens.peek_words(&["EXECUTE"]))
+/// Parses EXECUTE as the query of CREATE TABLE … AS.
+pub(super) fn execute_into_table(tokens: &mut Tokens<'_>) -> Result<ExecuteStatement> {
+    let before = tokens.text_of_statement().to_owned();
+    tokens.expect_words(&["EXECUTE"])?;
+    let execute = execute(tokens)?;
+    Ok(ExecuteStatement {
+        before,
+        after: tokens.take_rest().to_owned(),
+        ..execute
+    })
 }
 
-/// Parses an EXECUTE statement, or CREATE TABLE … AS EXECUTE.
-///
-/// # Errors
-/// `INVALID_SQL`.
-pub fn execute(text: &str) -> Result<ExecuteStatement> {
-    let dialect = BoundedDialect::new();
-    let mut tokens = Tokens::new(text, &dialect)?;
-    let start = tokens.location();
-    let is_create = tokens.peek_words(&["CREATE"]) && tokens.skip_past("AS");
-    let before = tokens.text_from(start).to_owned();
-    tokens.expect_words(&["EXECUTE"])?;
+/// Parses the part of EXECUTE after its first word.
+pub(super) fn execute(tokens: &mut Tokens<'_>) -> Result<ExecuteStatement> {
     let name = tokens.name("a prepared statement")?;
     let arguments = match tokens.at(&Token::LParen) {
         true => tokens.parenthesized(|tokens| {
@@ -158,11 +116,7 @@ pub fn execute(text: &str) -> Result<ExecuteStatement> {
         })?,
         false => Vec::new(),
     };
-    let after = match is_create {
-        true => tokens.take_rest(),
-        false => "",
-    };
-    end(&mut tokens)?;
+    let text = tokens.text();
     let literals: Option<Vec<_>> = arguments.iter().map(|(value, ..)| value.clone()).collect();
     let arguments = literals.map_or_else(
         || {
@@ -177,19 +131,11 @@ pub fn execute(text: &str) -> Result<ExecuteStatement> {
         Arguments::Literals,
     );
     Ok(ExecuteStatement {
-        before,
-        after: after.to_owned(),
+        before: String::new(),
+        after: String::new(),
         name,
         arguments,
     })
-}
-
-fn end(tokens: &mut Tokens<'_>) -> Result<()> {
-    while tokens.take_semicolon() {}
-    match tokens.at_end() {
-        true => Ok(()),
-        false => Err(tokens.expected("the end of the statement")),
-    }
 }
 
 /// Returns the value of a literal as text, which is `Some(None)` for NULL. Returns `None` if the
@@ -221,24 +167,37 @@ mod tests {
     use types::limits::SQL_MAX_BYTES;
 
     use super::*;
+    use crate::parse::session::parsed;
+    use crate::statement::SessionStatement;
+
+    fn execute(text: &str) -> Result<ExecuteStatement> {
+        parsed(text).map(|statement| match statement {
+            SessionStatement::Execute(execute) => execute,
+            other => panic!("{other:?}"),
+        })
+    }
 
     #[test]
     fn the_prepared_statement_keeps_its_text() {
         let text = "PREPARE q (int, mood) AS SELECT a FROM t WHERE a = $1 -- all\n AND b = $2;";
-        let prepared = prepare(text).expect(text);
+        let Ok(SessionStatement::Prepare(prepared)) = parsed(text) else {
+            panic!("{text}");
+        };
         assert_eq!(prepared.name, "q");
-        assert_eq!(prepared.params, [Some(DataType::Int), None]);
+        let types: Vec<_> = prepared
+            .params
+            .iter()
+            .map(|of| Some((*of)?.data_type))
+            .collect();
+        assert_eq!(types, [Some(DataType::Int), None]);
         let inner = "SELECT a FROM t WHERE a = $1 -- all\n AND b = $2";
         assert_eq!(prepared.text, inner);
         for (text, part) in [
             ("PREPARE q AS DROP TABLE t", "PREPARE of DROP TABLE"),
             ("PREPARE q SELECT 1", "expected AS"),
-            (
-                "PREPARE q AS SELECT 1; SELECT 2",
-                "the end of the statement",
-            ),
+            (&"PREPARE q AS ".repeat(50_000), "PREPARE of PREPARE"),
         ] {
-            let error = prepare(text).expect_err(text);
+            let error = parsed(text).expect_err(text);
             assert!(error.message.contains(part), "{text}: {error}");
         }
     }
@@ -271,7 +230,6 @@ mod tests {
     #[test]
     fn a_table_can_have_the_result_of_a_prepared_statement() {
         let text = "CREATE TABLE t (a) AS EXECUTE q(1) WITH NO DATA;";
-        assert!(creates_by_execute(text));
         let execute = execute(text).expect(text);
         assert_eq!(execute.before, "CREATE TABLE t (a) AS");
         assert_eq!((&*execute.name, &*execute.after), ("q", "WITH NO DATA"));
@@ -279,7 +237,8 @@ mod tests {
             "CREATE TABLE t AS SELECT 1 AS execute",
             "CREATE TABLE execute (a INT GENERATED ALWAYS AS (1) STORED)",
         ] {
-            assert!(!creates_by_execute(text), "{text}");
+            let statements = crate::parse::parse(text).expect(text);
+            assert_eq!(statements[0].kind(), "CREATE TABLE");
         }
     }
 
@@ -293,6 +252,6 @@ mod tests {
         };
         assert_eq!(query.matches("(1 + 1)::text").count(), COUNT);
         let long = format!("EXECUTE q ('{}')", "x".repeat(SQL_MAX_BYTES));
-        assert!(super::execute(&long).is_err(), "the text is too long");
+        assert!(parsed(&long).is_err(), "the text is too long");
     }
 }

@@ -11,23 +11,6 @@ use super::tokens::{Tokens, invalid, keyword};
 use crate::names::{QualifiedName, fold};
 use crate::statement::{CreateTable, CreateTableAs, Statement};
 
-/// Returns true if the statement is SELECT … INTO, which creates a table.
-pub fn selects_into(text: &str) -> bool {
-    let dialect = BoundedDialect::new();
-    let Ok(tokens) = Tokens::new(text, &dialect) else {
-        return false;
-    };
-    let mut depth = 0_usize;
-    tokens.rest().any(|token| {
-        match token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        depth == 0 && keyword(&token) == Keyword::INTO
-    })
-}
-
 /// Takes the INTO clause out of a query. In a UNION, the first SELECT can have it.
 pub(super) fn take(body: &mut SetExpr) -> Option<SelectInto> {
     match body {

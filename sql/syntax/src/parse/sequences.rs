@@ -25,7 +25,11 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
 pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let if_exists = if_exists(tokens)?;
     let name = tokens.qualified_name("a sequence")?;
-    if let Some(change) = owner(tokens, OwnedKind::Relation, (&name, if_exists))? {
+    if let Some(change) = owner(
+        tokens,
+        (OwnedKind::Relation, "ALTER SEQUENCE"),
+        (&name, if_exists),
+    )? {
         return Ok(change);
     }
     if let Some(change) = change_of_relation(tokens)? {

@@ -75,34 +75,6 @@ fn only_statement(text: &str) -> Option<&str> {
     (quote.is_none() && last != b'$' && !text.is_empty()).then_some(text)
 }
 
-/// Returns a statement without comments, and with all strings in plain quotes instead of `E'…'` or
-/// `$$…$$`. It can then be read without a tokenizer. An invalid statement stays as it is.
-pub fn simplified(text: &str) -> Cow<'_, str> {
-    if !["--", "/*", "$", "E'", "e'"]
-        .iter()
-        .any(|mark| text.contains(mark))
-    {
-        return text.into();
-    }
-    let dialect = BoundedDialect::new();
-    let tokens = Tokenizer::new(&dialect, text).tokenize_with_location();
-    let (mut simple, mut copied, mut offsets) = (String::new(), 0, Offsets::new(text));
-    for token in tokens.unwrap_or_default() {
-        let quoted = |value: &str| format!("'{}'", value.replace('\'', "''"));
-        let new = match &token.token {
-            Token::Whitespace(Whitespace::SingleLineComment { .. }) => "\n".to_owned(),
-            Token::Whitespace(Whitespace::MultiLineComment(_)) => " ".to_owned(),
-            Token::EscapedStringLiteral(value) => quoted(value),
-            Token::DollarQuotedString(string) => quoted(&string.value),
-            _ => continue,
-        };
-        simple.push_str(&text[copied..offsets.of(token.span.start)]);
-        simple.push_str(&new);
-        copied = offsets.of(token.span.end);
-    }
-    (simple + &text[copied..]).into()
-}
-
 /// Converts locations in the text to byte offsets. The locations must ascend, so that the text is
 /// read only once.
 pub(super) struct Offsets<'a> {

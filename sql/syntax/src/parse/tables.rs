@@ -30,9 +30,7 @@ pub(super) fn show(tokens: &mut Tokens<'_>) -> Result<Statement> {
     if tokens.take_words(&["NAMESPACES"]) {
         return Ok(Statement::ShowNamespaces);
     }
-    if !tokens.take_words(&["TABLES"]) {
-        return Err(tokens.expected("NAMESPACES or TABLES"));
-    }
+    tokens.expect_words(&["TABLES"])?;
     let named = tokens.take_words(&["IN"]) || tokens.take_words(&["FROM"]);
     let namespace = if named {
         Some(tokens.name("a namespace")?)

@@ -118,21 +118,32 @@ impl<'a> Tokens<'a> {
     /// Takes the rest of the statement and returns its text.
     pub(super) fn take_rest(&mut self) -> &'a str {
         let start = self.location();
-        while !self.at_end() && !self.at(&Token::SemiColon) {
+        while !self.at_statement_end() {
             self.parser.advance_token();
         }
         self.text_from(start)
     }
 
-    /// Takes all tokens up to this word, and the word. Returns false if the rest does not have it.
-    pub(super) fn skip_past(&mut self, word: &str) -> bool {
-        while !self.at_end() {
-            if self.take_words(&[word]) {
-                return true;
-            }
+    /// Takes the rest of the statement and returns its tokens, with spaces and comments.
+    pub(super) fn take_tokens(&mut self) -> Vec<Token> {
+        let start = self.index();
+        while !self.at_statement_end() {
             self.parser.advance_token();
         }
-        false
+        let taken = (start..self.index()).map(|index| self.parser.token_at(index).token.clone());
+        taken.collect()
+    }
+
+    /// Returns the text of the current statement up to the next token.
+    pub(super) fn text_of_statement(&self) -> &'a str {
+        let before = (0..self.index()).rev().map(|at| self.parser.token_at(at));
+        let first = before.take_while(|of| of.token != Token::SemiColon).last();
+        first.map_or("", |first| self.text_from(first.span.start))
+    }
+
+    /// Returns the whole text.
+    pub(super) fn text(&self) -> &'a str {
+        self.text
     }
 
     /// Returns the text from `start` to the next token, without spaces around it.
@@ -146,6 +157,10 @@ impl<'a> Tokens<'a> {
 
     pub(super) fn at_end(&self) -> bool {
         self.parser.peek_token_ref().token == Token::EOF
+    }
+
+    pub(super) fn at_statement_end(&self) -> bool {
+        self.at_end() || self.at(&Token::SemiColon)
     }
 
     pub(super) fn take_semicolon(&mut self) -> bool {
@@ -346,13 +361,7 @@ impl<'a> Tokens<'a> {
     }
 
     pub(super) fn peek_string(&self) -> Option<String> {
-        match &self.parser.peek_token_ref().token {
-            Token::SingleQuotedString(text)
-            | Token::EscapedStringLiteral(text)
-            | Token::UnicodeStringLiteral(text) => Some(text.clone()),
-            Token::DollarQuotedString(text) => Some(text.value.clone()),
-            _ => None,
-        }
+        string_of(&self.parser.peek_token_ref().token).map(str::to_owned)
     }
 
     /// Takes a name or a string literal. Users can be named in both ways.
@@ -602,6 +611,17 @@ pub(super) fn unsupported(message: &str, at: Location) -> Error {
 
 pub(super) fn of_tokenizer(error: TokenizerError) -> Error {
     invalid(&error.message, error.location)
+}
+
+/// Returns the value of a string literal.
+pub(super) fn string_of(token: &Token) -> Option<&str> {
+    match token {
+        Token::SingleQuotedString(text)
+        | Token::EscapedStringLiteral(text)
+        | Token::UnicodeStringLiteral(text) => Some(text),
+        Token::DollarQuotedString(text) => Some(&text.value),
+        _ => None,
+    }
 }
 
 pub(super) fn unquoted(token: &TokenWithSpan) -> Option<&Word> {

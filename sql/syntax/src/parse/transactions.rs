@@ -3,7 +3,6 @@
 use sqlparser::tokenizer::Token;
 use types::Result;
 
-use super::dialect::BoundedDialect;
 use super::tokens::Tokens;
 use crate::names::DEFAULT_ISOLATION;
 use crate::statement::{Isolation, Statement, TransactionModes};
@@ -17,23 +16,8 @@ pub(super) fn begin(tokens: &mut Tokens<'_>, word: &str) -> Result<Statement> {
     modes(tokens).map(Statement::Begin)
 }
 
-/// Parses the modes in SET TRANSACTION and SET SESSION CHARACTERISTICS.
-///
-/// # Errors
-/// `INVALID_SQL`.
-pub fn transaction_modes(text: &str) -> Result<TransactionModes> {
-    let dialect = BoundedDialect::new();
-    let mut tokens = Tokens::new(text, &dialect)?;
-    let is_empty = tokens.at_end();
-    let modes = modes(&mut tokens)?;
-    match tokens.at_end() && !is_empty {
-        true => Ok(modes),
-        false => Err(tokens.expected("ISOLATION LEVEL, READ ONLY, READ WRITE or DEFERRABLE")),
-    }
-}
-
 /// Parses the modes of a transaction.
-fn modes(tokens: &mut Tokens<'_>) -> Result<TransactionModes> {
+pub(super) fn modes(tokens: &mut Tokens<'_>) -> Result<TransactionModes> {
     let mut modes = TransactionModes::default();
     loop {
         if tokens.take_words(&["ISOLATION", "LEVEL"]) {

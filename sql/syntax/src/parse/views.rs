@@ -123,7 +123,11 @@ fn recursive(name: &str, columns: &[String], query: &str) -> String {
 pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let if_exists = if_exists(tokens)?;
     let table = tokens.qualified_name("a view")?;
-    if let Some(change) = owner(tokens, OwnedKind::Relation, (&table, if_exists))? {
+    if let Some(change) = owner(
+        tokens,
+        (OwnedKind::Relation, "ALTER VIEW"),
+        (&table, if_exists),
+    )? {
         return Ok(change);
     }
     let change = if tokens.take_words(&["RENAME"]) {

@@ -6,45 +6,22 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Token;
 use types::{Result, SqlState};
 
-use super::dialect::BoundedDialect;
 use super::tokens::{Tokens, invalid, keyword};
 use super::{dml, merge};
 use crate::statement::{Statement, WithPart, WithStatement};
 
-/// The kind of a statement with WITH.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WithCommand {
-    /// The first word after the clause: SELECT, INSERT, UPDATE, DELETE or MERGE.
-    pub word: &'static str,
-    /// True if the statement changes rows, in the clause or after it.
-    pub writes: bool,
-}
-
-/// Returns the kind of a statement that begins with WITH, without parsing it. An invalid text
-/// counts as a SELECT.
-pub fn with_command(text: &str) -> WithCommand {
-    let dialect = BoundedDialect::new();
-    Tokens::new(text, &dialect).map_or(SELECT, |tokens| command(&tokens))
-}
-
-const SELECT: WithCommand = WithCommand {
-    word: "SELECT",
-    writes: false,
-};
-
-/// Same as [`with_command`], for the statement at the next token.
-pub(super) fn command(tokens: &Tokens<'_>) -> WithCommand {
-    let mut found = SELECT;
+/// Returns true if a statement with WITH is next that changes rows, in the clause or after it.
+pub(super) fn writes(tokens: &Tokens<'_>) -> bool {
+    if !tokens.peek_words(&["WITH"]) {
+        return false;
+    }
     let (mut depth, mut in_part) = (0_usize, false);
     let mut before = Token::EOF;
     for token in tokens.rest() {
-        let change = match keyword(&token) {
-            Keyword::INSERT => Some("INSERT"),
-            Keyword::UPDATE => Some("UPDATE"),
-            Keyword::DELETE => Some("DELETE"),
-            Keyword::MERGE => Some("MERGE"),
-            _ => None,
-        };
+        let is_change = matches!(
+            keyword(&token),
+            Keyword::INSERT | Keyword::UPDATE | Keyword::DELETE | Keyword::MERGE
+        );
         // A keyword such as INSERT determines the kind only at the start of a part, or after the
         // last part. Elsewhere, it can be a name.
         match (&before, &token) {
@@ -56,24 +33,21 @@ pub(super) fn command(tokens: &Tokens<'_>) -> WithCommand {
                 depth += 1;
             }
             (_, Token::RParen) => depth = depth.saturating_sub(1),
-            (Token::LParen, _) if depth == 1 && in_part => found.writes |= change.is_some(),
-            (Token::RParen, _) if depth == 0 => {
-                if let Some(word) = change {
-                    let writes = true;
-                    return WithCommand { word, writes };
-                }
-                if matches!(keyword(&token), Keyword::SELECT | Keyword::VALUES) {
-                    break;
-                }
+            (Token::LParen, _) if depth == 1 && in_part && is_change => return true,
+            (Token::RParen, _) if depth == 0 && is_change => return true,
+            (Token::RParen, _)
+                if depth == 0 && matches!(keyword(&token), Keyword::SELECT | Keyword::VALUES) =>
+            {
+                break;
             }
             _ => {}
         }
         before = token;
     }
-    found
+    false
 }
 
-/// Parses a statement for which [`command`] has found that it changes rows.
+/// Parses a statement for which [`writes`] has found that it changes rows.
 pub(super) fn with(tokens: &mut Tokens<'_>) -> Result<Statement> {
     tokens.expect_words(&["WITH"])?;
     let is_recursive = tokens.take_words(&["RECURSIVE"]);

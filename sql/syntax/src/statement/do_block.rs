@@ -22,6 +22,21 @@ pub struct DoBlock {
     pub steps: Vec<DoStep>,
     /// EXCEPTION WHEN … THEN NULL: after one of these [`CONDITIONS`], the block has no effect.
     pub ignored: Vec<&'static str>,
+    /// The tag of a DROP that names several objects, which is such a block.
+    pub drops: Option<&'static str>,
+}
+
+impl DoBlock {
+    /// Returns true if `is_meant` holds for a statement of the block.
+    pub fn has(&self, is_meant: fn(&Statement) -> bool) -> bool {
+        fn any(steps: &[DoStep], is_meant: fn(&Statement) -> bool) -> bool {
+            steps.iter().any(|step| match step {
+                DoStep::Run(statement) => is_meant(statement),
+                DoStep::If(branches) => branches.iter().any(|of| any(&of.steps, is_meant)),
+            })
+        }
+        any(&self.steps, is_meant)
+    }
 }
 
 /// A statement in a [`DoBlock`].

@@ -9,6 +9,7 @@ use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
 use super::{AckTarget, ExecuteAs, Pause, Statement};
+use crate::param::Param;
 
 /// A text or a number that is given as a literal or as a parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ impl<T: Clone> Given<T> {
     ///
     /// # Errors
     /// `INVALID_PARAMETER` if the parameter does not exist, is NULL, or has another type.
-    pub fn get(&self, params: &[Value], what: &str) -> Result<T>
+    pub fn get(&self, params: &[Param], what: &str) -> Result<T>
     where
         T: FromStr,
     {
@@ -35,7 +36,7 @@ impl<T: Clone> Given<T> {
     /// Same as [`Given::get`], but also converts the value of a parameter.
     pub fn get_as<V: FromStr>(
         &self,
-        params: &[Value],
+        params: &[Param],
         what: &str,
         of: impl FnOnce(V) -> T,
     ) -> Result<T> {
@@ -43,7 +44,11 @@ impl<T: Clone> Given<T> {
             Given::Value(value) => return Ok(value.clone()),
             Given::Param(number) => *number,
         };
-        let found: Option<V> = match number.checked_sub(1).and_then(|at| params.get(at)) {
+        let found: Option<V> = match number
+            .checked_sub(1)
+            .and_then(|at| params.get(at))
+            .map(|param| &param.value)
+        {
             None => return Err(invalid(format!("there is no parameter ${number}"))),
             Some(Value::Null) => None,
             Some(Value::Text(text)) => text.parse().ok(),
@@ -86,7 +91,7 @@ impl ExecuteAs {
     ///
     /// # Errors
     /// Those of [`Given::get`].
-    pub fn user(&self, params: &[Value]) -> Result<String> {
+    pub fn user(&self, params: &[Param]) -> Result<String> {
         self.user.get(params, "user's id")
     }
 }

@@ -10,7 +10,7 @@ pub struct NoEffect {
     pub kind: &'static str,
     /// The objects that the statement names. They must exist.
     pub objects: Vec<NamedObject>,
-    /// The message of the statement's result.
+    /// The message of the statement's result, which is also a notice.
     pub message: String,
 }
 

@@ -7,6 +7,8 @@ use crate::names::QualifiedName;
 pub struct ChangeOwner {
     /// The kind of the object.
     pub kind: OwnedKind,
+    /// The tag of the statement, such as `ALTER VIEW`.
+    pub tag: &'static str,
     /// The name of the object.
     pub name: QualifiedName,
     /// True for IF EXISTS: a missing object is not an error.

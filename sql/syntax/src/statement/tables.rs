@@ -522,3 +522,12 @@ pub struct SequenceOptions {
     /// OWNED BY a table and its column. `Some(None)` is OWNED BY NONE.
     pub owned_by: Option<Option<(QualifiedName, String)>>,
 }
+
+/// What REINDEX rebuilds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reindex {
+    /// All indexes of a table.
+    Table(QualifiedName),
+    /// One index.
+    Index(QualifiedName),
+}

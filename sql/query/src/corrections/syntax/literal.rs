@@ -18,7 +18,6 @@ use super::params;
 pub fn value(expr: &Expr, params: &[Param]) -> Result<Option<Value>> {
     match expr {
         Expr::Nested(inner) => value(inner, params),
-        // Drivers can declare a parameter as JSONB, and it then gets this cast.
         Expr::Cast {
             expr,
             data_type: DataType::JSONB,
@@ -45,7 +44,14 @@ pub fn value(expr: &Expr, params: &[Param]) -> Result<Option<Value>> {
             | Literal::EscapedStringLiteral(text)
             | Literal::UnicodeStringLiteral(text) => Some(Value::Text(text.clone())),
             Literal::DollarQuotedString(text) => Some(Value::Text(text.value.clone())),
-            Literal::Placeholder(name) => Some(params::value(name, params)?.clone()),
+            Literal::Placeholder(name) => {
+                let Param { value, declared } = params::named(name, params)?;
+                match (value, declared.as_deref()) {
+                    (_, None) => Some(value.clone()),
+                    (Value::Json(_), Some("JSONB")) => Some(normalized(value.clone())?),
+                    _ => None,
+                }
+            }
             _ => None,
         }),
         _ => Ok(None),

@@ -37,7 +37,7 @@ pub const MARKER: &str = "$parameter";
 /// [`PARAM_USES_MAX_BYTES`]. `INVALID_SQL` if the statement calls a function that only rewritten
 /// statements may call.
 pub fn bind<T: Visit + VisitMut + Clone>(statement: &T, params: &[Param]) -> Result<T> {
-    let mut bound = statement.clone();
+    let mut bound = with_declared(statement, params)?;
     let mut binder = Binder {
         params,
         uses: count_uses(statement),
@@ -47,6 +47,49 @@ pub fn bind<T: Visit + VisitMut + Clone>(statement: &T, params: &[Param]) -> Res
         ControlFlow::Continue(()) => Ok(bound),
         ControlFlow::Break(error) => Err(error),
     }
+}
+
+/// Returns `statement` with a cast around each parameter that carries a type.
+///
+/// # Errors
+/// `INVALID_PARAMETER` if that is not a type.
+pub fn with_declared<T: VisitMut + Clone>(statement: &T, params: &[Param]) -> Result<T> {
+    let mut types = BTreeMap::new();
+    for (at, param) in params.iter().enumerate() {
+        if let Some(text) = &param.declared {
+            let message = || format!("the type {text:?} of ${} is unknown", at + 1);
+            let of =
+                sql_type(text).ok_or_else(|| Error::new(ErrorCode::InvalidParameter, message()));
+            types.insert(at, of?);
+        }
+    }
+    Ok(with_casts(statement, &types))
+}
+
+fn sql_type(text: &str) -> Option<SqlType> {
+    let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(text);
+    parser.ok()?.parse_data_type().ok()
+}
+
+/// Returns `statement` with casts around the parameters at these positions.
+fn with_casts<T: VisitMut + Clone>(statement: &T, types: &BTreeMap<usize, SqlType>) -> T {
+    let mut typed = statement.clone();
+    if types.is_empty() {
+        return typed;
+    }
+    let _: ControlFlow<()> = visit_expressions_mut(&mut typed, |expr| {
+        let to = position(expr).and_then(|at| types.get(&at));
+        match (&mut *expr, to) {
+            (Expr::Value(place), Some(to)) => *expr = cast(place.value.clone(), to.clone()),
+            // A subscript cannot follow a cast in the text that a job stores.
+            (Expr::CompoundFieldAccess { root, .. }, _) if matches!(**root, Expr::Cast { .. }) => {
+                **root = Expr::Nested(root.clone());
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    });
+    typed
 }
 
 /// Returns the highest number of a parameter in `statement`, or 0 if it has none.
@@ -109,27 +152,13 @@ pub fn with_array_casts(
 ) -> Option<Query> {
     let array_type = |(name, uses): (String, usize)| {
         let at = number(&name).ok().filter(|_| uses > 1)? - 1;
-        let text = format!("{}[]", element(at)?);
-        let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(&text);
-        Some((at, parser.ok()?.parse_data_type().ok()?))
+        Some((at, sql_type(&format!("{}[]", element(at)?))?))
     };
     let types: BTreeMap<_, _> = count_uses(query)
         .into_iter()
         .filter_map(array_type)
         .collect();
-    if types.is_empty() {
-        return None;
-    }
-    let mut typed = query.clone();
-    let _: ControlFlow<()> = visit_expressions_mut(&mut typed, |expr| {
-        if let Some(to) = position(expr).and_then(|at| types.get(&at))
-            && let Expr::Value(place) = expr
-        {
-            *expr = cast(place.value.clone(), to.clone());
-        }
-        ControlFlow::Continue(())
-    });
-    Some(typed)
+    (!types.is_empty()).then(|| with_casts(query, &types))
 }
 
 /// Checks that the client sent as many values as the statement has parameters.
@@ -149,8 +178,8 @@ pub fn check_count(highest: usize, params: &[Param]) -> Result<()> {
     ))
 }
 
-/// Returns the value of a parameter such as `$1`.
-pub fn value<'a>(name: &str, params: &'a [Param]) -> Result<&'a Param> {
+/// Returns the parameter with a name such as `$1`.
+pub fn named<'a>(name: &str, params: &'a [Param]) -> Result<&'a Param> {
     let number = number(name)?;
     params.get(number - 1).ok_or_else(|| {
         Error::new(
@@ -218,7 +247,7 @@ impl VisitorMut for Binder<'_> {
         };
         let is_parameter = matches!(place.value, Literal::Placeholder(_));
         let data_type = match &place.value {
-            Literal::Placeholder(name) => value(name, self.params).ok().and_then(hidden_type),
+            Literal::Placeholder(name) => self.value(name).ok().and_then(hidden_type),
             _ => None,
         };
         if let Err(error) = self.set(place) {
@@ -258,7 +287,11 @@ impl VisitorMut for Binder<'_> {
     }
 }
 
-impl Binder<'_> {
+impl<'a> Binder<'a> {
+    fn value(&self, name: &str) -> Result<&'a Value> {
+        Ok(&named(name, self.params)?.value)
+    }
+
     /// Casts the string literals and text parameters among these arguments to their types.
     fn type_texts(&self, arguments: Vec<(&mut Expr, SqlType)>) {
         for (argument, to) in arguments {
@@ -273,7 +306,7 @@ impl Binder<'_> {
                     // choose the wrong variant of a function such as `round`.
                     let may_cast = matches!(to, SqlType::Int(_) | SqlType::BigInt(_))
                         || self.uses.get(name) == Some(&1);
-                    may_cast && matches!(value(name, self.params), Ok(Value::Text(_)))
+                    may_cast && matches!(self.value(name), Ok(Value::Text(_)))
                 }
                 _ => false,
             };
@@ -307,7 +340,7 @@ impl Binder<'_> {
     fn set(&mut self, place: &mut ValueWithSpan) -> Result<()> {
         match &place.value {
             Literal::Placeholder(name) => {
-                let value = value(name, self.params)?;
+                let value = self.value(name)?;
                 self.used_bytes += value.text_bytes();
                 if self.used_bytes > PARAM_USES_MAX_BYTES {
                     let message = format!(
@@ -413,7 +446,7 @@ fn cast(literal: Literal, data_type: SqlType) -> Expr {
 
 /// Returns the type of a parameter that becomes a string literal and needs a cast to keep its type,
 /// such as a date. Returns `None` for all other parameters.
-fn hidden_type(param: &Param) -> Option<SqlType> {
+fn hidden_type(param: &Value) -> Option<SqlType> {
     Some(match param {
         Value::Float(_) => SqlType::Real,
         Value::Double(_) => SqlType::DoublePrecision,
@@ -447,7 +480,7 @@ fn hidden_type(param: &Param) -> Option<SqlType> {
     })
 }
 
-fn to_literal(param: &Param) -> Result<Literal> {
+fn to_literal(param: &Value) -> Result<Literal> {
     Ok(match param {
         Value::Null => Literal::Null,
         Value::Boolean(v) => Literal::Boolean(*v),

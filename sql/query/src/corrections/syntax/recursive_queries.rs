@@ -12,7 +12,7 @@ use sqlparser::ast::{
     Expr, JoinOperator, LimitClause, Query, Select, SetExpr, SetOperator, TableFactor,
     TableWithJoins, Visit, Visitor, VisitorMut,
 };
-use types::{Error, ErrorCode, Result, SqlState};
+use types::{Error, Result, SqlState};
 
 /// Checks all queries in WITH RECURSIVE. It also rewrites those that do not refer to themselves,
 /// because DataFusion would ignore their ORDER BY and LIMIT too.

@@ -3,7 +3,7 @@
 //! [`parse`] turns the text of a request into [`Statement`]s. [`plan`] turns a statement that
 //! writes into a [`Plan`]: physical commands, and expectations about the data that was read. Every
 //! expression is evaluated there, once. [`query`] runs statements that only read. `OVERVIEW.md`
-//! follows a statement through the files.
+//! follows a SELECT through the files, and `WRITES.md` a write.
 //!
 //! This crate contains the planner, and exports what other layers need of the crates below it. It
 //! works on a snapshot for one caller, and knows nothing about the cluster, its leader or the log.

@@ -5,8 +5,13 @@ import type { DuetError } from "duetdb";
 
 import type { Run } from "./statement";
 
-/** The server gives no position for an unknown name, so its first use is marked. */
-const UNKNOWN_NAME = /^(?:column|relation|function) "?(?:[^"(. ]+\.)*([^"( ]+).* does not exist/;
+/** Returns the name that does not exist. The server gives no position, so its first use is marked. */
+function unknownName({ sqlstate, table, column, message }: DuetError): string | undefined {
+  if (sqlstate === "42703") return column;
+  if (sqlstate === "42P01") return table;
+  // An error has no field for a function.
+  return sqlstate === "42883" ? /^function (?:\w+\.)?(\w+)\(/.exec(message)?.[1] : undefined;
+}
 
 function firstUse(name: string, text: string, statement: number): number | undefined {
   const statements = PostgreSQL.language.parser.parse(text).topNode.getChildren("Statement");
@@ -25,7 +30,7 @@ function firstUse(name: string, text: string, statement: number): number | undef
 export function locate(error: DuetError, { text, asUser }: Run): { message: string; at?: number } {
   const { line, column = 1, statement = 0 } = error.details;
   if (line === undefined) {
-    const name = UNKNOWN_NAME.exec(error.message)?.[1];
+    const name = unknownName(error);
     return { message: error.message, at: name ? firstUse(name, text, statement) : undefined };
   }
   const lines = text.split("\n");

@@ -8,7 +8,7 @@ use sql::statement::AdvisoryAction;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use types::Result;
-use types::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS, LOCK_SESSION_INTERVAL_MS};
+use types::limits::LOCK_SESSION_INTERVAL_MS;
 
 use super::calls::Client;
 use super::errors::is_lost;

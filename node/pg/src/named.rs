@@ -11,7 +11,7 @@ use sql::statement::PrepareStatement;
 use sql::values::datetime::depends_on_time_zone;
 use sql::{Param, TimeZone};
 use types::limits::PG_PREPARED_MAX;
-use types::value::{DataType, Value};
+use types::value::Value;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::memory::{Held, Memory};

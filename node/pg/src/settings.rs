@@ -7,7 +7,7 @@ use sql::settings::{DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, SETTINGS as
 use sql::statement::Isolation;
 use sql::temporary::PG_TEMP;
 use types::interval::IntervalStyle;
-use types::limits::{PG_SETTING_MAX_BYTES, PG_SETTINGS_MAX, SQL_INLINE_MAX_BYTES};
+use types::limits::{PG_SETTING_MAX_BYTES, PG_SETTINGS_MAX};
 use types::{Error, ErrorCode, Result, SqlState};
 
 /// The namespace of a session that has not chosen another one.

@@ -67,6 +67,18 @@ def test_other_parameters(root):
         root.sql("SELECT 1", as_usr="alice")
 
 
+def test_an_error_names_its_cause(root):
+    root.sql("CREATE TABLE t (id INT CONSTRAINT positive CHECK (id > 0), name TEXT NOT NULL)")
+    for values, cause in [
+        ("(0, 'a')", ("23514", "t", None, "positive")),
+        ("(1, NULL)", ("23502", "t", "name", None)),
+    ]:
+        with pytest.raises(duetdb.ConstraintViolation) as raised:
+            root.sql(f"INSERT INTO t VALUES {values}")
+        error = raised.value
+        assert (error.sqlstate, error.table, error.column, error.constraint) == cause
+
+
 def test_errors_have_types(root, alice):
     root.sql("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)")
     for client, sql, kind in [

@@ -1,6 +1,13 @@
 // Errors of requests, and errors with which a handler returns its message.
 
-interface Flags {
+interface Subject {
+  sqlstate?: string;
+  table?: string;
+  column?: string;
+  constraint?: string;
+}
+
+interface Flags extends Subject {
   retryable?: boolean;
   maybeApplied?: boolean;
   details?: Record<string, number>;
@@ -18,6 +25,14 @@ export class DuetError extends Error {
   maybeApplied: boolean;
   /** The `statement`, `line` and `column` of the error, as far as they are known. */
   readonly details: Record<string, number>;
+  /** PostgreSQL's code for the error of a statement, such as "23505". */
+  readonly sqlstate?: string;
+  /** The table that the error is about. */
+  readonly table?: string;
+  /** The column that the error is about. */
+  readonly column?: string;
+  /** The violated constraint. */
+  readonly constraint?: string;
 
   constructor(message: string, code = "", flags: Flags = {}) {
     super(message, flags.cause === undefined ? {} : { cause: flags.cause });
@@ -25,6 +40,10 @@ export class DuetError extends Error {
     this.retryable = flags.retryable ?? false;
     this.maybeApplied = flags.maybeApplied ?? false;
     this.details = flags.details ?? {};
+    this.sqlstate = flags.sqlstate;
+    this.table = flags.table;
+    this.column = flags.column;
+    this.constraint = flags.constraint;
   }
 }
 
@@ -99,7 +118,7 @@ const CLASSES: Record<string, typeof DuetError> = {
   LEASE_LOST: LeaseLost,
 };
 
-interface ErrorBody {
+interface ErrorBody extends Subject {
   error?: string | ErrorBody;
   message?: string;
   code: string;
@@ -113,11 +132,11 @@ export function fromBody(text: string): DuetError | undefined {
   try {
     const body = JSON.parse(text) as ErrorBody;
     const fields = typeof body.error === "object" ? body.error : body;
-    const { code, retryable, maybe_applied: maybeApplied, details } = fields;
+    const { code, retryable, maybe_applied: maybeApplied } = fields;
     if (maybeApplied === undefined) return undefined;
     const Class = CLASSES[code] ?? (retryable ? Unavailable : DuetError);
     const message = fields.message ?? (fields.error as string);
-    return new Class(message, code, { retryable, maybeApplied, details });
+    return new Class(message, code, { ...fields, maybeApplied });
   } catch {
     return undefined;
   }

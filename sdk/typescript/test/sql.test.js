@@ -57,6 +57,8 @@ test("errors have types", async () => {
   const { root, alice, ns } = await setUp();
   await root.sql("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)");
   await assert.rejects(root.sql("INSERT INTO t VALUES (1)"), duet.UniqueViolation);
+  const cause = { sqlstate: "23505", table: "t", constraint: "t_pkey" };
+  await assert.rejects(root.sql("INSERT INTO t VALUES (1)"), cause);
   await assert.rejects(root.sql("SELECT * FROM missing"), duet.NotFound);
   await assert.rejects(alice.sql("DROP TABLE t"), duet.PermissionDenied);
   await assert.rejects(root.sql("SELEC 1"), { code: "INVALID_SQL", maybeApplied: false });

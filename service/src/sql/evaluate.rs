@@ -13,7 +13,6 @@ use types::{Error, ErrorCode, Result};
 
 use super::planning::StatementSession;
 use super::{SqlService, catch_panic, render};
-use crate::call::Call;
 
 /// A statement and the inputs of its evaluation.
 pub(super) struct Evaluation<'a> {

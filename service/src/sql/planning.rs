@@ -19,7 +19,6 @@ use types::command::Command;
 use types::file::{FileId, FileRecord};
 use types::ids::WallTimeUs;
 use types::schema::{Namespace, User};
-use types::value::DataType;
 
 use super::temporary::TemporarySessions;
 use crate::access::Accounts;

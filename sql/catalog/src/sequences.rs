@@ -386,7 +386,7 @@ impl SequenceSession {
         let Some(running) = running.filter(|running| running.writes || changes.is_none()) else {
             let function = changes.unwrap_or("currval");
             let message = format!("cannot execute {function}() in a read-only transaction");
-            return Err(failed(message));
+            return Err(SqlState::ReadOnlyTransaction.failed(message));
         };
         run(running, known).map_err(|error| match error {
             Failure::Refused(error) => error,

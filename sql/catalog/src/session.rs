@@ -8,7 +8,6 @@ pub use sql_syntax::param::Param;
 use types::Result;
 use types::ids::WallTimeUs;
 use types::schema::{Namespace, Role, ScramVerifier};
-use types::value::Value;
 
 use crate::catalog::Found;
 use crate::locks::RowLocks;

@@ -238,7 +238,9 @@ fn altered(context: &Context<'_>, alter: &AlterTable) -> Result<Found<Table>> {
         Some(_) if !alter.changes.iter().all(is_for_views) => "table",
         _ => return Ok(found),
     };
-    Err(failed(format!("\"{}\" is not a {expected}", alter.table)).into())
+    Err(SqlState::WrongObjectType
+        .failed(format!("\"{}\" is not a {expected}", alter.table))
+        .into())
 }
 
 /// The result of [`pass`] for ALTER COLUMN … TYPE.

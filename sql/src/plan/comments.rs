@@ -238,5 +238,5 @@ fn of_domain_constraint<'a>(
 
 /// Returns the error for an object that has another kind than the statement says.
 fn is_not(name: &QualifiedName, kind: &str) -> Error {
-    failed(format!("\"{}\" is not {kind}", name.name))
+    SqlState::WrongObjectType.failed(format!("\"{}\" is not {kind}", name.name))
 }

@@ -36,7 +36,7 @@ pub(super) fn named(
         match context.find(name)? {
             Some(found) if found.record.view.is_some() != (kind == "view") => {
                 let message = format!("\"{name}\" is not a {kind}; use DROP {other}");
-                return Err(failed(message).into());
+                return Err(SqlState::WrongObjectType.failed(message).into());
             }
             Some(found) => {
                 let is_named = |other: &Found<Table>| other.record.id == found.record.id;

@@ -12,7 +12,6 @@ use types::limits::{
     ACK_OFFSETS_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS, NACK_DELAY_MAX_MS, NAME_MAX_BYTES,
 };
 use types::schema::{Role, Topic};
-use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::context::{Context, invalid};

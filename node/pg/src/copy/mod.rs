@@ -21,7 +21,6 @@ use pgwire::messages::PgWireBackendMessage;
 use sql::names::QualifiedName;
 use sql::statement::{CopyStatement, CopySubject};
 use sql::temporary::PG_TEMP;
-use types::SqlState;
 
 pub use self::read::Reader;
 pub use self::receive::Receiver;

@@ -5,7 +5,6 @@ use pgwire::error::PgWireResult;
 use service::sql::Described;
 use sql::Param;
 use sql::statement::CursorStatement;
-use types::value::DataType;
 use types::{Error, ErrorCode, SqlState};
 
 use super::super::results::Outcome;

@@ -1,6 +1,5 @@
 //! Refuses the statements that a READ ONLY transaction cannot have.
 
-use sql::Statement;
 use sql::names::{QualifiedName, quoted};
 use sql::temporary::PG_TEMP;
 use types::{ErrorCode, Result, SqlState};

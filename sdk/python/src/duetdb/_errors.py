@@ -8,6 +8,13 @@ import httpx
 class Error(Exception):
     """A request has failed. `code` is one of the codes in docs/errors.md."""
 
+    #: PostgreSQL's code for the error of a statement, such as "23505".
+    sqlstate: str | None = None
+    #: The table, column and constraint that the error is about, as far as they are known.
+    table: str | None = None
+    column: str | None = None
+    constraint: str | None = None
+
     def __init__(
         self,
         message: str,
@@ -94,13 +101,16 @@ def from_body(body: dict[str, Any]) -> Error:
     """Returns the error in a body, which has any of the three forms that nodes send."""
     fields = body["error"] if isinstance(body["error"], dict) else body
     code, retryable = fields["code"], fields["retryable"]
-    return _CLASSES.get(code, Unavailable if retryable else Error)(
+    error = _CLASSES.get(code, Unavailable if retryable else Error)(
         fields.get("message") or fields["error"],
         code,
         retryable=retryable,
         maybe_applied=fields["maybe_applied"],
         details=fields.get("details"),
     )
+    error.sqlstate, error.table = fields.get("sqlstate"), fields.get("table")
+    error.column, error.constraint = fields.get("column"), fields.get("constraint")
+    return error
 
 
 def from_response(response: httpx.Response) -> Error:

@@ -15,6 +15,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit,
 };
 use sql_catalog::work;
+use types::SqlState;
 use types::value::DataType;
 
 use super::array_functions::key;
@@ -184,7 +185,9 @@ fn appended(paths: &ArrayRef, rows: ArrayRef) -> Result<(OffsetBuffer<i32>, Arra
 /// here.
 fn contained(rows: &ArrayRef, arrays: &ArrayRef) -> Result<ArrayRef> {
     let (Some(rows), Some(arrays)) = (rows.as_struct_opt(), arrays.as_list_opt::<i32>()) else {
-        return exec_err!("operator does not exist: only a row can be compared with rows");
+        return Err(external(SqlState::UndefinedFunction.failed(
+            "operator does not exist: only a row can be compared with rows",
+        )));
     };
     let mut found = Vec::with_capacity(rows.len());
     for (at, elements) in arrays.iter().enumerate() {
@@ -233,7 +236,11 @@ fn keys(field: &Field, column: &ArrayRef, values: &ArrayRef) -> Result<(Keys, Ke
         {
             (lists::data_type(field), left)
         }
-        _ => return exec_err!("cannot compare dissimilar column types in rows"),
+        _ => {
+            return Err(external(
+                SqlState::TypeMismatch.failed("cannot compare dissimilar column types in rows"),
+            ));
+        }
     };
     let keys = |values: &ArrayRef| -> Result<Keys> {
         let values = convert::to_values(&convert::to_type(values, arrow)?, of)?;

@@ -205,7 +205,7 @@ fn key(value: &Value) -> Result<Vec<u8>> {
 pub fn result(number: &BigDecimal) -> Result<Value> {
     match from_big(number) {
         Ok(number) => Ok(Value::Numeric(number)),
-        Err(_) => Err(failed(cast_error::out_of_range(NUMERIC).message)),
+        Err(_) => Err(SqlState::NumberOutOfRange.failed(cast_error::out_of_range(NUMERIC).message)),
     }
 }
 

@@ -258,7 +258,7 @@ impl Template {
             )));
         }
         if reader.whole.trim_start_matches('0').len() > before {
-            return Err(failed(format!(
+            return Err(SqlState::NumberOutOfRange.failed(format!(
                 "numeric field overflow: the template has {before} digits before the decimal point"
             )));
         }

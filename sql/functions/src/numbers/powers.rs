@@ -300,7 +300,7 @@ fn weight(power: f64) -> i64 {
 /// argument is the number of binary places.
 fn exp(power: f64, scale: i64, exact: impl FnOnce(i64) -> Result<BigInt>) -> Result<BigDecimal> {
     if power > POWER_MAX {
-        return Err(failed(cast_error::out_of_range(NUMERIC).message));
+        return Err(SqlState::NumberOutOfRange.failed(cast_error::out_of_range(NUMERIC).message));
     }
     if power < -POWER_MAX {
         return Ok(BigDecimal::new(BigInt::zero(), scale));

@@ -145,13 +145,13 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
         };
         match catalog.relation_named(name).map_err(storage_error)? {
             Some(relation) => Ok(Value::BigInt(relation.oid.into())),
-            None => missing(ErrorCode::TableNotFound, "relation", name),
+            None => missing("relation", name),
         }
     }),
     object_id("$regtype", "regtype", |catalog, args| match &args[0] {
         Value::Text(name) if name.parse::<u32>().is_err() => match type_named(catalog, name)? {
             Some(oid) => Ok(Value::BigInt(oid)),
-            None => missing(ErrorCode::InvalidSql, "type", name),
+            None => missing("type", name),
         },
         oid => Ok(id(number(oid))),
     }),
@@ -162,7 +162,7 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
         Value::Text(name) if name.parse::<u32>().is_err() => {
             let name = name.strip_prefix("pg_catalog.").unwrap_or(name);
             match pg_types::function_oid(name) {
-                0 => missing(ErrorCode::InvalidSql, "function", name),
+                0 => missing("function", name),
                 oid => Ok(Value::BigInt(oid.into())),
             }
         }
@@ -174,7 +174,7 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
         |catalog, args| match &args[0] {
             Value::Text(name) if name.parse::<u32>().is_err() => match schema(catalog, name)? {
                 Some(oid) => Ok(Value::BigInt(oid)),
-                None => missing(ErrorCode::NotFound, "schema", name),
+                None => missing("schema", name),
             },
             oid => Ok(id(number(oid))),
         },
@@ -182,7 +182,7 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
     object_id("$regrole", "regrole", |catalog, args| match &args[0] {
         Value::Text(name) if name.parse::<u32>().is_err() => match role(catalog, name)? {
             Some(oid) => Ok(Value::BigInt(oid)),
-            None => missing(ErrorCode::NotFound, "role", name),
+            None => missing("role", name),
         },
         oid => Ok(id(number(oid))),
     }),
@@ -412,9 +412,16 @@ pub(super) fn user_name(catalog: &PgCatalog, oid: Option<i64>) -> Result<Option<
     Ok(found.map(|(_, user)| user.name.clone()))
 }
 
-pub(super) fn missing<T>(code: ErrorCode, what: &str, name: &str) -> Result<T> {
+pub(super) fn missing<T>(what: &str, name: &str) -> Result<T> {
+    let (code, state) = match what {
+        "relation" => (ErrorCode::TableNotFound, SqlState::UndefinedTable),
+        "function" => (ErrorCode::InvalidSql, SqlState::UndefinedFunction),
+        "type" => (ErrorCode::InvalidSql, SqlState::UndefinedObject),
+        "schema" => (ErrorCode::NotFound, SqlState::UndefinedSchema),
+        _ => (ErrorCode::NotFound, SqlState::UndefinedObject),
+    };
     let message = format!("{what} \"{name}\" does not exist");
-    Err(external(Error::new(code, message)))
+    Err(external(state.error(code, message)))
 }
 
 // ---- Definitions ------------------------------------------------------------------------------

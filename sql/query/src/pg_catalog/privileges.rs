@@ -43,7 +43,7 @@ fn subject<'a>(catalog: &'a PgCatalog, given: &[Value]) -> Result<Option<Subject
         Some((_, user)) => of(&user.name, user.role),
         None if name == "public" => of("", Role::User),
         None if name == ROOT => of(ROOT, Role::System),
-        None => missing(ErrorCode::NotFound, "role", &name),
+        None => missing("role", &name),
     }
 }
 
@@ -109,9 +109,7 @@ pub fn on_table(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
 /// Same as [`relation`], but fails for the name of a relation that the session does not see.
 fn existing<'a>(catalog: &'a PgCatalog, object: &Value) -> Result<Option<&'a Relation>> {
     match (relation(catalog, object)?, object) {
-        (None, Value::Text(name)) if number(object).is_none() => {
-            missing(ErrorCode::TableNotFound, "relation", name)
-        }
+        (None, Value::Text(name)) if number(object).is_none() => missing("relation", name),
         (found, _) => Ok(found),
     }
 }
@@ -138,9 +136,7 @@ pub fn on_sequence(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
 pub fn on_schema(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
     let schemas = &catalog.objects().map_err(storage_error)?.schemas;
     match args {
-        [.., Value::Text(name), _] if !schemas.contains_key(name) => {
-            missing(ErrorCode::NotFound, "schema", name)
-        }
+        [.., Value::Text(name), _] if !schemas.contains_key(name) => missing("schema", name),
         _ => on_container(catalog, args),
     }
 }

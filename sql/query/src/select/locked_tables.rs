@@ -95,6 +95,11 @@ impl QueryEngine {
                     TableFactor::Derived { .. } => {
                         return Err(refused(clause, "cannot be applied to a subquery").into());
                     }
+                    TableFactor::NestedJoin { .. } => {
+                        return Err(
+                            refused(clause, "cannot be applied to a join with an alias").into()
+                        );
+                    }
                     _ => None,
                 };
                 let (Some(name), Some(table)) = (name, table.map(|found| found.record)) else {

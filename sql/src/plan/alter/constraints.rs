@@ -275,12 +275,12 @@ impl Edit<'_> {
         let table = &self.table;
         let mut keys = table.foreign_keys.iter();
         keys.position(|key| key.name == name).ok_or_else(|| {
-            let what = match has_constraint(table, name) {
-                true => format!("is not a {kind}"),
-                false => "does not exist".to_owned(),
+            let (state, what) = match has_constraint(table, name) {
+                true => (SqlState::WrongObjectType, format!("is not a {kind}")),
+                false => (SqlState::UndefinedObject, "does not exist".to_owned()),
             };
             let table = &table.name;
-            failed(format!(
+            state.failed(format!(
                 "constraint \"{name}\" of relation \"{table}\" {what}"
             ))
         })

@@ -1,6 +1,5 @@
 //! Tests statements about consumer groups.
 
-use sql_catalog::session::Param;
 use storage::keys::{Kind, topics as keys};
 use storage::{Direction, Durability, Engine, KeyRange, Op};
 use types::ErrorCode;

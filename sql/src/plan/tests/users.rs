@@ -1,6 +1,5 @@
 //! Tests accounts, roles and EXECUTE AS USER.
 
-use sql_catalog::session::Param;
 use storage::Engine;
 use types::ErrorCode;
 use types::schema::ScramVerifier;

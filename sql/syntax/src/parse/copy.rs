@@ -3,7 +3,6 @@
 use sqlparser::tokenizer::Token;
 use types::{Error, ErrorCode, Result, SqlState};
 
-use super::dialect::BoundedDialect;
 use super::dml;
 use super::tokens::Tokens;
 use crate::statement::{CopyFormat, CopyOptions, CopyStatement, CopySubject};

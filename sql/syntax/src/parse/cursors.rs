@@ -3,7 +3,6 @@
 use sqlparser::tokenizer::Token;
 use types::Result;
 
-use super::dialect::BoundedDialect;
 use super::tokens::Tokens;
 use super::{dml, with};
 use crate::statement::{CursorStatement, Movement};

@@ -3,7 +3,6 @@
 use sqlparser::tokenizer::Token;
 use types::Result;
 
-use super::dialect::BoundedDialect;
 use super::dml::{delete, insert, select, update};
 use super::tokens::Tokens;
 use super::{queues, with};

@@ -88,7 +88,7 @@ pub use replace::replace;
 pub use set_config::{SetConfig, SetConfigColumn};
 pub use split::split;
 use sqlparser::ast::Query;
-use sqlparser::tokenizer::{Location, Token};
+use sqlparser::tokenizer::Location;
 use tokens::Tokens;
 use types::limits::STATEMENTS_MAX;
 use types::{Error, ErrorCode, Result, SqlState};
@@ -165,7 +165,7 @@ fn statement(tokens: &mut Tokens<'_>) -> Result<Statement> {
 /// exist here, the error names the feature instead of the first unknown word. `start` is the index
 /// of the statement's first token.
 fn explained(tokens: &Tokens<'_>, start: usize, error: Error) -> Error {
-    let is_refused = matches!(error.state, SqlState::SyntaxError | SqlState::Unsupported);
+    let is_refused = error.state == SqlState::SyntaxError;
     let Some((line, column)) = error.details.position.filter(|_| is_refused) else {
         return error;
     };

@@ -132,9 +132,14 @@ pub(super) fn drop_unknown(tokens: &mut Tokens<'_>) -> Option<Statement> {
         let words: Vec<&str> = kind.split(' ').chain(["IF", "EXISTS"]).collect();
         tokens.take_words(&words)
     })?;
+    let tag = if kind == "EXTENSION" {
+        "DROP EXTENSION"
+    } else {
+        "DROP"
+    };
     let (kind, named) = (kind.to_ascii_lowercase(), tokens.take_rest());
     Some(Statement::NoEffect(NoEffect {
-        kind: "DROP",
+        kind: tag,
         objects: Vec::new(),
         message: format!("{kind} {named} does not exist, skipping"),
     }))

@@ -1,13 +1,11 @@
 //! Parses SELECT … INTO, which is another form of CREATE TABLE … AS.
 
 use sqlparser::ast::{Expr, Query, SelectInto, SetExpr};
-use sqlparser::keywords::Keyword;
-use sqlparser::tokenizer::{Location, Token};
+use sqlparser::tokenizer::Location;
 use types::Result;
 use types::schema::TableKind;
 
-use super::dialect::BoundedDialect;
-use super::tokens::{Tokens, invalid, keyword};
+use super::tokens::invalid;
 use crate::names::{QualifiedName, fold};
 use crate::statement::{CreateTable, CreateTableAs, Statement};
 

@@ -1,8 +1,6 @@
 //! Splits a text into the texts of its statements.
 
-use std::borrow::Cow;
-
-use sqlparser::tokenizer::{Location, Token, Tokenizer, Whitespace};
+use sqlparser::tokenizer::{Location, Token, Tokenizer};
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 use types::{Error, ErrorCode, Result};
 

@@ -51,7 +51,7 @@ fn parsed(text: &str) -> Result<Expr> {
     match interval::parse(text).and_then(interval::to_arrow) {
         Some(parsed) => Ok(lit(ScalarValue::IntervalMonthDayNano(Some(parsed)))),
         None => refuse!(
-            SyntaxError,
+            InvalidDatetimeFormat,
             "invalid input syntax for type interval: \"{text}\""
         ),
     }

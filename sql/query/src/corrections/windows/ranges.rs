@@ -113,7 +113,10 @@ impl Sorted {
         };
         Ok(match calendar {
             _ if !is_valid => {
-                return exec_err!("invalid preceding or following size in window function");
+                return Err(external(
+                    SqlState::InvalidFrameOffset
+                        .failed("invalid preceding or following size in window function"),
+                ));
             }
             Some(by) if convert::is_instant(&self.of) => Offset::Calendar(by, time_zone::current()),
             Some(by) => Offset::Calendar(by, UTC),

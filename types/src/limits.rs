@@ -120,9 +120,6 @@ pub const LONG_POLL_DEFAULT_MS: u64 = 5_000;
 /// Shortest duration of a long poll that ends early because its node is shutting down. Without it,
 /// clients would repeat such polls in a tight loop.
 pub const STOPPING_POLL_MS: u64 = 200;
-/// Default maximum for the wait of a long poll.
-pub const LONG_POLL_MAX_MS: u64 = 5_000;
-
 // ---- Rows, tables and transactions -----------------------------------------------------------
 
 /// Largest encoded row. Beyond: 400 `VALUE_TOO_LARGE`.

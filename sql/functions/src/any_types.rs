@@ -1,6 +1,6 @@
 //! Functions that accept arguments of any type. Most of them also accept any number of arguments.
 
-use std::hash::{Hash, Hasher};
+use std::hash::Hasher;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -15,6 +15,8 @@ use types::value::{DataType, Value};
 
 use super::by_row::{Growth, type_name};
 use super::errors::{external, failed};
+use crate::function_named;
+use crate::identified_by;
 use crate::json::json_text;
 use crate::refuse;
 use crate::values::composites::field_names;
@@ -168,28 +170,10 @@ impl std::fmt::Debug for OfAny {
     }
 }
 
-impl PartialEq for OfAny {
-    fn eq(&self, other: &OfAny) -> bool {
-        self.function.name == other.function.name && self.is_variadic == other.is_variadic
-    }
-}
-
-impl Eq for OfAny {}
-
-impl Hash for OfAny {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.function.name, self.is_variadic).hash(state);
-    }
-}
+identified_by!(OfAny, |of| (of.function.name, of.is_variadic));
 
 impl ScalarUDFImpl for OfAny {
-    fn name(&self) -> &str {
-        self.function.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.function.name);
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         let is_of_texts = self.function.is_of_texts;

@@ -19,6 +19,8 @@ use datafusion::logical_expr::{
 use types::SqlState;
 use types::limits::FUNCTION_RESULT_MAX_BYTES;
 
+use crate::identified_by;
+
 /// Functions that can create very large lists from short arguments, and `levenshtein`, which can
 /// take days for long texts. They are removed. `array_replace` would also differ from PostgreSQL's
 /// function, because it replaces only the first match.
@@ -286,19 +288,7 @@ struct Bounded {
     budget: Budget,
 }
 
-impl PartialEq for Bounded {
-    fn eq(&self, other: &Bounded) -> bool {
-        self.inner == other.inner
-    }
-}
-
-impl Eq for Bounded {}
-
-impl std::hash::Hash for Bounded {
-    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
-        self.inner.hash(state);
-    }
-}
+identified_by!(Bounded, |of| &of.inner);
 
 impl Bounded {
     /// Calls the function. If the estimate exceeds the limit, it calls the function for each half

@@ -1,6 +1,6 @@
 //! Functions that are implemented in Rust for the arguments in one row, and not for whole columns.
 
-use std::hash::{Hash, Hasher};
+use std::hash::Hasher;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
@@ -15,6 +15,8 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 
 use super::errors::external;
 use crate::bounded;
+use crate::function_named;
+use crate::identified_by;
 use crate::refuse;
 use crate::values::composites::RowType;
 use crate::values::datetime::time_tz::TIMETZ;
@@ -259,28 +261,10 @@ impl std::fmt::Debug for ByRow {
     }
 }
 
-impl PartialEq for ByRow {
-    fn eq(&self, other: &ByRow) -> bool {
-        self.name == other.name
-    }
-}
-
-impl Eq for ByRow {}
-
-impl Hash for ByRow {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.name.hash(state);
-    }
-}
+identified_by!(ByRow, |of| &of.name);
 
 impl ScalarUDFImpl for ByRow {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         match self.choose(given)? {

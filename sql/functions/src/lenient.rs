@@ -15,6 +15,8 @@ use datafusion::logical_expr::{
     ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
+use crate::function_named;
+
 /// Aggregates of two DOUBLEs.
 pub const OF_PAIRS: [&str; 12] = [
     "corr",
@@ -57,13 +59,7 @@ struct Lenient {
 }
 
 impl ScalarUDFImpl for Lenient {
-    fn name(&self) -> &str {
-        self.inner.name()
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.inner.name());
 
     fn coerce_types(&self, types: &[ArrowType]) -> Result<Vec<ArrowType>> {
         if self.name() == "nullif" && matches!(types, [ArrowType::Date32, ArrowType::Timestamp(..)])
@@ -136,13 +132,7 @@ struct LenientAggregate {
 }
 
 impl AggregateUDFImpl for LenientAggregate {
-    fn name(&self) -> &str {
-        self.inner.name()
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.inner.name());
 
     fn coerce_types(&self, types: &[ArrowType]) -> Result<Vec<ArrowType>> {
         crate::of_session::coerced(&self.inner, types)

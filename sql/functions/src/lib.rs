@@ -17,6 +17,7 @@ pub mod expr_types;
 mod json;
 pub mod lenient;
 pub mod lists;
+pub mod methods;
 pub mod numbers;
 pub mod of_session;
 pub mod postgres;

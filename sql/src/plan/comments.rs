@@ -17,7 +17,7 @@ use types::schema::{Namespace, Role, Table};
 use types::user_type::{TypeRecord, UserType};
 use types::{Error, SqlState};
 
-use super::context::{Context, failed, invalid, no_column, not_found};
+use super::context::{Context, invalid, no_column, not_found};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::type_users::{self, no_type};
 use super::{column_sequences, indexes, jobs, temporary};

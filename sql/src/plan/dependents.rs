@@ -12,7 +12,7 @@ use types::limits::VIEW_DEPTH_MAX;
 use types::schema::{Column, Table};
 use types::{Error, SqlState};
 
-use super::context::{Context, failed, no_namespace, not_found};
+use super::context::{Context, no_namespace, not_found};
 use super::draft::Draft;
 use super::edits::Edits;
 

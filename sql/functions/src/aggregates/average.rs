@@ -23,6 +23,7 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType};
 use super::intervals::INTERVAL;
 use super::moments::{Moving, Statistic};
 use super::totals;
+use crate::function_named;
 use crate::numbers::arithmetic::out_of_range;
 use crate::postgres::quotient;
 use crate::values::interval::is_interval;
@@ -57,13 +58,7 @@ fn scale_of(data_type: &ArrowType) -> Option<i8> {
 }
 
 impl AggregateUDFImpl for Average {
-    fn name(&self) -> &str {
-        self.inner.name()
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.inner.name());
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         match given {

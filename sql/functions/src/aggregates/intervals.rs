@@ -15,6 +15,7 @@ use datafusion::logical_expr::{
 };
 use types::interval::Interval;
 
+use crate::function_named;
 use crate::postgres::{external, interval_out_of_range, scaled_interval};
 use crate::values::interval::{from_arrow, to_arrow};
 
@@ -199,15 +200,13 @@ struct Extreme {
 }
 
 impl AggregateUDFImpl for Extreme {
+    function_named!();
+
     fn name(&self) -> &str {
         match self.is_max {
             true => "$max_interval",
             false => "$min_interval",
         }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
     }
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {

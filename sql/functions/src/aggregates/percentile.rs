@@ -20,6 +20,7 @@ use datafusion::logical_expr::{
 use types::interval::Interval;
 
 use super::intervals::{self, INTERVAL};
+use crate::function_named;
 use crate::postgres::{external, interval_out_of_range, scaled_interval};
 use crate::values::interval::is_interval;
 use crate::values::numerics::is_numeric;
@@ -45,13 +46,7 @@ fn is_ours(args: &AccumulatorArgs<'_>) -> bool {
 }
 
 impl AggregateUDFImpl for Percentile {
-    fn name(&self) -> &str {
-        self.inner.name()
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.inner.name());
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         match given {

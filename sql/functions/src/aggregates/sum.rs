@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
 use super::intervals::INTERVAL;
 use super::moments::{Moving, Statistic};
 use super::totals;
+use crate::function_named;
 use crate::numbers::arithmetic::out_of_range;
 use crate::postgres::type_name;
 use crate::refuse;
@@ -67,13 +68,7 @@ fn widened<'a>(args: &AccumulatorArgs<'a>) -> AccumulatorArgs<'a> {
 }
 
 impl AggregateUDFImpl for CheckedSum {
-    fn name(&self) -> &str {
-        self.inner.name()
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.inner.name());
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         use ArrowType::{Float64, Int8, Int16, Int32, Int64, Null, UInt8, UInt16};

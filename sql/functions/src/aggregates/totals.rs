@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
 use types::numeric::Numeric;
 
 use super::intervals::{INTERVAL, IntervalTotal};
+use crate::function_named;
 use crate::numbers::arithmetic::out_of_range;
 use crate::postgres::quotient;
 use crate::values::numerics::{from_big, from_bytes, is_numeric, to_big, to_bytes};
@@ -83,15 +84,13 @@ struct DistinctTotal {
 }
 
 impl AggregateUDFImpl for DistinctTotal {
+    function_named!();
+
     fn name(&self) -> &str {
         match self.is_average {
             true => "$avg_distinct",
             false => "$sum_distinct",
         }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
     }
 
     fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {

@@ -20,6 +20,7 @@ use types::value::DataType;
 use super::average::WHOLE;
 use super::exact_variance;
 use super::moments::{Moments, Moving, Statistic, doubles};
+use crate::function_named;
 use crate::values::convert;
 
 /// Returns the function of this name, or None if it is not a variance or standard deviation.
@@ -52,13 +53,7 @@ struct Variance {
 }
 
 impl AggregateUDFImpl for Variance {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         match given {

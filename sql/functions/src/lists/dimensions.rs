@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
 use types::SqlState;
 
 use crate::errors::external;
+use crate::function_named;
 use crate::values::dimensions;
 
 /// Name of the function that checks the rows of an array.
@@ -40,13 +41,7 @@ struct WithDimensions {
 }
 
 impl ScalarUDFImpl for WithDimensions {
-    fn name(&self) -> &str {
-        NAME
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(NAME);
 
     fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {
         match types {

@@ -20,6 +20,7 @@ use types::value::DataType;
 
 use super::array_functions::key;
 use crate::expr_types::ExprTypes;
+use crate::function_named;
 use crate::postgres::{external, is_record};
 use crate::values::{convert, lists};
 
@@ -114,13 +115,7 @@ struct OfRows {
 }
 
 impl ScalarUDFImpl for OfRows {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(self.result.clone())

@@ -17,6 +17,7 @@ use types::value::Value;
 
 use crate::bounded;
 use crate::errors::external;
+use crate::function_named;
 use crate::values::convert::{self, RECORD, TYPE_KEY};
 use crate::values::{array_text, lists};
 
@@ -43,13 +44,7 @@ struct RecordText {
 }
 
 impl ScalarUDFImpl for RecordText {
-    fn name(&self) -> &str {
-        "record_text"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("record_text");
 
     fn return_type(&self, _given: &[ArrowType]) -> Result<ArrowType> {
         Ok(ArrowType::Utf8)

@@ -28,6 +28,7 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType};
 use crate::bounded;
 use crate::by_row::type_name;
 use crate::errors::external;
+use crate::function_named;
 use crate::numbers::numeric_series;
 use crate::refuse;
 use crate::time_zone;
@@ -71,13 +72,7 @@ impl Lists {
 }
 
 impl ScalarUDFImpl for Lists {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         if self.name != SERIES {

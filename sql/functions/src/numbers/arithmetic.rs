@@ -18,6 +18,7 @@ use datafusion::physical_expr_common::datum::apply;
 use types::{Error, SqlState};
 
 use crate::bounded;
+use crate::function_named;
 
 /// Returns the `SQL_EXECUTION_ERROR` for a result that is out of range, with PostgreSQL's text.
 pub fn out_of_range(data_type: &str) -> Error {
@@ -107,13 +108,7 @@ fn widest(types: &[ArrowType]) -> ArrowType {
 }
 
 impl ScalarUDFImpl for Chain {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn coerce_types(&self, types: &[ArrowType]) -> Result<Vec<ArrowType>> {
         Ok(vec![widest(types); types.len()])
@@ -186,13 +181,7 @@ impl BoundedConcat {
 }
 
 impl ScalarUDFImpl for BoundedConcat {
-    fn name(&self) -> &str {
-        "||"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("||");
 
     fn coerce_types(&self, types: &[ArrowType]) -> Result<Vec<ArrowType>> {
         Ok(vec![ArrowType::Utf8; types.len()])

@@ -19,6 +19,7 @@ use types::SqlState;
 
 use super::math;
 use crate::errors::external;
+use crate::function_named;
 
 /// Returns `left op right` for two numbers, one of which is a FLOAT or DOUBLE.
 pub fn checked_float(left: Expr, op: Operator, right: Expr) -> Expr {
@@ -62,13 +63,7 @@ fn with_plain_nan(numbers: ArrayRef) -> ArrayRef {
 }
 
 impl ScalarUDFImpl for CheckedFloat {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn coerce_types(&self, types: &[ArrowType]) -> Result<Vec<ArrowType>> {
         Ok(vec![wider(types); types.len()])

@@ -20,7 +20,6 @@ use super::decimal_math::{
 use super::exact::{EXACT, numeric, result, rough, rough_result};
 use super::math;
 use crate::by_row::{Arg, Function, function};
-use crate::errors::failed;
 use crate::values::numerics::to_big;
 use crate::values::{cast, cast_error};
 

@@ -11,6 +11,7 @@ use datafusion::logical_expr::{
 };
 use types::value::{DataType, Value};
 
+use crate::function_named;
 use crate::values::convert;
 
 const NAME: &str = "clock_timestamp";
@@ -31,13 +32,7 @@ struct ClockTimestamp {
 }
 
 impl ScalarUDFImpl for ClockTimestamp {
-    fn name(&self) -> &str {
-        NAME
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(NAME);
 
     fn return_type(&self, _given: &[ArrowType]) -> Result<ArrowType> {
         internal_err!("the type of {NAME} is that of its field")

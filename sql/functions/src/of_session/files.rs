@@ -1,6 +1,6 @@
 //! The function `FILE`, which returns a file that the request contains.
 
-use std::hash::{Hash, Hasher};
+use std::hash::Hasher;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
@@ -14,6 +14,8 @@ use sql_catalog::uploads::Uploads;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
+use crate::function_named;
+use crate::identified_by;
 use crate::values::convert;
 
 const NAME: &str = "file";
@@ -57,29 +59,11 @@ impl std::fmt::Debug for FileFunction {
     }
 }
 
-/// All instances in a statement are equal, because they return files of the same request.
-impl PartialEq for FileFunction {
-    fn eq(&self, _: &FileFunction) -> bool {
-        true
-    }
-}
-
-impl Eq for FileFunction {}
-
-impl Hash for FileFunction {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.name().hash(state);
-    }
-}
+// All instances in a statement are equal, because they return files of the same request.
+identified_by!(FileFunction, |of| of.name());
 
 impl ScalarUDFImpl for FileFunction {
-    fn name(&self) -> &str {
-        NAME
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(NAME);
 
     fn return_type(&self, _arg_types: &[ArrowType]) -> Result<ArrowType> {
         Ok(convert::arrow_type(DataType::File))

@@ -36,6 +36,8 @@ use types::value::{DataType, Value};
 use super::postgres;
 use super::values::datetime::time_tz::TIMETZ;
 use super::values::{cast, convert, numerics};
+use crate::function_named;
+use crate::identified_by;
 
 /// Returns the value of a function that needs no arguments, such as `now()`. Returns None if this
 /// module has no such function.
@@ -187,13 +189,7 @@ struct SessionConstant {
 }
 
 impl ScalarUDFImpl for SessionConstant {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn return_type(&self, _arg_types: &[ArrowType]) -> Result<ArrowType> {
         Ok(self.value.data_type())
@@ -249,21 +245,11 @@ impl std::fmt::Debug for NewIdFunction {
     }
 }
 
-impl PartialEq for NewIdFunction {
-    fn eq(&self, other: &NewIdFunction) -> bool {
-        (self.kind, self.now) == (other.kind, other.now)
-    }
-}
-
-impl Eq for NewIdFunction {}
-
-impl Hash for NewIdFunction {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.kind, self.now).hash(state);
-    }
-}
+identified_by!(NewIdFunction, |of| (of.kind, of.now));
 
 impl ScalarUDFImpl for NewIdFunction {
+    function_named!();
+
     fn name(&self) -> &str {
         match self.kind {
             NewId::Ulid => "ulid",
@@ -271,10 +257,6 @@ impl ScalarUDFImpl for NewIdFunction {
             NewId::UuidV4 => "gen_random_uuid",
             NewId::SnowflakeId => "snowflake_id",
         }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
     }
 
     fn return_type(&self, _arg_types: &[ArrowType]) -> Result<ArrowType> {

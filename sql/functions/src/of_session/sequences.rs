@@ -16,6 +16,8 @@ use types::schema::Role;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
+use crate::function_named;
+use crate::identified_by;
 use crate::values::convert;
 
 /// Returns the function with this name for a session, or `None` if this module does not have it.
@@ -117,21 +119,11 @@ impl std::fmt::Debug for SequenceFunction {
     }
 }
 
-impl PartialEq for SequenceFunction {
-    fn eq(&self, other: &SequenceFunction) -> bool {
-        (self.kind, &self.path) == (other.kind, &other.path)
-    }
-}
-
-impl Eq for SequenceFunction {}
-
-impl Hash for SequenceFunction {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.kind, &self.path).hash(state);
-    }
-}
+identified_by!(SequenceFunction, |of| (of.kind, &of.path));
 
 impl ScalarUDFImpl for SequenceFunction {
+    function_named!();
+
     fn name(&self) -> &str {
         match self.kind {
             Kind::Next => "nextval",
@@ -139,10 +131,6 @@ impl ScalarUDFImpl for SequenceFunction {
             Kind::Current => "currval",
             Kind::Latest => "lastval",
         }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
     }
 
     fn return_type(&self, _arg_types: &[ArrowType]) -> Result<ArrowType> {

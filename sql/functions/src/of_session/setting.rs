@@ -15,6 +15,7 @@ use datafusion::logical_expr::{
 use sql_catalog::session::Session;
 use sql_syntax::names;
 
+use crate::function_named;
 use crate::postgres::external;
 use crate::settings;
 
@@ -74,12 +75,10 @@ impl CurrentSetting {
 }
 
 impl ScalarUDFImpl for CurrentSetting {
+    function_named!();
+
     fn name(&self) -> &'static str {
         "current_setting"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
     }
 
     fn return_type(&self, _arg_types: &[ArrowType]) -> Result<ArrowType> {

@@ -13,6 +13,7 @@ use datafusion::logical_expr::{
 use sql_catalog::work;
 use types::{Error, ErrorCode};
 
+use crate::function_named;
 use crate::postgres::{external, type_name};
 use crate::refuse;
 
@@ -37,13 +38,7 @@ struct Sleep {
 }
 
 impl ScalarUDFImpl for Sleep {
-    fn name(&self) -> &str {
-        "pg_sleep"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("pg_sleep");
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         match given {

@@ -9,6 +9,7 @@ use types::cell::to_text;
 use types::value::{DataType, Value};
 
 use crate::by_row::each_row;
+use crate::function_named;
 use crate::values::convert;
 
 /// Returns the text that clients see for a BYTEA or for a value whose type is in [`types::opaque`].
@@ -26,13 +27,7 @@ struct ShownText {
 }
 
 impl ScalarUDFImpl for ShownText {
-    fn name(&self) -> &str {
-        "$shown_text"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("$shown_text");
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(ArrowType::Utf8)

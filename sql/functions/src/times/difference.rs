@@ -15,6 +15,7 @@ use types::infinity;
 use types::value::DataType;
 
 use crate::errors::{external, failed};
+use crate::function_named;
 use crate::values::convert;
 
 const MICROS_PER_DAY: i64 = 86_400_000_000;
@@ -37,13 +38,7 @@ struct Difference {
 }
 
 impl ScalarUDFImpl for Difference {
-    fn name(&self) -> &str {
-        "timestamp_difference"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("timestamp_difference");
 
     fn coerce_types(&self, types: &[ArrowType]) -> Result<Vec<ArrowType>> {
         let common = match types.iter().any(convert::is_instant) {

@@ -15,6 +15,7 @@ use types::value::DataType;
 
 use super::dates;
 use crate::errors::{external, failed};
+use crate::function_named;
 use crate::time_zone;
 use crate::values::convert;
 use crate::values::datetime::infinite::start_of_date;
@@ -48,13 +49,7 @@ struct Midnight {
 }
 
 impl ScalarUDFImpl for Midnight {
-    fn name(&self) -> &str {
-        MIDNIGHT
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(MIDNIGHT);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(self.to.clone())
@@ -98,13 +93,7 @@ struct Finite {
 }
 
 impl ScalarUDFImpl for Finite {
-    fn name(&self) -> &str {
-        "$finite"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("$finite");
 
     fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {
         match types {

@@ -26,6 +26,7 @@ use super::interval_math::{self, MICROS_PER_DAY};
 use crate::any_types::{AnyFunction, Made};
 use crate::by_row::type_name;
 use crate::errors::{external, failed};
+use crate::function_named;
 use crate::json;
 use crate::refuse;
 use crate::values::cast_error::LONG_INTERVAL;
@@ -356,13 +357,7 @@ impl OfIntervals {
 }
 
 impl ScalarUDFImpl for OfIntervals {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         let args = self.choose(given)?.args.iter();

@@ -20,6 +20,7 @@ use types::value::DataType;
 
 use super::dates;
 use crate::errors::external;
+use crate::function_named;
 use crate::time_zone;
 use crate::values::cast_error::LATE_YEARS;
 use crate::values::datetime::FIRST_INSTANT;
@@ -47,15 +48,13 @@ struct Shift {
 }
 
 impl ScalarUDFImpl for Shift {
+    function_named!();
+
     fn name(&self) -> &str {
         match self.is_back {
             true => "timestamp_before",
             false => "timestamp_after",
         }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
     }
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {

@@ -23,7 +23,7 @@ use std::task::{Context, Poll, ready};
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, DataFusionError, Result, internal_err};
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -43,6 +43,7 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use datafusion::prelude::SessionConfig;
 use futures::{Stream, StreamExt};
 use sql_catalog::work;
+use sql_functions::operator_without_expressions;
 
 use super::portions::{Portions, Widest, check_copies, check_copy};
 use super::{constants, results};
@@ -347,6 +348,8 @@ impl DisplayAs for Checkpoint {
 }
 
 impl ExecutionPlan for Checkpoint {
+    operator_without_expressions!(input);
+
     fn name(&self) -> &str {
         "Checkpoint"
     }
@@ -357,17 +360,6 @@ impl ExecutionPlan for Checkpoint {
 
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![true]
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
-
-    fn apply_expressions(
-        &self,
-        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(

@@ -21,7 +21,9 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, InputDistributionRequirements,
     PlanProperties,
 };
+use sql_functions::operator_without_expressions;
 use sql_functions::refuse;
+use sql_functions::rule_named;
 use sql_functions::values::{convert, wire_types};
 use sql_syntax::names;
 use sql_syntax::visitors::{visit, visit_mut};
@@ -326,6 +328,8 @@ fn reads(from: &LogicalPlan, table: &TableReference) -> Result<bool> {
 pub struct BoundRecursion;
 
 impl PhysicalOptimizerRule for BoundRecursion {
+    rule_named!("BoundRecursion");
+
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
@@ -349,14 +353,6 @@ impl PhysicalOptimizerRule for BoundRecursion {
         })
         .data()
     }
-
-    fn name(&self) -> &str {
-        "BoundRecursion"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
 }
 
 /// An operator that runs one round of a recursive term. It returns an error after [`ROUNDS_MAX`]
@@ -376,6 +372,8 @@ impl DisplayAs for Counted {
 }
 
 impl ExecutionPlan for Counted {
+    operator_without_expressions!(input);
+
     fn name(&self) -> &str {
         "Counted"
     }
@@ -391,17 +389,6 @@ impl ExecutionPlan for Counted {
 
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![true]
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
-
-    fn apply_expressions(
-        &self,
-        _visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(

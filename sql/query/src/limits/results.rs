@@ -22,6 +22,7 @@ use datafusion::logical_expr::{
 };
 use sql_catalog::work;
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 
 use super::constants::compares;
 use crate::plan_visitors::transform_plan;
@@ -183,9 +184,7 @@ struct Check {
 }
 
 impl ScalarUDFImpl for Check {
-    fn name(&self) -> &str {
-        "$check"
-    }
+    function_named!("$check");
 
     /// Returns the name of the argument, so that columns keep their names.
     fn schema_name(&self, args: &[Expr]) -> Result<String> {
@@ -193,10 +192,6 @@ impl ScalarUDFImpl for Check {
             [arg] => Ok(arg.schema_name().to_string()),
             _ => internal_err!("a check takes exactly one argument"),
         }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
     }
 
     fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {

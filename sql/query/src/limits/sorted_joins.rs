@@ -10,6 +10,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
+use sql_functions::rule_named;
 
 /// Replaces hash joins with merge joins. It must come before DataFusion's rule that adds the
 /// required sorts.
@@ -22,6 +23,8 @@ pub fn has_hash_join(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
 }
 
 impl PhysicalOptimizerRule for SortJoins {
+    rule_named!("SortJoins");
+
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
@@ -38,14 +41,6 @@ impl PhysicalOptimizerRule for SortJoins {
             })
         })
         .data()
-    }
-
-    fn name(&self) -> &str {
-        "SortJoins"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
     }
 }
 

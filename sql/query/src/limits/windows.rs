@@ -4,7 +4,6 @@
 //! (`string_agg`). The functions therefore check for cancellation before each result, and limit the
 //! total size of their results.
 
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef};
@@ -20,6 +19,7 @@ use datafusion::logical_expr::{
 };
 use sql_catalog::work;
 use sql_functions::bounded::Budget;
+use sql_functions::identified_by;
 
 use crate::plan_visitors::transform_plan;
 
@@ -75,19 +75,7 @@ impl Bounded {
     }
 }
 
-impl PartialEq for Bounded {
-    fn eq(&self, other: &Bounded) -> bool {
-        self.inner == other.inner
-    }
-}
-
-impl Eq for Bounded {}
-
-impl Hash for Bounded {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.inner.hash(state);
-    }
-}
+identified_by!(Bounded, |of| &of.inner);
 
 impl AggregateUDFImpl for Bounded {
     fn name(&self) -> &str {

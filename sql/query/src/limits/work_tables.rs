@@ -12,13 +12,12 @@ use async_trait::async_trait;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Result, not_impl_err};
 use datafusion::datasource::{TableProvider, TableType};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Expr;
-use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::coop::cooperative;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -27,6 +26,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, common,
 };
 use futures::{StreamExt, TryStreamExt, stream};
+use sql_functions::operator_without_expressions;
 
 /// The rows of the previous round. `None` outside of the recursive term.
 type Rows = Option<Arc<Mutex<Vec<RecordBatch>>>>;
@@ -157,6 +157,8 @@ impl DisplayAs for Scan {
 }
 
 impl ExecutionPlan for Scan {
+    operator_without_expressions!();
+
     fn name(&self) -> &str {
         "PreviousRound"
     }
@@ -167,13 +169,6 @@ impl ExecutionPlan for Scan {
 
     fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
         Vec::new()
-    }
-
-    fn apply_expressions(
-        &self,
-        _visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(

@@ -5,7 +5,7 @@ use sql_functions::postgres::{external, quote_ident};
 use sql_functions::values::{cast, enums};
 use types::cell::to_text;
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, SqlState};
+use types::{ErrorCode, SqlState};
 
 use super::fixed_names::{PG_CATALOG, ROOT};
 use super::objects::{PgCatalog, Relation, RelationKind, identifiers, qualified};

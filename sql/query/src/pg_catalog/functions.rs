@@ -1,7 +1,7 @@
 //! Functions that read the catalog, such as `format_type` and `pg_get_constraintdef`, and the casts
 //! to REGCLASS and similar types.
 
-use std::hash::{Hash, Hasher};
+use std::hash::Hasher;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, ListBuilder, StringBuilder};
@@ -11,6 +11,8 @@ use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
+use sql_functions::function_named;
+use sql_functions::identified_by;
 use sql_functions::postgres::type_name;
 use sql_functions::refuse;
 use sql_functions::values::convert;
@@ -72,28 +74,10 @@ impl std::fmt::Debug for OfCatalog {
     }
 }
 
-impl PartialEq for OfCatalog {
-    fn eq(&self, other: &OfCatalog) -> bool {
-        self.function.name == other.function.name && Arc::ptr_eq(&self.catalog, &other.catalog)
-    }
-}
-
-impl Eq for OfCatalog {}
-
-impl Hash for OfCatalog {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.function.name.hash(state);
-    }
-}
+identified_by!(OfCatalog, |of| (of.function.name, Arc::as_ptr(&of.catalog)));
 
 impl ScalarUDFImpl for OfCatalog {
-    fn name(&self) -> &str {
-        self.function.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.function.name);
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         if self.function.args.contains(&given.len()) {

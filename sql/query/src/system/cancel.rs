@@ -1,6 +1,6 @@
 //! The function `pg_cancel_backend`.
 
-use std::hash::{Hash, Hasher};
+use std::hash::Hasher;
 use std::sync::Arc;
 
 use datafusion::arrow::array::BooleanArray;
@@ -12,6 +12,8 @@ use datafusion::logical_expr::{
 };
 use sql_catalog::session::Session;
 use sql_catalog::work;
+use sql_functions::function_named;
+use sql_functions::identified_by;
 use sql_functions::postgres::{external, type_name};
 use sql_functions::refuse;
 use types::{Error, ErrorCode};
@@ -42,19 +44,7 @@ impl std::fmt::Debug for Cancel {
     }
 }
 
-impl PartialEq for Cancel {
-    fn eq(&self, other: &Cancel) -> bool {
-        self.scope == other.scope
-    }
-}
-
-impl Eq for Cancel {}
-
-impl Hash for Cancel {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.scope.hash(state);
-    }
-}
+identified_by!(Cancel, |of| &of.scope);
 
 impl Cancel {
     /// Waits for the members on the thread of the statement, which no other statement uses.
@@ -69,13 +59,7 @@ impl Cancel {
 }
 
 impl ScalarUDFImpl for Cancel {
-    fn name(&self) -> &str {
-        NAME
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(NAME);
 
     fn coerce_types(&self, given: &[ArrowType]) -> Result<Vec<ArrowType>> {
         match given {

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{JoinType, NullEquality, Result, ScalarValue, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Operator;
@@ -31,6 +31,8 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::{StreamExt, TryStreamExt, stream};
+use sql_functions::operator_without_expressions;
+use sql_functions::rule_named;
 
 use super::provider::TableScan;
 use super::ranges::RANGES_MAX;
@@ -62,6 +64,8 @@ const UNCHANGING: [&str; 6] = [
 pub struct LookUpJoins;
 
 impl PhysicalOptimizerRule for LookUpJoins {
+    rule_named!("LookUpJoins");
+
     fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
         plan.transform_up(|plan| {
             if has_partitions(&plan) {
@@ -84,14 +88,6 @@ impl PhysicalOptimizerRule for LookUpJoins {
             })
         })
         .data()
-    }
-
-    fn name(&self) -> &str {
-        "LookUpJoins"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
     }
 }
 
@@ -353,6 +349,8 @@ impl DisplayAs for JoinLookup {
 }
 
 impl ExecutionPlan for JoinLookup {
+    operator_without_expressions!(input);
+
     fn name(&self) -> &str {
         "JoinLookup"
     }
@@ -363,17 +361,6 @@ impl ExecutionPlan for JoinLookup {
 
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![true]
-    }
-
-    fn children(&self) -> Vec<&Plan> {
-        vec![&self.input]
-    }
-
-    fn apply_expressions(
-        &self,
-        _f: &mut dyn FnMut(&Key) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> Result<Plan> {
@@ -418,6 +405,8 @@ impl DisplayAs for Started {
 }
 
 impl ExecutionPlan for Started {
+    operator_without_expressions!();
+
     fn name(&self) -> &str {
         "Started"
     }
@@ -428,13 +417,6 @@ impl ExecutionPlan for Started {
 
     fn children(&self) -> Vec<&Plan> {
         Vec::new()
-    }
-
-    fn apply_expressions(
-        &self,
-        _f: &mut dyn FnMut(&Key) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(self: Arc<Self>, _children: Vec<Plan>) -> Result<Plan> {

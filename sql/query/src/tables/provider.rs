@@ -7,7 +7,6 @@ use async_trait::async_trait;
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session as DataFusionSession;
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, Constraints, Result, ScalarValue, internal_err};
 use datafusion::datasource::{TableProvider, TableType};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -20,6 +19,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
     SortOrderPushdownResult,
 };
+use sql_functions::operator_without_expressions;
 use sql_functions::values::convert;
 use storage::keys::rows;
 use storage::{Direction, KeyRange, Snapshot};
@@ -382,6 +382,8 @@ impl DisplayAs for TableScan {
 }
 
 impl ExecutionPlan for TableScan {
+    operator_without_expressions!();
+
     fn name(&self) -> &str {
         "TableScan"
     }
@@ -392,13 +394,6 @@ impl ExecutionPlan for TableScan {
 
     fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
         Vec::new()
-    }
-
-    fn apply_expressions(
-        &self,
-        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(

@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
 use sql_catalog::work;
 use sql_functions::bounded;
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::lists::array_functions::{
     FUNCTIONS, OF_ONE_DIMENSION, Of, SLICE, SLICES, elements, key,
 };
@@ -481,13 +482,7 @@ struct ArrayCall {
 }
 
 impl ScalarUDFImpl for ArrayCall {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(self.result.data_type().clone())
@@ -741,13 +736,7 @@ struct Variadic {
 }
 
 impl ScalarUDFImpl for Variadic {
-    fn name(&self) -> &str {
-        VARIADIC
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(VARIADIC);
 
     fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {
         Ok(types.first().cloned().unwrap_or(ArrowType::Null))

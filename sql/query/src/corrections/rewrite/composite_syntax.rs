@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
     Signature, Volatility, lit,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::refuse;
 use sql_functions::values::composites::{self, RowType, Shape};
 use sql_functions::values::{convert, type_names};
@@ -263,13 +264,7 @@ struct OfRow {
 }
 
 impl ScalarUDFImpl for OfRow {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         internal_err!("the type of a field also depends on its metadata")

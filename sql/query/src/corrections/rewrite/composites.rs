@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
 };
 use sql_catalog::work;
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::postgres::{Growth, external, to_jsonb, type_name};
 use sql_functions::refuse;
 use sql_functions::values::composites::Shape;
@@ -281,13 +282,7 @@ impl Hash for MakeRows {
 }
 
 impl ScalarUDFImpl for MakeRows {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(self.result.data_type().clone())

@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
     Volatility, lit,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::numbers::arithmetic::out_of_range;
 use sql_functions::postgres::{self, each_row};
 use sql_functions::refuse;
@@ -460,13 +461,7 @@ struct Conversion {
 }
 
 impl ScalarUDFImpl for Conversion {
-    fn name(&self) -> &str {
-        "convert"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("convert");
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(self.to.data_type().clone())

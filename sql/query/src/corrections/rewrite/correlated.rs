@@ -34,6 +34,7 @@ use datafusion::logical_expr::{
     LogicalPlanBuilder, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility, binary_expr, lit,
 };
+use sql_functions::function_named;
 
 use types::SqlState;
 
@@ -652,13 +653,7 @@ impl OnlyRow {
 }
 
 impl ScalarUDFImpl for OnlyRow {
-    fn name(&self) -> &str {
-        "only_row"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("only_row");
 
     fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {
         Ok(types.first().cloned().unwrap_or(ArrowType::Null))

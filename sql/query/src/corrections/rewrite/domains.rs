@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
     Volatility,
 };
 use datafusion::physical_expr::PhysicalExpr;
+use sql_functions::function_named;
 use sql_functions::postgres::external;
 use sql_functions::time_zone::TimeZone;
 use sql_functions::values::domains;
@@ -75,13 +76,7 @@ impl Hash for Constrained {
 }
 
 impl ScalarUDFImpl for Constrained {
-    fn name(&self) -> &str {
-        "$domain"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("$domain");
 
     fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {
         match types {

@@ -10,6 +10,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::postgres::external;
 use sql_functions::refuse;
 use sql_functions::values::{convert, enums, lists};
@@ -138,13 +139,7 @@ struct OfType {
 }
 
 impl ScalarUDFImpl for OfType {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(ArrowType::LargeBinary)

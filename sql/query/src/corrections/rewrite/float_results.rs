@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
     ScalarUDFImpl, Signature, Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::values::numerics::is_numeric;
 use sql_syntax::names::OF_ONE_TYPE;
 
@@ -106,13 +107,7 @@ struct Mark {
 }
 
 impl ScalarUDFImpl for Mark {
-    fn name(&self) -> &str {
-        FLOAT_RESULT
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(FLOAT_RESULT);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(self.of.clone())

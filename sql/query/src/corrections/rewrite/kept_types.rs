@@ -11,6 +11,7 @@ use datafusion::logical_expr::{
     Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::values::{convert, enums, lists, wire_types};
 use sql_syntax::names::OF_ONE_TYPE;
 use types::value::DataType;
@@ -130,13 +131,7 @@ struct Typed {
 }
 
 impl ScalarUDFImpl for Typed {
-    fn name(&self) -> &str {
-        "$typed"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("$typed");
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(self.field.data_type().clone())
@@ -170,13 +165,7 @@ struct Named {
 }
 
 impl ScalarUDFImpl for Named {
-    fn name(&self) -> &str {
-        "$named"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!("$named");
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         internal_err!("the type also depends on the metadata of the arguments")

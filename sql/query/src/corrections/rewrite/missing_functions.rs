@@ -7,6 +7,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::refuse;
 use sql_functions::values::composites::has_row_type;
 use sql_syntax::unsupported;
@@ -96,13 +97,7 @@ struct Missing {
 }
 
 impl ScalarUDFImpl for Missing {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         refuse!(UndefinedFunction, "function {} does not exist", self.name)

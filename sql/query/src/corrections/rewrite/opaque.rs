@@ -10,6 +10,7 @@ use datafusion::logical_expr::{
     Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::postgres::each_row;
 use sql_functions::refuse;
 use sql_functions::values::{cast, convert, enums};
@@ -147,13 +148,7 @@ struct OpaqueCall {
 }
 
 impl ScalarUDFImpl for OpaqueCall {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(convert::arrow_type(self.result))

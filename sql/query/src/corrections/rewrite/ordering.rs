@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Constraints, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{Distribution, EquivalenceProperties, PhysicalExpr};
@@ -30,6 +30,8 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
 };
+use sql_functions::operator_without_expressions;
+use sql_functions::rule_named;
 
 use super::projections::{REPLACED_RULE, SelectColumnsEarly};
 use super::volatile::SequencesByRow;
@@ -58,6 +60,8 @@ pub fn rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
 struct KeepSorts;
 
 impl PhysicalOptimizerRule for KeepSorts {
+    rule_named!("KeepSorts");
+
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
@@ -78,14 +82,6 @@ impl PhysicalOptimizerRule for KeepSorts {
         })
         .data()
     }
-
-    fn name(&self) -> &str {
-        "KeepSorts"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
 }
 
 /// Hides the order of a join's input if the join does not preserve it. DataFusion then does not
@@ -94,6 +90,8 @@ impl PhysicalOptimizerRule for KeepSorts {
 struct HideBuildOrder;
 
 impl PhysicalOptimizerRule for HideBuildOrder {
+    rule_named!("HideBuildOrder");
+
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
@@ -122,14 +120,6 @@ impl PhysicalOptimizerRule for HideBuildOrder {
         })
         .data()
     }
-
-    fn name(&self) -> &str {
-        "HideBuildOrder"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
 }
 
 /// Returns true if the rows are sorted, or may be so once DataFusion has added the sorts that
@@ -149,6 +139,8 @@ fn may_be_sorted(rows: &Arc<dyn ExecutionPlan>) -> bool {
 struct HideUniqueKeys;
 
 impl PhysicalOptimizerRule for HideUniqueKeys {
+    rule_named!("HideUniqueKeys");
+
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
@@ -162,14 +154,6 @@ impl PhysicalOptimizerRule for HideUniqueKeys {
             Ok(Transformed::yes(Arc::new(hiding)))
         })
         .data()
-    }
-
-    fn name(&self) -> &str {
-        "HideUniqueKeys"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
     }
 }
 
@@ -218,6 +202,8 @@ impl DisplayAs for HideProperty {
 }
 
 impl ExecutionPlan for HideProperty {
+    operator_without_expressions!(input);
+
     fn name(&self) -> &str {
         match self.hidden {
             Property::Order => "Unordered",
@@ -231,17 +217,6 @@ impl ExecutionPlan for HideProperty {
 
     fn properties(&self) -> &Arc<PlanProperties> {
         &self.properties
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
-
-    fn apply_expressions(
-        &self,
-        _visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(

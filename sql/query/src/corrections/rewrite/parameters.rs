@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
     Signature, Volatility, lit,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::time_zone;
 use sql_functions::values::{convert, lists};
 use sql_syntax::names::OF_ONE_TYPE;
@@ -51,13 +52,7 @@ struct Marker {
 }
 
 impl ScalarUDFImpl for Marker {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {
         match types.first() {

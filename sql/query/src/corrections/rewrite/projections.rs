@@ -16,6 +16,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::{ProjectionExec, remove_unnecessary_projections};
+use sql_functions::rule_named;
 
 /// The name of the rule of DataFusion that [`SelectColumnsEarly`] replaces.
 pub const REPLACED_RULE: &str = "ProjectionPushdown";
@@ -25,6 +26,8 @@ pub const REPLACED_RULE: &str = "ProjectionPushdown";
 pub struct SelectColumnsEarly;
 
 impl PhysicalOptimizerRule for SelectColumnsEarly {
+    rule_named!("SelectColumnsEarly");
+
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
@@ -35,14 +38,6 @@ impl PhysicalOptimizerRule for SelectColumnsEarly {
             false => Ok(Transformed::no(plan)),
         })
         .data()
-    }
-
-    fn name(&self) -> &str {
-        "SelectColumnsEarly"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
     }
 }
 

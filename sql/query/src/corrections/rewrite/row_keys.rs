@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
     Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::refuse;
 use sql_functions::values::composites::has_row_type;
 use sql_functions::values::numerics::is_numeric;
@@ -151,13 +152,7 @@ struct FieldOfRow {
 }
 
 impl ScalarUDFImpl for FieldOfRow {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         internal_err!("the type of a field also depends on its metadata")

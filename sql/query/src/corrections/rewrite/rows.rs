@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
     Volatility,
 };
 use sql_functions::expr_types::ExprTypes;
+use sql_functions::function_named;
 use sql_functions::values::{convert, lists};
 use types::value::DataType;
 
@@ -134,13 +135,7 @@ struct TypedRow {
 }
 
 impl ScalarUDFImpl for TypedRow {
-    fn name(&self) -> &str {
-        STRUCT
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(STRUCT);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         internal_err!("the type of a row depends on the fields of its values")

@@ -15,6 +15,7 @@ use datafusion::logical_expr::{
     MaterializedCtePlan, MaterializedCteScan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility,
 };
+use sql_functions::function_named;
 
 use crate::plan_visitors::{any_operator, transform_plan};
 
@@ -123,13 +124,7 @@ struct Mark {
 }
 
 impl ScalarUDFImpl for Mark {
-    fn name(&self) -> &str {
-        NAME
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(NAME);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         Ok(ArrowType::Boolean)

@@ -13,6 +13,7 @@ use datafusion::logical_expr::{
     ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit,
 };
 use sql_catalog::work;
+use sql_functions::function_named;
 use sql_functions::postgres::record_text;
 use sql_functions::refuse;
 
@@ -199,13 +200,7 @@ struct Record {
 }
 
 impl ScalarUDFImpl for Record {
-    fn name(&self) -> &str {
-        RECORD
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(RECORD);
 
     fn return_type(&self, _types: &[ArrowType]) -> Result<ArrowType> {
         internal_err!("the type of a row depends on the names of its columns")

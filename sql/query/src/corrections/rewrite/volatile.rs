@@ -16,13 +16,15 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::expr::Exists;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Sort, SubqueryAlias};
-use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::{TryStreamExt, stream};
+use sql_functions::operator_without_expressions;
+use sql_functions::rule_named;
 use sql_syntax::names::SEQUENCE_FUNCTIONS;
 
 use super::correlated_checks::{contains_subquery, has_subquery, is_volatile};
@@ -123,6 +125,8 @@ fn after_sort(sort: Sort) -> Result<Transformed<LogicalPlan>> {
 pub struct SequencesByRow;
 
 impl PhysicalOptimizerRule for SequencesByRow {
+    rule_named!("SequencesByRow");
+
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
@@ -140,14 +144,6 @@ impl PhysicalOptimizerRule for SequencesByRow {
             replace_children_if_necessary(plan, vec![input]).map(Transformed::yes)
         })
         .data()
-    }
-
-    fn name(&self) -> &str {
-        "SequencesByRow"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
     }
 }
 
@@ -178,6 +174,8 @@ impl DisplayAs for SingleRows {
 }
 
 impl ExecutionPlan for SingleRows {
+    operator_without_expressions!(input);
+
     fn name(&self) -> &str {
         "SingleRows"
     }
@@ -188,17 +186,6 @@ impl ExecutionPlan for SingleRows {
 
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![true]
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
-
-    fn apply_expressions(
-        &self,
-        _visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(

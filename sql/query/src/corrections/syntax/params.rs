@@ -7,12 +7,12 @@ use std::ops::ControlFlow;
 
 use sql_catalog::session::Param;
 use sql_functions::values::{array_text, numbers};
+use sql_syntax::calls::{call, unnamed};
 use sql_syntax::visitors::{visit, visit_expressions, visit_expressions_mut, visit_mut};
 use sqlparser::ast::{
-    BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, Query,
-    TableFactor, TimezoneInfo, UnaryOperator, Value as Literal, ValueWithSpan, Visit, VisitMut,
-    Visitor, VisitorMut, WindowFrameBound, WindowType,
+    BinaryOperator, CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, Ident,
+    ObjectName, Query, TableFactor, TimezoneInfo, UnaryOperator, Value as Literal, ValueWithSpan,
+    Visit, VisitMut, Visitor, VisitorMut, WindowFrameBound, WindowType,
 };
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
@@ -398,21 +398,7 @@ fn check_name(function: &Function) -> Result<()> {
 /// Marks a value from a parameter with a function call; see
 /// [`crate::corrections::rewrite::parameters`].
 fn mark(value: Expr) -> Expr {
-    let name = Ident::with_quote('"', MARKER);
-    Expr::Function(Function {
-        name: ObjectName::from(vec![name]),
-        uses_odbc_syntax: false,
-        parameters: FunctionArguments::None,
-        args: FunctionArguments::List(FunctionArgumentList {
-            duplicate_treatment: None,
-            args: vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(value))],
-            clauses: Vec::new(),
-        }),
-        filter: None,
-        null_treatment: None,
-        over: None,
-        within_group: Vec::new(),
-    })
+    call(MARKER, vec![unnamed(value)])
 }
 
 /// Returns a number without its exponent, because DataFusion would create a DECIMAL with a negative

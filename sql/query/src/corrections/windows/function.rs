@@ -12,6 +12,7 @@ use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldA
 use datafusion::logical_expr::{AggregateUDF, PartitionEvaluator, Signature, WindowUDFImpl};
 use datafusion::physical_expr::PhysicalExpr;
 use sql_catalog::work;
+use sql_functions::function_named;
 use sql_functions::postgres::external;
 use sql_functions::values::convert::to_type;
 use types::limits::WINDOW_COPIED_ROWS_MAX;
@@ -45,13 +46,7 @@ pub struct WholePartition {
 }
 
 impl WindowUDFImpl for WholePartition {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
+    function_named!(self.name);
 
     fn partition_evaluator(
         &self,

@@ -4,7 +4,7 @@ use bigdecimal::{BigDecimal, Zero};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::DataType as ArrowType;
-use datafusion::common::{Result, ScalarValue, exec_err, internal_err};
+use datafusion::common::{Result, ScalarValue, internal_err};
 use sql_catalog::work;
 use sql_functions::postgres::external;
 use sql_functions::time_zone;

@@ -29,14 +29,6 @@ pub struct SqlError {
     #[serde(default)]
     #[schema(required)]
     pub maybe_applied: bool,
-    /// What has failed.
-    #[serde(flatten)]
-    pub cause: SqlCause,
-}
-
-/// The cause of a failed statement, as PostgreSQL's clients get it too.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct SqlCause {
     /// PostgreSQL's code for the error, such as 42703 for an unknown column.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sqlstate: Option<String>,
@@ -52,19 +44,6 @@ pub struct SqlCause {
     /// The part of the message that contains values of the row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
-}
-
-impl SqlCause {
-    fn of(error: &Error) -> SqlCause {
-        let subject = error.subject();
-        SqlCause {
-            sqlstate: Some(error.sqlstate().as_str().to_owned()),
-            table: subject.table,
-            column: subject.column,
-            constraint: subject.constraint,
-            detail: subject.detail,
-        }
-    }
 }
 
 /// Details of a failed statement.
@@ -144,6 +123,7 @@ pub struct AuthErrorBody {
 
 /// Returns the response body of a failed SQL request.
 pub fn sql_error(error: &Error, took_ms: f64) -> SqlResponse {
+    let subject = error.subject();
     SqlResponse {
         status: Status::Error,
         results: Vec::new(),
@@ -152,7 +132,11 @@ pub fn sql_error(error: &Error, took_ms: f64) -> SqlResponse {
             code: error.code.as_str().to_owned(),
             message: error.message.clone(),
             details: SqlErrorDetails::of(error),
-            cause: SqlCause::of(error),
+            sqlstate: Some(error.sqlstate().as_str().to_owned()),
+            table: subject.table,
+            column: subject.column,
+            constraint: subject.constraint,
+            detail: subject.detail,
             retryable: error.retryable(),
             maybe_applied: error.maybe_applied,
         }),
@@ -213,8 +197,10 @@ pub struct ReceivedError {
     pub maybe_applied: bool,
     /// Machine-readable details.
     pub details: SqlErrorDetails,
-    /// The cause, if a statement has failed.
-    pub cause: SqlCause,
+    /// PostgreSQL's code for the error, if a statement has failed.
+    pub sqlstate: Option<String>,
+    /// The table, column and constraint that the error is about.
+    pub subject: Subject,
 }
 
 impl ReceivedError {
@@ -232,7 +218,13 @@ impl ReceivedError {
                 retryable: error.retryable,
                 maybe_applied: error.maybe_applied,
                 details: error.details.unwrap_or_default(),
-                cause: error.cause,
+                sqlstate: error.sqlstate,
+                subject: Subject {
+                    table: error.table,
+                    column: error.column,
+                    constraint: error.constraint,
+                    detail: error.detail,
+                },
             };
         }
         if let Ok(error) = serde_json::from_slice::<AuthErrorBody>(body) {
@@ -243,7 +235,8 @@ impl ReceivedError {
                 retryable: error.retryable,
                 maybe_applied: error.maybe_applied,
                 details: SqlErrorDetails::default(),
-                cause: SqlCause::default(),
+                sqlstate: None,
+                subject: Subject::default(),
             };
         }
         if let Ok(error) = serde_json::from_slice::<TopicErrorBody>(body) {
@@ -256,7 +249,8 @@ impl ReceivedError {
             retryable: false,
             maybe_applied: !(400..500).contains(&status),
             details: SqlErrorDetails::default(),
-            cause: SqlCause::default(),
+            sqlstate: None,
+            subject: Subject::default(),
         }
     }
 
@@ -268,7 +262,8 @@ impl ReceivedError {
             message: body.error,
             retryable: body.retryable,
             maybe_applied: body.maybe_applied,
-            cause: SqlCause::default(),
+            sqlstate: None,
+            subject: Subject::default(),
             details: SqlErrorDetails {
                 earliest: body.earliest,
                 latest: body.latest,
@@ -280,21 +275,12 @@ impl ReceivedError {
     /// Returns the error as the server has created it, without `details`.
     pub fn into_error(self) -> Error {
         let code = self.known_code().unwrap_or(ErrorCode::InternalError);
-        let state = self
-            .cause
-            .sqlstate
-            .as_deref()
-            .and_then(SqlState::from_str_opt);
+        let state = self.sqlstate.as_deref().and_then(SqlState::from_str_opt);
         let mut error = state
             .unwrap_or(SqlState::of(code))
             .error(code, self.message);
         error.maybe_applied = self.maybe_applied;
-        error.with_subject(Subject {
-            table: self.cause.table,
-            column: self.cause.column,
-            constraint: self.cause.constraint,
-            detail: self.cause.detail,
-        })
+        error.with_subject(self.subject)
     }
 
     /// Returns the error code, if this version knows it.

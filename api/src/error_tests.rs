@@ -14,7 +14,7 @@ fn sql_shape() {
         text(&sql_error(&error(), 0.5)),
         concat!(
             r#"{"status":"error","results":[],"took":0.5,"error":{"code":"UNIQUE_VIOLATION","#,
-            r#""message":"key exists","retryable":false,"maybe_applied":false}}"#
+            r#""message":"key exists","retryable":false,"maybe_applied":false,"sqlstate":"23505"}}"#
         )
     );
     assert_eq!(
@@ -25,7 +25,7 @@ fn sql_shape() {
         ),
         concat!(
             r#"{"code":"UNIQUE_VIOLATION","message":"key exists","details":{"statement":2,"#,
-            r#""line":1,"column":7},"retryable":false,"maybe_applied":false}"#
+            r#""line":1,"column":7},"retryable":false,"maybe_applied":false,"sqlstate":"23505"}"#
         )
     );
     assert_eq!(

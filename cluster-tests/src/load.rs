@@ -464,7 +464,7 @@ pub async fn first_write(client: &Client, table: &Table, id: &str, limit: Durati
 #[cfg(test)]
 mod tests {
     use client::api::ReceivedError;
-    use client::api::error::{SqlCause, SqlErrorDetails};
+    use client::api::error::SqlErrorDetails;
 
     use super::*;
 
@@ -480,7 +480,8 @@ mod tests {
                 retryable,
                 maybe_applied: false,
                 details: SqlErrorDetails::default(),
-                cause: SqlCause::default(),
+                sqlstate: None,
+                subject: Default::default(),
             }))
         };
         let no_leader = refused(503, "CLUSTER_UNAVAILABLE", true);

@@ -37,9 +37,14 @@ impl Eq for Operation {}
 impl Operation {
     /// Returns the format of the operation's error responses.
     pub fn error_shape(&self) -> ErrorShape {
-        let route = self.routes.first();
-        // Only other nodes call an operation without a route. This form tells them the most.
-        route.map_or(ErrorShape::Sql, |route| ErrorShape::of_path(route.path))
+        match (self.routes.first(), self.name) {
+            (Some(route), _) => ErrorShape::of_path(route.path),
+            // The errors of these reach PostgreSQL clients, which need their SQLSTATE.
+            (None, "describe" | "begin_load" | "hold_session" | "hold_temporary") => {
+                ErrorShape::Sql
+            }
+            (None, _) => ErrorShape::Plain,
+        }
     }
 }
 

@@ -305,10 +305,10 @@ mod tests {
 
     #[test]
     fn the_number_and_the_names_of_cursors_are_limited() {
-        let limit = Shares::new(20 * PG_CONNECTION_BYTES);
+        let limit = Shares::new(40 * PG_CONNECTION_BYTES);
         let memory = memory(&limit);
         let mut cursors = Cursors::default();
-        let long = "x".repeat(20 * PG_CONNECTION_BYTES);
+        let long = "x".repeat(40 * PG_CONNECTION_BYTES);
         assert!(cursors.add(long, rows(), true, false, &memory).is_err());
         for at in 0..PG_PREPARED_MAX {
             declare(&mut cursors, &at.to_string(), false, &memory);

@@ -6,7 +6,7 @@ use sql::names::QualifiedName;
 use sql::param::TypeText;
 use sql::parse::SetConfig;
 use sql::statement::{
-    AdvisoryAction, AdvisoryFunction, CursorStatement, SessionStatement, TransactionModes,
+    AdvisoryAction, AdvisoryCall, CursorStatement, SessionStatement, TransactionModes,
 };
 use sql::{Erased, Parsed, Statement};
 use types::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
@@ -181,8 +181,9 @@ impl<'a> Sent<'a> {
             Statement::ExecuteAs(execute) => &execute.statement,
             statement => statement,
         };
-        let is_meant = |of: AdvisoryFunction| !of.of_transaction && is_meant(of.action);
-        matches!(statement, Statement::AdvisoryLocks(locks) if locks.calls.iter().any(|call| is_meant(call.function)))
+        let is_meant =
+            |call: &AdvisoryCall| !call.function.of_transaction && is_meant(call.function.action);
+        matches!(statement, Statement::AdvisoryLocks(locks) if locks.calls.iter().any(is_meant))
     }
 
     /// Returns the time that the statement may take. Migration tools wait for an advisory lock, or

@@ -401,19 +401,7 @@ mod tests {
         let column = Column {
             id: 2,
             name: "attachment".into(),
-            data_type: DataType::File,
-            is_float: false,
-            is_jsonb: false,
-            length: None,
-            second_digits: None,
-            enum_type: None,
-            domain: None,
-            nullable: true,
-            checked_by: None,
-            default: None,
-            generated: None,
-            missing: None,
-            comment: None,
+            ..sql::values::composites::column_of(DataType::File)
         };
         let table = Table {
             id: TABLE,

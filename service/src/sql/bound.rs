@@ -10,7 +10,7 @@ use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
-use super::{SqlService, params};
+use super::params;
 
 /// A request to run statements. Clients of the HTTP API send it as JSON, and so do nodes to each
 /// other.
@@ -114,14 +114,6 @@ impl BoundStatement {
             param.value.text_bytes() + param.declared.as_ref().map_or(0, |of| of.len())
         });
         self.text.len() + size_of_val(self.params.as_slice()) + texts.sum::<usize>()
-    }
-}
-
-impl SqlService {
-    /// Returns true if every member knows parameters that carry their type.
-    pub fn carries_types(&self) -> bool {
-        const FIRST_VERSION: u32 = 11;
-        self.consensus.raft().common_apply_version() >= Some(FIRST_VERSION)
     }
 }
 

@@ -41,6 +41,12 @@ pub(super) struct Evaluated {
 }
 
 impl SqlService {
+    /// Returns true if every member knows parameters that carry their type.
+    pub fn carries_types(&self) -> bool {
+        const FIRST_VERSION: u32 = 11;
+        self.consensus.raft().common_apply_version() >= Some(FIRST_VERSION)
+    }
+
     /// Parses a text, or returns its statements from the cache. A long text is parsed on its own
     /// thread.
     ///

@@ -17,3 +17,8 @@ pub mod temporary;
 pub mod uploads;
 pub mod user_types;
 pub mod work;
+
+/// Lets tests measure memory.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: heap::Counting = heap::Counting;

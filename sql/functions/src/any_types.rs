@@ -1,6 +1,5 @@
 //! Functions that accept arguments of any type. Most of them also accept any number of arguments.
 
-use std::hash::Hasher;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
 //! Functions that are implemented in Rust for the arguments in one row, and not for whole columns.
 
-use std::hash::Hasher;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};

@@ -13,6 +13,7 @@ use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
 use sql_catalog::temporary::search_path;
 use sql_functions::time_zone;
+use sql_functions::values::composites::column_of;
 use sql_functions::values::enums;
 use sql_query::definitions::names::FullName;
 use sql_query::definitions::texts;
@@ -178,19 +179,11 @@ fn columns(
         columns.push(Column {
             id,
             name,
-            data_type: result.data_type,
             is_float: result.is_float,
-            is_jsonb: false,
             length: declared.length,
             second_digits: declared.second_digits,
             enum_type: result.enum_type,
-            domain: None,
-            nullable: true,
-            checked_by: None,
-            default: None,
-            generated: None,
-            missing: None,
-            comment: None,
+            ..column_of(result.data_type)
         });
     }
     Ok(columns)

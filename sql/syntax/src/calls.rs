@@ -28,6 +28,9 @@ pub fn unnamed(expr: Expr) -> FunctionArg {
     FunctionArg::Unnamed(FunctionArgExpr::Expr(expr))
 }
 
+/// Same as [`MAKE_ARRAY`], but the elements can be arrays of different lengths.
+pub const MAKE_CELLS: &str = "$cells";
+
 /// Name of the function that returns the values in all rows of an array.
 pub const VALUES: &str = "$values";
 

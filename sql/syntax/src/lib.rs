@@ -20,3 +20,8 @@ pub mod visitors;
 pub mod with_order;
 
 pub use parse::parse;
+
+/// Lets tests measure memory.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: heap::Counting = heap::Counting;

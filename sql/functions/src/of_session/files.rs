@@ -1,6 +1,5 @@
 //! The function `FILE`, which returns a file that the request contains.
 
-use std::hash::Hasher;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};

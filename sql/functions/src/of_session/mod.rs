@@ -18,7 +18,6 @@ mod sequences;
 mod setting;
 mod sleep;
 
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef};

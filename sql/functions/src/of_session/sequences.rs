@@ -1,6 +1,5 @@
 //! The functions `nextval`, `setval`, `currval` and `lastval`.
 
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;

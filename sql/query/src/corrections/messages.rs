@@ -534,7 +534,8 @@ mod tests {
             ),
             (
                 "Function 'sum' user-defined coercion failed with: External error: INVALID_SQL: \
-                 function sum(text) does not exist. No function matches the given name and argument types \
+                 function sum(text) does not exist. No function matches the given name and \
+                  argument types \
                  'sum(Utf8)'. You might need to add explicit type casts.",
                 "function sum(text) does not exist",
             ),

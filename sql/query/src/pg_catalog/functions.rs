@@ -1,7 +1,6 @@
 //! Functions that read the catalog, such as `format_type` and `pg_get_constraintdef`, and the casts
 //! to REGCLASS and similar types.
 
-use std::hash::Hasher;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, ListBuilder, StringBuilder};

@@ -1,6 +1,5 @@
 //! The function `pg_cancel_backend`.
 
-use std::hash::Hasher;
 use std::sync::Arc;
 
 use datafusion::arrow::array::BooleanArray;

@@ -2,6 +2,7 @@
 
 use datafusion::arrow::datatypes::Schema;
 use sql_catalog::session::Session;
+use sql_functions::values::composites::column_of;
 use sql_functions::values::convert;
 use types::enum_type::add_label;
 use types::ids::ColumnId;
@@ -40,19 +41,7 @@ fn with_keys(table: &Table, name: &str, id: ColumnId) -> Table {
     table.columns.push(Column {
         id,
         name: name.to_owned(),
-        data_type: DataType::Bytes,
-        is_float: false,
-        is_jsonb: false,
-        length: None,
-        second_digits: None,
-        enum_type: None,
-        domain: None,
-        nullable: true,
-        checked_by: None,
-        default: None,
-        generated: None,
-        missing: None,
-        comment: None,
+        ..column_of(DataType::Bytes)
     });
     table
 }

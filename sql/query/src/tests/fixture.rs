@@ -96,19 +96,7 @@ pub fn column(id: u32, name: &str, data_type: DataType) -> Column {
     Column {
         id,
         name: name.to_owned(),
-        data_type,
-        is_float: false,
-        is_jsonb: false,
-        length: None,
-        second_digits: None,
-        enum_type: None,
-        domain: None,
-        nullable: true,
-        checked_by: None,
-        default: None,
-        generated: None,
-        missing: None,
-        comment: None,
+        ..sql_functions::values::composites::column_of(data_type)
     }
 }
 

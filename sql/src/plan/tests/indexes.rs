@@ -401,7 +401,7 @@ fn reindex_restores_missing_entries_and_removes_stray_ones() {
         "CREATE INDEX by_b ON t (b); CREATE UNIQUE INDEX by_a ON t (a, id)",
     );
     let entries = || {
-        let all = [Kind::Index, Kind::UniqueIndex].map(|kind| database.under(&[kind as u8]));
+        let all = [Kind::Index, Kind::UniqueIndex].map(|kind| database.under(&kind.prefix()));
         all.concat()
             .into_iter()
             .map(|(key, _)| key.to_vec())

@@ -88,8 +88,9 @@ pub use replace::replace;
 pub use set_config::{SetConfig, SetConfigColumn};
 pub use split::split;
 use sqlparser::ast::Query;
+use sqlparser::keywords::Keyword::{CREATE, EXTENSION};
 use sqlparser::tokenizer::Location;
-use tokens::Tokens;
+use tokens::{Tokens, keyword};
 use types::limits::STATEMENTS_MAX;
 use types::{Error, ErrorCode, Result, SqlState};
 
@@ -165,11 +166,15 @@ fn statement(tokens: &mut Tokens<'_>) -> Result<Statement> {
 /// exist here, the error names the feature instead of the first unknown word. `start` is the index
 /// of the statement's first token.
 fn explained(tokens: &Tokens<'_>, start: usize, error: Error) -> Error {
-    let is_refused = error.state == SqlState::SyntaxError;
+    let is_refused = matches!(error.state, SqlState::SyntaxError | SqlState::Unsupported);
     let Some((line, column)) = error.details.position.filter(|_| is_refused) else {
         return error;
     };
-    let feature = unsupported::of_statement(&tokens.statement_from(start));
+    let words = tokens.statement_from(start);
+    // The error of CREATE EXTENSION names the extension, which is more precise.
+    let first_words = words.iter().take(2).map(|token| keyword(token));
+    let is_precise = first_words.eq([CREATE, EXTENSION]);
+    let feature = unsupported::of_statement(&words).filter(|_| !is_precise);
     feature.map_or(error, |text| {
         tokens::unsupported(&text, Location { line, column })
     })

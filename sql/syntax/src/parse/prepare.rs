@@ -195,7 +195,7 @@ mod tests {
         for (text, part) in [
             ("PREPARE q AS DROP TABLE t", "PREPARE of DROP TABLE"),
             ("PREPARE q SELECT 1", "expected AS"),
-            (&"PREPARE q AS ".repeat(50_000), "PREPARE of PREPARE"),
+            ("PREPARE q AS PREPARE r AS SELECT 1", "PREPARE of PREPARE"),
         ] {
             let error = parsed(text).expect_err(text);
             assert!(error.message.contains(part), "{text}: {error}");

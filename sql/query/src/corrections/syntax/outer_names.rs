@@ -19,6 +19,7 @@
 use std::ops::ControlFlow;
 
 use sql_catalog::failure::Result;
+pub use sql_syntax::calls::MAKE_CELLS;
 use sql_syntax::names;
 use sql_syntax::visitors::visit_expressions;
 use sqlparser::ast::{Cte, OrderBy};
@@ -37,9 +38,6 @@ const ANY: &str = "any\u{1f}";
 
 /// DataFusion's function that creates an array from its elements.
 pub const MAKE_ARRAY: &str = "make_array";
-/// Same as [`MAKE_ARRAY`], but the elements can be arrays of different lengths.
-pub const MAKE_CELLS: &str = "$cells";
-
 /// Rewrites the references in all subqueries.
 ///
 /// # Errors

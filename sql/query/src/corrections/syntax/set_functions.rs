@@ -9,6 +9,7 @@
 use std::ops::ControlFlow;
 
 use sql_functions::postgres::POSITIONS;
+use sql_syntax::calls::MAKE_CELLS;
 use sql_syntax::names::{self};
 use sql_syntax::numbered_names;
 use sql_syntax::set_returning::{SetColumn, SetFunction, named};
@@ -23,7 +24,6 @@ use sqlparser::parser::Parser;
 
 use super::copies::{Copies, count_copied};
 use super::named_arguments;
-use super::outer_names::MAKE_CELLS;
 pub use sql_syntax::calls::{call, unnamed};
 pub use sql_syntax::set_returning::returns_rows;
 pub use sql_syntax::visitors::names_column;

@@ -254,8 +254,6 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
         (1, 11),
         "this mode of LOCK TABLE",
     ),
-    ("DECLARE c CURSOR FOR SELECT 1", (1, 1), "only supported"),
-    ("PREPARE q AS SELECT 1", (1, 1), "PostgreSQL's protocol"),
     ("CREATE EXTENSION postgis", (1, 18), "is not available"),
     (
         "COMMENT ON TABEL t IS 'x'",

@@ -119,8 +119,14 @@ impl<'a> Sent<'a> {
     pub fn part(&self) -> Part {
         use SessionStatement::{Copy, Cursor, Execute};
         match (&self.action, self.of_session()) {
-            (Action::Begin(_) | Action::Commit | Action::Rollback, _)
-            | (Action::Chain { .. } | Action::RollbackTo(_), _) => Part::Control,
+            (
+                Action::Begin(_)
+                | Action::Commit
+                | Action::Rollback
+                | Action::Chain { .. }
+                | Action::RollbackTo(_),
+                _,
+            ) => Part::Control,
             (Action::Use(_), _) | (_, Some(Cursor(CursorStatement::Close(_)))) => Part::Read,
             (_, Some(Copy(_) | Cursor(_) | Execute(_))) => Part::Write,
             (Action::SetConfig(_) | Action::Session(_), _) => Part::Own,

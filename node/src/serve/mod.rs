@@ -112,11 +112,8 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     );
     let stopping = watch::Sender::new(false);
     if let Some(pg) = pg {
-        tokio::spawn(pg.serve(
-            Arc::clone(front.admission()),
-            config.pg_without_tls,
-            stopping.subscribe(),
-        ));
+        let admission = Arc::clone(front.admission());
+        tokio::spawn(pg.serve(admission, config.pg_without_tls, stopping.subscribe()));
     }
     tls.reload.start().map_err(|e| signals(&e))?;
     // Other nodes may ask for this node's identity before it belongs to a cluster.

@@ -55,12 +55,14 @@ pub fn remove_unbounded(state: &mut SessionState) {
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<AtomicUsize>);
 
-impl Budget {
+impl Default for Budget {
     /// Creates a budget of [`FUNCTION_RESULT_MAX_BYTES`].
-    pub fn new() -> Budget {
+    fn default() -> Budget {
         Budget(Arc::new(AtomicUsize::new(FUNCTION_RESULT_MAX_BYTES)))
     }
+}
 
+impl Budget {
     /// Takes `bytes` from the budget.
     ///
     /// # Errors
@@ -103,7 +105,7 @@ pub fn bounded_list(function: &Arc<ScalarUDF>) -> Option<ScalarUDF> {
         ScalarUDF::new_from_impl(Bounded {
             inner: Arc::clone(function),
             estimate: Estimate(total_bytes),
-            budget: Budget::new(),
+            budget: Budget::default(),
         })
     })
 }

@@ -115,7 +115,7 @@ impl<'a> QueryContext<'a> {
             depends_on_session: AtomicBool::new(false),
             has_keys: AtomicBool::new(false),
             without_key: None,
-            budget: Budget::new(),
+            budget: Budget::default(),
             views: Arc::default(),
             pg_catalog: OnceLock::new(),
         }

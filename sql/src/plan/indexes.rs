@@ -372,7 +372,7 @@ impl IndexBuilder<'_> {
 
     /// Returns `UNIQUE_VIOLATION` for a row.
     pub fn violation(&self, row: &StoredRow) -> Error {
-        self.index.violation(&self.table, self.number, &row.values)
+        self.index.violation(self.table, self.number, &row.values)
     }
 }
 

@@ -32,7 +32,7 @@ impl Session {
             }
             SessionStatement::Unlisten(Some(channel)) => channels.retain(|known| known != channel),
             SessionStatement::Unlisten(None) | SessionStatement::Discard(Discarded::All) => {
-                channels.clear()
+                channels.clear();
             }
             _ => return Ok(()),
         }

@@ -12,6 +12,7 @@ use sql_syntax::names::QualifiedName;
 use sqlparser::ast::{
     CharacterLength, DataType as Sql, ExactNumberInfo, IntervalFields, ObjectName, TimezoneInfo,
 };
+use types::SqlState;
 use types::limits::NAME_COLUMN_MAX_CHARS;
 use types::numeric::Digits;
 use types::schema::{Column, Role, TEXT_LENGTH_MAX, TextLength};
@@ -398,8 +399,8 @@ fn numeric_type(digits: ExactNumberInfo) -> Result<Option<FieldRef>> {
         ExactNumberInfo::Precision(precision) => (precision, 0),
         ExactNumberInfo::PrecisionAndScale(precision, scale) => (precision, scale),
     };
-    let digits =
-        Digits::new(precision, scale).or_else(|problem| refuse!(InvalidValue, "{problem}"))?;
+    let digits = Digits::new(precision, scale)
+        .map_err(|problem| external(SqlState::InvalidValue.invalid(problem)))?;
     let is_decimal = digits.is_plain() && digits.precision <= u16::from(DECIMAL_PRECISION_MAX);
     Ok((!is_decimal).then(|| with_modifier(numeric, &format!("{precision},{scale}"))))
 }

@@ -45,7 +45,7 @@ fn limit_function(expr: Expr) -> Result<Transformed<Expr>> {
     let WindowFunction { fun, params } = *window;
     let fun = match fun {
         WindowFunctionDefinition::AggregateUDF(function) => {
-            WindowFunctionDefinition::AggregateUDF(Bounded::function(function, Budget::new()))
+            WindowFunctionDefinition::AggregateUDF(Bounded::function(function, Budget::default()))
         }
         fun @ WindowFunctionDefinition::WindowUDF(_) => fun,
     };

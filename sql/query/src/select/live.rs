@@ -230,7 +230,7 @@ fn positions(table: &Table, names: Option<Vec<String>>) -> types::Result<Vec<usi
     for name in names {
         let at = table.columns.iter().position(|column| column.name == name);
         let at = at.ok_or_else(|| {
-            SqlState::UndefinedColumn.invalid(&format!("column \"{name}\" does not exist"))
+            SqlState::UndefinedColumn.invalid(format!("column \"{name}\" does not exist"))
         })?;
         if !positions.contains(&at) {
             positions.push(at);

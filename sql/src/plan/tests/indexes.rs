@@ -404,7 +404,7 @@ fn reindex_restores_missing_entries_and_removes_stray_ones() {
         let all = [Kind::Index, Kind::UniqueIndex].map(|kind| database.under(&kind.prefix()));
         all.concat()
             .into_iter()
-            .map(|(key, _)| key.to_vec())
+            .map(|(key, _)| key)
             .collect::<Vec<_>>()
     };
     let whole = entries();

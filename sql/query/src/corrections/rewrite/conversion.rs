@@ -40,10 +40,8 @@ use crate::pg_catalog;
 pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) -> Result<Expr> {
     // A conversion does not check the constraints of a domain.
     if domains::is_used(to) {
-        return refuse!(
-            Unsupported,
-            "not supported: arrays of domains, and TRY_CAST to a domain"
-        );
+        let message = "not supported: arrays of domains, and TRY_CAST to a domain";
+        return refuse!(Unsupported, "{message}");
     }
     let expr = as_plain_text(expr, schema);
     let Ok(from) = expr.field(schema) else {
@@ -90,11 +88,8 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
     if let Some(of) = lists::enum_of(to) {
         check_labels(&from, &of)?;
         let dimensions = dimensions::count(&expr, schema).unwrap_or(lists::innermost(to).1);
-        return Ok(to_labels(
-            expr,
-            lists::of_labels(Some(&of), dimensions),
-            is_try,
-        ));
+        let labels = lists::of_labels(Some(&of), dimensions);
+        return Ok(to_labels(expr, labels, is_try));
     }
     let is_text = from.data_type().is_string();
     if is_text && matches!(modifier(to), Some(Modifier::Fields(_))) {

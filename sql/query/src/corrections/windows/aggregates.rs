@@ -66,7 +66,7 @@ pub fn evaluate(
         accumulator: call.create_accumulator()?,
         parts: [0..0, 0..0, 0..0],
     };
-    let budget = Budget::new();
+    let budget = Budget::default();
     let mut results: Vec<ScalarValue> = Vec::new();
     for parts in frames.all() {
         let parts = parts.map(|part| places[part.start]..places[part.end]);

@@ -169,7 +169,7 @@ impl Replay {
         let LogEntry { log_id, payload } = entry;
         let index = log_id.index;
         match payload {
-            Payload::Blank => {}
+            Payload::Blank => apply::begin_term(batch)?,
             Payload::Membership(membership) => {
                 self.applied.membership = StoredMembership::new(Some(log_id), membership);
             }
@@ -179,7 +179,13 @@ impl Replay {
                 if entry.wall_time > self.until {
                     return Ok(false);
                 }
-                apply::apply_entry(batch, index, &entry, &self.applied.members())?;
+                let mut write_early = |batch: &mut Batch| {
+                    self.engine.write(&batch.take_ops(), Durability::Flushed)?;
+                    batch.rebase(self.engine.snapshot());
+                    Ok(())
+                };
+                let members = self.applied.members();
+                apply::apply_entry_writing(batch, index, &entry, &members, &mut write_early)?;
                 self.compare_digests(&entry)?;
                 self.applied.lease_time = self.applied.lease_time.max(entry.lease_time);
                 self.applied.wall_time = entry.wall_time;

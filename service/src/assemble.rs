@@ -24,7 +24,7 @@ use crate::jobs::JobService;
 use crate::live::LiveService;
 use crate::readiness::Readiness;
 use crate::services::Services;
-use crate::sql::{Planning, SqlService};
+use crate::sql::{Planning, Spills, SqlService};
 use crate::topics::TopicService;
 
 /// The settings of the services.
@@ -35,8 +35,8 @@ pub struct Settings {
     pub files: FileSettings,
     /// False if users get no SCRAM verifiers and nobody logs in with SCRAM.
     pub has_scram: bool,
-    /// Disk space for data that queries cannot keep in memory. If `None`, queries that need it
-    /// fail.
+    /// Disk space for data that queries and transactions cannot keep in memory. If `None`, those
+    /// that need it fail.
     pub query_disk: Option<QueryDisk>,
     /// The identity providers whose tokens are accepted.
     pub providers: Providers,
@@ -59,7 +59,7 @@ pub fn assemble(
         Arc::clone(facts) as Arc<dyn sql::query::SystemFacts>,
         Arc::clone(&entropy),
     );
-    let engine = match settings.query_disk {
+    let engine = match settings.query_disk.clone() {
         Some(disk) => engine.with_disk(disk),
         None => engine,
     };
@@ -102,8 +102,8 @@ pub fn assemble(
         accounts.clone(),
         catalog.clone(),
         planning.clone(),
-        topics.clone(),
-        jobs,
+        (topics.clone(), jobs),
+        Spills::new(settings.query_disk),
         metrics.clone(),
     );
     let live = LiveService::new(

@@ -1,10 +1,13 @@
 //! Access to the raft crate for services: snapshots of the state with the required freshness, and
 //! proposals whose errors tell whether they may have been applied.
 
+mod staging;
+
 use std::sync::Arc;
 use std::time::Instant;
 
 use raft::{ProposeError, Proposed, Raft, ReadIndexError};
+use sql::Spill;
 use storage::Snapshot;
 use types::command::Envelope;
 use types::ids::{LogIndex, Term, TopicId};
@@ -133,7 +136,19 @@ impl Consensus {
         envelope: Envelope,
         deadline: Instant,
     ) -> Result<(LogIndex, Outcome), CallFailure> {
-        self.outcome(self.raft.propose_before(envelope, deadline).await)
+        self.propose_after(None, envelope, deadline).await
+    }
+
+    /// Same as [`Consensus::propose`]. The plans in `spill` come before those of the envelope.
+    pub async fn propose_after(
+        &self,
+        spill: Option<Spill>,
+        mut envelope: Envelope,
+        deadline: Instant,
+    ) -> Result<(LogIndex, Outcome), CallFailure> {
+        let staging = self.stage(spill, &mut envelope, deadline).await?;
+        let proposed = self.raft.propose_before(envelope, deadline).await;
+        self.outcome(staging.end(proposed))
     }
 
     /// Proposes an envelope of a background job that was planned on the state at the log index
@@ -141,11 +156,12 @@ impl Consensus {
     /// else has written to the log since then, and `None` otherwise.
     pub async fn propose_step(
         &self,
-        envelope: Envelope,
+        mut envelope: Envelope,
         planned_at: LogIndex,
         deadline: Instant,
     ) -> Result<(Outcome, Option<LogIndex>), CallFailure> {
-        let proposed = self.raft.propose_before(envelope, deadline).await;
+        let staging = self.stage(None, &mut envelope, deadline).await?;
+        let proposed = staging.end(self.raft.propose_before(envelope, deadline).await);
         let is_alone = proposed.as_ref().is_ok_and(|proposed| proposed.is_alone);
         let (index, outcome) = self.outcome(proposed)?;
         let last = self.raft.log().last().map(|last| last.index);
@@ -160,7 +176,20 @@ impl Consensus {
         envelope: Envelope,
         deadline: Instant,
     ) -> Result<(LogIndex, Outcome), CallFailure> {
-        self.outcome(self.raft.propose_or_withdraw(envelope, deadline).await)
+        self.propose_until_known_after(None, envelope, deadline)
+            .await
+    }
+
+    /// Same as [`Consensus::propose_until_known`], with `spill` as in [`Consensus::propose_after`].
+    pub async fn propose_until_known_after(
+        &self,
+        spill: Option<Spill>,
+        mut envelope: Envelope,
+        deadline: Instant,
+    ) -> Result<(LogIndex, Outcome), CallFailure> {
+        let staging = self.stage(spill, &mut envelope, deadline).await?;
+        let proposed = self.raft.propose_or_withdraw(envelope, deadline).await;
+        self.outcome(staging.end(proposed))
     }
 
     fn outcome(

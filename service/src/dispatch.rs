@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use tokio::sync::watch;
+use types::command::STAGES;
 use types::ids::{LogIndex, NodeId, Term};
+use types::limits::{BODY_MAX_BYTES, DEADLINE_DEFAULT_MS, PG_QUORUM_WAIT_MS};
 use types::{Error, ErrorCode};
 
 use super::access::Accounts;
@@ -153,6 +155,17 @@ impl Dispatcher {
         })
     }
 
+    /// Returns when a call with a long deadline should stop waiting, because no quorum responds.
+    pub async fn unavailable(&self) -> Error {
+        loop {
+            tokio::time::sleep(Duration::from_millis(DEADLINE_DEFAULT_MS)).await;
+            let deadline = Instant::now() + Duration::from_millis(PG_QUORUM_WAIT_MS);
+            if self.consensus.read_index(deadline).await.is_err() {
+                return no_leader().maybe_applied();
+            }
+        }
+    }
+
     /// Serves a call that another node forwarded. [`CallFailure::NotLeader`] means that nothing was
     /// changed.
     pub async fn serve_forwarded(&self, call: &Call) -> Result<Reply, CallFailure> {
@@ -272,6 +285,16 @@ impl Dispatcher {
     }
 
     async fn forward(&self, leader: NodeId, rpc: &str, call: &Call) -> Result<Reply, CallFailure> {
+        // An older leader would close the stream, with all other calls on it.
+        if call.size() > BODY_MAX_BYTES
+            && self.consensus.raft().common_apply_version() < Some(STAGES)
+        {
+            let message = format!(
+                "the request is too large: the limit is {BODY_MAX_BYTES} bytes until all members \
+                 are upgraded"
+            );
+            return Err(CallFailure::new(ErrorCode::BodyTooLarge, message));
+        }
         let lease_return = Arc::new(LeaseReturn::new(self.detached(), call));
         let orphaned = Arc::clone(&lease_return);
         let if_orphaned = move |reply: Reply| orphaned.give_back_all(reply.leases);

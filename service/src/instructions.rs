@@ -209,6 +209,7 @@ impl Database {
             temporary: None,
             types: None,
             locking: None,
+            rounds: None,
             uploads: None,
             backend_pid: 0,
             settings: None,

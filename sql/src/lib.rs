@@ -13,15 +13,16 @@ pub mod recreate;
 
 pub use plan::{
     Ahead, CurrentGrants, DeferredReference, Description, DueMessages, DueSearch, ExpirySearch,
-    GivenType, JobPlan, Load, LoadedRows, Mark, NextExpiry, Plan, Planner, ReadAhead, StepInput,
-    Transaction, after_rollback, attach_request, default_isolation, job_answer, overlay,
-    runs_query, steps_min,
+    GivenType, JobPlan, Load, LoadedRows, Mark, NextExpiry, Plan, Planner, ReadAhead, Spill,
+    SpillSpace, StepInput, Transaction, after_rollback, attach_request, default_isolation,
+    job_answer, overlay, runs_query, steps_min,
 };
 pub use sql_catalog::answer::{Answer, ResultColumn, Rows};
 pub use sql_catalog::catalog::{Catalog, Found};
 pub use sql_catalog::failure::{Failure, Result};
 pub use sql_catalog::locks::{IfLocked, OtherLocks, RowLock, RowLocks};
 pub use sql_catalog::permissions::Permissions;
+pub use sql_catalog::rounds::{Round, Rounds};
 pub use sql_catalog::sequences::SequenceSession;
 pub use sql_catalog::session::{Entropy, Inject, Param, PasswordHasher, Session};
 pub use sql_catalog::uploads::Uploads;

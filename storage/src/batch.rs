@@ -344,6 +344,17 @@ impl Batch {
         ops
     }
 
+    /// Removes the changes, and returns them as [`Batch::into_ops`] does. The digest continues. The
+    /// caller writes them, and calls [`Batch::rebase`] with the result.
+    ///
+    /// # Panics
+    /// If a savepoint is open.
+    pub fn take_ops(&mut self) -> Vec<Op> {
+        assert_eq!(self.open_savepoints, 0, "a savepoint is open");
+        let empty = Batch::with_digest(Arc::clone(&self.base), self.digest);
+        std::mem::replace(self, empty).into_ops()
+    }
+
     /// Scans `range` in the snapshot, but skips the deleted ranges without reading their keys. A
     /// topic that was just cleared can have millions of deleted messages.
     fn scan_base<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {

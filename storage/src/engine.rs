@@ -59,6 +59,13 @@ impl KeyRange {
             .is_some_and(|end| end <= self.start.as_slice())
     }
 
+    /// Returns true if each range starts before the other one ends.
+    pub fn overlaps(&self, other: &KeyRange) -> bool {
+        let starts_before =
+            |a: &KeyRange, b: &KeyRange| b.end.as_ref().is_none_or(|end| a.start < *end);
+        starts_before(self, other) && starts_before(other, self)
+    }
+
     /// Returns true if `key` is in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.start.as_slice() <= key && self.end.as_deref().is_none_or(|end| key < end)

@@ -10,6 +10,7 @@ pub mod engine;
 pub mod error;
 mod files;
 pub mod keys;
+pub mod layer;
 pub mod marker;
 pub mod memory;
 mod pairs;

@@ -109,6 +109,7 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (changes::last_change(2, None), "00011b0000000200"),
         (topics::idempotency("ann", "k", 1), "000132616e6e00016b000100000001"),
         (topics::idempotency_age(0x0a0b, "ann", "k", 1), "0001330000000000000a0b616e6e00016b000100000001"),
+        (storage::keys::staged::piece(2, 3, 4), "00013400000000000000020000000300000004"),
     ]
 }
 
@@ -186,6 +187,7 @@ fn values_in_keys_are_frozen() {
         (Value::Interval(Interval { months: 0, days: 0, micros: -1 }), "167fffffffffffffffffffffffffffffff"),
         (opaque(869, "10.1.2.3/8"), "1701040a00ff00ff00ff080a0102030001"),
         (opaque(829, "08:00:2b:01:02:03"), "17030800ff2b0102030001"),
+        (opaque(14_000, "[1,-2]"), "1705bf8000ff00ff3fffffff0001"),
         (opaque(1266, "12:30:00.5+02"), "170400ff00ff00ff1636501b2000ff00ffc4e00001"),
     ];
     for (value, frozen) in values {

@@ -24,6 +24,7 @@ fn column(id: u32, name: &str, data_type: DataType) -> Column {
         data_type,
         is_float: false,
         is_jsonb: false,
+        has_own_name: false,
         length: None,
         second_digits: None,
         enum_type: None,

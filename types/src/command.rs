@@ -4,16 +4,17 @@
 //! Commands are physical: they consist of keys, bytes and conditions. The planner on the leader has
 //! evaluated everything that needs a clock, random numbers, a schema or SQL.
 
+mod groups;
 mod queues;
 
 use bytes::Bytes;
 use prost::{Message, Oneof};
 
-pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
-use crate::ids::{
-    JobId, LeaseTimeMs, LogIndex, Offset, PartitionId, Term, TopicId, Version, WallTimeUs,
+pub use self::groups::{
+    Ack, Claim, ClearTopic, Extend, GroupId, Nack, Position, Release, ResetGroup, Retain, StartAt,
 };
-use crate::limits::NACK_ERROR_MAX_BYTES;
+pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
+use crate::ids::{JobId, LeaseTimeMs, LogIndex, PartitionId, Term, TopicId, Version, WallTimeUs};
 use crate::queue::QUEUES_VERSION;
 use crate::schema::{PayloadMode, RowOp};
 
@@ -49,7 +50,8 @@ use crate::schema::{PayloadMode, RowOp};
 ///   files that belong to several tables. It adds groups with options (`ArrangeGroup`,
 ///   `TendGroup`, `Redrive`), `Publish`, the keys of `RouteTarget` and the verdicts of `Nack`.
 ///   Released messages do not count towards a group's limit of messages in flight. It adds
-///   `Fence` and the change logs of tables. Builds that support it keep the API keys of users.
+///   `Fence` and the change logs of tables. Builds that support it keep the API keys of users,
+///   and can read the type VECTOR. It adds [`Staged`] Envelopes.
 pub const APPLY_VERSION: u32 = 11;
 
 /// The version of apply since which the state has the log index of the last write to each table.
@@ -57,6 +59,9 @@ pub const KEEPS_LAST_WRITES: u32 = 11;
 
 /// The version of apply since which a `Write` adds to the change logs of tables.
 pub const KEEPS_CHANGES: u32 = 11;
+
+/// The version of apply since which an Envelope can be [`Staged`].
+pub const STAGES: u32 = 11;
 
 /// One entry of the log.
 #[derive(Clone, PartialEq, Message)]
@@ -99,6 +104,22 @@ pub struct Envelope {
     /// Set if the request must be applied only once, even if it is sent several times.
     #[prost(message, optional, tag = "6")]
     pub idempotency: Option<Idempotency>,
+    /// Further expectations and commands, which come before those above.
+    #[prost(message, optional, tag = "7")]
+    pub staged: Option<Staged>,
+}
+
+/// The parts of an Envelope that is too large for a log entry. Earlier entries of the same term
+/// have written them to the state, each as an encoded Envelope with only expectations and commands.
+/// Apply removes them, whatever the outcome is.
+#[derive(Clone, PartialEq, Message)]
+pub struct Staged {
+    /// The number in the keys of the parts.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Number of parts.
+    #[prost(uint32, tag = "2")]
+    pub parts: u32,
 }
 
 impl Envelope {
@@ -110,7 +131,12 @@ impl Envelope {
             .filter_map(|command| command.kind.as_ref());
         let commands = kinds.map(CommandKind::apply_version);
         let expectations = self.expectations.iter().map(Expectation::apply_version);
-        commands.chain(expectations).max().unwrap_or(1)
+        let staged = self.staged.as_ref().map(|_| STAGES);
+        commands
+            .chain(expectations)
+            .chain(staged)
+            .max()
+            .unwrap_or(1)
     }
 }
 
@@ -258,6 +284,26 @@ pub struct Command {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 30"
     )]
     pub kind: Option<CommandKind>,
+}
+
+impl Command {
+    /// Returns true if apply can refuse a command of this kind, and then has to undo the earlier
+    /// commands of the Envelope.
+    pub fn may_be_refused(&self) -> bool {
+        !matches!(
+            self.kind,
+            Some(
+                CommandKind::Write(_)
+                    | CommandKind::Publish(_)
+                    | CommandKind::TendGroup(_)
+                    | CommandKind::Redrive(_)
+                    | CommandKind::Audit(_)
+                    | CommandKind::AdvanceSequence(_)
+                    | CommandKind::CompareDigest(_)
+                    | CommandKind::RequireVersion(_)
+            )
+        )
+    }
 }
 
 impl From<CommandKind> for Command {
@@ -455,242 +501,6 @@ pub struct Published {
 
 /// The table id in messages of the statement PUBLISH. Tables are numbered from 1.
 pub const NO_TABLE: u32 = 0;
-
-/// The position at which a group starts, or continues after a reset.
-#[derive(Clone, Copy, PartialEq, Eq, Oneof)]
-pub enum Position {
-    /// After the last message.
-    #[prost(bool, tag = "1")]
-    Latest(bool),
-    /// At the first existing message.
-    #[prost(bool, tag = "2")]
-    Earliest(bool),
-    /// At this offset.
-    #[prost(uint64, tag = "3")]
-    Offset(Offset),
-    /// At the first message with this time or a later one, in µs since 1970.
-    #[prost(int64, tag = "4")]
-    Timestamp(WallTimeUs),
-}
-
-/// An optional [`Position`], since prost cannot store a `oneof` alone.
-#[derive(Clone, PartialEq, Message)]
-pub struct StartAt {
-    /// The position. None means Latest.
-    #[prost(oneof = "Position", tags = "1, 2, 3, 4")]
-    pub position: Option<Position>,
-}
-
-impl StartAt {
-    /// Returns the position, or Latest if there is none.
-    pub fn get(&self) -> Position {
-        self.position.unwrap_or(Position::Latest(true))
-    }
-}
-
-impl From<Position> for StartAt {
-    fn from(position: Position) -> StartAt {
-        StartAt {
-            position: Some(position),
-        }
-    }
-}
-
-/// Leases messages to a consumer. Creates the group and its positions if they do not exist.
-#[derive(Clone, PartialEq, Message)]
-pub struct Claim {
-    /// The topic.
-    #[prost(uint32, tag = "1")]
-    pub topic_id: TopicId,
-    /// The group's name.
-    #[prost(string, tag = "2")]
-    pub group: String,
-    /// The partition. None for any partition with messages.
-    #[prost(uint32, optional, tag = "3")]
-    pub partition: Option<PartitionId>,
-    /// Number of partitions of the topic.
-    #[prost(uint32, tag = "4")]
-    pub partitions: u32,
-    /// The start position in partitions in which the group has none.
-    #[prost(message, optional, tag = "5")]
-    pub start: Option<StartAt>,
-    /// Name of the consumer. All consumers without a name count as one.
-    #[prost(string, tag = "6")]
-    pub consumer_id: String,
-    /// Maximum number of messages to lease.
-    #[prost(uint32, tag = "7")]
-    pub limit: u32,
-    /// Duration of the lease, in ms.
-    #[prost(uint64, tag = "8")]
-    pub lease_ms: u64,
-}
-
-/// Acknowledges messages of a group, either cumulatively or by lease.
-#[derive(Clone, PartialEq, Message)]
-pub struct Ack {
-    /// The topic.
-    #[prost(uint32, tag = "1")]
-    pub topic_id: TopicId,
-    /// The group's name.
-    #[prost(string, tag = "2")]
-    pub group: String,
-    /// The partition.
-    #[prost(uint32, tag = "3")]
-    pub partition: PartitionId,
-    /// For a cumulative acknowledgement, the last offset. None to acknowledge by lease.
-    #[prost(uint64, optional, tag = "4")]
-    pub upto_offset: Option<Offset>,
-    /// For an acknowledgement by lease, the id of the lease.
-    #[prost(string, tag = "5")]
-    pub lease_id: String,
-    /// For an acknowledgement by lease, the offsets. Empty for all offsets that the lease still
-    /// holds.
-    #[prost(uint64, repeated, tag = "6")]
-    pub offsets: Vec<Offset>,
-    /// Name of the consumer; see [`Claim::consumer_id`].
-    #[prost(string, tag = "7")]
-    pub consumer_id: String,
-    /// True in a transaction. The command is then refused with LEASE_LOST if a given offset is
-    /// already acknowledged, or if another consumer holds it.
-    #[prost(bool, tag = "8")]
-    pub strict: bool,
-}
-
-/// Returns leased messages for another delivery.
-#[derive(Clone, PartialEq, Message)]
-pub struct Nack {
-    /// The topic.
-    #[prost(uint32, tag = "1")]
-    pub topic_id: TopicId,
-    /// The group's name.
-    #[prost(string, tag = "2")]
-    pub group: String,
-    /// Id of the lease.
-    #[prost(string, tag = "3")]
-    pub lease_id: String,
-    /// The offsets to return. Empty for all offsets that the lease still holds.
-    #[prost(uint64, repeated, tag = "4")]
-    pub offsets: Vec<Offset>,
-    /// Time before the messages can be delivered again, in ms. 0 for the backoff of the group.
-    #[prost(uint64, tag = "5")]
-    pub delay_ms: u64,
-    /// True in a transaction; see [`Ack::strict`].
-    #[prost(bool, tag = "6")]
-    pub strict: bool,
-    /// The reason of the failure, for a dead letter. Empty if there is none.
-    #[prost(string, tag = "7")]
-    pub error: String,
-    /// True if the delivery does not count.
-    #[prost(bool, tag = "8")]
-    pub is_free: bool,
-    /// True if the messages are given up, and not delivered again.
-    #[prost(bool, tag = "9")]
-    pub rejects: bool,
-}
-
-impl Nack {
-    /// Returns the part of an error's text that is stored: at most [`NACK_ERROR_MAX_BYTES`].
-    pub fn kept_error(error: &str) -> String {
-        error[..error.floor_char_boundary(NACK_ERROR_MAX_BYTES)].to_owned()
-    }
-}
-
-/// Extends a lease.
-#[derive(Clone, PartialEq, Message)]
-pub struct Extend {
-    /// The topic.
-    #[prost(uint32, tag = "1")]
-    pub topic_id: TopicId,
-    /// The group's name.
-    #[prost(string, tag = "2")]
-    pub group: String,
-    /// Id of the lease.
-    #[prost(string, tag = "3")]
-    pub lease_id: String,
-    /// Time until the lease expires, in ms.
-    #[prost(uint64, tag = "4")]
-    pub lease_ms: u64,
-}
-
-/// Releases leased messages that never reached the consumer. This does not count as a delivery.
-#[derive(Clone, PartialEq, Message)]
-pub struct Release {
-    /// The topic.
-    #[prost(uint32, tag = "1")]
-    pub topic_id: TopicId,
-    /// The group's name.
-    #[prost(string, tag = "2")]
-    pub group: String,
-    /// Id of the lease.
-    #[prost(string, tag = "3")]
-    pub lease_id: String,
-    /// The first offset to release. 0 for all offsets that the lease holds.
-    #[prost(uint64, tag = "4")]
-    pub from_offset: Offset,
-}
-
-/// Moves a group to another position, and cancels its leases.
-#[derive(Clone, PartialEq, Message)]
-pub struct ResetGroup {
-    /// The topic.
-    #[prost(uint32, tag = "1")]
-    pub topic_id: TopicId,
-    /// The group's name.
-    #[prost(string, tag = "2")]
-    pub group: String,
-    /// The partition. None for all partitions.
-    #[prost(uint32, optional, tag = "3")]
-    pub partition: Option<PartitionId>,
-    /// Number of partitions of the topic.
-    #[prost(uint32, tag = "4")]
-    pub partitions: u32,
-    /// The new position.
-    #[prost(message, optional, tag = "5")]
-    pub to: Option<StartAt>,
-}
-
-/// Removes all messages of a topic. New messages continue with the next offsets.
-#[derive(Clone, PartialEq, Message)]
-pub struct ClearTopic {
-    /// The topic.
-    #[prost(uint32, tag = "1")]
-    pub topic_id: TopicId,
-    /// Number of partitions of the topic.
-    #[prost(uint32, tag = "2")]
-    pub partitions: u32,
-}
-
-/// Removes the messages of a partition below an offset.
-#[derive(Clone, PartialEq, Message)]
-pub struct Retain {
-    /// The topic.
-    #[prost(uint32, tag = "1")]
-    pub topic_id: TopicId,
-    /// The partition.
-    #[prost(uint32, tag = "2")]
-    pub partition: PartitionId,
-    /// The first offset to keep.
-    #[prost(uint64, tag = "3")]
-    pub earliest: Offset,
-    /// The first existing offset when the command was proposed. If it has changed, the command does
-    /// nothing, since `bytes` would be wrong.
-    #[prost(uint64, tag = "4")]
-    pub from: Offset,
-    /// Size of the removed messages, in bytes.
-    #[prost(uint64, tag = "5")]
-    pub bytes: u64,
-}
-
-/// A group of a topic.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct GroupId {
-    /// The topic.
-    #[prost(uint32, tag = "1")]
-    pub topic_id: TopicId,
-    /// The group's name.
-    #[prost(string, tag = "2")]
-    pub group: String,
-}
 
 /// A step of a background job. It stores the new record of the job, and adds entries to the index
 /// that the job builds.

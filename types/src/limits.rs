@@ -7,8 +7,11 @@ const MIB: usize = 1024 * KIB;
 
 // ---- Requests --------------------------------------------------------------------------------
 
-/// Largest JSON body. Beyond: 413 `BODY_TOO_LARGE`.
+/// Largest JSON body. The strings in a request with SQL do not count. Beyond: 413 `BODY_TOO_LARGE`.
 pub const BODY_MAX_BYTES: usize = 8 * MIB;
+/// Largest JSON body of a request with SQL. It holds the largest row in hexadecimal. Beyond: 413
+/// `BODY_TOO_LARGE`.
+pub const SQL_BODY_MAX_BYTES: usize = 2 * ROW_MAX_BYTES + BODY_MAX_BYTES;
 /// Largest JSON body of the auth routes, which need no token. Beyond: 413 `BODY_TOO_LARGE`.
 pub const AUTH_BODY_MAX_BYTES: usize = 16 * KIB;
 /// Memory for the bodies of all requests in flight on one node. One user can use at most half of
@@ -56,9 +59,9 @@ pub const SQL_BLOCK_DEPTH_MAX: usize = 10;
 pub const PARAMS_MAX: usize = 10_000;
 /// Total size of the parameters in a query or an expression. A parameter counts for each place in
 /// which it is used. Beyond: 400 `INVALID_PARAMETER`.
-pub const PARAM_USES_MAX_BYTES: usize = 32 * MIB;
+pub const PARAM_USES_MAX_BYTES: usize = 64 * MIB;
 /// Largest message of a PostgreSQL client. Beyond: the connection is closed.
-pub const PG_MESSAGE_MAX_BYTES: usize = BODY_MAX_BYTES;
+pub const PG_MESSAGE_MAX_BYTES: usize = SQL_BODY_MAX_BYTES;
 /// Time without messages after which the system probes whether a PostgreSQL client still exists.
 pub const PG_KEEP_ALIVE_INTERVAL_MS: u64 = 60_000;
 /// Maximum number of prepared statements, of portals and of cursors on one connection of a
@@ -113,6 +116,9 @@ pub const WRONG_PROOF_MS: u64 = 50;
 pub const DEADLINE_MAX_MS: u64 = 600_000;
 /// Default deadline of a request.
 pub const DEADLINE_DEFAULT_MS: u64 = 30_000;
+/// Time in which a quorum must respond for a slow statement of a PostgreSQL client to go on. It is
+/// asked every [`DEADLINE_DEFAULT_MS`]. Beyond: `CLUSTER_UNAVAILABLE`.
+pub const PG_QUORUM_WAIT_MS: u64 = 5_000;
 /// Time between the end of a long poll's wait and its deadline, if the client sets no deadline.
 pub const LONG_POLL_MARGIN_MS: u64 = 10_000;
 /// Default wait of a long poll, unless the configured maximum is shorter.
@@ -123,9 +129,9 @@ pub const STOPPING_POLL_MS: u64 = 200;
 // ---- Rows, tables and transactions -----------------------------------------------------------
 
 /// Largest encoded row. Beyond: 400 `VALUE_TOO_LARGE`.
-pub const ROW_MAX_BYTES: usize = MIB;
+pub const ROW_MAX_BYTES: usize = 16 * MIB;
 /// Time after which a transaction that stays open between requests is rolled back if it gets no
-/// statement.
+/// statement, unless it has neither changed nor locked anything.
 pub const TRANSACTION_IDLE_MAX_MS: u64 = 60_000;
 /// Time after which a transaction that stays open between requests is rolled back even if it gets
 /// statements. Its records in the audit log have the time of BEGIN, which must not be further back
@@ -187,14 +193,30 @@ pub const TEMPORARY_SESSION_INTERVAL_MS: u64 = 5_000;
 pub const TEMPORARY_SESSION_SILENCE_MAX_MS: u64 = 30_000;
 /// Largest encoded primary or index key. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const KEY_MAX_BYTES: usize = 4 * KIB;
-/// Largest transaction (one Envelope), in encoded bytes. Beyond: 400 `VALUE_TOO_LARGE`.
+/// Largest Envelope in a log entry, in encoded bytes. Beyond: the leader stages it first.
 pub const ENVELOPE_MAX_BYTES: usize = 4 * MIB;
-/// Maximum number of rows one statement may change in one log entry, including those that foreign
-/// keys change. Beyond: a background job does an UPDATE or DELETE where it can; otherwise 400
+/// Size of the pieces in which the leader stages an Envelope. Each is one write to the log.
+pub const STAGED_PIECE_BYTES: usize = MIB;
+/// Largest transaction, in encoded bytes: its rows, index entries, messages and expectations.
+/// Beyond: 400 `VALUE_TOO_LARGE`.
+pub const TRANSACTION_MAX_BYTES: usize = 1024 * MIB;
+/// Size of the changes that a transaction keeps in the leader's memory between its statements.
+/// Beyond: they are written to disk, within [`QUERY_DISK_MAX_BYTES`].
+pub const TRANSACTION_MEMORY_MAX_BYTES: usize = 4 * MIB;
+/// Largest plan of a statement, in encoded bytes. Beyond: the same as for
+/// [`ROWS_PER_STATEMENT_MAX`]. Also the part of a transaction in which statements such as ACK can
+/// be, since apply must be able to undo everything before them. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const PLAN_MAX_BYTES: usize = 64 * MIB;
+/// Maximum number of rows that one round of a large UPDATE or DELETE changes.
+pub const ROUND_ROWS: usize = 4_096;
+/// Size of the stored rows after which a round of a large UPDATE or DELETE ends.
+pub const ROUND_BYTES: usize = 4 * MIB;
+/// Maximum number of rows that one plan may change, including those that foreign keys change.
+/// Beyond: an UPDATE or DELETE runs as a background job or in rounds where it can; otherwise 400
 /// `VALUE_TOO_LARGE`.
 pub const ROWS_PER_STATEMENT_MAX: usize = 50_000;
-/// Total size of the stored rows that one statement may change in one log entry. Beyond: the same
-/// as for [`ROWS_PER_STATEMENT_MAX`].
+/// Total size of the stored rows that one plan may change. Beyond: the same as for
+/// [`ROWS_PER_STATEMENT_MAX`].
 pub const ROWS_PER_STATEMENT_MAX_BYTES: usize = 64 * MIB;
 /// Maximum number of rows in a table for which the statement itself builds an index or checks a
 /// constraint. Beyond: a background job does it.
@@ -272,6 +294,8 @@ pub const ENUM_LABELS_MAX: usize = 1_000;
 pub const ENUM_LABEL_MAX_BYTES: usize = 63;
 /// Maximum number of elements of an array in a column. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const ARRAY_ELEMENTS_MAX: usize = 100_000;
+/// Maximum number of dimensions of a VECTOR, as in pgvector. Beyond: 400 `TYPE_MISMATCH`.
+pub const VECTOR_DIMENSIONS_MAX: u32 = 16_000;
 /// Maximum number of dimensions of an array, as in PostgreSQL. Beyond: 400 `SQL_EXECUTION_ERROR`.
 pub const ARRAY_DIMENSIONS_MAX: usize = 6;
 /// Maximum number of characters in a column of type NAME. Beyond: the value is refused, while
@@ -336,7 +360,7 @@ pub const PARQUET_GROUP_BYTES: usize = 32 * MIB;
 /// Number of rows that `duet import` reads from a Parquet file at once.
 pub const PARQUET_READ_ROWS: usize = 100;
 /// Largest row of a streamed result, in memory. Beyond: `SQL_EXECUTION_ERROR`.
-pub const RESULT_ROW_MAX_BYTES: usize = 8 * MIB;
+pub const RESULT_ROW_MAX_BYTES: usize = 2 * ROW_MAX_BYTES;
 /// Streamed results that one node sends at the same time. Beyond: they wait, and users take turns.
 pub const RESULT_STREAMS_MAX: usize = 64;
 /// Streamed results that one node sends to one user at the same time. Beyond: they wait.
@@ -382,7 +406,7 @@ pub const FUNCTION_RESULT_MAX_BYTES: usize = 64 * MIB;
 
 /// Longest text that a regular expression searches. No text in a row is longer. Beyond: 400
 /// `SQL_EXECUTION_ERROR`.
-pub const REGEX_TEXT_MAX_BYTES: usize = MIB;
+pub const REGEX_TEXT_MAX_BYTES: usize = ROW_MAX_BYTES;
 /// Longest regular expression. While it is compiled, it takes about 100 times as much memory.
 /// Beyond: 400 `SQL_EXECUTION_ERROR`.
 pub const REGEX_MAX_BYTES: usize = 256 * KIB;
@@ -625,6 +649,9 @@ pub const APPLY_LAG_MAX_ENTRIES: u64 = 20_000;
 pub const APPLY_RUN_MAX_ENTRIES: usize = 1_000;
 /// Maximum size of the entries that apply processes in one run.
 pub const APPLY_RUN_MAX_BYTES: usize = 4 * MIB;
+/// Size of the changes of a staged Envelope that apply keeps in memory. Beyond: it writes them to
+/// the state, where readers do not see them before the end of the run.
+pub const APPLY_MEMORY_MAX_BYTES: usize = 32 * MIB;
 /// Maximum size of the log entries in one replication message. A single entry can be larger.
 pub const REPLICATION_READ_MAX_BYTES: usize = MIB;
 /// Maximum number of changes that wait for the log's writer thread. Beyond: the Raft task waits.
@@ -640,8 +667,8 @@ pub const LOG_TAIL_MAX_ENTRIES: usize = 8_192;
 /// Longest time for which the log's marker may be behind the log. The marker is a lower bound of
 /// the durable log, which reveals a log that has lost its end.
 pub const LOG_MARKER_INTERVAL_MS: u64 = 200;
-/// Largest gRPC message between nodes: an entry with one full Envelope, framed.
-pub const RPC_MESSAGE_MAX_BYTES: usize = 16 * MIB;
+/// Largest gRPC message between nodes: the largest forwarded request, framed.
+pub const RPC_MESSAGE_MAX_BYTES: usize = SQL_BODY_MAX_BYTES + 8 * MIB;
 /// Deleted ranges that a database remembers, so that a node with a full disk can free their space
 /// at once. Beyond: the space of the oldest one is freed by a later compaction.
 pub const DELETED_RANGES_MAX: usize = 256;
@@ -761,6 +788,8 @@ pub const DISK_RECOVERY_PERCENT: u64 = 10;
 pub const LOG_MEMTABLE_BYTES: usize = 64 * MIB;
 /// Memory for cached blocks of the log.
 pub const LOG_BLOCK_CACHE_BYTES: usize = 32 * MIB;
+/// Memory for writes, and again for cached blocks, of the transactions that are on disk.
+pub const SCRATCH_MEMORY_BYTES: usize = 16 * MIB;
 /// Memory for the state's unflushed writes. Beyond: RocksDB flushes them.
 pub const STATE_MEMTABLE_BYTES: usize = 128 * MIB;
 /// Memory for cached blocks, indexes and filters of the state.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 mod network;
 mod time_tz;
+pub mod vector;
 
 pub use time_tz::TimeTz;
 
@@ -19,6 +20,7 @@ pub const TYPES: &[&Definition] = &[
     &network::CIDR,
     &network::MACADDR,
     &time_tz::TIMETZ,
+    &vector::VECTOR,
 ];
 
 /// Everything that the server knows about a type.
@@ -68,12 +70,12 @@ pub struct Definition {
 
 /// A function or an operator. Its result is NULL if an argument is NULL.
 pub struct Function {
-    /// The name in SQL. An operator must be `<<`, `>>`, `&&`, or one that only PostgreSQL has, such
-    /// as `<<=`.
+    /// The name in SQL. An operator must be arithmetic, `<<`, `>>`, `&&`, or one that only
+    /// PostgreSQL has, such as `<<=`.
     pub name: &'static str,
     /// The SQL name of the result's type.
     pub result: &'static str,
-    /// Calculates the text of the result.
+    /// Calculates the result, or its text.
     pub call: Call,
 }
 
@@ -83,6 +85,10 @@ pub enum Call {
     Unary(fn(&[u8]) -> String),
     /// Two arguments.
     Binary(fn(&[u8], &[u8]) -> String),
+    /// Two arguments that may not fit together.
+    Checked(fn(&[u8], &[u8]) -> crate::Result<String>),
+    /// Same as `Checked`, for a result of type DOUBLE.
+    Measure(fn(&[u8], &[u8]) -> crate::Result<f64>),
 }
 
 /// A type in [`TYPES`].
@@ -114,13 +120,17 @@ impl From<OpaqueType> for u8 {
 
 impl OpaqueType {
     /// The type TIME WITH TIME ZONE.
-    pub const TIMETZ: OpaqueType = {
+    pub const TIMETZ: OpaqueType = OpaqueType::of(&time_tz::TIMETZ);
+    /// The type VECTOR.
+    pub const VECTOR: OpaqueType = OpaqueType::of(&vector::VECTOR);
+
+    const fn of(definition: &Definition) -> OpaqueType {
         let mut index = 0;
-        while TYPES[index].number != time_tz::TIMETZ.number {
+        while TYPES[index].number != definition.number {
             index += 1;
         }
         OpaqueType::at(index)
-    };
+    }
 
     /// Returns the type at a position in [`TYPES`].
     pub(crate) const fn at(index: usize) -> OpaqueType {
@@ -201,6 +211,11 @@ impl OpaqueValue {
     /// Returns the value if it is a TIME WITH TIME ZONE.
     pub fn time_tz(&self) -> Option<TimeTz> {
         TimeTz::from_bytes(&self.bytes).filter(|_| self.of == OpaqueType::TIMETZ)
+    }
+
+    /// Returns the numbers if the value is a VECTOR.
+    pub fn vector(&self) -> Option<impl ExactSizeIterator<Item = f32>> {
+        (self.of == OpaqueType::VECTOR).then(|| vector::numbers(&self.bytes))
     }
 
     /// Converts the value to another type. Returns `None` if there is no such cast.

@@ -72,6 +72,25 @@ pub struct AppendedRange {
     pub count: u64,
 }
 
+impl AppendedRange {
+    /// Adds ranges to `merged`. One that follows a range there extends it.
+    pub fn merge<'a>(
+        merged: &mut Vec<AppendedRange>,
+        ranges: impl IntoIterator<Item = &'a AppendedRange>,
+    ) {
+        for range in ranges {
+            let before = merged.iter_mut().find(|known| {
+                (known.topic_id, known.partition) == (range.topic_id, range.partition)
+                    && known.first_offset + known.count == range.first_offset
+            });
+            match before {
+                Some(known) => known.count += range.count,
+                None => merged.push(range.clone()),
+            }
+        }
+    }
+}
+
 /// The result of one command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CommandResult {

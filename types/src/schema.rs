@@ -124,7 +124,7 @@ pub const TEXT_LENGTH_MAX: u32 = 10_485_760;
 pub const SECOND_DIGITS_MAX: u8 = 6;
 
 /// The length of a TEXT column that was declared as VARCHAR(n) or CHAR(n), in characters. For an
-/// array, this is the length of its texts.
+/// array, this is the length of its texts. A VECTOR(n) has a length too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TextLength {
     /// Values have at most this number of characters.
@@ -132,6 +132,8 @@ pub enum TextLength {
     /// Values have at most this number of characters, and are stored without spaces at their end.
     /// Clients see them padded with spaces to this length.
     Char(u32),
+    /// Values are vectors with exactly this number of dimensions.
+    Vector(u32),
 }
 
 /// Formats the type as SQL spells it, such as `VARCHAR(20)`.
@@ -140,6 +142,7 @@ impl fmt::Display for TextLength {
         match self {
             TextLength::Varchar(length) => write!(f, "VARCHAR({length})"),
             TextLength::Char(length) => write!(f, "CHAR({length})"),
+            TextLength::Vector(length) => write!(f, "VECTOR({length})"),
         }
     }
 }
@@ -161,8 +164,12 @@ pub struct Column {
     /// the format of JSONB. Columns that are older than this field keep their texts, as JSON does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_jsonb: bool,
-    /// The length of a column that was declared as VARCHAR(n), CHAR(n) or VARCHAR(n)[]. Its type is
-    /// `Text` or an array of it.
+    /// True for a column that was declared as JSON, as VARCHAR without a length, or as an array of
+    /// them. PostgreSQL's catalog then shows this name, instead of JSONB or TEXT.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_own_name: bool,
+    /// The length of a column that was declared as VARCHAR(n), CHAR(n) or VECTOR(n), or as an array
+    /// of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub length: Option<TextLength>,
     /// The precision of a column that was declared as TIMESTAMP(n), TIMESTAMPTZ(n), TIME(n) or
@@ -440,7 +447,7 @@ impl Table {
         if self.indexes.iter().any(has_new_values) {
             return JSONB_VERSION;
         }
-        let is_newest = |index: &Index| index.nulls_not_distinct || index.is_gin();
+        let is_newest = |index: &Index| index.nulls_not_distinct || !index.has_entries();
         if self.foreign_keys.iter().any(sets_some) || self.indexes.iter().any(is_newest) {
             return NULLS_VERSION;
         }

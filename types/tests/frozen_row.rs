@@ -75,6 +75,7 @@ fn values_in_rows_are_frozen() {
         (opaque(869, "10.1.2.3/8"), "16010a040a000000080a010203".to_owned()),
         (opaque(650, "::/0"), format!("16022206{}", "00".repeat(33))),
         (opaque(829, "08:00:2b:01:02:03"), "16030608002b010203".to_owned()),
+        (opaque(14_000, "[1,-2]"), "160508bf8000003fffffff".to_owned()),
         (opaque(1266, "12:30:00.5+02"), "16040c0000001636501b200000c4e0".to_owned()),
     ];
     for (value, frozen) in values {

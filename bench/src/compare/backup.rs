@@ -22,8 +22,8 @@ use crate::workload::insert::insert;
 
 /// Size of a file. Files are half of the data.
 const FILE_BYTES: usize = 1 << 28;
-/// Number of rows that one statement inserts. Their texts have about 3 MB together, and a
-/// transaction can have at most 4 MiB.
+/// Number of rows that one statement inserts. Their texts have about 3 MB together, so they fit
+/// into one log entry.
 const ROWS_PER_STATEMENT: u64 = 3_000;
 /// Number of hashes of 32 characters in the text of a row.
 const HASHES_PER_ROW: u64 = 30;

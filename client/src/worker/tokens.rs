@@ -15,7 +15,7 @@ use crate::Error;
 
 /// Each write is a commit, so let some tokens gather.
 const PAUSE: Duration = Duration::from_millis(40);
-/// A row has at most 1 MiB.
+/// Far below the limit of a row.
 const ROW_MAX_BYTES: usize = 256 * 1024;
 
 /// Keeps one write in flight, and puts the tokens that arrive meanwhile into the next row.

@@ -100,6 +100,12 @@ impl Postgres {
         server
     }
 
+    /// Returns the connection string for programs such as `psql`.
+    pub fn connection_text(&self) -> String {
+        let socket = self.directory.path().display();
+        format!("host={socket} port=5432 user={OWNER} dbname=postgres")
+    }
+
     /// Opens a connection.
     ///
     /// # Panics

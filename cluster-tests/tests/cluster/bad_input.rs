@@ -234,19 +234,26 @@ async fn values_out_of_range() {
 async fn oversized_requests() {
     let fixture = Fixture::new().await;
     let before = fixture.state().await;
-    let big = "x".repeat(9 << 20);
+    let big = "x".repeat(41 << 20);
     let body = json!({"sql": "SELECT 1", "params": [big]}).to_string();
     fixture
-        .refused("body of 9 MiB", post(SQL, body), 413, "BODY_TOO_LARGE")
+        .refused("body of 41 MiB", post(SQL, body), 413, "BODY_TOO_LARGE")
+        .await;
+    let body = format!(
+        r#"{{"sql": "SELECT 1", "params": [{}0]}}"#,
+        "0,".repeat(9 << 19)
+    );
+    fixture
+        .refused("9 MiB of numbers", post(SQL, body), 413, "BODY_TOO_LARGE")
         .await;
     let text = format!("SELECT '{}'", "x".repeat(1 << 20));
     fixture
         .refused("SQL over 1 MiB", sql(&text), 400, "INVALID_SQL")
         .await;
     let insert = fixture.own.sql("INSERT INTO {ns}.t (id, v) VALUES (2, $1)");
-    let body = json!({"sql": insert, "params": ["x".repeat(2 << 20)]}).to_string();
+    let body = json!({"sql": insert, "params": ["x".repeat(17 << 20)]}).to_string();
     fixture
-        .refused("row of 2 MiB", post(SQL, body), 400, "VALUE_TOO_LARGE")
+        .refused("row of 17 MiB", post(SQL, body), 400, "VALUE_TOO_LARGE")
         .await;
     // A text just below the limit is accepted.
     let body = json!({"sql": insert, "params": ["x".repeat(1_000_000)]}).to_string();

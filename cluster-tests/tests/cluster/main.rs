@@ -46,6 +46,7 @@ mod interleavings;
 mod isolation;
 mod large_state;
 mod large_tables;
+mod large_transactions;
 mod live;
 mod lost_writes;
 mod members;

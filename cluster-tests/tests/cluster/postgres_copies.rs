@@ -57,7 +57,7 @@ async fn copy_writes_and_reads_many_rows() {
 }
 
 #[tokio::test]
-async fn copy_loads_more_than_a_transaction_holds_only_in_parts() {
+async fn copy_can_commit_its_rows_in_parts() {
     let cluster = Cluster::shared().await;
     let client = root(&cluster, 1).await;
     client
@@ -74,12 +74,6 @@ async fn copy_loads_more_than_a_transaction_holds_only_in_parts() {
         row.unwrap().get::<_, i64>(0)
     };
     let (copy, large) = ("COPY t FROM STDIN", lines(0..6_000));
-    let refused = copy_in(&client, copy, &large).await.unwrap_err();
-    assert_eq!(refused.code(), Some(&SqlState::PROGRAM_LIMIT_EXCEEDED));
-    let hint = refused.as_db_error().and_then(|error| error.hint());
-    assert!(hint.is_some_and(|hint| hint.contains("duet.copy_in_parts")));
-    assert_eq!(count().await, 0);
-
     let set = "SET duet.copy_in_parts = on";
     client.batch_execute(set).await.unwrap();
     assert_eq!(copy_in(&client, copy, &large).await.unwrap(), 6_000);
@@ -188,10 +182,6 @@ async fn a_frozen_copy_of_any_size_is_a_part_of_its_transaction() {
     assert_eq!(copy_in(&client, copy, &large).await.unwrap(), 6_000);
     assert_eq!(seen(&other).await, (6_000, Some(0)));
 
-    // The table has rows now. New rows must therefore fit into the transaction, and these do not.
-    let refused = copy_in(&client, copy, &lines(6_000..12_000)).await;
-    let refused = refused.unwrap_err();
-    assert_eq!(refused.code(), Some(&SqlState::PROGRAM_LIMIT_EXCEEDED));
     let truncate = "BEGIN; TRUNCATE pg_frozen.t";
     client.batch_execute(truncate).await.unwrap();
     let copied = copy_in(&client, copy, &lines(20_000..26_000)).await;

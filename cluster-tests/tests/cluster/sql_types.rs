@@ -127,6 +127,20 @@ async fn the_same_values_as_parameters() {
 }
 
 #[tokio::test]
+async fn an_array_is_json_where_the_statement_needs_json() {
+    let own = Own::new().await;
+    own.given(&["CREATE TABLE {ns}.t (id INT PRIMARY KEY, doc JSONB, tags TEXT[])"])
+        .await;
+    let insert = own.sql("INSERT INTO {ns}.t VALUES ($1, $2, $3)");
+    for params in [json!([1, [], []]), json!([2, ["a"], ["a"]])] {
+        own.root.sql_params(&insert, params).await.results();
+    }
+    let select = own.sql("SELECT doc::text, tags::text FROM {ns}.t ORDER BY id");
+    let expected = json!([["[]", "{}"], ["[\"a\"]", "{a}"]]);
+    assert_eq!(own.root.cells(&select).await, expected);
+}
+
+#[tokio::test]
 async fn parameters_must_fit_the_statement() {
     let own = Own::new().await;
     own.given(&["CREATE TABLE {ns}.t (id INT PRIMARY KEY)"])

@@ -170,6 +170,7 @@ impl Database {
             backend_pid: 0,
             settings: None,
             locking: None,
+            rounds: None,
         };
         let state = Arc::clone(state);
         let params = [Value::BigInt(1), Value::Text("x".into())];

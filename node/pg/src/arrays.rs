@@ -19,12 +19,12 @@ use super::values;
 
 /// Returns the type of the elements, or None if the type is not an array.
 pub fn element(of: &Type) -> Option<Type> {
-    Type::from_oid(pg_element_of(of.oid())?)
+    values::known(pg_element_of(of.oid())?)
 }
 
 /// Returns the type of arrays with elements of this type.
 pub fn array_of(element: &Type) -> Option<Type> {
-    Type::from_oid(pg_array_of(element.oid())?)
+    values::known(pg_array_of(element.oid())?)
 }
 
 fn invalid(problem: impl std::fmt::Display) -> Error {

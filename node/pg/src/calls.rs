@@ -110,8 +110,8 @@ pub fn call(operation: &'static Operation, body: &impl Serialize) -> Result<Call
         let message = format!("cannot serialize a request: {error}");
         Error::new(ErrorCode::InternalError, message)
     })?;
-    if body.len() > limits::BODY_MAX_BYTES {
-        let most = limits::BODY_MAX_BYTES;
+    if body.len() > limits::SQL_BODY_MAX_BYTES {
+        let most = limits::SQL_BODY_MAX_BYTES;
         let message = format!("the statement with its parameters has more than {most} bytes");
         return Err(Error::new(ErrorCode::BodyTooLarge, message));
     }
@@ -125,7 +125,7 @@ pub fn call(operation: &'static Operation, body: &impl Serialize) -> Result<Call
 pub fn sql_call(statement: BoundStatement) -> Result<Call> {
     // The statement may be forwarded to another node as JSON, which must not exceed the limit. JSON
     // needs at most six bytes for a character, so only large statements have to be checked.
-    if statement.size() > limits::BODY_MAX_BYTES / 8 {
+    if statement.size() > limits::SQL_BODY_MAX_BYTES / 8 {
         return call(Sql::OPERATION, &statement.request());
     }
     Ok(Call {
@@ -158,7 +158,7 @@ mod tests {
         let small = call("SELECT 1".to_owned()).expect("is small");
         assert_eq!(small.encoded_body(), r#"{"sql":"SELECT 1","params":[]}"#);
         // JSON needs six bytes for this character.
-        let large = call("\u{1}".repeat(limits::BODY_MAX_BYTES / 6));
+        let large = call("\u{1}".repeat(limits::SQL_BODY_MAX_BYTES / 6));
         let code = large.err().map(|error| error.code);
         assert_eq!(code, Some(ErrorCode::BodyTooLarge));
     }

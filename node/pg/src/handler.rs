@@ -328,7 +328,7 @@ impl ExtendedQueryHandler for Handler {
     type QueryParser = Preparer;
 
     fn query_parser(&self) -> Arc<Preparer> {
-        Arc::new(Preparer)
+        Arc::default()
     }
 
     async fn on_parse<C>(&self, client: &mut C, message: Parse) -> PgWireResult<()>
@@ -341,7 +341,8 @@ impl ExtendedQueryHandler for Handler {
         let session = session(client)?;
         let name = message.name.as_deref().unwrap_or(DEFAULT_NAME);
         deallocate(client, &session, Some(name.to_owned()));
-        let statement = StoredStatement::parse(client, &message, Preparer).await?;
+        let oids = message.type_oids.clone();
+        let statement = StoredStatement::parse(client, &message, Preparer { oids }).await?;
         let size = statement.as_ref().map_or(0, |new| new.statement.size());
         let counted = session.statements.add(name, ITEM_BYTES + size);
         counted.map_err(|error| errors::of(&error))?;

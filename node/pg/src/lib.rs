@@ -37,5 +37,5 @@ mod timeouts;
 mod values;
 
 pub use self::calls::run_as_root;
-pub use self::copy::{Reader as CopyReader, Table as CopyTable};
+pub use self::copy::Table as CopyTable;
 pub use self::server::{Server, refuse, stopped};

@@ -322,7 +322,11 @@ fn type_in(described: &Described, at: usize) -> Option<Type> {
 
 /// Stores the text of a statement. It is parsed when it is needed, because the parsed statement
 /// can take much more memory.
-pub struct Preparer;
+#[derive(Default)]
+pub struct Preparer {
+    /// The object ids of the chosen types. pgwire finds only those of PostgreSQL's own types.
+    pub oids: Vec<u32>,
+}
 
 #[async_trait]
 impl QueryParser for Preparer {
@@ -349,6 +353,7 @@ impl QueryParser for Preparer {
         }
         let statements = long_texts::read(text, sql::split).await;
         let statements = statements.map_err(|error| errors::of(&error))?;
+        let chosen: Vec<_> = self.oids.iter().copied().map(values::known).collect();
         let declared = chosen
             .iter()
             .map(|of| parameters::declared_type(of.as_ref()?));
@@ -359,7 +364,7 @@ impl QueryParser for Preparer {
             [statement] => Ok(Some(Arc::new(Prepared {
                 text: (*statement).to_owned(),
                 declared: long_texts::read(statement, carried).await,
-                chosen: chosen.to_vec(),
+                chosen,
                 time_zone: session(client)?.time_zone().await,
                 description: OnceCell::new(),
                 inferred: OnceCell::new(),

@@ -31,7 +31,7 @@ use sql::statement::{Isolation, SessionStatement, TransactionModes};
 use sql::{Param, TimeZone};
 use tokio::sync::Mutex;
 use types::ids::LogIndex;
-use types::limits::DEADLINE_DEFAULT_MS;
+use types::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
 use types::value::DataType;
 use types::{Error, ErrorCode, Result, SqlState};
 
@@ -588,8 +588,12 @@ impl Session {
             text: text.to_owned(),
             ..BoundStatement::default()
         };
-        self.request_within(state, statement, DEADLINE_DEFAULT_MS)
-            .await
+        // The nodes may take minutes to apply a large transaction.
+        let deadline_ms = match text {
+            "COMMIT" => DEADLINE_MAX_MS,
+            _ => DEADLINE_DEFAULT_MS,
+        };
+        self.request_within(state, statement, deadline_ms).await
     }
 
     /// Sends a statement to which `statement_timeout` applies. `may_commit` is true for a write
@@ -678,7 +682,15 @@ impl Session {
         let (edge, mut slot) = self.client.admit(&call).await?;
         slot.hold_body(call.size())?;
         // Box this future. Otherwise those of all messages would have room for it, also of Sync.
-        let mut reply = Box::pin(edge.dispatcher.serve(call)).await;
+        let served = Box::pin(edge.dispatcher.serve(call));
+        let mut reply = match deadline_ms > DEADLINE_DEFAULT_MS {
+            false => served.await,
+            true => tokio::select! {
+                biased;
+                reply = served => reply,
+                error = Box::pin(edge.dispatcher.unavailable()) => return Err(error),
+            },
+        };
         state.seen = state.seen.max(reply.index);
         if !reply.numbers.is_empty() {
             state.numbers = std::mem::take(&mut reply.numbers);

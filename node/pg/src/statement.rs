@@ -193,11 +193,11 @@ impl<'a> Sent<'a> {
     }
 
     /// Returns the time that the statement may take. Migration tools wait for an advisory lock, or
-    /// for a lock on a table, until another migration has ended. ALTER, CREATE and REINDEX may have
-    /// to read all rows of a table.
+    /// for a lock on a table, until another migration has ended. The others may have to read or
+    /// change all rows of a table.
     pub fn deadline_ms(&self) -> u64 {
         let kind = self.statement().kind();
-        let is_long = ["ALTER", "CREATE", "LOCK", "REINDEX"]
+        let is_long = ["ALTER", "CREATE", "DELETE", "LOCK", "REINDEX", "UPDATE"]
             .iter()
             .any(|word| kind.starts_with(word));
         match is_long || self.locks_session(|action| action == AdvisoryAction::Lock) {

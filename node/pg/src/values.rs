@@ -8,7 +8,7 @@ use sql::values::cast;
 use sql::values::datetime::is_relative as is_relative_time;
 use types::cell::{JsonStyle, to_text, write_json};
 use types::interval::{Interval, IntervalStyle};
-use types::opaque::{OpaqueType, OpaqueValue};
+use types::opaque::{self, Definition, OpaqueType, OpaqueValue};
 use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 use types::{Error, ErrorCode, Result, SqlState, infinity};
 
@@ -21,7 +21,22 @@ const EPOCH_DAYS: i32 = 10_957;
 
 /// Returns PostgreSQL's type for values of a column.
 pub fn pg_type(data_type: DataType) -> Type {
-    Type::from_oid(data_type.name().oid).unwrap_or(Type::TEXT)
+    known(data_type.name().oid).unwrap_or(Type::TEXT)
+}
+
+/// Returns the type with this object id, unless a statement has created it.
+pub fn known(oid: u32) -> Option<Type> {
+    let is_of_extension = |of: &&Definition| of.oid == oid || of.array.1 == oid;
+    Type::from_oid(oid).or_else(|| {
+        let of = opaque::TYPES.iter().copied().find(is_of_extension)?;
+        let kind = Type::TEXT.kind().clone();
+        Some(Type::new(
+            of.postgres.to_owned(),
+            oid,
+            kind,
+            "public".to_owned(),
+        ))
+    })
 }
 
 /// Returns the type for an object id that PostgreSQL does not have. It belongs to an enum type,
@@ -49,9 +64,7 @@ impl ColumnType {
     /// follow from `data_type`.
     pub fn new(data_type: DataType, oid: Option<u32>) -> ColumnType {
         let plain = || pg_type(data_type);
-        let pg = oid.map_or_else(plain, |oid| {
-            Type::from_oid(oid).unwrap_or_else(|| named(oid))
-        });
+        let pg = oid.map_or_else(plain, |oid| known(oid).unwrap_or_else(|| named(oid)));
         let data_type = match pg {
             // The HTTP API has a single name for REAL and FLOAT.
             Type::FLOAT4 => DataType::Float,

@@ -174,6 +174,26 @@ fn input(header: &str, reason: impl std::fmt::Display) -> Error {
     )
 }
 
+/// Returns BODY_TOO_LARGE if a JSON text exceeds [`limits::BODY_MAX_BYTES`] without the content of
+/// its strings. Many small values take much more memory than a few long ones.
+fn check_structure(json: &[u8]) -> Result<()> {
+    let most = limits::BODY_MAX_BYTES;
+    if json.len() <= most {
+        return Ok(());
+    }
+    let (mut outside, mut is_in_string, mut is_escaped) = (0, false, false);
+    for byte in json {
+        is_in_string ^= *byte == b'"' && !is_escaped;
+        is_escaped = *byte == b'\\' && !is_escaped;
+        outside += usize::from(!is_in_string);
+    }
+    if outside <= most {
+        return Ok(());
+    }
+    let message = format!("the request body is too large: only strings can exceed {most} bytes");
+    Err(Error::new(ErrorCode::BodyTooLarge, message))
+}
+
 /// Reads the whole body. Returns BODY_TOO_LARGE beyond the operation's limit (without reading if
 /// the announced length exceeds it), INVALID_INPUT if the client disconnects, DEADLINE_EXCEEDED if
 /// the body takes too long, and the errors of [`Slot::hold_body`].
@@ -185,7 +205,8 @@ pub async fn read_body(
 ) -> Result<Bytes> {
     let (most, read_max_ms) = match incoming.operation.error_shape() {
         ErrorShape::Auth => (limits::AUTH_BODY_MAX_BYTES, limits::AUTH_BODY_READ_MAX_MS),
-        ErrorShape::Sql | ErrorShape::Plain => (limits::BODY_MAX_BYTES, limits::BODY_READ_MAX_MS),
+        ErrorShape::Sql => (limits::SQL_BODY_MAX_BYTES, limits::BODY_READ_MAX_MS),
+        ErrorShape::Plain => (limits::BODY_MAX_BYTES, limits::BODY_READ_MAX_MS),
     };
     let too_large = || {
         Error::new(
@@ -215,10 +236,12 @@ pub async fn read_body(
                 parts.push(part);
             }
         }
-        Ok(match parts.len() {
+        let body = match parts.len() {
             0 | 1 => parts.pop().unwrap_or_default(),
             _ => Bytes::from(parts.concat()),
-        })
+        };
+        check_structure(&body)?;
+        Ok(body)
     };
     let read = tokio::time::timeout_at(until.into(), read).await;
     read.unwrap_or_else(|_| {

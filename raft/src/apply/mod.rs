@@ -14,6 +14,7 @@
 //! - [`jobs`]: steps of background jobs
 //! - [`sequences`]: positions of sequences
 //!
+//! [`staged`] applies an envelope whose parts earlier entries have written to the state.
 //! [`idempotency`] stores the outcome of requests, so that a repeated request is applied only once.
 //!
 //! The effect of a command may depend on [`Entry::apply_version`], which all members support.
@@ -29,6 +30,7 @@ pub mod idempotency;
 mod jobs;
 mod nodes;
 mod sequences;
+mod staged;
 mod write;
 
 use std::collections::BTreeSet;
@@ -43,6 +45,7 @@ use types::outcome::{Applied, CommandResult, Outcome, Rejection};
 
 use self::context::EntryContext;
 pub(crate) use self::nodes::assign as assign_node_id;
+pub(crate) use self::staged::begin_term;
 use crate::type_config::UndecodableProposal;
 
 /// The error that stops this node from applying entries. The node has to exit; it never skips an
@@ -108,6 +111,21 @@ pub fn apply_entry(
     entry: &Entry,
     members: &BTreeSet<NodeId>,
 ) -> Result<Vec<Outcome>, ApplyFailure> {
+    apply_entry_writing(batch, index, entry, members, &mut |_| Ok(()))
+}
+
+/// A function that may move the changes of a batch to the disk, see [`Batch::take_ops`]. Apply
+/// calls it when the batch is large. It has no effect on the result.
+pub type WriteEarly<'a> = &'a mut dyn FnMut(&mut Batch) -> storage::Result<()>;
+
+/// Same as [`apply_entry`], with bounded memory.
+pub fn apply_entry_writing(
+    batch: &mut Batch,
+    index: LogIndex,
+    entry: &Entry,
+    members: &BTreeSet<NodeId>,
+    write_early: WriteEarly<'_>,
+) -> Result<Vec<Outcome>, ApplyFailure> {
     if entry.apply_version > APPLY_VERSION {
         return Err(ApplyFailure::NewerVersion {
             index,
@@ -115,8 +133,11 @@ pub fn apply_entry(
         });
     }
     let mut context = EntryContext::new(index, entry);
-    let apply = |envelope| {
-        let outcome = apply_envelope(batch, &mut context, envelope, members);
+    let apply = |envelope: &Envelope| {
+        let outcome = apply_envelope(batch, &mut context, envelope, members, write_early);
+        if let Some(staged) = &envelope.staged {
+            staged::remove(batch, staged);
+        }
         context.is_first_envelope = false;
         outcome
     };
@@ -128,6 +149,7 @@ fn apply_envelope(
     context: &mut EntryContext,
     envelope: &Envelope,
     members: &BTreeSet<NodeId>,
+    write_early: WriteEarly<'_>,
 ) -> Result<Outcome, ApplyFailure> {
     if let Some(idempotency) = &envelope.idempotency {
         let now = context.stamps();
@@ -140,31 +162,14 @@ fn apply_envelope(
     if let Some(key) = first_unmet(batch, context.index, &envelope.expectations)? {
         return Ok(Outcome::Rejected(Rejection::Stale { key }));
     }
-    // Create a savepoint only if a command can be refused, because the savepoint copies every
-    // changed key.
-    let savepoint = envelope
-        .commands
-        .iter()
-        .any(may_refuse)
-        .then(|| batch.savepoint());
-    let mut results = Vec::with_capacity(envelope.commands.len());
-    for (number, command) in envelope.commands.iter().enumerate() {
-        match run(batch, context, command, members)? {
-            Ok(result) => results.push(result),
-            Err(error) => {
-                if let Some(savepoint) = savepoint {
-                    batch.rollback(savepoint);
-                }
-                return Ok(Outcome::Rejected(Rejection::Refused {
-                    command: number,
-                    error,
-                }));
-            }
-        }
-    }
-    if let Some(savepoint) = savepoint {
-        batch.release(savepoint);
-    }
+    let results = match &envelope.staged {
+        None => run_or_undo(batch, context, &envelope.commands, members)?,
+        Some(parts) => staged::run(batch, context, (parts, envelope), members, write_early)?,
+    };
+    let results = match results {
+        Ok(results) => results,
+        Err(rejection) => return Ok(Outcome::Rejected(rejection)),
+    };
     if let Some(idempotency) = &envelope.idempotency {
         idempotency::store(batch, context, &envelope.actor, idempotency, &results)?;
     }
@@ -172,6 +177,49 @@ fn apply_envelope(
         index: context.index,
         results,
     }))
+}
+
+/// The results of the commands of an envelope, or the reason why none has had an effect.
+type Results = Result<Vec<CommandResult>, Rejection>;
+
+/// Runs commands, and undoes them if one is refused.
+fn run_or_undo(
+    batch: &mut Batch,
+    context: &mut EntryContext,
+    commands: &[Command],
+    members: &BTreeSet<NodeId>,
+) -> Result<Results, ApplyFailure> {
+    // Create a savepoint only if a command can be refused, because the savepoint copies every
+    // changed key.
+    let may_be_refused = commands.iter().any(Command::may_be_refused);
+    let savepoint = may_be_refused.then(|| batch.savepoint());
+    let results = run_all(batch, context, (0, commands), members)?;
+    match (savepoint, &results) {
+        (Some(savepoint), Ok(_)) => batch.release(savepoint),
+        (Some(savepoint), Err(_)) => batch.rollback(savepoint),
+        (None, _) => {}
+    }
+    Ok(results)
+}
+
+/// Runs commands until one is refused. `first` is the number of the first one in its envelope.
+fn run_all(
+    batch: &mut Batch,
+    context: &mut EntryContext,
+    (first, commands): (usize, &[Command]),
+    members: &BTreeSet<NodeId>,
+) -> Result<Results, ApplyFailure> {
+    let mut results = Vec::with_capacity(commands.len());
+    for (number, command) in (first..).zip(commands) {
+        match run(batch, context, command, members)? {
+            Ok(result) => results.push(result),
+            Err(error) => {
+                let command = number;
+                return Ok(Err(Rejection::Refused { command, error }));
+            }
+        }
+    }
+    Ok(Ok(results))
 }
 
 /// Returns the key of the first expectation that does not hold.
@@ -264,24 +312,7 @@ fn starts_with_version(value: &[u8], expected: Version) -> bool {
     Version::split(value).is_some_and(|(version, _)| version == expected)
 }
 
-/// Returns true if a command of this kind can be refused. Then the earlier commands of the envelope
-/// have to be undone. Must return true for every kind for which [`run`] can return an `Err`.
-fn may_refuse(command: &Command) -> bool {
-    !matches!(
-        command.kind,
-        Some(
-            CommandKind::Write(_)
-                | CommandKind::Publish(_)
-                | CommandKind::TendGroup(_)
-                | CommandKind::Redrive(_)
-                | CommandKind::Audit(_)
-                | CommandKind::AdvanceSequence(_)
-                | CommandKind::CompareDigest(_)
-                | CommandKind::RequireVersion(_)
-        )
-    )
-}
-
+/// Runs a command. It must not be refused unless [`Command::may_be_refused`] says so.
 fn run(
     batch: &mut Batch,
     context: &mut EntryContext,

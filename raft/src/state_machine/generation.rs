@@ -7,7 +7,8 @@
 //! <data>/state/<number>  a state database
 //! ```
 //! The pointer is replaced by a rename. All other directories are unfinished or were replaced, and
-//! are removed when the node starts.
+//! are removed when the node starts. While a large transaction is half applied, the pointer names a
+//! copy of the state before it.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -131,15 +132,28 @@ impl Generation {
 
     /// Makes this the current state. The change is durable when this returns.
     pub(super) fn point_to(&self, dir: &Path) -> Result<()> {
-        let (new, path) = (dir.join("CURRENT.new"), dir.join(POINTER));
-        let written = File::create(&new).and_then(|mut file| {
-            file.write_all(self.pointer().to_string().as_bytes())?;
-            file.sync_all()
-        });
-        written
-            .and_then(|()| fs::rename(&new, &path))
-            .map_err(|error| SnapshotError::io("write", &path, error))?;
-        sync_dir(dir)
+        write_pointer(dir, &self.pointer())
+    }
+
+    /// Makes a copy of this state, which shares its table files, and lets the next start open the
+    /// copy. This state can then get changes that must not outlive a crash.
+    pub(super) fn point_to_copy(&self, dir: &Path) -> Result<()> {
+        let number = self.number + 1;
+        let path = directory(dir, number);
+        remove_dir(&path)?;
+        self.engine.checkpoint(&path)?;
+        let pointer = Pointer {
+            number,
+            ..self.pointer()
+        };
+        write_pointer(dir, &pointer)
+    }
+
+    /// Makes the changes since [`Generation::point_to_copy`] durable, and removes the copy.
+    pub(super) fn point_back(&self, dir: &Path) -> Result<()> {
+        self.engine.flush()?;
+        self.point_to(dir)?;
+        remove_dir(&directory(dir, self.number + 1))
     }
 
     fn pointer(&self) -> Pointer {
@@ -246,6 +260,18 @@ impl Pointer {
             _ => None,
         }
     }
+}
+
+fn write_pointer(dir: &Path, pointer: &Pointer) -> Result<()> {
+    let (new, path) = (dir.join("CURRENT.new"), dir.join(POINTER));
+    let written = File::create(&new).and_then(|mut file| {
+        file.write_all(pointer.to_string().as_bytes())?;
+        file.sync_all()
+    });
+    written
+        .and_then(|()| fs::rename(&new, &path))
+        .map_err(|error| SnapshotError::io("write", &path, error))?;
+    sync_dir(dir)
 }
 
 fn read_pointer(dir: &Path) -> Result<Option<Pointer>> {

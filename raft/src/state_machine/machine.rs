@@ -17,7 +17,7 @@ use super::digests::{DigestMark, Digests};
 use super::recent::RequestId;
 use super::store::StateStore;
 use crate::applied::AppliedState;
-use crate::apply::{self, ApplyFailure};
+use crate::apply::{self, ApplyFailure, WriteEarly};
 use crate::snapshot::{SnapshotDir, SnapshotError};
 use crate::type_config::{
     LogEntry, LogId, Outcomes, Payload, SnapshotMeta, StoredMembership, TypeConfig,
@@ -124,9 +124,12 @@ impl Machine {
         let mut batch = Batch::with_digest(state, self.applied.digest);
         let mut responses = Vec::with_capacity(run.len());
         let mut requests = Vec::new();
+        let store = Arc::clone(&self.store);
+        let mut early = None;
         for (entry, responder) in run {
             let index = entry.log_id.index;
-            let outcomes = self.apply_entry(&mut batch, entry, &mut requests)?;
+            let mut write_early = |batch: &mut Batch| store.write_early(&mut early, batch);
+            let outcomes = self.apply_entry(&mut batch, entry, &mut requests, &mut write_early)?;
             if Digests::is_marked(index) {
                 self.marks.push((index, batch.digest()));
             }
@@ -137,7 +140,7 @@ impl Machine {
         // Add the requests before the state shows the run, so that a reader of the new state finds
         // them.
         self.store.recent().add(requests);
-        self.store.commit(&batch.into_ops(), self.applied.clone())?;
+        store.commit(&batch.into_ops(), self.applied.clone(), early)?;
         self.store.digests().add(self.marks.drain(..));
         for (responder, outcomes) in responses {
             responder.send(outcomes);
@@ -151,6 +154,7 @@ impl Machine {
         batch: &mut Batch,
         entry: LogEntry,
         requests: &mut Vec<(LogIndex, RequestId)>,
+        write_early: WriteEarly<'_>,
     ) -> Result<Outcomes, ApplyFailure> {
         let LogEntry { log_id, payload } = entry;
         // An empty state accepts any first entry: openraft starts at 0, but its conformance suite
@@ -162,12 +166,15 @@ impl Machine {
             return Err(ApplyFailure::OutOfOrder { index, last });
         }
         let outcomes = match payload {
-            Payload::Blank => Outcomes::default(),
+            Payload::Blank => {
+                apply::begin_term(batch)?;
+                Outcomes::default()
+            }
             Payload::Normal(proposal) => {
                 let index = log_id.index;
                 let entry = proposal.decode();
                 let entry = entry.map_err(|source| ApplyFailure::Undecodable { index, source })?;
-                let outcomes = self.apply_proposal(batch, index, &entry)?;
+                let outcomes = self.apply_proposal(batch, index, &entry, write_early)?;
                 requests.extend(applied_requests(&entry, index, &outcomes));
                 outcomes
             }
@@ -186,8 +193,9 @@ impl Machine {
         batch: &mut Batch,
         index: LogIndex,
         entry: &Entry,
+        write_early: WriteEarly<'_>,
     ) -> Result<Outcomes, ApplyFailure> {
-        let outcomes = apply::apply_entry(batch, index, entry, &self.members)?;
+        let outcomes = apply::apply_entry_writing(batch, index, entry, &self.members, write_early)?;
         self.check_digests(entry)?;
         self.applied.lease_time = self.applied.lease_time.max(entry.lease_time);
         self.applied.wall_time = entry.wall_time;

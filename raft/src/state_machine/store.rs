@@ -3,10 +3,10 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, MutexGuard, PoisonError, RwLock};
 use std::{fs, io};
 
-use storage::{Engine, Op, Snapshot};
+use storage::{Batch, Engine, Op, Snapshot};
 use tokio::sync::watch;
 use types::ids::LogIndex;
 use types::planted::{self, CrashPoint};
@@ -43,6 +43,11 @@ pub struct StateStore {
     responses_since_wait: AtomicU64,
     #[cfg(test)]
     pub(crate) corruption: AtomicU64,
+}
+
+/// Exists while the engine has a part of a run's changes. No snapshot is built meanwhile.
+pub(super) struct EarlyWrites<'a> {
+    _exclusive: MutexGuard<'a, ()>,
 }
 
 struct Current {
@@ -240,18 +245,50 @@ impl StateStore {
             .build_exclusively(generation.engine.as_ref(), &self.open)
     }
 
+    /// Writes the changes of a run before its end. Readers do not see them, and a crash undoes
+    /// them, until [`StateStore::commit`] gets `early`.
+    pub(super) fn write_early<'a>(
+        &'a self,
+        early: &mut Option<EarlyWrites<'a>>,
+        batch: &mut Batch,
+    ) -> storage::Result<()> {
+        let generation = self.read(|current| Arc::clone(&current.generation));
+        if early.is_none() {
+            let _exclusive = self.snapshots.exclusive();
+            generation.point_to_copy(&self.dir).map_err(of_storage)?;
+            *early = Some(EarlyWrites { _exclusive });
+        }
+        let engine = &generation.engine;
+        engine.write(&batch.take_ops(), storage::Durability::Flushed)?;
+        batch.rebase(engine.snapshot());
+        Ok(())
+    }
+
     /// Writes the changes of a run, which ends at `applied`, in one batch, and shows them to
     /// readers.
-    pub(super) fn commit(&self, ops: &[Op], applied: AppliedState) -> storage::Result<()> {
+    pub(super) fn commit(
+        &self,
+        ops: &[Op],
+        applied: AppliedState,
+        early: Option<EarlyWrites<'_>>,
+    ) -> storage::Result<()> {
         let generation = self.read(|current| Arc::clone(&current.generation));
         #[cfg(not(feature = "planted"))]
         generation.engine.write(ops, storage::Durability::Flushed)?;
         #[cfg(feature = "planted")]
         crate::planted::write(generation.engine.as_ref(), ops)?;
+        if early.is_some() {
+            generation.point_back(&self.dir).map_err(of_storage)?;
+        }
         let index = applied.index();
         self.show(Current::at(generation, applied));
-        self.topics.notify(ops, index);
-        self.keys.notify(ops);
+        if early.is_some() {
+            self.topics.notify_all(index);
+            self.keys.notify_all();
+        } else {
+            self.topics.notify(ops, index);
+            self.keys.notify(ops);
+        }
         Ok(())
     }
 
@@ -304,6 +341,13 @@ impl StateStore {
     fn read<T>(&self, look: impl FnOnce(&Current) -> T) -> T {
         // Poisoning can be ignored, because the value is replaced in one step.
         look(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+fn of_storage(error: SnapshotError) -> storage::Error {
+    storage::Error::Io {
+        operation: "write",
+        message: error.to_string(),
     }
 }
 

@@ -4,6 +4,7 @@
 mod changes;
 mod jobs;
 mod last_writes;
+mod staged;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

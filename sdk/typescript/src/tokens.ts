@@ -4,7 +4,7 @@ import { abortable, now, pause } from "./waiting.js";
 
 /** Each write is a commit, so let some tokens gather. */
 const PAUSE_SECONDS = 0.04;
-/** A row has at most 1 MiB. */
+/** Far below the limit of a row. */
 const ROW_CHARACTERS = 100_000;
 
 /**

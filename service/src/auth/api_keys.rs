@@ -207,6 +207,7 @@ impl AuthService {
         };
         let apply_version = API_KEYS_VERSION;
         let envelope = Envelope {
+            staged: None,
             request_id: Bytes::copy_from_slice(&call.request),
             term,
             actor: caller.user.clone(),

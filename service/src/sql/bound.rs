@@ -14,7 +14,7 @@ use super::params;
 
 /// A request to run statements. Clients of the HTTP API send it as JSON, and so do nodes to each
 /// other.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct BoundStatement {
     /// The SQL text.
     pub text: String,
@@ -26,10 +26,12 @@ pub struct BoundStatement {
     pub parts: Vec<BoundPart>,
     /// The statements of `text`, if this node has parsed it.
     pub parsed: Option<Erased<Parsed>>,
+    /// The parameters that may turn out to be JSON values.
+    pub arrays: Vec<JsonArray>,
 }
 
 /// A statement of a list that is committed together.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct BoundPart {
     /// The SQL text.
     pub text: String,
@@ -70,6 +72,11 @@ impl BoundStatement {
                  of SQL text"
             ));
         }
+        let mut arrays = Vec::from_iter(JsonArray::all(0, params, &request.param_types));
+        for (at, part) in statements.iter().enumerate() {
+            let params = part.params.as_deref().unwrap_or_default();
+            arrays.extend(JsonArray::all(at, params, &part.param_types));
+        }
         let parts = (0..).zip(statements).map(|(at, part)| {
             let params = params::read(
                 part.params.as_deref().unwrap_or_default(),
@@ -86,12 +93,21 @@ impl BoundStatement {
             namespace: request.namespace_id,
             parts: parts.collect::<Result<_>>()?,
             parsed: None,
+            arrays,
         })
     }
 
     /// Returns the parameters of the statement at this position of the request.
     pub fn params_of(&self, at: usize) -> &[Param] {
         self.parts.get(at).map_or(&self.params, |part| &part.params)
+    }
+
+    /// Same as [`BoundStatement::params_of`].
+    pub(super) fn params_of_mut(&mut self, at: usize) -> &mut [Param] {
+        match self.parts.get_mut(at) {
+            Some(part) => &mut part.params,
+            None => &mut self.params,
+        }
     }
 
     /// Converts the request to JSON. It must have no parts.
@@ -145,6 +161,38 @@ fn value_json(value: &Value) -> (Json, Option<String>) {
     };
     let name = value.data_type().map(|of| of.name().sql.to_owned());
     (text.into(), name)
+}
+
+/// A parameter that was sent as an array, without a type.
+#[derive(Clone, Debug)]
+pub struct JsonArray {
+    /// Position of its statement in the request.
+    pub(super) statement: usize,
+    /// Its position in the parameters of the statement.
+    pub(super) param: usize,
+    pub(super) json: String,
+}
+
+impl JsonArray {
+    /// Returns the arrays without a type in the parameters of a statement.
+    pub fn all(
+        statement: usize,
+        params: &[api::Param],
+        types: &[Option<String>],
+    ) -> impl Iterator<Item = JsonArray> {
+        let untyped = |(at, _): &(usize, _)| types.get(*at).is_none_or(Option::is_none);
+        let params = params
+            .iter()
+            .map(api::Param::json)
+            .enumerate()
+            .filter(untyped);
+        let arrays = params.filter(|(_, json)| json.starts_with('['));
+        arrays.map(move |(param, json)| JsonArray {
+            statement,
+            param,
+            json: json.to_owned(),
+        })
+    }
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use crate::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::operation::{Access, Operation, Retry, ServedBy};
 
 /// A statement to describe.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct DescribeRequest {
     /// Text of the statement.
     pub sql: String,
@@ -178,7 +178,7 @@ impl SqlService {
     }
 
     /// Plans the statement: at once if that is quick, and otherwise on its own thread.
-    async fn plan_description(
+    pub(super) async fn plan_description(
         &self,
         view: &View,
         session: StatementSession,

@@ -30,6 +30,8 @@ pub enum LockKey {
     Row(Bytes),
     /// All rows with this storage id. The writers of single rows share this lock.
     Table(TableId),
+    /// The existing rows whose keys have this prefix, which a large statement changes.
+    Prefix(Bytes),
     /// An advisory lock, which is a number. Clients decide what it protects.
     Advisory(AdvisoryKey),
 }
@@ -83,6 +85,8 @@ struct Table {
     owned: HashMap<Arc<str>, HashSet<LockKey>>,
     /// The lock for which each owner waits.
     waiting: HashMap<Arc<str>, Wanted>,
+    /// The prefixes that are locked, and some that were.
+    prefixes: HashSet<Bytes>,
     /// Number of locks on rows.
     rows: usize,
     /// The log index at which each advisory lock was last released.
@@ -354,7 +358,7 @@ impl Table {
             .is_some_and(|owned| owned.contains(key));
         match key {
             LockKey::Row(_) if !is_owned => self.rows = self.rows.saturating_sub(1),
-            LockKey::Row(_) | LockKey::Table(_) => {}
+            LockKey::Row(_) | LockKey::Table(_) | LockKey::Prefix(_) => {}
             LockKey::Advisory(key) => self.remember_release(*key, applied),
         }
         let Some(lock) = self.locks.get_mut(key) else {
@@ -431,6 +435,11 @@ impl OwnedLocks {
     /// Returns the owner.
     pub fn owner(&self) -> &Arc<str> {
         &self.owner
+    }
+
+    /// Returns true if the owner has a lock.
+    pub fn has_any(&self) -> bool {
+        self.locks.has_any(&self.owner)
     }
 
     /// Returns a mark after all locks that were taken so far.

@@ -12,6 +12,7 @@ mod advisory;
 mod background;
 mod batch;
 mod bound;
+mod changes;
 mod consume;
 mod contention;
 mod describe;
@@ -20,13 +21,16 @@ mod execute;
 mod hold_session;
 mod hold_temporary;
 mod inspect;
+mod json_arrays;
 mod locks;
 mod open;
 mod params;
 mod planning;
 mod render;
+mod rounds;
 mod row_locks;
 mod sessions;
+mod spills;
 mod streamed;
 mod temporary;
 mod threads;
@@ -69,6 +73,7 @@ pub(crate) use self::inspect::{Inspect, Inspection, Inspector};
 pub use self::open::{BeginLoad, BeginTransaction, LoadRequest};
 pub(crate) use self::planning::{Planning, RequestState};
 pub use self::sessions::locks_lost;
+pub(crate) use self::spills::Spills;
 pub use self::streamed::{ResultPart, ResultStream, RowsRequest};
 pub use self::temporary::TemporarySessions;
 
@@ -87,6 +92,7 @@ pub struct SqlService {
     streams: StatementThreads,
     activity: Activity,
     open: OpenTransactions,
+    spills: Spills,
     locks: Locks,
     sessions: LockSessions,
     metrics: Arc<Metrics>,
@@ -99,8 +105,8 @@ impl SqlService {
         accounts: Accounts,
         catalog: Catalog,
         planning: Planning,
-        topics: TopicService,
-        jobs: JobService,
+        (topics, jobs): (TopicService, JobService),
+        spills: Spills,
         metrics: Arc<Metrics>,
     ) -> SqlService {
         let memory = Arc::new(Shares::new(STATEMENT_MEMORY_MAX_BYTES));
@@ -116,7 +122,8 @@ impl SqlService {
             threads: Arc::new(StatementThreads::new(Arc::clone(&memory))),
             streams: StatementThreads::of_streams(memory),
             activity: Activity::new(consensus.raft().node_id()),
-            open: OpenTransactions::new(locks.clone()),
+            open: OpenTransactions::new(locks.clone(), spills.clone()),
+            spills,
             sessions: LockSessions::new(consensus.clone(), locks.clone()),
             locks,
             consensus,

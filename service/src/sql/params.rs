@@ -15,9 +15,19 @@ pub fn read(params: &[api::Param], types: &[Option<String>]) -> Result<Vec<Param
         .iter()
         .enumerate()
         .map(|(i, param)| {
-            let value = self::param(i + 1, param.json())?;
             let Some(Some(name)) = types.get(i) else {
-                return Ok(value.into());
+                return Ok(self::param(i + 1, param.json())?.into());
+            };
+            let is_json = |of: &str| {
+                ["JSON", "JSONB"]
+                    .iter()
+                    .any(|json| json.eq_ignore_ascii_case(of))
+            };
+            let value = match param.json() {
+                json if json.starts_with('[') && name.rsplit("::").next().is_some_and(is_json) => {
+                    Value::Text(json.to_owned())
+                }
+                json => self::param(i + 1, json)?,
             };
             let (value, declared) = match name.split_once("::") {
                 Some(("", declared)) => (value, Some(declared)),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use sql::names::QualifiedName;
 use sql::{
-    Catalog, DeferredReference, Description, Found, Load, Param, Plan, Planner, RowLocks,
+    Catalog, DeferredReference, Description, Found, Load, Param, Plan, Planner, Rounds, RowLocks,
     RowStream, SequenceSession, Session, Statement, TimeZone, Uploads,
 };
 use storage::{Read, Snapshot};
@@ -93,6 +93,7 @@ impl Planning {
             now: self.consensus.raft().now().wall_time,
             sequences: Arc::clone(&request.sequences),
             locking: None,
+            rounds: Rounds::Possible,
             uploads: request.uploads.clone(),
             ip: caller.ip.clone(),
             time_zone: call.session.zone()?,
@@ -117,6 +118,8 @@ pub struct StatementSession {
     pub sequences: Arc<SequenceSession>,
     /// The list to which the statement adds the rows that it locks. `None` if it locks none.
     pub locking: Option<Arc<RowLocks>>,
+    /// The round to plan, if the statement runs in rounds.
+    pub rounds: Rounds,
     /// The time zone in which the statement must run, see [`sql::time_zone`].
     pub time_zone: TimeZone,
     planner: Arc<Planner>,
@@ -140,8 +143,14 @@ impl StatementSession {
         params: &[Param],
         in_transaction: bool,
     ) -> sql::Result<Plan> {
-        let (planner, session) = (&self.planner, self.for_planner(&*state)?);
+        let (planner, mut session) = (&self.planner, self.for_planner(&*state)?);
         if !statement.is_read() {
+            let inner = match statement {
+                Statement::ExecuteAs(execute) => &execute.statement,
+                statement => statement,
+            };
+            let has_rounds = matches!(inner, Statement::Update(_) | Statement::Delete(_));
+            session.rounds = (has_rounds && self.locking.is_none()).then_some(&self.rounds);
             return planner
                 .plan(state, statement, &session, params, in_transaction)
                 .await;
@@ -278,6 +287,7 @@ impl StatementSession {
             backend_pid: self.backend_pid,
             settings: Some(&self.settings),
             locking: self.locking.as_ref(),
+            rounds: None,
             types: None,
             temporary: self.temporary.as_ref(),
         };

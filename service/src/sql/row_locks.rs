@@ -149,6 +149,24 @@ impl StatementBatch<'_> {
         )
     }
 
+    /// Locks the rows with a prefix until the unit has an outcome, see [`OwnedLocks::take_prefix`].
+    pub(super) async fn lock_prefix(&mut self, prefix: Vec<u8>) -> Result<()> {
+        let (service, call) = (self.service, self.call);
+        let mut client = self.client(None);
+        let (own, _) = self.write_locks.get_or_insert_with(|| {
+            let owner = ulid::Ulid::generate().to_string();
+            (service.locks.of_owner(&owner), writer_deadline(call))
+        });
+        client.transaction = Some(Arc::clone(own.owner()));
+        own.take_prefix(&client, prefix.into(), call).await
+    }
+
+    /// Returns true after [`StatementBatch::lock_prefix`].
+    pub(super) fn has_locked(&self, prefix: &[u8]) -> bool {
+        let own = self.write_locks.as_ref();
+        own.is_some_and(|(own, _)| own.has_prefix(prefix))
+    }
+
     /// Waits if open transactions have locked rows that the planned statements lock too. Returns
     /// false if it did not have to wait. The planned statements do not lock these rows, because
     /// they commit at once.

@@ -3,22 +3,23 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::Message;
 use raft::apply::idempotency;
 use sha2::{Digest, Sha256};
 use sql::statement::Isolation;
-use sql::{Answer, RowLock, Statement};
-use storage::{Batch, Snapshot};
+use sql::{Answer, RowLock, Spill, Statement};
+use storage::Snapshot;
 use types::command::{Command, CommandKind, Envelope, Expectation, Idempotency};
 use types::ids::{JobId, LogIndex, TableId, Term};
-use types::limits::{ENVELOPE_MAX_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES, REPLAN_MAX};
+use types::limits::{IDEMPOTENCY_ANSWER_MAX_BYTES, REPLAN_MAX};
 use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection, Replayed};
 use types::{Error, ErrorCode, Result};
 
 use super::batch::StatementBatch;
+use super::changes::UnitChanges;
 use super::contention::Turn;
 use super::evaluate::{Evaluated, Evaluation};
 use super::locks::Written;
+use super::planning::StatementSession;
 use super::render::{self, ReceiptRange};
 use super::{Fragment, SqlService};
 use crate::call::{CallFailure, key_reused};
@@ -81,6 +82,10 @@ pub(super) struct Planned {
     pub locked: Vec<RowLock>,
     /// The storage ids of the tables to which nobody else may write before the commit.
     whole_tables: Vec<TableId>,
+    /// The expectations and commands that come first, and are on disk.
+    spill: Option<Spill>,
+    /// The prefix of the rows that must be locked before the unit can be planned.
+    needs_lock: Option<Vec<u8>>,
 }
 
 /// Reason why a unit cannot be planned.
@@ -96,6 +101,10 @@ impl Planned {
     /// Returns which statement of the unit a command belongs to.
     fn statement_of(&self, command: usize) -> usize {
         self.commands_upto.partition_point(|upto| *upto <= command)
+    }
+
+    fn has_commands(&self) -> bool {
+        !self.commands.is_empty() || self.spill.is_some()
     }
 
     fn written(&self) -> Written {
@@ -184,7 +193,14 @@ impl StatementBatch<'_> {
         if let Some(fragments) = replay.map_err(|e| at_end(e.into()))? {
             return Ok(Attempt::Done(fragments));
         }
-        let planned = self.plan(&view, unit).await;
+        let mut planned = self.plan(&view, unit).await;
+        if let Some(prefix) = planned.as_mut().ok().and_then(|p| p.needs_lock.take()) {
+            *turn = None;
+            let locked = Box::pin(self.lock_prefix(prefix)).await;
+            return locked
+                .map(|()| Attempt::Outdated)
+                .map_err(|e| at_end(e.into()));
+        }
         // This request, or a similar one, may have started a job that is still running.
         let mut waited = self.wait_for_job(unit, (&view, &planned), last, turn).await;
         if let Ok(false) = waited {
@@ -195,7 +211,7 @@ impl StatementBatch<'_> {
         }
         // An error, or a result without changes, must reflect every write that was acknowledged
         // before the request arrived. If the snapshot is older, plan again.
-        let proposes = planned.as_ref().is_ok_and(|p| !p.commands.is_empty());
+        let proposes = planned.as_ref().is_ok_and(Planned::has_commands);
         if !proposes && !self.is_fresh(&view).await.map_err(|e| at_end(e.into()))? {
             return Ok(Attempt::Outdated);
         }
@@ -221,7 +237,8 @@ impl StatementBatch<'_> {
         let envelope = self.envelope(&mut planned, term, last);
         let envelope = envelope.map_err(|e| at_end(e.into()))?;
         self.running.begin_commit();
-        let proposed = service.consensus.propose(envelope, self.call.deadline);
+        let (spill, deadline) = (planned.spill.take(), self.call.deadline);
+        let proposed = service.consensus.propose_after(spill, envelope, deadline);
         let (index, outcome) = proposed.await.map_err(at_end)?;
         drop(in_flight);
         let fragments = match outcome {
@@ -284,7 +301,8 @@ impl StatementBatch<'_> {
             return Err(at_first(conflict().into()));
         }
         self.audit(planned.audits, term).await.map_err(at_first)?;
-        let (expectations, numbers) = sql::after_rollback(&planned.expectations, &planned.commands);
+        let in_memory = (&planned.expectations[..], &planned.commands[..]);
+        let (expectations, numbers) = after_rollback(planned.spill.as_ref(), in_memory);
         // The expectations include the definitions of the sequences, because the numbers are of no
         // use if a sequence was altered meanwhile.
         self.commit_alone(expectations, numbers, term)
@@ -331,6 +349,7 @@ impl StatementBatch<'_> {
             return Ok(());
         }
         let envelope = Envelope {
+            staged: None,
             request_id: Bytes::copy_from_slice(&self.call.request),
             term,
             actor: self.caller()?.user.clone(),
@@ -382,18 +401,18 @@ impl StatementBatch<'_> {
         let at_first = |error| (unit.first, error);
         let mut session = self.session(view).map_err(at_first)?;
         let (mut room, deadline) = (self.room(), self.call.deadline);
-        let mut ordinal = 0;
-        let mut transaction = unit.begin(Arc::clone(&view.state));
-        let mut state = transaction.state();
+        let transaction = unit.begin(Arc::clone(&view.state));
+        let user = &self.caller().map_err(at_first)?.user;
+        let mut changes = UnitChanges::new(transaction, &self.service.spills, user);
         for (offset, statement) in unit.statements.iter().enumerate() {
             let at_this = |error| (unit.first + offset, error);
-            let audit = session.audit(&*state, statement, self.params(unit.first + offset));
+            let audit = session.audit(&*changes.state, statement, self.params(unit.first + offset));
             let audit = self.service.checked(audit).map_err(at_this)?;
             planned.audits.extend(audit);
             let locks = statement.locks_rows();
             session.locking = locks.then(|| self.service.row_locks(&self.client(None), view));
             let evaluation = Evaluation {
-                state: Arc::clone(&state),
+                state: Arc::clone(&changes.state),
                 statements: self.statements,
                 at: unit.first + offset,
                 params: self.params(unit.first + offset),
@@ -403,7 +422,17 @@ impl StatementBatch<'_> {
                 as_values: false,
             };
             let evaluated = self.service.evaluate(evaluation, deadline);
-            let Evaluated { plan, json, .. } = evaluated.await.map_err(at_this)?;
+            let mut evaluated = evaluated.await.map_err(at_this)?;
+            if let Some(first) = evaluated.plan.next_round.take() {
+                if unit.commits && !self.has_locked(&first.prefix) {
+                    planned.needs_lock = Some(first.prefix);
+                    return Ok(());
+                }
+                let place = (unit.first + offset, unit.transaction);
+                let rounds = self.in_rounds(place, *first, session.clone(), &mut changes);
+                evaluated = Box::pin(rounds).await.map_err(at_this)?;
+            }
+            let Evaluated { plan, json, .. } = evaluated;
             room = room.saturating_sub(json.len());
             planned.results.push(json);
             if let Some(locking) = session.locking.take() {
@@ -414,15 +443,7 @@ impl StatementBatch<'_> {
             }
             let is_last = offset + 1 == unit.statements.len();
             let has_temporary = self.call.session.temporary.is_some();
-            let is_needed = !is_last || has_temporary || transaction.defers_with(&plan);
-            if plan.writes && is_needed {
-                let mut overlay = Batch::new(state);
-                let added = sql::overlay(&mut overlay, &plan, &mut ordinal);
-                self.service.consensus.stored(added).map_err(at_this)?;
-                state = Arc::new(overlay);
-            }
-            let before = planned.commands_upto.last().copied().unwrap_or(0);
-            planned.commands_upto.push(before + plan.commands.len());
+            let is_needed = !is_last || has_temporary || changes.transaction.defers_with(&plan);
             let job = match plan.writes {
                 true => &mut planned.job,
                 false => &mut planned.waits_for,
@@ -430,22 +451,36 @@ impl StatementBatch<'_> {
             *job = job.or(plan.job);
             planned.continues |= plan.continues;
             planned.whole_tables.extend(&plan.locked_tables);
-            if plan.has_effect() {
-                let pushed = self.service.checked(transaction.push(plan));
-                pushed.map_err(at_this)?;
-            }
+            let added = self.service.checked(changes.add(plan, is_needed));
+            added.map_err(at_this)?;
+            let UnitChanges {
+                transaction, state, ..
+            } = &mut changes;
+            planned.commands_upto.push(transaction.command_count());
             let due = transaction.due(false);
             let checked = self
                 .service
-                .check_references(&session, &state, due, deadline);
+                .check_references(&session, state, due, deadline);
             checked.await.map_err(at_this)?;
         }
+        self.end_plan(unit, &session, changes, planned).await
+    }
+
+    /// Adds what follows the last statement of a unit, and moves its changes into `planned`.
+    async fn end_plan(
+        &self,
+        unit: &Unit<'_>,
+        session: &StatementSession,
+        changes: UnitChanges<'_>,
+        planned: &mut Planned,
+    ) -> Result<(), (usize, Error)> {
+        let (mut transaction, state) = (changes.transaction, changes.state);
         let at_last = |error| (unit.last(), error);
         if unit.commits && planned.waits_for.is_none() {
             let due = transaction.due(true);
             let checked = self
                 .service
-                .check_references(&session, &state, due, deadline);
+                .check_references(session, &state, due, self.call.deadline);
             checked.await.map_err(at_last)?;
         }
         let ended = self.service.checked(session.on_commit(state));
@@ -457,13 +492,13 @@ impl StatementBatch<'_> {
         let reads = reads.map_err(at_last)?;
         let tables = self.service.checked(transaction.whole_tables(None));
         planned.whole_tables.extend(tables.map_err(at_last)?);
+        planned.spill = transaction.spilled().cloned();
         (planned.expectations, planned.commands) = transaction.into_parts();
         planned.expectations.extend(reads);
         Ok(())
     }
 
-    /// Moves the commands of a planned unit into an envelope. Returns VALUE_TOO_LARGE if it exceeds
-    /// the limit.
+    /// Moves the commands of a planned unit into an envelope.
     fn envelope(&self, planned: &mut Planned, term: Term, last: usize) -> Result<Envelope> {
         let mut commands = std::mem::take(&mut planned.commands);
         // A retry of the request must not find the results of a part of it.
@@ -475,25 +510,15 @@ impl StatementBatch<'_> {
                 idempotency = None;
             }
         }
-        let envelope = Envelope {
+        Ok(Envelope {
             request_id: Bytes::copy_from_slice(&self.call.request),
             term,
             actor: self.caller()?.user.clone(),
             expectations: std::mem::take(&mut planned.expectations),
             commands,
             idempotency,
-        };
-        let bytes = envelope.encoded_len();
-        if bytes > ENVELOPE_MAX_BYTES {
-            return Err(Error::new(
-                ErrorCode::ValueTooLarge,
-                format!(
-                    "the transaction has {bytes} bytes, more than the limit of \
-                     {ENVELOPE_MAX_BYTES}; split it"
-                ),
-            ));
-        }
-        Ok(envelope)
+            staged: None,
+        })
     }
 
     /// Returns true if the result must be stored even if there is nothing to commit. Otherwise a
@@ -586,9 +611,10 @@ impl SqlService {
         }
         let view = self.consensus.local_view();
         // The stored result of a repeated request has a range for each command, so merge them.
-        let messages = merged(messages);
-        let mut ranges = Vec::with_capacity(messages.len());
-        for range in &messages {
+        let mut merged = Vec::new();
+        AppendedRange::merge(&mut merged, messages);
+        let mut ranges = Vec::with_capacity(merged.len());
+        for range in &merged {
             let topic = self.catalog.topic_by_id(&*view.state, range.topic_id);
             if let Some(topic) = self.consensus.stored(topic)? {
                 ranges.push(ReceiptRange {
@@ -603,29 +629,27 @@ impl SqlService {
     }
 }
 
+/// Same as [`sql::after_rollback`], for a transaction that may have changes on disk.
+pub(super) fn after_rollback(
+    spill: Option<&Spill>,
+    (expectations, commands): (&[Expectation], &[Command]),
+) -> (Vec<Expectation>, Vec<Command>) {
+    let mut all = spill.map(Spill::after_rollback).unwrap_or_default();
+    let (expectations, commands) = sql::after_rollback(expectations, commands);
+    all.0.extend(expectations);
+    all.1.extend(commands);
+    all
+}
+
 /// Returns all messages of an envelope. Consecutive ranges are merged.
 pub(super) fn appended(results: &[CommandResult]) -> Vec<AppendedRange> {
     let written = results.iter().filter_map(|result| match result {
         CommandResult::Written(ranges) => Some(ranges),
         _ => None,
     });
-    merged(written.flatten())
-}
-
-/// Merges consecutive ranges.
-fn merged<'a>(ranges: impl IntoIterator<Item = &'a AppendedRange>) -> Vec<AppendedRange> {
-    let mut out: Vec<AppendedRange> = Vec::new();
-    for range in ranges {
-        let before = out.iter_mut().find(|known| {
-            (known.topic_id, known.partition) == (range.topic_id, range.partition)
-                && known.first_offset + known.count == range.first_offset
-        });
-        match before {
-            Some(known) => known.count += range.count,
-            None => out.push(range.clone()),
-        }
-    }
-    out
+    let mut merged = Vec::new();
+    AppendedRange::merge(&mut merged, written.flatten());
+    merged
 }
 
 fn conflict() -> Error {

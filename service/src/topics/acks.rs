@@ -214,6 +214,7 @@ impl TopicService {
             }
             let topic = self.topic(topic, call.deadline).await?;
             let envelope = Envelope {
+                staged: None,
                 request_id: Bytes::copy_from_slice(&call.request),
                 term,
                 actor: call.caller()?.user.clone(),

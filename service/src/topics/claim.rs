@@ -376,6 +376,7 @@ fn claim_envelope(
         lease_ms,
     };
     Envelope {
+        staged: None,
         request_id: Bytes::new(),
         term,
         actor: actor.to_owned(),

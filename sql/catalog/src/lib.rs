@@ -10,6 +10,7 @@ pub mod expiry;
 pub mod failure;
 pub mod locks;
 pub mod permissions;
+pub mod rounds;
 pub mod sequences;
 pub mod session;
 pub mod shares;

@@ -11,6 +11,7 @@ use types::schema::{Namespace, Role, ScramVerifier};
 
 use crate::catalog::Found;
 use crate::locks::RowLocks;
+use crate::rounds::Rounds;
 use crate::sequences::SequenceSession;
 use crate::temporary;
 use crate::uploads::Uploads;
@@ -52,6 +53,8 @@ pub struct Session<'a> {
     /// The list to which the statement adds the rows that it locks. `None` if FOR UPDATE and FOR
     /// SHARE have no effect.
     pub locking: Option<&'a Arc<RowLocks>>,
+    /// `None` if the statement cannot run in rounds.
+    pub rounds: Option<&'a Rounds>,
     /// The enum types that expressions can use. The planner sets this field.
     pub types: Option<&'a UserTypes>,
     /// The namespace with the temporary tables of the client's session, as it is in the latest
@@ -75,6 +78,7 @@ impl<'a> Session<'a> {
             backend_pid: 0,
             settings: None,
             locking: None,
+            rounds: None,
             types: Some(types),
             temporary: None,
         }

@@ -16,9 +16,10 @@ use crate::corrections::rewrite::correlated::{self, Subqueries};
 use crate::corrections::rewrite::domains::Compile;
 use crate::corrections::rewrite::{
     self, expanded_rows, grouping_id, guard, implicit_times, inherited_order, json_groups,
-    lateral_filters, lateral_functions, multisets, null_safe_joins, outer_aggregates, outer_rows,
-    records, row_counts, shared_rows, subquery_columns, volatile,
+    lateral_filters, lateral_functions, limited_rows, multisets, null_safe_joins, outer_aggregates,
+    outer_rows, records, row_counts, shared_rows, subquery_columns, volatile,
 };
+use crate::corrections::syntax::unnest_aliases;
 use crate::corrections::syntax::{
     calls, case_columns, cast_names, distinct_on, empty_lists, frame_markers, group_by, having,
     hidden_names, hypothetical, idioms, inner_names, listed_rows, operand_names, outer_names,
@@ -94,6 +95,7 @@ const SYNTAX: &[SyntaxPass] = &[
     ("set-returning functions", |query, with| {
         ours(set_functions::translate(query, &|name| with.names.get_function_meta(name).is_some()))
     }),
+    ("aliases beside UNNEST", |query, _| done(unnest_aliases::rename, query)),
     ("literals in recursion", |query, _| done(recursion::type_literals, query)),
     ("outer names", |query, _| ours(outer_names::qualify(query))),
     ("columns in CASE", |query, _| done(case_columns::mark, query)),
@@ -139,6 +141,7 @@ pub const LOGICAL: &[LogicalPass] = &[
     ("LATERAL functions", |plan, _| lateral_functions::plan(plan)),
     ("sorts before expansion", |plan, _| expanded_rows::plan(plan)),
     ("hidden grouping id", |plan, _| grouping_id::hide(plan)),
+    ("subqueries after LIMIT", |plan, _| limited_rows::plan(plan)),
     ("subqueries as columns", |plan, _| subquery_columns::plan(plan)),
     ("inherited order", |plan, _| inherited_order::plan(plan)),
     ("correlated subqueries", |plan, with| correlated::plan(plan, with.subqueries)),

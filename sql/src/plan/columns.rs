@@ -61,6 +61,7 @@ pub(super) fn new_column(
         data_type: definition.data_type,
         is_float: definition.is_float,
         is_jsonb: definition.is_jsonb,
+        has_own_name: definition.has_own_name,
         length: definition.length,
         second_digits: definition.second_digits,
         enum_type: None,

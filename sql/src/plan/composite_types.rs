@@ -123,6 +123,7 @@ fn attribute(
             name: declared.name.clone(),
             is_float: declared.is_float,
             is_jsonb: declared.is_jsonb,
+            has_own_name: declared.has_own_name,
             length: declared.length,
             second_digits: declared.second_digits,
             ..column_of(declared.data_type)

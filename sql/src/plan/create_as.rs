@@ -119,6 +119,7 @@ fn definitions(
             data_type: column.data_type,
             is_float: column.is_float,
             is_jsonb: declared[at].is_jsonb,
+            has_own_name: false,
             length: declared[at].length,
             second_digits: declared[at].second_digits,
             type_name: column.enum_type.map(|of| QualifiedName {

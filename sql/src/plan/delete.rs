@@ -1,13 +1,12 @@
 //! Plans DELETE.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::permissions;
-use sql_query::{Keep, TargetRows, params};
+use sql_query::{Chunk, Keep, TargetRows, params};
 use sql_syntax::statement::Delete;
 use types::ErrorCode;
 use types::schema::{RowOp, Table};
@@ -18,7 +17,7 @@ use super::context::Context;
 use super::draft::Plan;
 use super::returning::Returning;
 use super::rows::RowWriter;
-use super::{jobs, joined, references, rewrite, view_writes};
+use super::{jobs, joined, references, rewrite, rounds, view_writes};
 
 pub(super) async fn plan(context: &Context<'_>, delete: &Delete) -> Result<Plan> {
     let found = context.relation(&delete.table)?;
@@ -40,31 +39,25 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -
     }
     let delete = without_alias(delete, &table.record)?;
     let delete = &*delete;
-    let in_background = |error| rewrite::delete(context, &table, delete, error);
+    let too_large = |error| match rounds::current(context) {
+        Some(round) => rounds::smaller(round, error),
+        None => rewrite::delete(context, &table, delete, error),
+    };
     let (alias, returning) = (delete.alias.as_deref(), delete.returning.as_deref());
     let returning = Returning::new(context, &table.record, alias, returning)?;
-    let stored = context
-        .planner
-        .engine
-        .matching_rows(
-            Arc::clone(&context.read),
-            TargetRows {
-                table: &table.record,
-                owner: writer.owner,
-                selection: delete.selection.as_ref(),
-                keep: needed(&table.record, returning.as_ref()),
-            },
-            &context.session,
-            context.params,
-        )
-        .await;
-    let stored = match stored {
+    let target = TargetRows {
+        table: &table.record,
+        owner: writer.owner,
+        selection: delete.selection.as_ref(),
+        keep: needed(&table.record, returning.as_ref()),
+    };
+    let Chunk { rows: stored, next } = match rounds::rows(context, target).await {
         Err(Failure::Refused(error)) if error.code == ErrorCode::ValueTooLarge => {
-            return in_background(error);
+            return too_large(error);
         }
         stored => stored?,
     };
-    let row_count = stored.len() as u64;
+    let row_count = rounds::changed(context, stored.len());
     let returned = match returning {
         Some(returning) => {
             let values = stored.iter().map(|row| row.values.clone());
@@ -77,19 +70,21 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -
         .map(|before| RowChange::Delete { before })
         .collect();
     match writer.write(&changes) {
-        Err(Failure::Refused(error)) if writer.is_full => return in_background(error),
+        Err(Failure::Refused(error)) if writer.is_full => return too_large(error),
         written => written?,
     }
     let message = format!("Deleted {row_count} row(s)");
     let answer = Answer::changed(message, row_count, returned);
-    if changes.is_empty() {
-        return Ok(Plan::nothing(answer));
-    }
     let owner = writer.owner;
-    match writer.draft.into_plan(answer) {
-        Ok(plan) => references::enforce(context, &table.record, owner, changes, plan),
-        Err(error) => in_background(error),
-    }
+    let mut plan = match changes.is_empty() {
+        true => Plan::nothing(answer),
+        false => match writer.draft.into_plan(answer) {
+            Ok(plan) => references::enforce(context, &table.record, owner, changes, plan)?,
+            Err(error) => return too_large(error),
+        },
+    };
+    plan.next_round = rounds::following(context, next, row_count);
+    Ok(plan)
 }
 
 /// Returns the parts of each row that the plan needs. The whole row is needed for index entries,

@@ -6,6 +6,7 @@ use serde::Serialize;
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::{Found, unchanged, versioned};
 use sql_catalog::failure::Result;
+use sql_catalog::rounds::Round;
 use sql_catalog::session::Session;
 use storage::keys::{Kind, catalog as keys, rows};
 use storage::{KeyRange, Read};
@@ -15,7 +16,7 @@ use types::command::{
 };
 use types::ids::{JobId, LogIndex, NamespaceId, TableId};
 use types::job::Job;
-use types::limits::ENVELOPE_MAX_BYTES;
+use types::limits::PLAN_MAX_BYTES;
 use types::schema::{AuditRecord, Namespace, Table};
 use types::temporary::is_temporary;
 use types::value::Value;
@@ -23,9 +24,8 @@ use types::{Error, ErrorCode};
 
 use super::deferred::{CheckTimeChange, DeferredReference};
 
-/// Bytes reserved for the other fields of an envelope: the request id, the actor, and the response
-/// that is stored with an idempotency key.
-const ENVELOPE_OVERHEAD_BYTES: usize = 128 * 1024;
+/// The size of the largest plan, in bytes. Tests reach it with less data.
+pub(super) const MAX_BYTES: usize = PLAN_MAX_BYTES / if cfg!(test) { 16 } else { 1 };
 
 /// The result of planning a statement: the commands, the expectations under which they are valid,
 /// and the statement's result if they are applied.
@@ -53,6 +53,8 @@ pub struct Plan {
     pub check_times: Option<CheckTimeChange>,
     /// The storage ids of the SHARED tables that LOCK TABLE names. Their writers should wait.
     pub locked_tables: Vec<TableId>,
+    /// The round that must be planned after this plan, which then has no `answer`.
+    pub next_round: Option<Box<Round>>,
 }
 
 impl Plan {
@@ -68,6 +70,7 @@ impl Plan {
             deferred: Vec::new(),
             check_times: None,
             locked_tables: Vec::new(),
+            next_round: None,
         }
     }
 
@@ -287,7 +290,7 @@ impl Draft {
     /// Returns the plan. Its first command writes all changes; the others follow in order.
     ///
     /// # Errors
-    /// `VALUE_TOO_LARGE` if the plan does not fit into an envelope.
+    /// `VALUE_TOO_LARGE` if the plan exceeds [`PLAN_MAX_BYTES`].
     pub fn into_plan(self, answer: Answer) -> types::Result<Plan> {
         let mut commands = self.commands;
         if !self.write.changes.is_empty() || !self.write.delete_ranges.is_empty() {
@@ -305,26 +308,25 @@ impl Draft {
     }
 }
 
-/// Returns `VALUE_TOO_LARGE` if the expectations and commands do not fit into one envelope.
+/// Returns `VALUE_TOO_LARGE` if the expectations and commands are too large for one plan.
 pub(super) fn check_size(expectations: &[Expectation], commands: &[Command]) -> types::Result<()> {
     let bytes = expectations.iter().map(Message::encoded_len).sum::<usize>()
         + commands.iter().map(Message::encoded_len).sum::<usize>();
-    within_envelope(bytes)
+    within_plan(bytes)
 }
 
-/// Returns `VALUE_TOO_LARGE` if a statement of this size does not fit into an envelope.
-pub(super) fn within_envelope(bytes: usize) -> types::Result<()> {
-    if bytes + ENVELOPE_OVERHEAD_BYTES <= ENVELOPE_MAX_BYTES {
+/// Returns `VALUE_TOO_LARGE` if a statement of this size is too large for one plan.
+pub(super) fn within_plan(bytes: usize) -> types::Result<()> {
+    if bytes <= MAX_BYTES {
         return Ok(());
     }
-    Err(exceeds_envelope())
+    Err(exceeds_plan())
 }
 
-/// Returns the error of [`within_envelope`].
-pub(super) fn exceeds_envelope() -> Error {
-    let message = format!(
-        "the transaction changes more than {ENVELOPE_MAX_BYTES} bytes; split it into smaller ones"
-    );
+/// Returns the error of [`within_plan`].
+pub(super) fn exceeds_plan() -> Error {
+    let message =
+        format!("the statement changes more than {MAX_BYTES} bytes; split it into smaller ones");
     Error::new(ErrorCode::ValueTooLarge, message)
 }
 

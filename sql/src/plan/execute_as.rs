@@ -70,6 +70,10 @@ pub(super) async fn plan(context: &Context<'_>, execute: &ExecuteAs) -> Result<P
         // The statement has not run. It waits for a background job, and is planned again.
         return Ok(plan);
     }
+    if plan.next_round.is_some() {
+        // The last round records the statement.
+        return Ok(plan);
+    }
     plan.commands.push(audit(&context.session, execute, &user)?);
     plan.writes = true;
     Ok(plan)

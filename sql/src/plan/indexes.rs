@@ -23,7 +23,7 @@ use types::{Error, ErrorCode, SqlState};
 
 use super::constraints::free_index_name;
 use super::context::{Context, invalid, no_namespace};
-use super::draft::{AuditEntry, Draft, Plan, json, within_envelope};
+use super::draft::{AuditEntry, Draft, Plan, json, within_plan};
 use super::expressions::{compile, text_in};
 use super::index_entries::{IndexedRow, PreparedIndex, owner_and_row};
 use super::whole::{self, Large};
@@ -79,7 +79,15 @@ fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
     type_users::register(context, &mut draft, &table)?;
     draft.put(found.key, json(&table));
     audit(context, &mut draft, "CREATE INDEX", (&table, &name));
-    let mut plan = draft.into_plan(Answer::done(format!("Index {name} created")))?;
+    let mut answer = Answer::done(format!("Index {name} created"));
+    let method = table.indexes.last().and_then(Index::method);
+    if let Some((method, _)) = method.filter(|(_, class)| !class.is_empty()) {
+        answer = answer.with_notice(format!(
+            "vector search is exact and reads all rows that the other conditions leave; the \
+             {method} index is not used"
+        ));
+    }
+    let mut plan = draft.into_plan(answer)?;
     if is_reused {
         // The name is not free, but it belongs to the table, which is expected to be unchanged.
         let is_free = Expectation::absent(name_key);
@@ -200,7 +208,7 @@ pub(super) fn add(
     }
     let rows = match rows {
         Some(rows) => Some(rows),
-        None if table.indexes[number].is_gin() => Some(Vec::new()),
+        None if !table.indexes[number].has_entries() => Some(Vec::new()),
         None => whole::all_rows(context, draft, table, large)?,
     };
     match rows {
@@ -399,7 +407,7 @@ pub(super) fn build(
                 return Err(builder.violation(row).into());
             }
             bytes += entry.key.len() + entry.primary_key.len();
-            within_envelope(bytes)?;
+            within_plan(bytes)?;
             draft.put(entry.key, entry.primary_key);
         }
     }

@@ -170,6 +170,7 @@ fn copied(
         },
         is_float: column.is_float,
         is_jsonb: column.is_jsonb,
+        has_own_name: column.has_own_name,
         length: column.length,
         second_digits: column.second_digits,
         type_name: column.user_type().map(|of| QualifiedName {

@@ -72,6 +72,7 @@ mod reshaped;
 mod returning;
 mod retype;
 mod rewrite;
+mod rounds;
 mod routes;
 mod rows;
 mod schedules;
@@ -127,7 +128,7 @@ pub use self::jobs::{attach_request, job_answer};
 pub use self::loaded_rows::LoadedRows;
 pub use self::loads::{Ahead, Load};
 use self::returning::shows_query;
-pub use self::transaction::{Mark, Transaction, after_rollback, overlay};
+pub use self::transaction::{Mark, Spill, SpillSpace, Transaction, after_rollback, overlay};
 
 impl Planner {
     /// Plans a statement that writes.

@@ -16,7 +16,7 @@ use types::schema::{Namespace, PUBLIC_NAMESPACE, Role, Table};
 
 use super::context::{Context, invalid, no_namespace, refuse_system};
 use super::dependents::drop_with_dependents;
-use super::draft::{AuditEntry, Draft, Plan, json, within_envelope};
+use super::draft::{AuditEntry, Draft, Plan, json, within_plan};
 use super::edits::Edits;
 use super::enum_types;
 use super::references::Enforcer;
@@ -38,7 +38,7 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateNamespace) -> R
             return Ok(plan);
         }
         bytes += plan.encoded_len();
-        within_envelope(bytes)?;
+        within_plan(bytes)?;
         parts.add(plan, None)?;
     }
     parts.finish(answer)

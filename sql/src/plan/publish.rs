@@ -16,7 +16,7 @@ use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::context::{Context, invalid};
-use super::draft::{Draft, Plan, within_envelope};
+use super::draft::{Draft, Plan, within_plan};
 use super::events::check_message_key;
 use super::insert;
 use super::topics::still_exists;
@@ -40,7 +40,7 @@ pub(super) async fn plan_as(context: &Context<'_>, publish: &Publish, user: &str
         let key = key.filter(|key| !key.is_null()).map(to_text);
         let payload = payload(&row[publish.payload_at])?;
         bytes += payload.len();
-        within_envelope(bytes)?;
+        within_plan(bytes)?;
         messages.push(Published {
             event: event(context, &topic.record, user, key.unwrap_or_default())?,
             body: payload.into(),

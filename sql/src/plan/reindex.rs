@@ -35,7 +35,8 @@ pub(super) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<Plan> {
         return Ok(jobs::wait_for(job));
     }
     // The rows are stored in the order of the primary key, and a GIN index has no entries.
-    let is_meant = |index: &Index| !index.is_gin() && only.is_none_or(|name| *name == index.name);
+    let is_meant =
+        |index: &Index| index.has_entries() && only.is_none_or(|name| *name == index.name);
     if !found.record.indexes.iter().any(is_meant) {
         return skipped("there are no index entries to rebuild");
     }

@@ -75,6 +75,7 @@ impl Retyping {
                 data_type: change.data_type,
                 is_float: change.is_float,
                 is_jsonb: change.is_jsonb,
+                has_own_name: change.has_own_name,
                 length: change.length,
                 second_digits: change.second_digits,
                 enum_type: None,

@@ -1,4 +1,4 @@
-//! UPDATE and DELETE of more rows than one log entry may change.
+//! UPDATE and DELETE of more rows than one plan may change, as a background job.
 //!
 //! Readers must never see a part of a statement's changes. A job therefore copies all rows to new
 //! keys, and changes those that the statement affects. Its last step switches the table's record to
@@ -40,10 +40,11 @@ use super::draft::{Draft, Plan, json};
 use super::jobs::{self, StepResult};
 use super::rows::RowWriter;
 use super::type_users::with_namespaces;
-use super::{column_sequences, conversions, foreign_keys};
+use super::{column_sequences, conversions, foreign_keys, rounds};
 
-/// Starts a job for an UPDATE that is too large for one log entry. If a job cannot run it, returns
-/// `error`, which says that the statement is too large, together with the reason.
+/// Starts a job for an UPDATE that is too large for one plan. If a job cannot run it, it runs
+/// in [`rounds`]. If that is impossible too, returns `error`, which says that the statement is too
+/// large, together with the reason.
 pub(super) fn update(
     context: &Context<'_>,
     table: &Found<Table>,
@@ -68,9 +69,7 @@ pub(super) fn update(
         true => !table.record.routes.is_empty(),
         false => has_route(&table.record, RowOp::Update),
     };
-    let obstacle = if has_subquery {
-        Some("it contains a subquery")
-    } else if sends_messages || table.record.schedules_messages() {
+    let obstacle = if sends_messages || table.record.schedules_messages() {
         Some("the table has topic sources for this change")
     } else if update.assignments.iter().any(is_file) {
         Some("it sets a FILE column")
@@ -89,6 +88,7 @@ pub(super) fn update(
         set: Some(set?),
         selection: update.selection.as_ref(),
         has_returning: update.returning.is_some(),
+        has_subquery,
         obstacle,
     };
     start(context, table, statement, error)
@@ -108,6 +108,7 @@ pub(super) fn delete(
         set: None,
         selection: delete.selection.as_ref(),
         has_returning: delete.returning.is_some(),
+        has_subquery: false,
         obstacle: sends_messages.then_some("the table has topic sources for this change"),
     };
     start(context, table, statement, error)
@@ -117,11 +118,13 @@ fn has_route(table: &Table, op: RowOp) -> bool {
     table.routes.iter().any(|route| route.op == op)
 }
 
-/// An UPDATE or DELETE that is too large for one log entry.
+/// An UPDATE or DELETE that is too large for one plan.
 struct Statement<'a> {
     set: Option<Vec<(String, Option<String>)>>,
     selection: Option<&'a Expr>,
     has_returning: bool,
+    /// True if a new value has a subquery.
+    has_subquery: bool,
     /// The reason why no job can execute the statement, if the caller has found one.
     obstacle: Option<&'static str>,
 }
@@ -138,12 +141,19 @@ impl Statement<'_> {
             Some("foreign keys of other tables may reference its rows")
         } else if !table.foreign_keys.is_empty() && self.set.is_some() {
             Some("the table has foreign keys")
-        } else if self.has_returning {
+        } else {
+            self.obstacle_to_parts().or(self.obstacle)
+        }
+    }
+
+    /// Returns the reason why neither a job nor rounds can run the statement part by part.
+    fn obstacle_to_parts(&self) -> Option<&'static str> {
+        if self.has_returning {
             Some("it uses RETURNING")
-        } else if self.selection.is_some_and(has_subquery) {
+        } else if self.has_subquery || self.selection.is_some_and(has_subquery) {
             Some("it contains a subquery")
         } else {
-            self.obstacle
+            None
         }
     }
 }
@@ -152,15 +162,22 @@ fn start(
     context: &Context<'_>,
     found: &Found<Table>,
     statement: Statement<'_>,
-    mut error: Error,
+    error: Error,
 ) -> Result<Plan> {
     let table = &found.record;
-    if let Some(obstacle) = statement.obstacle(context, table) {
+    let obstacle_to_parts = statement.obstacle_to_parts();
+    let without_job = |obstacle: &str, mut error: Error| {
+        if context.session.rounds.is_some() {
+            return rounds::begin(context, table, obstacle_to_parts, error);
+        }
         error.message = format!(
             "{}. It cannot run in the background, because {obstacle}",
             error.message
         );
-        return Err(error.into());
+        Err(error.into())
+    };
+    if let Some(obstacle) = statement.obstacle(context, table) {
+        return without_job(obstacle, error);
     }
     // Wait for jobs that build an index or check for NULL, because they use the current keys of the
     // rows.
@@ -177,11 +194,7 @@ fn start(
     let rewrite = work(context, statement.set, selection);
     let bytes = json(&rewrite).len();
     if bytes > JOB_STATEMENT_MAX_BYTES {
-        error.message = format!(
-            "{}. It cannot run in the background, because it is too long",
-            error.message
-        );
-        return Err(error.into());
+        return without_job("it is too long", error);
     }
     let mut draft = Draft::default();
     draft.expect_unchanged(found);
@@ -258,6 +271,7 @@ pub(super) fn session<'a>(
         backend_pid: 0,
         settings: None,
         locking: None,
+        rounds: None,
         types: Some(types),
         temporary: None,
     }
@@ -408,7 +422,7 @@ pub(super) struct Copied {
 }
 
 /// Executes the statement on some rows, and copies the resulting rows to `target`. Sets `is_full`
-/// if there are too many for one log entry. Only a statement that needs no job can send messages,
+/// if there are too many for one plan. Only a statement that needs no job can send messages,
 /// because a job may fail after its first steps.
 pub(super) fn copy(
     context: &Context<'_>,

@@ -29,7 +29,7 @@ use types::{Error, ErrorCode, row};
 use super::changes::{RowChange, check_key, key_detail, too_many_rows, unique_violation};
 use super::columns::compile_default;
 use super::context::{Context, failed};
-use super::draft::{Draft, within_envelope};
+use super::draft::{Draft, within_plan};
 use super::expressions::{compile_for_session, prepared};
 use super::files;
 use super::index_entries::{IndexEntry, IndexedRow, owner_and_row};
@@ -644,7 +644,7 @@ impl<'a> RowWriter<'a> {
             .and_then(|e| e.before.as_ref())
             .map_or(0, Bytes::len);
         self.bytes += key.len() + after.as_ref().map_or(0, Vec::len) + before_bytes;
-        within_envelope(self.bytes).inspect_err(|_| self.is_full = true)?;
+        within_plan(self.bytes).inspect_err(|_| self.is_full = true)?;
         self.draft.push(Change {
             key: key.into(),
             after: after.map(Bytes::from),

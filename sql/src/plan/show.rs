@@ -32,7 +32,10 @@ pub(super) fn answer(context: &Context<'_>, statement: &Statement) -> Result<Ans
                 work::step(1)?;
                 check_exists(context, object)?;
             }
-            Ok(Answer::ignored(statement.message.clone()))
+            Ok(match statement.message.is_empty() {
+                true => Answer::done(statement.kind),
+                false => Answer::ignored(statement.message.clone()),
+            })
         }
         other => {
             let message = format!("{} is not answered from the catalog", other.kind());

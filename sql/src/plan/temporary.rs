@@ -289,6 +289,7 @@ impl Planner {
                 backend_pid: 0,
                 settings: None,
                 locking: None,
+                rounds: None,
                 types: None,
                 temporary: None,
             },

@@ -2,6 +2,7 @@
 //! planned on the state that the statements before it would leave.
 
 mod reads;
+mod spill;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use types::limits::DEFERRED_REFERENCES_MAX;
 use types::schema::CheckTime;
 use types::{Error, ErrorCode};
 
+pub use self::spill::{Spill, SpillSpace};
 use super::deferred::{CheckTimes, DeferredReference};
 use super::draft::Plan;
 use super::read_set::ReadSet;
@@ -41,7 +43,8 @@ use super::unchanged::{key_unchanged, prefix_unchanged};
 /// about the same prefix would therefore be equal, and are left out. Otherwise, a client could make
 /// apply read a table thousands of times, with LOCK TABLE.
 ///
-/// [`reads`] adds the expectations about what the transaction has only read.
+/// [`reads`] adds the expectations about what the transaction has only read. [`spill`] moves the
+/// plans of a large transaction to disk.
 pub struct Transaction {
     /// The state before the transaction.
     base: Arc<dyn Snapshot>,
@@ -50,6 +53,8 @@ pub struct Transaction {
     reads: Option<Arc<ReadSet>>,
     isolation: Isolation,
     reshaped: Vec<Reshaped>,
+    /// The plans that are on disk. They come before `expectations` and `commands`.
+    spill: Option<Box<Spill>>,
     expectations: Vec<Expectation>,
     /// The prefixes that `expectations` are about.
     prefixes: BTreeSet<Bytes>,
@@ -84,6 +89,7 @@ impl Transaction {
             reads: None,
             isolation: Isolation::default(),
             reshaped: Vec::new(),
+            spill: None,
             expectations: Vec::new(),
             prefixes: BTreeSet::new(),
             commands: Vec::new(),
@@ -116,19 +122,29 @@ impl Transaction {
         self.isolation == Isolation::Serializable
     }
 
-    /// Returns the state before the transaction, on which its first statement is planned.
+    /// Returns the state before the transaction, on which its first statement is planned. After
+    /// [`Transaction::spill`], it includes the changes that are on disk.
     pub fn state(&self) -> Arc<dyn Snapshot> {
-        match &self.reads {
+        let base = match &self.reads {
             Some(reads) => Arc::clone(reads) as Arc<dyn Snapshot>,
             None => Arc::clone(&self.base),
+        };
+        match &self.spill {
+            Some(spill) => spill.over(base),
+            None => base,
         }
+    }
+
+    /// Returns the number of commands so far.
+    pub fn command_count(&self) -> usize {
+        self.spilled_counts().1 + self.commands.len()
     }
 
     /// Returns a mark to which [`Transaction::rollback`] can return.
     pub fn mark(&self) -> Mark {
         Mark {
-            expectations: self.expectations.len(),
-            commands: self.commands.len(),
+            expectations: self.spilled_counts().0 + self.expectations.len(),
+            commands: self.command_count(),
             deferred: self.deferred.len(),
             reshaped: self.reshaped.len(),
             check_times: Arc::clone(&self.check_times),
@@ -136,15 +152,17 @@ impl Transaction {
     }
 
     /// Removes all plans that were pushed after `mark`, except for the numbers that they took from
-    /// sequences (see [`after_rollback`]).
+    /// sequences (see [`after_rollback`]). If some of them may be on disk, call
+    /// [`Transaction::unspill_after`] first.
     pub fn rollback(&mut self, mark: Mark) {
-        let expectations = self.expectations.split_off(mark.expectations);
+        let spilled = self.spilled_counts();
+        let expectations = self.expectations.split_off(mark.expectations - spilled.0);
         for expectation in &expectations {
             if is_about_prefix(expectation) {
                 self.prefixes.remove(&expectation.key);
             }
         }
-        let commands = self.commands.split_off(mark.commands);
+        let commands = self.commands.split_off(mark.commands - spilled.1);
         if self.indexed > self.commands.len() {
             self.indexed = 0;
             self.written.clear();
@@ -177,7 +195,7 @@ impl Transaction {
         due.cloned().collect()
     }
 
-    /// Returns the size of all plans in an envelope, in bytes.
+    /// Returns the size of the plans in memory in an envelope, in bytes.
     pub fn encoded_len(&self) -> usize {
         encoded_len(&self.expectations, &self.commands)
     }
@@ -190,6 +208,9 @@ impl Transaction {
     /// [`prefix_unchanged`]), or has too many deferred references. The transaction must then be
     /// rolled back, at least to an earlier [`Mark`].
     pub fn push(&mut self, plan: Plan) -> Result<()> {
+        if let Some(spill) = &self.spill {
+            spill.check_next(&plan)?;
+        }
         self.reshaped.extend(self.reshaped_by(&plan)?);
         if let Some(change) = plan.check_times {
             Arc::make_mut(&mut self.check_times).change(change);
@@ -233,8 +254,8 @@ impl Transaction {
         let key = &expectation.key;
         Ok(match is_about_prefix(&expectation) {
             true if self.prefixes.contains(key) => None,
-            true if self.has_written_with_prefix(key) => Some(prefix_unchanged(&*self.base, key)?),
-            false if self.has_written(key) => None,
+            true if self.has_written_with_prefix(key)? => Some(prefix_unchanged(&*self.base, key)?),
+            false if self.has_written(key)? => None,
             false if expectation.version_index == PROVISIONAL_INDEX => {
                 Some(key_unchanged(&*self.base, expectation.key)?)
             }
@@ -252,25 +273,30 @@ impl Transaction {
         Ok(all)
     }
 
-    /// Returns the expectations and commands for the envelope.
+    /// Returns the expectations and commands for the envelope, without those of
+    /// [`Transaction::spilled`].
     pub fn into_parts(self) -> (Vec<Expectation>, Vec<Command>) {
         (self.expectations, self.commands)
     }
 
-    fn has_written(&self, key: &Bytes) -> bool {
-        self.written.contains(key) || self.removed.iter().any(|range| range.contains(key))
+    fn has_written(&self, key: &Bytes) -> Result<bool> {
+        if self.written.contains(key) || self.removed.iter().any(|range| range.contains(key)) {
+            return Ok(true);
+        }
+        let spilled = self.spill.as_ref().map(|spill| spill.layer.changes(key));
+        Ok(spilled.unwrap_or(Ok(false))?)
     }
 
-    fn has_written_with_prefix(&self, prefix: &Bytes) -> bool {
+    fn has_written_with_prefix(&self, prefix: &Bytes) -> Result<bool> {
         let mut written = self.written.range::<Bytes, _>(prefix..);
         let all = KeyRange::prefix(prefix);
-        let overlaps = |removed: &KeyRange| {
-            let starts_before =
-                |a: &KeyRange, b: &KeyRange| b.end.as_ref().is_none_or(|end| a.start < *end);
-            starts_before(removed, &all) && starts_before(&all, removed)
-        };
-        written.next().is_some_and(|key| key.starts_with(prefix))
-            || self.removed.iter().any(overlaps)
+        if written.next().is_some_and(|key| key.starts_with(prefix))
+            || self.removed.iter().any(|removed| removed.overlaps(&all))
+        {
+            return Ok(true);
+        }
+        let spilled = self.spill.as_ref();
+        Ok(spilled.map_or(Ok(false), |spill| spill.layer.changes_any(&all))?)
     }
 }
 
@@ -311,13 +337,21 @@ fn range_of(range: &DeleteRange) -> KeyRange {
 /// # Errors
 /// If the state cannot be read.
 pub fn overlay(batch: &mut Batch, plan: &Plan, next_ordinal: &mut u32) -> storage::Result<()> {
+    overlay_commands(batch, &plan.commands, next_ordinal)
+}
+
+fn overlay_commands(
+    batch: &mut Batch,
+    commands: &[Command],
+    next_ordinal: &mut u32,
+) -> storage::Result<()> {
     let mut version = || {
         let ordinal = *next_ordinal;
         *next_ordinal += 1;
         let index = PROVISIONAL_INDEX;
         Version { index, ordinal }.to_bytes()
     };
-    for command in &plan.commands {
+    for command in commands {
         let write = match &command.kind {
             Some(CommandKind::Write(write)) => write,
             Some(CommandKind::AdvanceSequence(advance)) => {

@@ -11,6 +11,7 @@ use sql_syntax::names::QualifiedName;
 use sql_syntax::parse;
 use sql_syntax::visitors::visit_expressions;
 use sqlparser::ast::{ArrayElemTypeDef, DataType as SqlType, Expr, TypedString, Visit};
+use types::opaque::vector;
 use types::schema::{DefaultExpr, Route, Table};
 use types::user_type::UserType;
 use types::value::DataType;
@@ -20,9 +21,10 @@ const BUILT_IN: [&str; 8] = [
     "bpchar", "char", "decimal", "float", "jsonpath", "name", "oid", "xid",
 ];
 
-/// Returns true for the name of a type that no statement has created.
+/// Returns true for the name of a type that no statement can create.
 pub(super) fn is_built_in(name: &str) -> bool {
-    DataType::by_name(&name.to_ascii_uppercase()).is_some() || BUILT_IN.contains(&name)
+    let is_known = DataType::by_name(&name.to_ascii_uppercase()).is_some();
+    (is_known && name != vector::NAME) || BUILT_IN.contains(&name)
 }
 
 /// Returns the name of the user-defined type in a cast. Returns `None` for a built-in type.

@@ -17,6 +17,7 @@ use sqlparser::ast::{
 };
 use storage::keys::catalog as keys;
 use types::ids::TableId;
+use types::opaque::{OpaqueType, vector};
 use types::schema::{Column, Namespace, Table};
 use types::user_type::{TypeRecord, UserType};
 use types::value::DataType;
@@ -241,9 +242,23 @@ pub(super) fn set_type(
     column: &mut Column,
     name: Option<&QualifiedName>,
 ) -> Result<()> {
-    let Some(name) = name else {
+    // VECTOR belongs to an extension. It can have any namespace, and a user's type hides it.
+    let vector = DataType::Opaque(OpaqueType::VECTOR);
+    let unqualified = QualifiedName {
+        namespace: None,
+        name: vector::NAME.to_owned(),
+    };
+    let is_plain_vector = column.data_type == vector && column.length.is_none();
+    let Some(name) = name.or(is_plain_vector.then_some(&unqualified)) else {
         return Ok(());
     };
+    if name.name == vector::NAME && !matches!(column.data_type, DataType::Array(_)) {
+        let is_hidden = find_selected(context, name)?.is_some();
+        column.data_type = if is_hidden { DataType::Enum } else { vector };
+        if !is_hidden {
+            return Ok(());
+        }
+    }
     let found = of_column(context, name)?;
     if matches!(column.data_type, DataType::Array(_))
         && !matches!(found.record.definition, UserType::Enum(_))
@@ -260,6 +275,7 @@ pub(super) fn set_type(
             column.data_type = of.value.data_type;
             column.is_float = of.value.is_float;
             column.is_jsonb = of.value.is_jsonb;
+            column.has_own_name = of.value.has_own_name;
             column.length = of.value.length;
             column.second_digits = of.value.second_digits;
             column.domain = Some(Arc::clone(of));

@@ -1,13 +1,12 @@
 //! Plans UPDATE.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::permissions;
-use sql_query::{Keep, TargetRows, params};
+use sql_query::{Chunk, Keep, TargetRows, params};
 use sql_syntax::statement::{InsertValue, Update};
 use types::ErrorCode;
 use types::schema::Table;
@@ -20,7 +19,7 @@ use super::context::Context;
 use super::draft::Plan;
 use super::returning::Returning;
 use super::rows::RowWriter;
-use super::{jobs, joined, references, rewrite, view_writes};
+use super::{jobs, joined, references, rewrite, rounds, view_writes};
 
 pub(super) async fn plan(context: &Context<'_>, update: &Update) -> Result<Plan> {
     let found = context.relation(&update.table)?;
@@ -45,38 +44,34 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -
     }
     let update = without_alias(update, &table.record)?;
     let update = &*update;
-    let in_background = |error| rewrite::update(context, &table, update, error);
+    let too_large = |error| match rounds::current(context) {
+        Some(round) => rounds::smaller(round, error),
+        None => rewrite::update(context, &table, update, error),
+    };
     let engine = &context.planner.engine;
     let assignments = Assignments::new(&table.record, &update.assignments, |expr| {
         engine.compile(&table.record, expr, &context.session, context.params)
     })?;
     let (alias, returning) = (update.alias.as_deref(), update.returning.as_deref());
     let returning = Returning::new(context, &table.record, alias, returning)?;
-    let stored = engine
-        .matching_rows(
-            Arc::clone(&context.read),
-            TargetRows {
-                table: &table.record,
-                owner: writer.owner,
-                selection: update.selection.as_ref(),
-                keep: Keep::Rows,
-            },
-            &context.session,
-            context.params,
-        )
-        .await;
-    let stored = match stored {
+    let target = TargetRows {
+        table: &table.record,
+        owner: writer.owner,
+        selection: update.selection.as_ref(),
+        keep: Keep::Rows,
+    };
+    let Chunk { rows: stored, next } = match rounds::rows(context, target).await {
         Err(Failure::Refused(error)) if error.code == ErrorCode::ValueTooLarge => {
-            return in_background(error);
+            return too_large(error);
         }
         stored => stored?,
     };
     if let Err(error) = assignments.check_size(stored.len()) {
-        return in_background(error);
+        return too_large(error);
     }
     let old: Vec<Vec<Value>> = stored.iter().map(|row| row.values.clone()).collect();
     let new = assignments.apply(&writer, &old)?;
-    let row_count = stored.len() as u64;
+    let row_count = rounds::changed(context, stored.len());
     let returned = match returning {
         Some(returning) => Some(returning.rows(context, new.clone()).await?),
         None => None,
@@ -88,19 +83,21 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -
         .collect();
     let changes = writer.without_unchanged(changes)?;
     match writer.write(&changes) {
-        Err(Failure::Refused(error)) if writer.is_full => return in_background(error),
+        Err(Failure::Refused(error)) if writer.is_full => return too_large(error),
         written => written?,
     }
     let message = format!("Updated {row_count} row(s)");
     let answer = Answer::changed(message, row_count, returned);
-    if changes.is_empty() {
-        return Ok(writer.draft.into_checks(answer));
-    }
     let owner = writer.owner;
-    match writer.draft.into_plan(answer) {
-        Ok(plan) => references::enforce(context, &table.record, owner, changes, plan),
-        Err(error) => in_background(error),
-    }
+    let mut plan = match changes.is_empty() {
+        true => writer.draft.into_checks(answer),
+        false => match writer.draft.into_plan(answer) {
+            Ok(plan) => references::enforce(context, &table.record, owner, changes, plan)?,
+            Err(error) => return too_large(error),
+        },
+    };
+    plan.next_round = rounds::following(context, next, row_count);
+    Ok(plan)
 }
 
 /// Removes the alias of the table from the statement, except from RETURNING.

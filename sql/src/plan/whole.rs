@@ -7,13 +7,12 @@ use storage::keys::rows as keys;
 use types::ErrorCode;
 use types::command::Expectation;
 use types::limits::{
-    ENVELOPE_MAX_BYTES, ROWS_AT_ONCE_MAX, ROWS_AT_ONCE_MAX_BYTES, ROWS_PER_STATEMENT_MAX,
-    ROWS_PER_STATEMENT_MAX_BYTES,
+    ROWS_AT_ONCE_MAX, ROWS_AT_ONCE_MAX_BYTES, ROWS_PER_STATEMENT_MAX, ROWS_PER_STATEMENT_MAX_BYTES,
 };
 use types::schema::Table;
 
 use super::context::{Context, invalid};
-use super::draft::{Draft, exceeds_envelope};
+use super::draft::{Draft, MAX_BYTES, exceeds_plan};
 use super::unchanged::prefix_unchanged;
 
 /// The size of a table that needs no background job.
@@ -128,12 +127,12 @@ fn expect_unchanged(
     Ok(true)
 }
 
-/// If a statement failed because its changes do not fit into one log entry, returns an error that
+/// If a statement failed because its changes do not fit into one plan, returns an error that
 /// says how to run it as a background job. Returns other errors unchanged.
 pub(super) fn with_advice(failure: Failure) -> Failure {
     match failure {
-        Failure::Refused(error) if error == exceeds_envelope() => too_large(&format!(
-            "the statement changes more than {ENVELOPE_MAX_BYTES} bytes"
+        Failure::Refused(error) if error == exceeds_plan() => too_large(&format!(
+            "the statement changes more than {MAX_BYTES} bytes"
         )),
         other => other,
     }

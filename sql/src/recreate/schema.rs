@@ -201,12 +201,15 @@ impl Objects<'_> {
                 Some(_) => format!("{} ", identifier(&index.name)),
                 None => String::new(),
             };
-            let (method, condition) = match &index.condition {
-                Some(_) if index.is_gin() => (" USING gin", String::new()),
-                Some(condition) => ("", format!(" WHERE ({condition})")),
-                None => ("", String::new()),
+            let (table, mut keys) = (&new.name, keys.join(", "));
+            let (method, condition) = match (index.method(), &index.condition) {
+                (Some((method, class)), _) => {
+                    keys = format!("{keys} {class}").trim_end().to_owned();
+                    (format!(" USING {method}"), String::new())
+                }
+                (None, Some(condition)) => (String::new(), format!(" WHERE ({condition})")),
+                (None, None) => (String::new(), String::new()),
             };
-            let (table, keys) = (&new.name, keys.join(", "));
             let nulls = index.nulls_clause();
             format!("CREATE {unique}INDEX {name}ON {table}{method} ({keys}){nulls}{condition}")
         };

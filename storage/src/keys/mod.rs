@@ -47,6 +47,7 @@
 //! | QueueIndex | 47 | topic id, group, partition (u32), see [`queues`] | see `topics::groups` |
 //! | Idempotency | 50 | actor, key, ordinal (u32) | see `raft::apply::idempotency` |
 //! | IdempotencyAge | 51 | wall time (i64), actor, key, ordinal (u32) | empty |
+//! | Staged | 52 | id (u64), part (u32), piece (u32) | version, bytes of the part |
 //!
 //! The table id in the keys of rows, index entries, row times and changes is the table's storage
 //! id. It differs from the id of the table after a statement that has rewritten all rows.
@@ -68,6 +69,7 @@ pub mod meta;
 pub mod queues;
 pub mod rows;
 pub mod schedules;
+pub mod staged;
 pub mod topics;
 
 /// The Raft group of all keys. There is only one group. The number is part of the keys so that more
@@ -160,6 +162,8 @@ pub enum Kind {
     Idempotency = 50,
     /// Idempotency keys by age.
     IdempotencyAge = 51,
+    /// The parts of large transactions that are being committed.
+    Staged = 52,
 }
 
 /// The kinds by their numbers. This table makes the lookup fast, because every read and write needs
@@ -176,7 +180,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 41] = [
+    pub const ALL: [Kind; 42] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -218,6 +222,7 @@ impl Kind {
         Kind::QueueIndex,
         Kind::Idempotency,
         Kind::IdempotencyAge,
+        Kind::Staged,
     ];
 
     /// Returns the kind of a key, or `None` if it is not a key of the state database.
@@ -238,7 +243,7 @@ impl Kind {
             | Kind::Schedule
             | Kind::LastChange
             | Kind::QueueIndex => Family::Rows,
-            Kind::Message | Kind::Redriven | Kind::Change => Family::Messages,
+            Kind::Message | Kind::Redriven | Kind::Change | Kind::Staged => Family::Messages,
             _ => Family::Meta,
         }
     }

@@ -59,6 +59,7 @@ fn content(role: Role) -> String {
     let holds = match role {
         Role::Log => "log",
         Role::State => "state",
+        Role::Scratch => "scratch",
     };
     format!("duet {holds} {VERSION}\n")
 }

@@ -36,6 +36,8 @@ enum Role {
     Log,
     /// The state. It has the column families of [`Family`] and no WAL.
     State,
+    /// Temporary data. It has one column family and no WAL.
+    Scratch,
 }
 
 /// A RocksDB engine. No other engine can open its directory until it and all of its snapshots are
@@ -74,6 +76,14 @@ impl RocksEngine {
     /// The same as for [`RocksEngine::open_log`].
     pub fn open_state(dir: &Path) -> Result<RocksEngine> {
         RocksEngine::open(dir, Role::State)
+    }
+
+    /// Creates a database in `dir` for data that need not outlive the process. It accepts any keys.
+    ///
+    /// # Errors
+    /// If the directory cannot be written.
+    pub fn open_scratch(dir: &Path) -> Result<RocksEngine> {
+        RocksEngine::open(dir, Role::Scratch)
     }
 
     fn open(dir: &Path, role: Role) -> Result<RocksEngine> {
@@ -150,8 +160,8 @@ impl Database {
         match (self.role, durability) {
             (Role::Log, Durability::Synced) => options.set_sync(true),
             (Role::Log, Durability::Flushed) => {}
-            (Role::State, Durability::Flushed) => options.disable_wal(true),
-            (Role::State, Durability::Synced) => {
+            (Role::State | Role::Scratch, Durability::Flushed) => options.disable_wal(true),
+            (Role::State | Role::Scratch, Durability::Synced) => {
                 let message = "the state database has no WAL to sync; flush it".to_owned();
                 return Err(Error::Io {
                     operation: "write",
@@ -215,7 +225,7 @@ impl Database {
                 .db
                 .flush_wal(true)
                 .map_err(|e| database_error("sync", &e)),
-            Role::State => self.flush_memtables(),
+            Role::State | Role::Scratch => self.flush_memtables(),
         }
     }
 
@@ -268,7 +278,7 @@ impl Database {
     /// Returns the column family of a key.
     fn family_of(&self, key: &[u8]) -> Result<&ColumnFamily> {
         match self.role {
-            Role::Log => self.family(DEFAULT_COLUMN_FAMILY_NAME),
+            Role::Log | Role::Scratch => self.family(DEFAULT_COLUMN_FAMILY_NAME),
             Role::State => self.family(state_family(key)?.name()),
         }
     }

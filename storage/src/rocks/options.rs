@@ -5,8 +5,8 @@ use rocksdb::{
     DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Options,
 };
 use types::limits::{
-    LOG_BLOCK_CACHE_BYTES, LOG_MEMTABLE_BYTES, STATE_BLOCK_CACHE_BYTES, STATE_MEMTABLE_BYTES,
-    STORAGE_INFO_LOG_BYTES, STORAGE_SYNC_BYTES,
+    LOG_BLOCK_CACHE_BYTES, LOG_MEMTABLE_BYTES, SCRATCH_MEMORY_BYTES, STATE_BLOCK_CACHE_BYTES,
+    STATE_MEMTABLE_BYTES, STORAGE_INFO_LOG_BYTES, STORAGE_SYNC_BYTES,
 };
 use types::planted::{self, Bug};
 
@@ -47,6 +47,7 @@ pub(super) fn database(role: Role) -> Options {
             options.set_atomic_flush(true);
             options.set_db_write_buffer_size(STATE_MEMTABLE_BYTES);
         }
+        Role::Scratch => {}
     }
     options
 }
@@ -72,13 +73,21 @@ pub(super) fn families(role: Role) -> Vec<ColumnFamilyDescriptor> {
             );
             families
         }
+        Role::Scratch => {
+            let mut options = state(Family::Rows, &Cache::new_lru_cache(SCRATCH_MEMORY_BYTES));
+            options.set_write_buffer_size(SCRATCH_MEMORY_BYTES);
+            vec![ColumnFamilyDescriptor::new(
+                DEFAULT_COLUMN_FAMILY_NAME,
+                options,
+            )]
+        }
     }
 }
 
 /// The names of the column families that contain keys.
 pub(super) fn family_names(role: Role) -> Vec<&'static str> {
     match role {
-        Role::Log => vec![DEFAULT_COLUMN_FAMILY_NAME],
+        Role::Log | Role::Scratch => vec![DEFAULT_COLUMN_FAMILY_NAME],
         Role::State => Family::ALL.map(Family::name).to_vec(),
     }
 }

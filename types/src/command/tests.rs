@@ -168,3 +168,13 @@ fn the_bytes_of_fence_are_frozen() {
         [0xaa, 1, 8, 8, 1, 0x12, 1, b'g', 0x1a, 1, b'l']
     );
 }
+
+#[test]
+fn the_bytes_of_a_staged_envelope_are_frozen() {
+    let envelope = Envelope {
+        staged: Some(Staged { id: 5, parts: 2 }),
+        ..Envelope::default()
+    };
+    assert_eq!(envelope.encode_to_vec(), [0x3a, 4, 8, 5, 0x10, 2]);
+    assert_eq!(envelope.apply_version(), 11);
+}

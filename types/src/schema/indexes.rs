@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ColumnId, IndexId, JobId};
+use crate::opaque::{OpaqueType, vector};
 use crate::value::DataType;
 
 /// The sort order of one indexed value, as in ORDER BY.
@@ -28,7 +29,8 @@ impl Default for KeyOrder {
 pub const INDEXED_EXPRESSION: ColumnId = 0;
 
 /// The condition of indexes that were created with USING gin. It is never true, so such an index
-/// has no entries, and queries do not use it.
+/// has no entries, and queries do not use it. An index of vectors has a condition such as
+/// `'hnsw vector_l2_ops' IS NULL`.
 pub const GIN: &str = "'gin' IS NULL";
 
 /// A secondary index.
@@ -208,14 +210,31 @@ impl Index {
         !self.has_written_json && self.uses_json_parts()
     }
 
-    /// Returns true for an index without entries; see [`GIN`].
-    pub fn is_gin(&self) -> bool {
-        self.condition.as_deref() == Some(GIN)
+    /// Returns the access method and the operator class, which may be empty, of an index without
+    /// entries; see [`GIN`].
+    pub fn method(&self) -> Option<(&str, &str)> {
+        let text = self.condition.as_deref()?.strip_prefix('\'')?;
+        let text = text.strip_suffix("' IS NULL")?;
+        match text.split_once(' ') {
+            None => (text == "gin").then_some((text, "")),
+            found => found.filter(|(method, class)| {
+                vector::METHODS.contains(method) && vector::CLASSES.contains(class)
+            }),
+        }
+    }
+
+    /// Returns false for an index with a [`Index::method`].
+    pub fn has_entries(&self) -> bool {
+        self.method().is_none()
     }
 
     /// Returns true if values of this type can be in the index.
     pub fn accepts(&self, data_type: DataType) -> bool {
-        data_type.is_indexable() != self.is_gin()
+        match self.method() {
+            None => data_type.is_indexable(),
+            Some((_, "")) => !data_type.is_indexable(),
+            Some(_) => data_type == DataType::Opaque(OpaqueType::VECTOR),
+        }
     }
 
     /// Returns true if the definition contains SQL texts, which refer to columns by name.

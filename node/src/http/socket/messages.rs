@@ -6,7 +6,8 @@ use service::live::{Column, Event, Row};
 use types::ids::Version;
 use types::value::DataType;
 
-/// Bits of `_seq` for the number of a change in its log entry. An entry has fewer changes.
+/// Bits of `_seq` for the number of a change in its log entry. Later changes of a large
+/// transaction share the highest number, so a client that resumes there gets them again.
 const ORDINAL_BITS: u32 = 20;
 const ORDINAL_MAX: u32 = (1 << ORDINAL_BITS) - 1;
 
@@ -185,7 +186,6 @@ fn is_seq(column: &Column) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use types::limits::{ENTRY_MAX_BYTES, ENVELOPE_MAX_BYTES};
 
     use super::*;
 
@@ -201,7 +201,6 @@ mod tests {
         }
         assert_eq!(seq(at(1 << 43, 0)), None);
         assert_eq!(position(&json!(-1)), None);
-        // A change has a key of at least 7 bytes.
-        const { assert!((ENTRY_MAX_BYTES + ENVELOPE_MAX_BYTES) / 7 < ORDINAL_MAX as usize) };
+        assert_eq!(seq(at(1, u32::MAX)), seq(at(1, ORDINAL_MAX)));
     }
 }

@@ -10,7 +10,7 @@ from ._sql import qualified, statement
 
 # Each write is a commit, so let some tokens gather.
 _PAUSE_SECONDS = 0.04
-# A row has at most 1 MiB.
+# Far below the limit of a row.
 _ROW_CHARACTERS = 100_000
 
 

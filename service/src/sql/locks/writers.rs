@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::timeout_at;
 use types::command::{Command, CommandKind, Expectation, ExpectationKind};
 use types::ids::TableId;
-use types::limits::WRITER_WAIT_MAX_MS;
+use types::limits::{ROWS_AT_ONCE_MAX, TRANSACTION_MAX_MS, WRITER_WAIT_MAX_MS};
 
 use super::{Client, LockKey, Locks, OwnedLocks, Table, Waiting, Wanted};
 use crate::call::Call;
@@ -27,6 +27,10 @@ const WAIT_MAX: Duration = Duration::from_millis(WRITER_WAIT_MAX_MS);
 pub struct Written {
     /// The keys of rows and of entries in unique indexes.
     keys: Vec<Bytes>,
+    /// Number of `keys`, at their end, whose values must be unchanged.
+    existing: usize,
+    /// The prefix that the writer has locked.
+    prefix: Option<Bytes>,
     /// The storage ids in these keys.
     tables: Vec<TableId>,
     /// The storage ids of the tables to which nobody else may write.
@@ -58,11 +62,12 @@ impl Written {
         let updated = expectations.iter().filter(|expected| {
             expected.kind() == ExpectationKind::Version && !locked.contains(&*expected.key)
         });
-        let keys = changes
-            .map(|change| &change.key)
-            .chain(updated.map(|expected| &expected.key));
-        let keys = keys.filter(|key| matches!(Kind::of(key), Some(Kind::Row | Kind::UniqueIndex)));
-        let keys: Vec<Bytes> = keys.cloned().collect();
+        let is_row = |key: &&Bytes| matches!(Kind::of(key), Some(Kind::Row | Kind::UniqueIndex));
+        let changed = changes.map(|change| &change.key);
+        let mut keys: Vec<Bytes> = changed.filter(is_row).cloned().collect();
+        let changed = keys.len();
+        let updated = updated.map(|expected| &expected.key);
+        keys.extend(updated.filter(is_row).cloned());
         let mut tables: Vec<_> = keys
             .iter()
             .filter_map(|key| rows::storage_id(key))
@@ -70,9 +75,18 @@ impl Written {
         tables.sort_unstable();
         tables.dedup();
         Written {
+            existing: keys.len() - changed,
             keys,
             tables,
-            whole_tables: Vec::new(),
+            ..Written::default()
+        }
+    }
+
+    /// Leaves out the new rows if there are many, so that a load does not use up the locks of all.
+    pub fn skip_many_new_rows(&mut self) {
+        let new = self.keys.len() - self.existing;
+        if new > ROWS_AT_ONCE_MAX {
+            self.keys.drain(..new);
         }
     }
 
@@ -166,6 +180,44 @@ impl OwnedLocks {
         has_waited
     }
 
+    /// Locks the existing rows with a prefix, and waits for a moment for those who are changing
+    /// them. Later writers wait for as long as they can, since a single one would undo all work of
+    /// the owner. New rows can still be inserted.
+    ///
+    /// # Errors
+    /// Those of [`Locks::wait_in`], while another owner has the prefix.
+    pub async fn take_prefix(
+        &self,
+        client: &Client,
+        prefix: Bytes,
+        call: &Call,
+    ) -> types::Result<()> {
+        let wanted = [Wanted {
+            key: LockKey::Prefix(prefix.clone()),
+            is_shared: false,
+        }];
+        let since = Instant::now();
+        while self.locks.take(client, &self.owner, &wanted)?.is_some() {
+            self.locks.wait_in(call, since, client, &wanted[0]).await?;
+        }
+        let written = Written {
+            keys: self.locks.table.lock().begin_prefix(&prefix),
+            prefix: Some(prefix),
+            ..Written::default()
+        };
+        let deadline = writer_deadline(call).min(Instant::now() + WAIT_MAX);
+        self.take_for(client, &written, deadline).await;
+        Ok(())
+    }
+
+    /// Returns true after [`OwnedLocks::take_prefix`].
+    pub fn has_prefix(&self, prefix: &[u8]) -> bool {
+        let key = LockKey::Prefix(Bytes::copy_from_slice(prefix));
+        let table = self.locks.table.lock();
+        let owned = table.owned.get(&self.owner);
+        owned.is_some_and(|owned| owned.contains(&key))
+    }
+
     /// Takes the locks, or returns the event and the time until which the client has to wait.
     fn try_take(
         &self,
@@ -191,10 +243,47 @@ impl OwnedLocks {
 }
 
 impl Table {
+    /// Lets writers wait for a prefix that was just locked. Returns the locked rows with it.
+    fn begin_prefix(&mut self, prefix: &Bytes) -> Vec<Bytes> {
+        let end = Instant::now() + Duration::from_millis(TRANSACTION_MAX_MS);
+        let lock = self.locks.get_mut(&LockKey::Prefix(prefix.clone()));
+        for holder in lock.into_iter().flat_map(|lock| &mut lock.holders) {
+            holder.ignored_from = Some(end);
+        }
+        self.prefixes.insert(prefix.clone());
+        let rows = self.locks.keys().filter_map(|key| match key {
+            LockKey::Row(key) if key.starts_with(prefix) => Some(key.clone()),
+            _ => None,
+        });
+        rows.collect()
+    }
+
+    /// Returns the locked prefixes in which a writer changes existing rows.
+    fn prefixes_of(&mut self, written: &Written) -> Vec<Wanted> {
+        let key = |prefix: &Bytes| LockKey::Prefix(prefix.clone());
+        self.prefixes
+            .retain(|prefix| self.locks.contains_key(&key(prefix)));
+        let existing = &written.keys[written.keys.len() - written.existing..];
+        let is_changed = |prefix: &&Bytes| existing.iter().any(|key| key.starts_with(prefix));
+        let wanted = self
+            .prefixes
+            .iter()
+            .filter(is_changed)
+            .map(|prefix| Wanted {
+                key: key(prefix),
+                is_shared: true,
+            });
+        wanted.collect()
+    }
+
     /// Returns the first lock for which a writer has to wait, and until when.
     fn first_awaited(&mut self, client: &Client, written: &Written) -> Option<(Wanted, Instant)> {
         let now = Instant::now();
-        for wanted in written.for_tables().chain(written.for_rows()) {
+        let prefixes = self.prefixes_of(written).into_iter();
+        for wanted in prefixes
+            .chain(written.for_tables())
+            .chain(written.for_rows())
+        {
             let Some(lock) = self.locks.get_mut(&wanted.key) else {
                 continue;
             };
@@ -226,9 +315,13 @@ impl Table {
             tables
                 .iter()
                 .any(|table| written.whole_tables.contains(table))
-                || keys
-                    .iter()
-                    .any(|key| owned.contains(&LockKey::Row(key.clone())))
+                || keys.iter().any(|key| {
+                    written
+                        .prefix
+                        .as_ref()
+                        .is_some_and(|of| key.starts_with(of))
+                        || owned.contains(&LockKey::Row(key.clone()))
+                })
         });
         let ends = concerned.map(|flight| flight.ended.get_or_insert_with(|| watch::channel(()).0));
         ends.map(|ended| ended.subscribe()).collect()
@@ -262,6 +355,8 @@ mod tests {
     fn row(key: &'static str) -> Written {
         Written {
             keys: vec![key.into()],
+            existing: 0,
+            prefix: None,
             tables: vec![1],
             whole_tables: Vec::new(),
         }

@@ -26,11 +26,11 @@ use sql::statement::Isolation;
 use sql::{CurrentGrants, Load, LoadedRows, Mark, Plan, SequenceSession};
 use storage::{Batch, Savepoint, Snapshot};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, block_in_place};
 use types::command::Command;
 use types::ids::{LogIndex, Term, WallTimeUs};
 use types::limits::{
-    ENVELOPE_MAX_BYTES, SAVEPOINTS_MAX, TRANSACTION_IDLE_MAX_MS, TRANSACTION_MAX_MS,
+    SAVEPOINTS_MAX, TRANSACTION_IDLE_MAX_MS, TRANSACTION_MAX_MS, TRANSACTION_MEMORY_MAX_BYTES,
     TRANSACTIONS_OPEN_MAX,
 };
 use types::{Error, ErrorCode, Result, SqlState};
@@ -41,7 +41,9 @@ use crate::call::{Call, Caller};
 use crate::consensus::{Consensus, View, too_late};
 use crate::share::{Share, Shares};
 use crate::sql::activity::pid_of;
+use crate::sql::changes::TakesRounds;
 use crate::sql::locks::{LockMark, Locks, OwnedLocks};
+use crate::sql::spills::Spills;
 
 /// Interval at which a request checks whether a cancelled statement still reads the state.
 const CANCELLED_CHECK_INTERVAL: Duration = Duration::from_millis(1);
@@ -86,8 +88,10 @@ pub struct OpenTransaction {
     is_confirmed: bool,
     changes: sql::Transaction,
     next_ordinal: u32,
-    /// Encoded size of `changes`, in bytes. An envelope limits it.
+    /// Encoded size of the `changes` in memory, in bytes.
     bytes: usize,
+    spills: Spills,
+    user: String,
     savepoints: Vec<NamedSavepoint>,
     /// Time at which the last request of the transaction ended.
     used: Instant,
@@ -98,7 +102,8 @@ struct NamedSavepoint {
     name: String,
     /// The namespace that was selected when the savepoint was set.
     namespace: Option<String>,
-    state: Savepoint,
+    /// `None` if changes have been moved to disk since.
+    state: Option<Savepoint>,
     changes: Mark,
     locks: LockMark,
 }
@@ -220,22 +225,26 @@ impl OpenTransaction {
     /// Adds the changes of a statement.
     ///
     /// # Errors
-    /// VALUE_TOO_LARGE if the transaction would exceed the limit for one envelope, and the errors
-    /// of [`sql::Transaction::push`].
+    /// Those of [`sql::Transaction::push`] and [`sql::Transaction::spill`].
     pub fn add(&mut self, plan: Plan) -> sql::Result<()> {
-        let bytes = self.bytes + plan.encoded_len();
-        if bytes > ENVELOPE_MAX_BYTES {
-            return Err(Error::new(
-                ErrorCode::ValueTooLarge,
-                format!("the transaction is larger than the limit of {ENVELOPE_MAX_BYTES} bytes"),
-            )
-            .into());
-        }
         let state = exclusive(&mut self.state)?;
         sql::overlay(state, &plan, &mut self.next_ordinal)?;
+        self.bytes += plan.encoded_len();
         self.changes.push(plan)?;
-        self.bytes = bytes;
+        if self.bytes > TRANSACTION_MEMORY_MAX_BYTES {
+            self.frozen()?;
+        }
         Ok(())
+    }
+
+    /// Returns the time without a statement after which the transaction is rolled back. One that
+    /// has only read delays nobody, so its client can wait for a slow service.
+    fn idle_max(&self) -> Duration {
+        let has_only_read = self.changes.command_count() == 0 && !self.locks.has_any();
+        Duration::from_millis(match has_only_read {
+            true => TRANSACTION_MAX_MS,
+            false => TRANSACTION_IDLE_MAX_MS,
+        })
     }
 
     /// Creates a savepoint. As in PostgreSQL, an older savepoint of the same name is hidden, not
@@ -253,7 +262,7 @@ impl OpenTransaction {
         self.savepoints.push(NamedSavepoint {
             name: name.to_owned(),
             namespace,
-            state: exclusive(&mut self.state)?.savepoint(),
+            state: Some(exclusive(&mut self.state)?.savepoint()),
             changes: self.changes.mark(),
             locks: self.locks.mark(),
         });
@@ -262,17 +271,24 @@ impl OpenTransaction {
 
     /// Removes a savepoint and those after it, and keeps all changes.
     pub fn release_savepoint(&mut self, name: &str) -> Result<()> {
-        let savepoint = self.take_savepoint(name)?;
-        exclusive(&mut self.state)?.release(savepoint.state);
+        if let Some(savepoint) = self.take_savepoint(name)?.state {
+            exclusive(&mut self.state)?.release(savepoint);
+        }
         Ok(())
     }
 
     /// Undoes all changes since a savepoint, and keeps the savepoint. The transaction can then
     /// continue after an error.
-    pub fn roll_back_to(&mut self, name: &str) -> Result<()> {
+    pub fn roll_back_to(&mut self, name: &str) -> sql::Result<()> {
         let savepoint = self.take_savepoint(name)?;
-        exclusive(&mut self.state)?.rollback(savepoint.state);
-        self.changes.rollback(savepoint.changes);
+        if let Some(state) = savepoint.state {
+            exclusive(&mut self.state)?.rollback(state);
+            self.changes.rollback(savepoint.changes);
+        } else {
+            block_in_place(|| self.changes.unspill_after(&savepoint.changes))?;
+            self.changes.rollback(savepoint.changes);
+            self.state = Arc::new(self.changes.changed_state(&mut self.next_ordinal)?);
+        }
         self.locks.release_after(savepoint.locks);
         self.bytes = self.changes.encoded_len();
         self.namespace.clone_from(&savepoint.namespace);
@@ -305,6 +321,25 @@ impl OpenTransaction {
     /// known, because other transactions wait for them.
     pub fn into_changes(self) -> (sql::Transaction, OwnedLocks) {
         (self.changes, self.locks)
+    }
+}
+
+impl TakesRounds for OpenTransaction {
+    fn current(&self) -> Arc<dyn Snapshot> {
+        self.state()
+    }
+
+    fn frozen(&mut self) -> sql::Result<Arc<dyn Snapshot>> {
+        self.spills.spill(&self.user, &mut self.changes)?;
+        (self.state, self.bytes) = (Arc::new(Batch::new(self.changes.state())), 0);
+        for savepoint in &mut self.savepoints {
+            savepoint.state = None;
+        }
+        Ok(self.changes.state())
+    }
+
+    fn add_round(&mut self, plan: Plan) -> sql::Result<()> {
+        self.add(plan)
     }
 }
 
@@ -358,6 +393,7 @@ impl Drop for Held {
 #[derive(Clone)]
 pub struct OpenTransactions {
     locks: Locks,
+    spills: Spills,
     slots: Shares<String>,
     by_id: Arc<Mutex<HashMap<String, Entry>>>,
 }
@@ -389,9 +425,10 @@ impl<T> Drop for Task<T> {
 
 impl OpenTransactions {
     /// Creates an empty list of transactions, which keep their locks in `locks`.
-    pub fn new(locks: Locks) -> OpenTransactions {
+    pub fn new(locks: Locks, spills: Spills) -> OpenTransactions {
         OpenTransactions {
             locks,
+            spills,
             slots: Shares::new(TRANSACTIONS_OPEN_MAX),
             by_id: Arc::default(),
         }
@@ -451,6 +488,8 @@ impl OpenTransactions {
             has_run: false,
             next_ordinal: 0,
             bytes: 0,
+            spills: self.spills.clone(),
+            user: user.to_owned(),
             savepoints: Vec::new(),
             used: Instant::now(),
             _slot: slot,
@@ -516,12 +555,14 @@ impl OpenTransactions {
             let Some(open) = &*held else {
                 return;
             };
-            until = open.used + idle_max;
-            if Instant::now() >= until.min(latest) {
+            let (now, end) = (Instant::now(), open.used + open.idle_max());
+            if now >= end.min(latest) {
                 *held = None;
                 self.remove(&id);
                 return;
             }
+            // The transaction may change something meanwhile.
+            until = end.min(now + idle_max);
         }
     }
 }
@@ -545,7 +586,7 @@ mod tests {
     #[tokio::test]
     async fn no_task_outlives_its_transaction() {
         let (_sender, applied) = watch::channel(0);
-        let transactions = OpenTransactions::new(Locks::new(applied));
+        let transactions = OpenTransactions::new(Locks::new(applied), Spills::new(None));
         let view = View {
             index: 1,
             state: MemoryEngine::new().snapshot(),

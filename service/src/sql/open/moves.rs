@@ -126,6 +126,9 @@ impl StatementBatch<'_> {
         let mut written = Written::of(&plan.expectations, &plan.commands, locked);
         written.whole_tables = service.checked(open.changes.whole_tables(Some(plan)))?;
         written.whole_tables.extend(&plan.locked_tables);
+        if open.changes.spilled().is_some() {
+            written.skip_many_new_rows();
+        }
         // Nobody else can write the rows of a load.
         let is_load = open
             .load
@@ -170,16 +173,36 @@ impl StatementBatch<'_> {
 
     /// Moves the transaction to a later state, and forgets the reads of the current statement.
     /// Returns false if its isolation level or its changes do not allow that.
-    async fn move_forward(&self, open: &mut OpenTransaction, to: View) -> Result<bool> {
+    pub(super) async fn move_forward(&self, open: &mut OpenTransaction, to: View) -> Result<bool> {
         open.settle(self.call.deadline).await?;
         let Some(conditions) = self.service.checked(open.changes.conditions_to_move())? else {
             return Ok(false);
         };
-        let can_move = self.all_hold(&to, conditions).await?;
+        let can_move =
+            self.all_hold(&to, conditions).await? && self.spilled_hold(&to, open).await?;
         if can_move {
             open.move_to(to)?;
         }
         Ok(can_move)
+    }
+
+    /// Returns true if the expectations that a transaction has on disk hold in a state.
+    async fn spilled_hold(&self, view: &View, open: &OpenTransaction) -> Result<bool> {
+        let Some(spill) = open.changes.spilled().cloned() else {
+            return Ok(true);
+        };
+        let (service, state) = (self.service, Arc::clone(&view.state));
+        let check = async move {
+            for part in spill.parts() {
+                if !all_hold(&*state, &part?.expectations)? {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        };
+        let user = &self.caller()?.user;
+        let held = service.threads.run(user, self.call.deadline, check).await?;
+        service.consensus.stored(held)
     }
 
     /// Returns true if all conditions hold in a state. Many are checked on a thread of their own.

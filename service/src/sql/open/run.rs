@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft::apply::idempotency::{self, StoredAnswer};
 use sql::statement::Consume;
-use sql::{Answer, Statement};
+use sql::{Answer, Round, Statement};
 use storage::keys::Kind;
 use types::command::{CommandKind, Envelope, Idempotency};
 use types::ids::{LogIndex, Term};
@@ -20,7 +20,7 @@ use crate::consensus::{View, too_late};
 use crate::sql::batch::StatementBatch;
 use crate::sql::evaluate::Evaluated;
 use crate::sql::planning::StatementSession;
-use crate::sql::write::appended;
+use crate::sql::write::{after_rollback, appended};
 use crate::sql::{Fragment, render};
 
 /// PostgreSQL's text for statements after an error (SQLSTATE 25P02).
@@ -118,7 +118,7 @@ impl StatementBatch<'_> {
         let result = match statement {
             Statement::Commit => return self.commit_open(held, has_failed).await,
             Statement::Rollback => return self.roll_back_open(held).await,
-            Statement::RollbackTo(name) => match open.roll_back_to(name) {
+            Statement::RollbackTo(name) => match self.service.checked(open.roll_back_to(name)) {
                 Ok(()) => {
                     // This also undoes a USE in this request. If there was none, the namespace that
                     // the request names still takes precedence.
@@ -216,7 +216,10 @@ impl StatementBatch<'_> {
         // The result may show rows of another user, so the audit log records the statement even if
         // the transaction is rolled back.
         self.audit(audit.into_iter().collect(), open.term).await?;
-        let evaluated = self.evaluate_current(at, open, session, is_first).await?;
+        let mut evaluated = self.evaluate_current(at, open, session, is_first).await?;
+        if let Some(first) = evaluated.plan.next_round.take() {
+            evaluated = Box::pin(self.rounds_in(at, *first, open)).await?;
+        }
         let Evaluated {
             mut plan,
             json,
@@ -248,6 +251,24 @@ impl StatementBatch<'_> {
             receipt: None,
             index: open.index,
         })
+    }
+
+    /// Locks the rows of a large statement, and runs it as [`StatementBatch::in_rounds`] does.
+    async fn rounds_in(
+        &self,
+        at: usize,
+        first: Round,
+        open: &mut OpenTransaction,
+    ) -> Result<Evaluated> {
+        let (client, prefix) = (self.client(Some(&*open)), first.prefix.clone().into());
+        open.locks.take_prefix(&client, prefix, self.call).await?;
+        // If the transaction cannot move, COMMIT finds the rows that others have changed.
+        let latest = self.service.consensus.local_view();
+        self.move_forward(open, latest.clone()).await?;
+        open.settle(self.call.deadline).await?;
+        open.load = None;
+        let session = self.session_in(open, &latest)?;
+        self.in_rounds((at, true), first, session, open).await
     }
 
     /// Checks the deferrable foreign keys that are due. At the end of the transaction, all of them
@@ -307,15 +328,17 @@ impl StatementBatch<'_> {
         let reads = service.checked(changes.read_expectations());
         // End the transaction even if it has read too much to be committed.
         let reads = reads.inspect_err(|_| service.open.remove(&id))?;
+        let spill = changes.spilled().cloned();
         let (mut expectations, commands) = changes.into_parts();
         // A transaction that has only locked rows is checked too: its client may rely on them.
-        if commands.is_empty() && expectations.is_empty() {
+        if commands.is_empty() && expectations.is_empty() && spill.is_none() {
             service.open.remove(&id);
             return self.done("COMMIT", index);
         }
         expectations.extend(reads);
         expectations.extend(grants.expectations());
         let envelope = Envelope {
+            staged: None,
             request_id: Bytes::copy_from_slice(&self.call.request),
             term,
             actor: caller.user.clone(),
@@ -334,7 +357,9 @@ impl StatementBatch<'_> {
         self.running.begin_commit();
         let committing = tokio::spawn(async move {
             let deadline = Instant::now() + Duration::from_millis(DEADLINE_MAX_MS);
-            let outcome = consensus.propose_until_known(envelope, deadline).await;
+            let outcome = consensus
+                .propose_until_known_after(spill, envelope, deadline)
+                .await;
             let is_known = match &outcome {
                 Ok(_) | Err(CallFailure::NotLeader) => true,
                 Err(CallFailure::Error(error)) => !error.maybe_applied,
@@ -396,8 +421,9 @@ impl StatementBatch<'_> {
         let loads = open.remove_loads()?;
         let (changes, _locks) = open.into_changes();
         self.remove_ahead(loads, term).await;
+        let spill = changes.spilled().cloned();
         let (expectations, commands) = changes.into_parts();
-        let (expectations, numbers) = sql::after_rollback(&expectations, &commands);
+        let (expectations, numbers) = after_rollback(spill.as_ref(), (&expectations, &commands));
         self.commit_alone(expectations, numbers, term).await?;
         self.done("ROLLBACK", index)
     }

@@ -11,7 +11,7 @@ use types::cell::to_text;
 use types::interval::Interval;
 use types::limits::ROW_MAX_BYTES;
 use types::numeric::{Digits, Numeric};
-use types::opaque::OpaqueValue;
+use types::opaque::{OpaqueType, OpaqueValue};
 use types::schema::{Column, SECOND_DIGITS_MAX, TextLength};
 use types::value::{DECIMAL_PRECISION_MAX, DataType, Value};
 use types::{Error, ErrorCode, Result, infinity};
@@ -44,6 +44,13 @@ const DOUBLE_DIGITS: i32 = 15;
 pub fn cast(value: Value, to: DataType) -> Result<Value> {
     let cast = match (value, to) {
         (Value::Null, _) => Some(Value::Null),
+        (Value::Opaque(v), to @ DataType::Array(_)) if v.of() == OpaqueType::VECTOR => {
+            let numbers = v.vector().into_iter().flatten();
+            return cast(Value::Array(numbers.map(Value::Float).collect()), to);
+        }
+        (Value::Array(numbers), DataType::Opaque(OpaqueType::VECTOR)) => {
+            return cast(Value::Text(array_text::to_text(&numbers)?), to);
+        }
         (value, DataType::Array(element)) => return array_text::convert(value, element),
         (value @ (Value::Text(_) | Value::Json(_) | Value::File(_) | Value::Bytes(_)), to)
             if value.data_type() == Some(to) =>
@@ -135,7 +142,7 @@ pub fn assign(value: Value, column: &Column) -> Result<Value> {
         };
     }
     match (cast(value, column.data_type)?, column.length) {
-        (value @ (Value::Text(_) | Value::Array(_)), Some(length)) => with_length(value, length),
+        (value, Some(length)) => with_length(value, length),
         (value, _) => match column.second_digits {
             Some(digits) => rounded(value, digits.into()),
             None => Ok(value),
@@ -143,9 +150,19 @@ pub fn assign(value: Value, column: &Column) -> Result<Value> {
     }
 }
 
-/// Applies [`of_length`] to a text, or to all texts in an array.
-fn with_length(value: Value, length: TextLength) -> Result<Value> {
+/// Gives a text or a vector, or all elements of an array, the length of a column.
+///
+/// # Errors
+/// `TYPE_MISMATCH` if it does not fit.
+pub fn with_length(value: Value, length: TextLength) -> Result<Value> {
     match value {
+        Value::Opaque(ref opaque) => match (length, opaque.vector().map(|all| all.len())) {
+            (TextLength::Vector(wanted), Some(given)) if wanted as usize != given => {
+                let message = format!("expected {wanted} dimensions, not {given}");
+                Err(types::SqlState::DataException.mismatch(message))
+            }
+            _ => Ok(value),
+        },
         Value::Text(text) => of_length(text, length).map(Value::Text),
         Value::Array(elements) => {
             let elements = elements.into_iter();
@@ -168,6 +185,7 @@ fn of_length(text: String, length: TextLength) -> Result<String> {
             text.truncate(text.trim_end_matches(' ').len());
             Ok(text)
         }
+        TextLength::Vector(_) => Ok(text),
     }
 }
 
@@ -191,6 +209,10 @@ pub fn column_type(column: &Column) -> String {
         return full_name(of.namespace(), of.name()) + &enums::brackets(column);
     }
     match (column.length, column.second_digits) {
+        (Some(TextLength::Vector(length)), _) => {
+            let plain = column.data_type.to_string();
+            plain.replacen("VECTOR", &TextLength::Vector(length).to_string(), 1)
+        }
         (Some(length), _) => {
             let of_text = column.data_type.to_string();
             of_text.replacen(DataType::Text.name().sql, &length.to_string(), 1)

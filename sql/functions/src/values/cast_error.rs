@@ -218,5 +218,6 @@ fn length_type(length: TextLength) -> String {
     match length {
         TextLength::Varchar(length) => format!("character varying({length})"),
         TextLength::Char(length) => format!("character({length})"),
+        TextLength::Vector(length) => format!("vector({length})"),
     }
 }

@@ -1,6 +1,6 @@
 //! The pairs of types between which PostgreSQL converts values.
 
-use types::opaque::OpaqueValue;
+use types::opaque::{OpaqueType, OpaqueValue};
 use types::value::DataType;
 
 use super::datetime::time_tz::TIMETZ;
@@ -11,7 +11,15 @@ pub fn is_assignable(from: DataType, to: DataType) -> bool {
     if let (DataType::Array(from), DataType::Array(to)) = (from, to) {
         return is_assignable(from.innermost(), to.innermost());
     }
+    let is_vector = |vector, array| match array {
+        DataType::Array(of) => {
+            vector == DataType::Opaque(OpaqueType::VECTOR) && of.innermost().is_numeric()
+        }
+        _ => false,
+    };
     from == to
+        || is_vector(from, to)
+        || is_vector(to, from)
         || (from.is_numeric() && to.is_numeric())
         || (to == Text && from != Bytes)
         || matches!((from, to), (Json, File) | (File, Json))

@@ -300,7 +300,7 @@ fn all_types_except_bytes_are_cast_to_text() {
     good(Value::Json("{}".to_owned()), DataType::Text, text("{}"));
     bad(Value::Bytes(vec![1]), DataType::Text);
     good(Value::Null, DataType::Uuid, Value::Null);
-    let error = cast(text(&"x".repeat(1 << 21)), DataType::Text).expect_err("too large");
+    let error = cast(text(&"x".repeat(1 << 25)), DataType::Text).expect_err("too large");
     assert_eq!(error.code, types::ErrorCode::ValueTooLarge);
 }
 

@@ -53,6 +53,7 @@ pub fn column_of(data_type: DataType) -> Column {
         data_type,
         is_float: false,
         is_jsonb: false,
+        has_own_name: false,
         length: None,
         second_digits: None,
         enum_type: None,

@@ -247,7 +247,9 @@ mod tests {
             let sample;
             let text = match of {
                 DataType::Opaque(of) => {
-                    sample = format!("{{{},NULL}}", of.definition().sample);
+                    let element = of.definition().sample;
+                    let quote = if element.contains(',') { "\"" } else { "" };
+                    sample = format!("{{{quote}{element}{quote},NULL}}");
                     sample.as_str()
                 }
                 DataType::Boolean => "{t,NULL}",

@@ -28,7 +28,7 @@ pub mod interval;
 pub mod lists;
 pub mod numbers;
 pub mod numerics;
-mod opaque;
+pub mod opaque;
 pub mod type_names;
 pub mod wire_types;
 

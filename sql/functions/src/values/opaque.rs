@@ -21,3 +21,8 @@ pub fn from_bytes(bytes: &[u8]) -> Option<OpaqueValue> {
     };
     OpaqueValue::from_bytes(OpaqueType::numbered(*number)?, value.to_vec())
 }
+
+/// Returns the bytes in the Arrow form of a value. Returns `None` if it has another type.
+pub fn bytes_of(bytes: &[u8], of: OpaqueType) -> Option<&[u8]> {
+    bytes.strip_prefix(&[START, of.into()])
+}

@@ -8,13 +8,14 @@ use datafusion::logical_expr::planner::TypePlanner;
 use sql_catalog::permissions::Permissions;
 use sql_catalog::temporary::PG_TEMP;
 use sql_catalog::user_types::{UserTypes, used_types};
-use sql_syntax::names::QualifiedName;
+use sql_syntax::names::{QualifiedName, last_part};
 use sqlparser::ast::{
     CharacterLength, DataType as Sql, ExactNumberInfo, IntervalFields, ObjectName, TimezoneInfo,
 };
 use types::SqlState;
-use types::limits::NAME_COLUMN_MAX_CHARS;
+use types::limits::{NAME_COLUMN_MAX_CHARS, VECTOR_DIMENSIONS_MAX};
 use types::numeric::Digits;
+use types::opaque::{OpaqueType, vector};
 use types::schema::{Column, Role, TEXT_LENGTH_MAX, TextLength};
 use types::user_type::UserType;
 use types::value::{DECIMAL_PRECISION_MAX, DataType};
@@ -46,6 +47,27 @@ pub struct TypeNames {
 }
 
 impl TypeNames {
+    /// Returns the type VECTOR, in any namespace, unless a user's type hides it.
+    fn vector_type(&self, name: &ObjectName, arguments: &[String]) -> Result<FieldRef> {
+        let data_type = DataType::Opaque(OpaqueType::VECTOR);
+        let is_valid = |text: &str| {
+            text.parse()
+                .is_ok_and(|n| (1..=VECTOR_DIMENSIONS_MAX).contains(&n))
+        };
+        match arguments {
+            [] => {
+                let of_user = self.user_type(name)?;
+                let plain = || Arc::new(convert::field("", data_type, true));
+                Ok(of_user.unwrap_or_else(plain))
+            }
+            [length] if is_valid(length) => Ok(with_modifier(data_type, length)),
+            _ => refuse!(
+                InvalidValue,
+                "dimensions for type vector must be between 1 and {VECTOR_DIMENSIONS_MAX}"
+            ),
+        }
+    }
+
     /// Returns a field for the user-defined type with this name, or for the row type of the table
     /// with this name. Returns `None` if there is no such type.
     fn user_type(&self, name: &ObjectName) -> Result<Option<FieldRef>> {
@@ -173,6 +195,11 @@ fn column(field: &Field) -> Result<Column> {
             let length = TextLength::Varchar(u32::try_from(length).unwrap_or(u32::MAX));
             column.length = column.length.or(Some(length));
         }
+        Some(Modifier::Length(length))
+            if convert::opaque_type(item) == Some(OpaqueType::VECTOR) =>
+        {
+            column.length = u32::try_from(length).ok().map(TextLength::Vector);
+        }
         Some(Modifier::Length(digits)) if dimensions == 0 => {
             column.second_digits = u8::try_from(digits).ok();
         }
@@ -188,7 +215,8 @@ fn column(field: &Field) -> Result<Column> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Modifier {
     /// The maximum number of characters in `VARCHAR(n)` and `CHAR(n)`, or the number of decimal
-    /// places of a second in `TIMESTAMP(n)`, `TIME(n)` and `INTERVAL(n)`.
+    /// places of a second in `TIMESTAMP(n)`, `TIME(n)` and `INTERVAL(n)`, or that of dimensions in
+    /// `VECTOR(n)`.
     Length(u64),
     /// The precision and scale of a NUMERIC that a DECIMAL cannot represent.
     Digits(Digits),
@@ -322,6 +350,9 @@ impl TypePlanner for TypeNames {
                     true,
                 ))));
             }
+            Sql::Custom(name, arguments) if last_part(name).as_deref() == Some(vector::NAME) => {
+                return self.vector_type(name, arguments).map(Some);
+            }
             Sql::Custom(name, arguments) if arguments.is_empty() => {
                 match name.to_string().to_ascii_lowercase().as_str() {
                     // Types of PostgreSQL's catalog.
@@ -345,9 +376,8 @@ impl TypePlanner for TypeNames {
 fn declared(column: &Column) -> FieldRef {
     let field = convert::column_field(column, false).with_name("");
     let modifier = match (column.length, column.second_digits, column.data_type) {
-        (Some(TextLength::Varchar(length) | TextLength::Char(length)), _, DataType::Text) => {
-            length.to_string()
-        }
+        (Some(TextLength::Varchar(length) | TextLength::Char(length)), _, DataType::Text)
+        | (Some(TextLength::Vector(length)), _, DataType::Opaque(_)) => length.to_string(),
         (None, Some(digits), _) => digits.to_string(),
         (_, _, DataType::Json) if column.is_jsonb => JSONB.to_owned(),
         (_, None, DataType::Numeric(Some(Digits { precision, scale }))) => {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -98,6 +98,22 @@ impl QueryDisk {
         };
         let manager = DiskManagerBuilder::default().with_temp_file_factory(Arc::new(files));
         Arc::new(manager.build().expect("it creates no directory"))
+    }
+
+    /// Returns the directory of the files.
+    pub fn directory(&self) -> &Path {
+        &self.0.directory
+    }
+
+    /// Takes `bytes` of a user's space for other files in the directory. Returns false if that is
+    /// more than the user, or the disk, has left.
+    pub fn take_bytes(&self, user: &str, bytes: u64) -> bool {
+        self.take(user, Space { files: 0, bytes }).is_ok()
+    }
+
+    /// Returns the space of [`QueryDisk::take_bytes`].
+    pub fn give_back_bytes(&self, user: &str, bytes: u64) {
+        self.give_back(user, Space { files: 0, bytes });
     }
 
     /// Takes space for a user.

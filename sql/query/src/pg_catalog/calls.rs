@@ -3,11 +3,13 @@
 use datafusion::common::{Result, internal_err, not_impl_err};
 use sql_functions::postgres::{external, quote_ident};
 use sql_functions::values::{cast, enums};
+use sql_syntax::unsupported;
 use types::cell::to_text;
 use types::value::{DataType, Value};
 use types::{ErrorCode, SqlState};
 
 use super::fixed_names::{PG_CATALOG, ROOT};
+use super::full_names;
 use super::objects::{PgCatalog, Relation, RelationKind, identifiers, qualified};
 use super::signatures::{Call, CatalogFunction, Returns};
 use super::sizes::{self, Part};
@@ -65,9 +67,12 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
             return Ok(Value::Null);
         };
         let name = catalog.user_type_name(oid).map_err(storage_error)?;
-        Ok(Value::Text(
-            name.unwrap_or_else(|| pg_types::format(oid, modifier)),
-        ))
+        let of = u32::try_from(oid).ok().and_then(pg_types::by_oid);
+        let needs_schema = of.is_some_and(pg_types::PgType::is_vector)
+            && full_names::are_needed(catalog).map_err(storage_error)?;
+        let schema = if needs_schema { "public." } else { "" };
+        let built_in = || schema.to_owned() + &pg_types::format(oid, modifier);
+        Ok(Value::Text(name.unwrap_or_else(built_in)))
     }),
     // The catalog stores expressions as SQL, so the argument is the result.
     text("pg_get_expr", 3, |_, args| Ok(args[0].clone())),
@@ -98,6 +103,13 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
     text("pg_get_partkeydef", 1, none),
     text("pg_get_statisticsobjdef_columns", 1, none),
     text("shobj_description", 2, none),
+    // The catalog shows no privileges.
+    text("acldefault", 2, none),
+    // `pg_dump` calls it for a setting that does not exist here, and so for no row.
+    text("set_config", 3, |_, _| {
+        let message = unsupported::of_name("set_config").unwrap_or_default();
+        Err(external(SqlState::Unsupported.invalid(message)))
+    }),
     text("pg_tablespace_location", 1, |_, _| {
         Ok(Value::Text(String::new()))
     }),
@@ -435,8 +447,11 @@ fn constraint_definition(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
         .flat_map(|(_, table)| shown::constraints(table));
     let found = constraints.find(|constraint| Some(constraint.oid) == oid);
     if let Some(constraint) = found {
-        let definition = constraint.definition(catalog, objects, is_pretty);
-        return Ok(Value::Text(definition));
+        let table = full_names::table(catalog, constraint.table).map_err(storage_error)?;
+        let mut named = shown::constraints(&table).into_iter();
+        let named = named.find(|named| named.oid == constraint.oid);
+        let definition = named.map(|named| named.definition(catalog, objects, is_pretty));
+        return Ok(definition.map_or(Value::Null, Value::Text));
     }
     let mut of_domains = user_types::constraints(objects).into_iter();
     let found = of_domains.find(|(known, ..)| Some(*known) == oid);
@@ -469,7 +484,14 @@ fn index_definition(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
         }
         false => qualified(&table.namespace, &table.name),
     };
-    let text = shown::index(table, *at, &relation.name, &table_name);
+    let table = full_names::table(catalog, table).map_err(storage_error)?;
+    let mut text = shown::index(&table, *at, &relation.name, &table_name);
+    let (_, class) = shown::method(&table, *at);
+    if let Some(before) = text.strip_suffix(&format!(" {class})"))
+        && full_names::are_needed(catalog).map_err(storage_error)?
+    {
+        text = format!("{before} public.{class})");
+    }
     Ok(Value::Text(text))
 }
 
@@ -478,7 +500,9 @@ fn view_definition(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
         Some(RelationKind::Table(table)) => table.view.as_ref(),
         _ => None,
     };
-    let query = view.map(|view| catalog.view_definition(view)).transpose();
+    let query = view
+        .map(|view| full_names::query(catalog, view))
+        .transpose();
     let query = query.map_err(storage_error)?;
     Ok(query.map_or(Value::Null, Value::Text))
 }

@@ -8,6 +8,7 @@ use types::user_type::UserType;
 use super::attributes::{self, Attribute};
 use super::definitions::Definition;
 use super::fixed_names::{DATABASE, PG_CATALOG, ROOT};
+use super::full_names;
 use super::objects::{self, Objects, PgCatalog, Relation, RelationKind};
 use super::rows::{Cell, Rows};
 use super::shown::{self, Constraint, ConstraintKind};
@@ -201,6 +202,9 @@ fn type_cells(column: &Attribute<'_>) -> [(&'static str, Cell); 10] {
             Some(array) => (of.namespace.as_str(), array.as_str(), "A"),
             None => (of.namespace.as_str(), of.name.as_str(), "E"),
         },
+        (None, Some(of)) if of.is_vector() => {
+            ("public", of.name, if of.element == 0 { "E" } else { "A" })
+        }
         (None, Some(of)) => (PG_CATALOG, of.name, of.category),
         (None, None) => (PG_CATALOG, "text", "S"),
     };
@@ -290,7 +294,7 @@ fn views(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> storage::Re
                 ("table_name", Cell::from(table.name.as_str())),
                 (
                     "view_definition",
-                    Cell::from(catalog.view_definition(view)?),
+                    Cell::from(full_names::query(catalog, view)?),
                 ),
                 (
                     "check_option",

@@ -6,18 +6,24 @@
 //!   ids.
 //! - [`tables`] and [`information_schema`] list the rows. [`attributes`] describes columns,
 //!   [`user_types`] user-defined types, and [`shown`] indexes and constraints.
-//!   [`descriptions`] collects the comments. [`rows`] converts the rows to Arrow.
+//!   [`descriptions`] collects the comments. [`access_methods`], [`dependencies`] and
+//!   [`extensions`] fill their tables, and [`full_names`] serves `pg_dump`. [`rows`] converts the
+//!   rows to Arrow.
 //! - [`calls`] contains the functions, [`signatures`] the type that describes a function, and
 //!   [`functions`] adapts them to DataFusion. [`sizes`] estimates the sizes of tables, and
 //!   [`privileges`] tells what users may do.
 //! - [`shown_names`] converts object ids in results to names, as for `oid::regclass`.
 //!   [`fixed_names`] has the names that exist in every cluster.
 
+mod access_methods;
 mod attributes;
 mod calls;
 pub mod definitions;
+mod dependencies;
 mod descriptions;
+mod extensions;
 mod fixed_names;
+mod full_names;
 mod functions;
 mod information_schema;
 mod objects;

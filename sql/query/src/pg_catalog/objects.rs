@@ -13,14 +13,13 @@ use sql_functions::values::enums;
 use sql_syntax::names::SYSTEM_NAMESPACE;
 use storage::Snapshot;
 use types::ids::{ColumnId, TableId, WallTimeUs};
-use types::schema::{Column, DefaultExpr, Index, Namespace, Role, Table, User, View};
+use types::schema::{Column, DefaultExpr, Index, Namespace, Role, Table, User};
 use types::sequence::Sequence;
 use types::user_type::{Domain, TypeRecord, UserType};
 
 use super::definitions::{self, Definition};
 use super::fixed_names::{DATABASE, INFORMATION_SCHEMA, PG_CATALOG};
 use super::oids;
-use crate::definitions::views::current_query;
 use crate::system;
 use crate::system::rows::Columns;
 
@@ -134,6 +133,7 @@ impl PgCatalog {
             backend_pid: self.backend_pid,
             settings: self.settings.as_ref(),
             locking: None,
+            rounds: None,
             types: None,
             temporary: self.temporary.as_ref(),
         }
@@ -164,10 +164,9 @@ impl PgCatalog {
         Ok(last.filter(|_| position > 0 || sequence.is_called))
     }
 
-    /// Returns the query of a view, as `pg_get_viewdef` shows it.
-    pub fn view_definition(&self, view: &View) -> storage::Result<String> {
-        let query = current_query(self.read.as_ref(), &self.catalog, view)?;
-        Ok(format!(" {query};"))
+    /// Returns the reader of the stored definitions.
+    pub fn definitions(&self) -> &Catalog {
+        &self.catalog
     }
 
     /// Returns the objects.

@@ -38,6 +38,10 @@ pub const SYSTEM: u32 = 15_000;
 /// The table `pg_class`. In columns such as `pg_depend.classid`, it says that an object id belongs
 /// to a table, an index or a sequence.
 pub const PG_CLASS: u32 = 1259;
+/// The table `pg_attrdef`.
+pub const PG_ATTRDEF: u32 = 2604;
+/// The table `pg_extension`.
+pub const PG_EXTENSION: u32 = 3079;
 /// The table `pg_constraint`.
 pub const PG_CONSTRAINT: u32 = 2606;
 /// The table `pg_namespace`.
@@ -46,16 +50,17 @@ pub const PG_NAMESPACE: u32 = 2615;
 pub const PG_TYPE: u32 = 1247;
 /// The access method of tables.
 pub const HEAP: u32 = 2;
-/// The access method of indexes.
-pub const BTREE: u32 = 403;
-/// The access method of indexes of JSON and arrays.
-pub const GIN: u32 = 2742;
 /// The default collation.
 pub const COLLATION: u32 = 100;
 
 /// Returns the object id of a namespace or table with this id.
 pub fn of_id(id: u32) -> u32 {
     FIRST + id % (TABLES - FIRST)
+}
+
+/// Returns the object id of the default of a table's column, which is numbered from 1.
+pub fn of_default(table: u32, column: i64) -> i64 {
+    (i64::from(table) * 512 + column) % i64::from(i32::MAX)
 }
 
 /// The object ids of the parts of a table.

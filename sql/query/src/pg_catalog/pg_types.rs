@@ -8,7 +8,7 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, Field};
 use sql_functions::values::composites::RowType;
 use sql_functions::values::{convert, enums, lists, wire_types};
 use types::numeric::Digits;
-use types::opaque;
+use types::opaque::{self, vector};
 use types::schema::{Column, TextLength};
 use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
@@ -98,6 +98,13 @@ fn parse(line: &'static str) -> Option<PgType> {
     })
 }
 
+impl PgType {
+    /// Returns true for the types of the extension `vector`, which are in the schema `public`.
+    pub fn is_vector(&self) -> bool {
+        self.name.trim_start_matches('_') == vector::NAME
+    }
+}
+
 /// Returns all types, by object id.
 pub fn all() -> impl Iterator<Item = &'static PgType> {
     TYPES.values()
@@ -172,11 +179,20 @@ const ALIASES: [(&str, &str); 6] = [
 /// Returns a type by a name in SQL, such as `integer`, `int4`, `text[]` or `"pg_catalog"."int4"`.
 pub fn by_name(name: &str) -> Option<&'static PgType> {
     let name = name.trim();
+    if let Some(internal) = name.strip_prefix("\"public\".\"") {
+        let internal = internal.strip_suffix('"')?;
+        let is_extension = internal.trim_start_matches('_') == vector::NAME;
+        return all().find(|of| is_extension && of.name == internal);
+    }
     if let Some(internal) = name.strip_prefix("\"pg_catalog\".\"") {
         let internal = internal.strip_suffix('"')?;
         return all().find(|of| of.name == internal);
     }
     let name = name.strip_prefix("pg_catalog.").unwrap_or(name);
+    let extension = name.strip_prefix("public.");
+    let name = extension
+        .filter(|name| name.starts_with(vector::NAME))
+        .unwrap_or(name);
     if let Some(item) = name.strip_suffix("[]") {
         return by_oid(by_name(item)?.array);
     }
@@ -216,6 +232,7 @@ pub fn format(oid: i64, modifier: Option<i64>) -> String {
         ("interval", Some(modifier @ 0..)) => {
             format!("{name}({})", modifier & INTERVAL_PRECISION)
         }
+        (vector::NAME, Some(length @ 1..)) => format!("{name}({length})"),
         ("bpchar", Some(-1)) => "bpchar".to_owned(),
         _ => name.to_owned(),
     }
@@ -237,11 +254,18 @@ pub fn of_column(column: &Column) -> (u32, i64) {
             false => (enums::oid(id), -1),
         };
     }
+    let varchar = match column.data_type {
+        DataType::Array(_) => 1015,
+        _ => 1043,
+    };
     match column.length {
-        Some(TextLength::Varchar(length)) => {
-            let is_array = matches!(column.data_type, DataType::Array(_));
-            (if is_array { 1015 } else { 1043 }, i64::from(length) + 4)
-        }
+        Some(TextLength::Varchar(length)) => (varchar, i64::from(length) + 4),
+        Some(TextLength::Vector(length)) => (column.data_type.name().oid, length.into()),
+        None if column.has_own_name => match column.data_type {
+            DataType::Json => (114, -1),
+            DataType::Array(of) if of.innermost() == DataType::Json => (199, -1),
+            _ => (varchar, -1),
+        },
         Some(TextLength::Char(length)) => (1042, i64::from(length) + 4),
         None => {
             let (oid, modifier) = of(column.data_type);

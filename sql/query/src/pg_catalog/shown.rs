@@ -238,27 +238,29 @@ pub fn index(table: &Table, at: Option<usize>, name: &str, table_name: &str) -> 
         };
         key + order
     });
-    let keys = keys.collect::<Vec<_>>().join(", ");
+    let (method, class) = method(table, at);
+    let keys = format!("{} {class}", keys.collect::<Vec<_>>().join(", "));
+    let keys = keys.trim_end();
     let (_, is_unique) = index_parts(table, at);
     let unique = if is_unique { "UNIQUE " } else { "" };
     let name = quote_ident(name);
     let condition = index_condition(table, at);
     let condition = condition.map_or_else(String::new, |text| format!(" WHERE ({text})"));
-    let method = if is_gin(table, at) { "gin" } else { "btree" };
     let nulls = index.map_or("", Index::nulls_clause);
     format!("CREATE {unique}INDEX {name} ON {table_name} USING {method} ({keys}){nulls}{condition}")
 }
 
-/// Returns true for an index with the method GIN. `at` is the same as for [`index_parts`].
-pub fn is_gin(table: &Table, at: Option<usize>) -> bool {
+/// Returns the access method of an index, and its operator class unless that is the default. `at`
+/// is the same as for [`index_parts`].
+pub fn method(table: &Table, at: Option<usize>) -> (&str, &str) {
     let index = at.and_then(|at| table.indexes.get(at));
-    index.is_some_and(Index::is_gin)
+    index.and_then(Index::method).unwrap_or(("btree", ""))
 }
 
 /// Returns the condition of a partial index. `at` is the same as for [`index_parts`].
 pub fn index_condition(table: &Table, at: Option<usize>) -> Option<&str> {
     let index = at.and_then(|at| table.indexes.get(at));
-    let index = index.filter(|index| !index.is_gin());
+    let index = index.filter(|index| index.has_entries());
     index.and_then(|index| index.condition.as_deref())
 }
 
@@ -306,11 +308,14 @@ pub fn default(column: &Column) -> Option<String> {
         DefaultExpr::SnowflakeId => "snowflake_id()".to_owned(),
         DefaultExpr::CurrentUser => "CURRENT_USER".to_owned(),
         DefaultExpr::Expression(sql) => expression(sql),
-        DefaultExpr::NextVal(sequence) => {
-            format!("nextval('{}'::regclass)", sequence.replace('\'', "''"))
-        }
+        DefaultExpr::NextVal(sequence) => next_value(sequence),
         DefaultExpr::Identity { .. } => return None,
     })
+}
+
+/// Returns the default of a column that takes its values from a sequence.
+pub fn next_value(sequence: &str) -> String {
+    format!("nextval('{}'::regclass)", sequence.replace('\'', "''"))
 }
 
 /// Returns a string literal or NULL as PostgreSQL shows it in the default of a column.

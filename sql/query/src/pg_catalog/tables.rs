@@ -3,6 +3,7 @@
 use sql_catalog::temporary::is_temporary;
 use sql_functions::settings;
 use sql_functions::values::enums;
+use types::schema::Column;
 use types::schema::{CheckTime, DefaultExpr, Index, ReferenceAction, Role};
 
 use super::definitions::Definition;
@@ -10,27 +11,33 @@ use super::fixed_names::ROOT;
 use super::objects::{Objects, PgCatalog, Relation, RelationKind, numbers, qualified};
 use super::rows::{Cell, Rows};
 use super::shown::{self, ConstraintKind};
-use super::{attributes, descriptions, oids, pg_types, user_types};
+use super::{
+    access_methods, attributes, dependencies, descriptions, extensions, full_names, oids, pg_types,
+    user_types,
+};
 
 /// Adds the rows of one table.
 type Fill = fn(&mut Rows, &PgCatalog, &Objects) -> storage::Result<()>;
 
 /// The tables that can have rows.
 const FILLED: &[(&str, Fill)] = &[
-    ("pg_am", access_methods),
+    ("pg_am", access_methods::methods),
     ("pg_attrdef", defaults),
     ("pg_attribute", all_attributes),
     ("pg_authid", roles),
+    ("pg_available_extensions", extensions::available),
     ("pg_class", classes),
     ("pg_collation", collations),
     ("pg_constraint", constraints),
     ("pg_database", databases),
-    ("pg_depend", dependencies),
+    ("pg_depend", dependencies::all),
     ("pg_description", comments),
     ("pg_enum", user_types::labels),
+    ("pg_extension", extensions::installed),
     ("pg_index", indexes),
     ("pg_indexes", index_definitions),
     ("pg_namespace", schemas),
+    ("pg_opclass", access_methods::classes),
     ("pg_proc", functions),
     ("pg_roles", roles),
     ("pg_sequence", sequences),
@@ -38,7 +45,10 @@ const FILLED: &[(&str, Fill)] = &[
     ("pg_settings", all_settings),
     ("pg_shadow", users),
     ("pg_stat_activity", activity),
+    ("pg_stat_user_indexes", index_statistics),
     ("pg_stat_user_tables", table_statistics),
+    ("pg_statio_all_tables", table_statistics),
+    ("pg_statio_user_tables", table_statistics),
     ("pg_tables", plain_tables),
     ("pg_tablespace", tablespaces),
     ("pg_type", all_types),
@@ -58,7 +68,7 @@ pub fn is_always_empty(name: &str) -> bool {
 
 /// Returns the rows of a table.
 pub fn rows(table: &'static Definition, catalog: &PgCatalog) -> storage::Result<Rows> {
-    let mut rows = match table.name.starts_with("pg_stat_") {
+    let mut rows = match table.name.starts_with("pg_stat") {
         // Statistics are NULL, because the server does not collect them.
         true => Rows::new(table),
         false => Rows::with_defaults(table),
@@ -89,8 +99,7 @@ fn classes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result
             RelationKind::Table(table) if table.view.is_none() => ("r", oids::HEAP),
             RelationKind::Defined(table) if table.is_plain() => ("r", oids::HEAP),
             RelationKind::Table(_) | RelationKind::Defined(_) | RelationKind::System(_) => ("v", 0),
-            RelationKind::Index(table, at) if shown::is_gin(table, *at) => ("i", oids::GIN),
-            RelationKind::Index(..) => ("i", oids::BTREE),
+            RelationKind::Index(table, at) => ("i", access_methods::of_index(table, *at)),
             RelationKind::Sequence(_) => ("S", 0),
         };
         let (has_index, checks, has_triggers) = match &relation.kind {
@@ -158,6 +167,15 @@ fn all_attributes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage:
     for relation in &objects.relations {
         for of in attributes::of(relation) {
             let data_type = pg_types::by_oid(of.type_oid);
+            // An enum type has a fixed length, and is not in the list of types.
+            let is_enum = of
+                .enum_type
+                .is_some_and(|its| enums::oid(its.id) == of.type_oid);
+            let (length, storage) = match data_type {
+                Some(known) => (known.length, known.storage),
+                None if is_enum => (4, "p"),
+                None => (-1, "x"),
+            };
             rows.add([
                 ("attrelid", Cell::from(relation.oid)),
                 ("attname", Cell::from(of.name)),
@@ -166,7 +184,7 @@ fn all_attributes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage:
                     Cell::from(of.domain.map_or(of.type_oid, |of| enums::oid(of.id))),
                 ),
                 ("attstattarget", Cell::from(-1_i64)),
-                ("attlen", Cell::from(data_type.map_or(-1, |of| of.length))),
+                ("attlen", Cell::from(length)),
                 ("attnum", Cell::from(of.number)),
                 ("attcacheoff", Cell::from(-1_i64)),
                 (
@@ -178,10 +196,7 @@ fn all_attributes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage:
                     Cell::from(data_type.is_some_and(|of| of.by_value)),
                 ),
                 ("attalign", Cell::from(data_type.map_or("i", |of| of.align))),
-                (
-                    "attstorage",
-                    Cell::from(data_type.map_or("x", |of| of.storage)),
-                ),
+                ("attstorage", Cell::from(storage)),
                 ("attnotnull", Cell::from(of.not_null)),
                 ("atthasdef", Cell::from(of.default.is_some())),
                 ("attidentity", Cell::from(of.identity)),
@@ -200,14 +215,16 @@ fn all_attributes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage:
     Ok(())
 }
 
-fn defaults(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
+fn defaults(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for (oid, table) in objects.tables() {
         for (number, column) in (1_i64..).zip(&table.columns) {
-            if let Some(default) = shown::default(column) {
-                // Nothing refers to this object id, so it need not be unique.
-                let id = (i64::from(oid) * 512 + number) % i64::from(i32::MAX);
+            if let Some(default) = visible_default(catalog, objects, column)? {
+                let home = column.enum_type.as_ref().map(|of| &of.namespace);
+                let home = home.filter(|_| matches!(column.default, Some(DefaultExpr::Literal(_))));
+                let default =
+                    full_names::expression(catalog, home.unwrap_or(&table.namespace), default)?;
                 rows.add([
-                    ("oid", Cell::from(id)),
+                    ("oid", Cell::from(oids::of_default(oid, number))),
                     ("adrelid", Cell::from(oid)),
                     ("adnum", Cell::from(number)),
                     ("adbin", Cell::from(default)),
@@ -216,6 +233,21 @@ fn defaults(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Resul
         }
     }
     Ok(())
+}
+
+/// Returns the default of a column. A sequence in it has its schema only if statements need that.
+fn visible_default(
+    catalog: &PgCatalog,
+    objects: &Objects,
+    column: &Column,
+) -> storage::Result<Option<String>> {
+    if let Some(DefaultExpr::NextVal(name)) = &column.default
+        && let Some(sequence) = catalog.relation_named(name)?
+    {
+        let name = catalog.shown_name(objects, &sequence.schema, &sequence.name);
+        return Ok(Some(shown::next_value(&name)));
+    }
+    Ok(shown::default(column))
 }
 
 fn indexes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
@@ -260,7 +292,10 @@ fn indexes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result
                 "indcollation",
                 Cell::from(columns.iter().map(collation).collect::<Vec<i64>>()),
             ),
-            ("indclass", Cell::from(vec![0_i64; columns.len()])),
+            (
+                "indclass",
+                Cell::from(access_methods::classes_of(table, *at)),
+            ),
             ("indoption", Cell::from(options.collect::<Vec<i64>>())),
             (
                 "indexprs",
@@ -392,35 +427,6 @@ fn sequences(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Resu
     Ok(())
 }
 
-/// Lists which sequence belongs to which column.
-fn dependencies(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
-    for relation in &objects.relations {
-        let RelationKind::Sequence(sequence) = &relation.kind else {
-            continue;
-        };
-        let Some(owner) = sequence.owner else {
-            continue;
-        };
-        let Some(table) = objects.table(owner.table_id) else {
-            continue;
-        };
-        let default = table
-            .column(owner.column_id)
-            .and_then(|c| c.default.as_ref());
-        let is_identity = matches!(default, Some(DefaultExpr::Identity { .. }));
-        let number = numbers(table, &[owner.column_id]).first().copied();
-        rows.add([
-            ("classid", Cell::from(oids::PG_CLASS)),
-            ("objid", Cell::from(relation.oid)),
-            ("refclassid", Cell::from(oids::PG_CLASS)),
-            ("refobjid", Cell::from(oids::of_id(table.id))),
-            ("refobjsubid", Cell::from(number)),
-            ("deptype", Cell::from(if is_identity { "i" } else { "a" })),
-        ]);
-    }
-    Ok(())
-}
-
 fn comments(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for ((oid, class, column), text) in descriptions::of(objects) {
         rows.add([
@@ -469,6 +475,21 @@ fn table_statistics(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storag
     Ok(())
 }
 
+fn index_statistics(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
+    for relation in &objects.relations {
+        if let RelationKind::Index(table, _) = &relation.kind {
+            rows.add([
+                ("relid", Cell::from(oids::of_id(table.id))),
+                ("indexrelid", Cell::from(relation.oid)),
+                ("schemaname", Cell::from(table.namespace.as_str())),
+                ("relname", Cell::from(table.name.as_str())),
+                ("indexrelname", Cell::from(relation.name.as_str())),
+            ]);
+        }
+    }
+    Ok(())
+}
+
 fn views(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> storage::Result<()> {
     for (_, table) in objects.tables() {
         if let Some(view) = &table.view {
@@ -476,7 +497,7 @@ fn views(rows: &mut Rows, catalog: &PgCatalog, objects: &Objects) -> storage::Re
                 ("schemaname", Cell::from(table.namespace.as_str())),
                 ("viewname", Cell::from(table.name.as_str())),
                 ("viewowner", Cell::from(ROOT)),
-                ("definition", Cell::from(catalog.view_definition(view)?)),
+                ("definition", Cell::from(full_names::query(catalog, view)?)),
             ]);
         }
     }
@@ -606,21 +627,6 @@ fn tablespaces(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<(
     Ok(())
 }
 
-fn access_methods(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<()> {
-    for (oid, name, kind) in [
-        (oids::HEAP, "heap", "t"),
-        (oids::BTREE, "btree", "i"),
-        (oids::GIN, "gin", "i"),
-    ] {
-        rows.add([
-            ("oid", Cell::from(oid)),
-            ("amname", Cell::from(name)),
-            ("amtype", Cell::from(kind)),
-        ]);
-    }
-    Ok(())
-}
-
 fn collations(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<()> {
     // Texts are always compared by their bytes, so there are no other collations.
     for (oid, name, provider) in [(oids::COLLATION, "default", "d"), (950, "C", "c")] {
@@ -694,7 +700,14 @@ fn all_types(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Resu
         rows.add([
             ("oid", Cell::from(of.oid)),
             ("typname", Cell::from(of.name)),
-            ("typnamespace", Cell::from(oids::PG_CATALOG)),
+            (
+                "typnamespace",
+                Cell::from(if of.is_vector() {
+                    oids::PUBLIC
+                } else {
+                    oids::PG_CATALOG
+                }),
+            ),
             ("typowner", Cell::from(oids::ROOT)),
             ("typlen", Cell::from(of.length)),
             ("typbyval", Cell::from(of.by_value)),

@@ -105,9 +105,9 @@ fn all_declared(plan: &LogicalPlan, columns: &[ResultColumn]) -> Vec<Declared> {
     let of_column = |(at, column): (usize, &ResultColumn)| {
         let declared = declared(plan, at, column.data_type).unwrap_or_default();
         let length = declared.length;
-        let varchar = length.filter(|length| matches!(length, TextLength::Varchar(_)));
+        let other = length.filter(|length| !matches!(length, TextLength::Char(_)));
         Declared {
-            length: column.char_length.map(TextLength::Char).or(varchar),
+            length: column.char_length.map(TextLength::Char).or(other),
             ..declared
         }
     };

@@ -10,6 +10,7 @@ pub mod cancel;
 mod constraints;
 mod grants;
 mod groups;
+mod row_owners;
 pub mod rows;
 mod schemas;
 pub mod sequence_row;
@@ -37,6 +38,7 @@ use constraints::{CONSTRAINTS, constraints};
 use grants::{GRANTS, grants};
 pub use groups::GroupRow;
 use groups::{CONSUMER_GROUPS, consumer_groups};
+use row_owners::{ROW_OWNERS, row_owners};
 use rows::{Builder, Columns, access_level, column_default, optional_text};
 use schemas::{SCHEMAS, SEQUENCES, schemas, sequences};
 
@@ -195,7 +197,7 @@ const JOBS: Columns = &[
 ];
 
 /// All system tables, sorted by name.
-const SYSTEM_TABLES: [(&str, Columns); 16] = [
+const SYSTEM_TABLES: [(&str, Columns); 17] = [
     ("activity", ACTIVITY),
     ("audit_log", AUDIT_LOG),
     ("cluster", CLUSTER),
@@ -205,6 +207,7 @@ const SYSTEM_TABLES: [(&str, Columns); 16] = [
     ("grants", GRANTS),
     ("jobs", JOBS),
     ("namespaces", NAMESPACES),
+    ("row_owners", ROW_OWNERS),
     ("schemas", SCHEMAS),
     ("sequences", SEQUENCES),
     ("tables", TABLES),
@@ -216,7 +219,7 @@ const SYSTEM_TABLES: [(&str, Columns); 16] = [
 
 /// Returns true if users with this role may read a table of `system`.
 pub fn may_read(name: &str, role: Role) -> bool {
-    role >= Role::Dba || !matches!(name, "audit_log" | "jobs")
+    role >= Role::Dba || !matches!(name, "audit_log" | "jobs" | "row_owners")
 }
 
 /// Returns the names of the system tables.
@@ -268,6 +271,10 @@ pub fn table(
         "consumer_groups" => consumer_groups(read, catalog, &**facts, session),
         "cluster" => Ok(cluster(facts, session)),
         "jobs" => jobs(read, catalog),
+        "row_owners" => {
+            let rows = row_owners(read, catalog);
+            Ok(rows.map_err(|failure| DataFusionError::External(Box::new(failure)))?)
+        }
         "activity" => {
             let scope = ActivityScope::of(session);
             let rows = activity::ask(&**facts, &scope);

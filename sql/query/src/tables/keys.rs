@@ -124,7 +124,7 @@ impl TableKeys {
         let columns = table.primary_key.iter().filter_map(|id| table.column(*id));
         let primary_key: Result<Vec<_>> = columns.map(part).collect();
         let is_usable =
-            |index: &&Index| index.is_complete() && !index.all_owners && !index.is_gin();
+            |index: &&Index| index.is_complete() && !index.all_owners && index.has_entries();
         let indexes = table.indexes.iter().filter(is_usable);
         let indexes = indexes.map(|index| index_keys(plan, table, index));
         let indexes: Result<Vec<_>> = indexes.collect();

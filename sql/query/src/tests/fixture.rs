@@ -304,6 +304,7 @@ pub fn session(user: &'static str, role: Role) -> Session<'static> {
         backend_pid: 0,
         settings: None,
         locking: None,
+        rounds: None,
         types: None,
         temporary: None,
     }

@@ -363,8 +363,8 @@ fn regular_expressions() {
         ("'aa' ~ '(a)\\2'", "invalid backreference number"),
         ("'ab' ~ '(a'", "not balanced"),
         (
-            "repeat('a', 2000000) ~ '(a?){100}b'",
-            "at most 1048576 bytes",
+            "repeat('a', 17000000) ~ '(a?){100}b'",
+            "at most 16777216 bytes",
         ),
         (
             "repeat('a', 1000000) ~ '(a{0,255}){40}b'",

@@ -244,7 +244,7 @@ fn psql_describes_a_table() {
     assert_eq!(
         about[2],
         [
-            "id|bigint|nextval('app.users_id_seq'::regclass)|true|||",
+            "id|bigint|nextval('users_id_seq'::regclass)|true|||",
             "name|text|'x'::text|true|||",
             "email|character varying(50)||false|||",
             "score|numeric(10,2)||false|||",

@@ -223,6 +223,47 @@ impl QueryEngine {
         filtered(&read, &decoder, found.ranges, Some(&condition), keep).await
     }
 
+    /// Returns the first rows that a statement affects from the key `from` on. The condition must
+    /// have no subquery. This reads all rows of the owner, and uses no index.
+    ///
+    /// # Errors
+    /// Those of [`QueryEngine::compile`] and [`CompiledExpr::eval`].
+    pub fn matching_chunk(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        target: TargetRows<'_>,
+        (from, size): (&[u8], ChunkSize),
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> Result<Chunk> {
+        let (table, decoder) = (target.table, Decoder::new(target.table)?);
+        let compile = |selection| self.compile(table, selection, session, params);
+        let condition = target.selection.map(compile).transpose()?;
+        let mut range = KeyRange::prefix(&rows::owner_prefix(table.storage_id(), target.owner));
+        range.start = range.start.max(from.to_vec());
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        loop {
+            let read = chunk(read, &decoder, &range, CHUNK)?;
+            work::step(1 + read.rows.len())?;
+            let matching = match &condition {
+                None => read.rows,
+                Some(condition) => retain_matching(condition, read.rows)?,
+            };
+            for row in matching {
+                if rows.len() == size.rows || bytes >= size.bytes {
+                    let next = Some(row.key);
+                    return Ok(Chunk { rows, next });
+                }
+                bytes += row.row.len();
+                rows.push(row);
+            }
+            match read.next {
+                Some(next) if rows.len() < size.rows => range.start = next,
+                next => return Ok(Chunk { rows, next }),
+            }
+        }
+    }
+
     /// Finds the affected rows if the condition contains a subquery, with a query for their keys.
     async fn match_by_query(
         &self,

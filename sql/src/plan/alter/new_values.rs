@@ -20,7 +20,7 @@ use types::value::Value;
 use super::Edit;
 use crate::plan::column_sequences::{default_of, new_of_column, put_new};
 use crate::plan::context::{invalid, no_namespace};
-use crate::plan::draft::within_envelope;
+use crate::plan::draft::within_plan;
 use crate::plan::rows::RowWriter;
 use crate::plan::whole::{self, Large};
 
@@ -141,7 +141,7 @@ impl<'a> Edit<'a> {
             let written_at = row::written_at(&stored.row).unwrap_or_default();
             let row = writer.encode(&stored.values, written_at)?;
             bytes += stored.key.len() + row.len();
-            within_envelope(bytes)?;
+            within_plan(bytes)?;
             self.draft.put(stored.key, row);
         }
         Ok(())

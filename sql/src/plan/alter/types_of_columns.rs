@@ -25,6 +25,7 @@ impl Edit<'_> {
         for change in &wider {
             let mut columns = self.table.columns.iter_mut();
             if let Some(column) = columns.find(|column| column.name == change.column) {
+                column.has_own_name = change.has_own_name;
                 column.length = change.length;
                 column.second_digits = change.second_digits;
             }
@@ -92,8 +93,8 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// Returns true if the change only increases the length or the precision of the column. All
-    /// existing values are then still valid.
+    /// Returns true if the change only increases the length or the precision of the column, or uses
+    /// another name of its type. All existing values are then still valid.
     fn only_allows_more(&self, change: &TypeChange) -> bool {
         let column = self.table.column_named(&change.column);
         let Some(column) = column.filter(|column| column.domain.is_none()) else {
@@ -105,6 +106,10 @@ impl Edit<'_> {
             (None, None) if column.second_digits != change.second_digits => {
                 let digits = |declared: Option<u8>| declared.unwrap_or(SECOND_DIGITS_MAX);
                 digits(change.second_digits) >= digits(column.second_digits)
+            }
+            (None, None) if column.has_own_name != change.has_own_name => {
+                let is_plain = column.enum_type.is_none() && change.type_name.is_none();
+                is_plain && column.is_jsonb == change.is_jsonb
             }
             // The length of a CHAR also matters to expressions in the definition of the table, so
             // all rows are written again.

@@ -316,6 +316,7 @@ fn all_tables(database: &Database, user: &str) -> Vec<String> {
         backend_pid: 0,
         settings: None,
         locking: None,
+        rounds: None,
         types: None,
         temporary: None,
     };

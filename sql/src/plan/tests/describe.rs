@@ -25,6 +25,7 @@ fn describe(database: &Database, role: Role, text: &str) -> Result<Description, 
         backend_pid: 0,
         settings: None,
         locking: None,
+        rounds: None,
         types: None,
         temporary: None,
     };

@@ -376,6 +376,7 @@ impl Database {
         let temporary = self.temporary(who);
         let session = Session {
             locking: self.locking.as_ref().filter(|_| statement.locks_rows()),
+            rounds: None,
             ..self.session(who, temporary.as_ref())
         };
         let planned = block_on(async {
@@ -411,6 +412,7 @@ impl Database {
             backend_pid: 0,
             settings: None,
             locking: None,
+            rounds: None,
             types: None,
             temporary,
         }

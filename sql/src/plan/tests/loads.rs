@@ -58,6 +58,7 @@ impl Open<'_> {
             backend_pid: 0,
             settings: None,
             locking: None,
+            rounds: None,
             types: None,
             temporary: None,
         };

@@ -303,6 +303,7 @@ fn a_failed_execute_as_user_is_audited() {
         backend_pid: 0,
         settings: None,
         locking: None,
+        rounds: None,
         types: None,
         temporary: None,
     };

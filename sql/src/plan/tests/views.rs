@@ -90,6 +90,7 @@ fn names_in_a_view_keep_their_meaning() {
         backend_pid: 0,
         settings: None,
         locking: None,
+        rounds: None,
         types: None,
         temporary: None,
     };

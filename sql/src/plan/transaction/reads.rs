@@ -9,10 +9,8 @@ use sql_syntax::statement::Isolation;
 use storage::Snapshot;
 use types::command::Expectation;
 use types::ids::TableId;
-use types::limits::ENVELOPE_MAX_BYTES;
-use types::{Error, ErrorCode};
 
-use super::{Transaction, encoded_len};
+use super::Transaction;
 use crate::plan::draft::Plan;
 use crate::plan::read_set::ReadSet;
 use crate::plan::unchanged::table_unchanged;
@@ -82,7 +80,8 @@ impl Transaction {
     }
 
     /// Returns the conditions on a state to which the transaction can move, or `None` if it has to
-    /// stay. They ignore the current statement, which has to run again after the move.
+    /// stay. They ignore the current statement, which has to run again after the move. The
+    /// expectations of [`Transaction::spilled`] must hold too.
     ///
     /// # Errors
     /// If the state cannot be read.
@@ -121,14 +120,6 @@ impl Transaction {
             return Ok(expectations);
         };
         expectations.extend(reads.expectations()?);
-        let bytes = self.encoded_len() + encoded_len(&expectations, &[]);
-        if bytes > ENVELOPE_MAX_BYTES {
-            let message = format!(
-                "the changes and reads of the SERIALIZABLE transaction have {bytes} bytes, more \
-                 than the limit of {ENVELOPE_MAX_BYTES}; split it, or use REPEATABLE READ"
-            );
-            return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
-        }
         Ok(expectations)
     }
 
@@ -141,7 +132,7 @@ impl Transaction {
     /// Returns the reads if apply has to check all of them. A transaction that changes nothing
     /// needs no check, because all its reads come from one state, so it is serializable anyway.
     fn checked_reads(&self) -> Option<&ReadSet> {
-        let is_checked = self.is_serializable() && !self.commands.is_empty();
+        let is_checked = self.is_serializable() && self.command_count() > 0;
         self.reads.as_deref().filter(|_| is_checked)
     }
 }

@@ -1,9 +1,9 @@
 //! Parses the types of columns. PostgreSQL's names for the same types are accepted too.
 
 use sqlparser::tokenizer::Token;
-use types::limits::{ARRAY_DIMENSIONS_MAX, NAME_COLUMN_MAX_CHARS};
+use types::limits::{ARRAY_DIMENSIONS_MAX, NAME_COLUMN_MAX_CHARS, VECTOR_DIMENSIONS_MAX};
 use types::numeric::Digits;
-use types::opaque::OpaqueType;
+use types::opaque::{OpaqueType, vector};
 use types::schema::{SECOND_DIGITS_MAX, TEXT_LENGTH_MAX, TextLength};
 use types::value::{DECIMAL_PRECISION_MAX, DataType, ElementType};
 use types::{Result, SqlState};
@@ -34,7 +34,9 @@ pub(super) struct ColumnType {
     pub is_float: bool,
     /// True for JSONB and for arrays of it.
     pub is_jsonb: bool,
-    /// The length of a VARCHAR(n) or CHAR(n).
+    /// See [`types::schema::Column::has_own_name`].
+    pub has_own_name: bool,
+    /// The length of a VARCHAR(n), CHAR(n) or VECTOR(n).
     pub length: Option<TextLength>,
     /// The precision of a TIMESTAMP(n), TIMESTAMPTZ(n), TIME(n) or INTERVAL(n).
     pub second_digits: Option<u8>,
@@ -48,6 +50,7 @@ impl From<DataType> for ColumnType {
             data_type,
             is_float: false,
             is_jsonb: false,
+            has_own_name: false,
             length: None,
             second_digits: None,
             type_name: None,
@@ -121,6 +124,7 @@ fn with_brackets(tokens: &mut Tokens<'_>, element: ColumnType) -> Result<ColumnT
     Ok(ColumnType {
         length: element.length,
         is_jsonb: element.is_jsonb,
+        has_own_name: element.has_own_name,
         type_name: element.type_name,
         ..DataType::Array(of.with_dimensions(dimensions)).into()
     })
@@ -162,6 +166,7 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     let word = tokens.name_or_string_any("a type")?.to_ascii_uppercase();
     let data_type = match word.as_str() {
         "FLOAT" => return float(tokens),
+        "VECTOR" if !tokens.at(&Token::Period) => return vector(tokens),
         "VARCHAR" => return varchar(tokens),
         "CHAR" | "CHARACTER" => {
             return match tokens.take_words(&["VARYING"]) {
@@ -198,8 +203,8 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
                     ..time.into()
                 });
             }
-            Some(data_type) => data_type,
-            None => {
+            Some(data_type) if !tokens.at(&Token::Period) => data_type,
+            _ => {
                 if let Some(array) = named_array(&word) {
                     return Ok(array);
                 }
@@ -216,6 +221,7 @@ fn element_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     }
     Ok(ColumnType {
         is_jsonb: word == "JSONB",
+        has_own_name: word == "JSON",
         ..data_type.into()
     })
 }
@@ -226,6 +232,7 @@ fn named_array(word: &str) -> Option<ColumnType> {
     let of = DataType::by_name(element).unwrap_or(DataType::Text);
     Some(ColumnType {
         is_jsonb: element == "JSONB",
+        has_own_name: matches!(element, "JSON" | "VARCHAR"),
         length: (element == "NAME").then_some(TextLength::Varchar(NAME_COLUMN_MAX_CHARS)),
         ..DataType::Array(of.try_into().ok()?).into()
     })
@@ -236,6 +243,9 @@ fn user_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     let at = tokens.location();
     let type_name = tokens.qualified_name("a type")?;
     // User-defined types take no length, so a name with one means PostgreSQL's built-in type.
+    if tokens.at(&Token::LParen) && type_name.name == vector::NAME {
+        return vector(tokens);
+    }
     if tokens.at(&Token::LParen)
         && let Some(message) = unsupported::of_name(&type_name.name)
     {
@@ -253,22 +263,32 @@ fn user_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
 
 /// Parses the length of `VARCHAR(n)`. VARCHAR without a length is TEXT.
 fn varchar(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
+    let length = length(tokens, "varchar", TEXT_LENGTH_MAX)?;
     Ok(ColumnType {
-        length: length(tokens, "varchar")?.map(TextLength::Varchar),
+        has_own_name: length.is_none(),
+        length: length.map(TextLength::Varchar),
         ..DataType::Text.into()
     })
 }
 
 /// Parses the length of `CHAR(n)`. CHAR without a length is CHAR(1).
 fn char(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
-    let length = length(tokens, "char")?.unwrap_or(1);
+    let length = length(tokens, "char", TEXT_LENGTH_MAX)?.unwrap_or(1);
     Ok(ColumnType {
         length: Some(TextLength::Char(length)),
         ..DataType::Text.into()
     })
 }
 
-fn length(tokens: &mut Tokens<'_>, type_name: &str) -> Result<Option<u32>> {
+/// Parses the dimensions of `VECTOR(n)`.
+fn vector(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
+    Ok(ColumnType {
+        length: length(tokens, vector::NAME, VECTOR_DIMENSIONS_MAX)?.map(TextLength::Vector),
+        ..DataType::Opaque(OpaqueType::VECTOR).into()
+    })
+}
+
+fn length(tokens: &mut Tokens<'_>, type_name: &str, most: u32) -> Result<Option<u32>> {
     if !tokens.take(&Token::LParen) {
         return Ok(None);
     }
@@ -277,8 +297,8 @@ fn length(tokens: &mut Tokens<'_>, type_name: &str) -> Result<Option<u32>> {
     tokens.expect(&Token::RParen)?;
     let problem = match length {
         0 => "must be at least 1".to_owned(),
-        1..=TEXT_LENGTH_MAX => return Ok(Some(length)),
-        _ => format!("cannot exceed {TEXT_LENGTH_MAX}"),
+        _ if length <= most => return Ok(Some(length)),
+        _ => format!("cannot exceed {most}"),
     };
     let message = format!("length for type {type_name} {problem}");
     Err(invalid(&message, at))

@@ -39,6 +39,7 @@ fn with_type(tokens: &mut Tokens<'_>, name: String) -> Result<AttributeDefinitio
         data_type: declared.data_type,
         is_float: declared.is_float,
         is_jsonb: declared.is_jsonb,
+        has_own_name: declared.has_own_name,
         length: declared.length,
         second_digits: declared.second_digits,
         type_name: declared.type_name,

@@ -9,6 +9,7 @@ use types::{Error, Result};
 use super::dialect::BoundedDialect;
 use super::tokens::{Tokens, invalid, unsupported};
 use crate::statement::{CONDITIONS, DoBlock, DoBranch, DoStep, Statement};
+use crate::unsupported::of_statement;
 use crate::visitors::has_locks;
 
 /// Words that end a list of statements.
@@ -190,6 +191,12 @@ impl BlockParser<'_> {
         let at = self.tokens.location();
         if self.tokens.peek_words(&["DO"]) {
             return Err(unsupported("not supported: DO in DO", at));
+        }
+        // Outside of DO, this would run a prepared statement with the name `format`.
+        if self.tokens.peek_words(&["EXECUTE", "FORMAT"])
+            && let Some(feature) = of_statement(&self.tokens.statement_from(self.tokens.index()))
+        {
+            return Err(unsupported(&feature, at));
         }
         let is_query = self.tokens.at_query();
         let statement = (self.parse_statement)(&mut self.tokens)?;

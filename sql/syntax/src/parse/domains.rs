@@ -56,6 +56,7 @@ pub(super) fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
         data_type: declared.data_type,
         is_float: declared.is_float,
         is_jsonb: declared.is_jsonb,
+        has_own_name: declared.has_own_name,
         length: declared.length,
         second_digits: declared.second_digits,
         type_name: declared.type_name,

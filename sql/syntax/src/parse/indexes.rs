@@ -4,6 +4,7 @@ use sqlparser::ast::{Expr, Value};
 use sqlparser::tokenizer::Token;
 use types::Result;
 use types::limits::INDEX_COLUMNS_MAX;
+use types::opaque::vector;
 use types::schema::KeyOrder;
 
 use super::clauses::{collation, drop_objects, if_exists, if_not_exists};
@@ -39,19 +40,22 @@ pub(super) fn create_index(tokens: &mut Tokens<'_>) -> Result<Statement> {
     };
     tokens.expect_words(&["ON"])?;
     let table = tokens.qualified_name("a table")?;
-    let mut is_gin = false;
-    if tokens.take_words(&["USING"]) && !tokens.take_words(&["BTREE"]) {
-        is_gin = !unique && tokens.take_words(&["GIN"]);
-        // HASH and BRIN also create a BTREE index, which supports everything that they support.
-        let is_known =
-            is_gin || (!unique && ["HASH", "BRIN"].iter().any(|of| tokens.take_words(&[of])));
-        if !is_known {
-            return Err(tokens.expected("BTREE or GIN"));
-        }
-    }
+    let method = method(tokens, unique)?;
+    let classes: &[&str] = match method {
+        None => &[],
+        Some("gin") => &GIN_CLASSES,
+        Some(_) => &vector::CLASSES,
+    };
+    let mut class = classes.first();
     let keys = tokens.parenthesized(|tokens| {
         let key = key(tokens)?;
-        let _always = is_gin && GIN_CLASSES.iter().any(|name| tokens.take_words(&[name]));
+        if tokens.take_words(&["PUBLIC"]) {
+            tokens.expect(&Token::Period)?;
+        }
+        class = classes
+            .iter()
+            .find(|name| tokens.take_words(&[name]))
+            .or(class);
         Ok(key)
     })?;
     let included = match tokens.take_words(&["INCLUDE"]) {
@@ -71,24 +75,42 @@ pub(super) fn create_index(tokens: &mut Tokens<'_>) -> Result<Statement> {
         included,
         // The fields are parsed in this order.
         nulls_not_distinct: nulls_not_distinct(tokens) && unique,
-        condition: index_condition(tokens, is_gin)?,
+        condition: index_condition(tokens, method.zip(class.copied()))?,
     })))
 }
 
-/// Parses the end of CREATE INDEX and returns the condition. For a GIN index this is
-/// [`types::schema::GIN`].
-fn index_condition(tokens: &mut Tokens<'_>, is_gin: bool) -> Result<Option<Expr>> {
+/// Parses USING. Returns the method if the index has no entries.
+fn method(tokens: &mut Tokens<'_>, unique: bool) -> Result<Option<&'static str>> {
+    if !tokens.take_words(&["USING"]) || tokens.take_words(&["BTREE"]) {
+        return Ok(None);
+    }
+    let mut methods = ["hash", "brin", "gin"].into_iter().chain(vector::METHODS);
+    match methods.find(|method| !unique && tokens.take_words(&[method])) {
+        // These also create a BTREE index, which supports everything that they support.
+        Some("hash" | "brin") => Ok(None),
+        None => Err(tokens.expected("BTREE or GIN")),
+        method => Ok(method),
+    }
+}
+
+/// Parses the end of CREATE INDEX and returns the condition. For an index without entries, which
+/// has a method and an operator class, this is the one that [`types::schema::GIN`] describes.
+fn index_condition(tokens: &mut Tokens<'_>, method: Option<(&str, &str)>) -> Result<Option<Expr>> {
     index_storage(tokens)?;
     tablespace(tokens)?;
-    match is_gin {
-        true if tokens.peek_words(&["WHERE"]) => {
-            Err(tokens.unsupported("not supported: WHERE for a GIN index"))
+    let text = match method {
+        None => return condition(tokens),
+        Some(("gin", _)) if tokens.peek_words(&["WHERE"]) => {
+            return Err(tokens.unsupported("not supported: WHERE for a GIN index"));
         }
-        true => Ok(Some(Expr::IsNull(Box::new(Expr::Value(
-            Value::SingleQuotedString("gin".to_owned()).into(),
-        ))))),
-        false => condition(tokens),
-    }
+        Some(("gin", _)) => "gin".to_owned(),
+        Some((method, class)) => {
+            condition(tokens)?;
+            format!("{method} {class}")
+        }
+    };
+    let text = Expr::Value(Value::SingleQuotedString(text).into());
+    Ok(Some(Expr::IsNull(Box::new(text))))
 }
 
 fn key(tokens: &mut Tokens<'_>) -> Result<IndexKey> {

@@ -21,6 +21,7 @@ mod declared_types;
 pub mod default_sequences;
 mod depth;
 mod dialect;
+mod distances;
 mod dml;
 mod do_block;
 mod domains;

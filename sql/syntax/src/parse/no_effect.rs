@@ -15,7 +15,7 @@ use crate::unsupported;
 
 /// PostgreSQL's extensions that clients create for functions which Duet has built in, such as
 /// `gen_random_uuid`. Rails creates `plpgsql`, which `DO` uses.
-const BUILT_IN: [&str; 3] = ["pgcrypto", "plpgsql", "uuid-ossp"];
+const BUILT_IN: [&str; 4] = ["pgcrypto", "plpgsql", "uuid-ossp", "vector"];
 
 /// Parses the options and tables of VACUUM or ANALYZE. `kind` is the name of the statement.
 pub(super) fn maintenance(tokens: &mut Tokens<'_>, kind: &'static str) -> Result<Statement> {

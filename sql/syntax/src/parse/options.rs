@@ -129,13 +129,16 @@ impl Options {
 }
 
 /// Options that PostgreSQL has for the storage of indexes.
-pub(super) const OF_INDEXES: [&str; 7] = [
+pub(super) const OF_INDEXES: [&str; 10] = [
     "autosummarize",
     "buffering",
     "deduplicate_items",
+    "ef_construction",
     "fastupdate",
     "fillfactor",
     "gin_pending_list_limit",
+    "lists",
+    "m",
     "pages_per_range",
 ];
 

@@ -282,6 +282,7 @@ fn column(tokens: &mut Tokens<'_>, elements: &mut Elements) -> Result<()> {
         data_type: declared.data_type,
         is_float: declared.is_float,
         is_jsonb: declared.is_jsonb,
+        has_own_name: declared.has_own_name,
         length: declared.length,
         second_digits: declared.second_digits,
         type_name: declared.type_name,

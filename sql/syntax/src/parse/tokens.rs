@@ -10,6 +10,7 @@ use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES};
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::dialect::BoundedDialect;
+use super::distances;
 use super::reserved::RESERVED;
 use super::row_fields::{enclosed_rows, plain_rows};
 use super::unicode;
@@ -47,7 +48,7 @@ impl<'a> Tokens<'a> {
         let tokens = fetch::as_limit(json::operators(unicode::unescaped(lexical::corrected(
             tokens,
         )?)?))?;
-        let tokens = lexical::substrings(locks::plain(tokens));
+        let tokens = lexical::substrings(locks::plain(distances::operators(tokens)));
         let tokens = frames::plain_bounds(lexical::plain_sets(tokens));
         let tokens = lexical::join_names(short_forms::written_out(tokens));
         let tokens = enclosed_rows(plain_rows(tokens));

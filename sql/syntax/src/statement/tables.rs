@@ -129,6 +129,8 @@ pub struct ColumnDefinition {
     pub is_float: bool,
     /// True if the type is JSONB or an array of it.
     pub is_jsonb: bool,
+    /// See [`types::schema::Column::has_own_name`].
+    pub has_own_name: bool,
     /// The length of a VARCHAR(n) or CHAR(n).
     pub length: Option<TextLength>,
     /// The precision of a TIMESTAMP(n), TIMESTAMPTZ(n) or TIME(n).
@@ -396,6 +398,8 @@ pub struct TypeChange {
     pub is_float: bool,
     /// True if the type is JSONB or an array of it.
     pub is_jsonb: bool,
+    /// See [`types::schema::Column::has_own_name`].
+    pub has_own_name: bool,
     /// The length of a VARCHAR(n) or CHAR(n).
     pub length: Option<TextLength>,
     /// The precision of a TIMESTAMP(n), TIMESTAMPTZ(n) or TIME(n).

@@ -19,6 +19,13 @@ pub fn parse(text: &str, to: DataType) -> Option<Value> {
     match to {
         DataType::Timestamp => instant(text).map(Value::Timestamp),
         DataType::DateTime => instant(text).map(Value::DateTime),
+        // A date is the one that the text names, whatever its offset is.
+        DataType::Date
+            if instant(text).is_some()
+                && let Some(local) = without_zone(text) =>
+        {
+            parse(&local, to)
+        }
         DataType::Date => Date32Type::parse(text)
             .or_else(|| i32::try_from(instant(text)?.div_euclid(MICROS_PER_DAY)).ok())
             .map(Value::Date),

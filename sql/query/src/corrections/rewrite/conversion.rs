@@ -26,6 +26,8 @@ use sql_functions::values::datetime::time_tz::TIMETZ;
 use sql_functions::values::type_names::{Modifier, letter, modifier, without_modifier};
 use sql_functions::values::{cast, catalog_texts, convert, domains, enums, lists, wire_types};
 use types::enum_type::EnumType;
+use types::opaque::OpaqueType;
+use types::schema::TextLength;
 use types::value::{DataType, ElementType, NoElementType, Value};
 use types::{Error, cell};
 
@@ -95,12 +97,14 @@ pub fn conversion(expr: Expr, to: &FieldRef, is_try: bool, schema: &DFSchema) ->
     if is_text && matches!(modifier(to), Some(Modifier::Fields(_))) {
         return Ok(with_fields(expr, to, is_try));
     }
+    let vector = DataType::Opaque(OpaqueType::VECTOR);
+    let has_elements = lists::element_of(&from).is_some() || given == vector;
     if let Some(element) = lists::element_of(to)
-        && (is_text || from.data_type().is_null() || lists::element_of(&from).is_some())
+        && (is_text || from.data_type().is_null() || has_elements)
     {
         return to_array((expr, &from), (to, element), is_try, schema);
     }
-    if lists::element_of(&from).is_some() && wanted == DataType::Text {
+    if lists::element_of(&from).is_some() && (wanted == DataType::Text || wanted == vector) {
         return Ok(converted(expr, Arc::clone(to), modifier(to), is_try));
     }
     if wanted == DataType::Enum {
@@ -597,6 +601,10 @@ impl Conversion {
                     text.truncate(text.trim_end_matches(' ').len());
                 }
                 Ok(Value::Text(text))
+            }
+            (Some(Modifier::Length(length)), Value::Opaque(value)) if value.vector().is_some() => {
+                let length = TextLength::Vector(u32::try_from(length).unwrap_or(u32::MAX));
+                cast::with_length(Value::Opaque(value), length)
             }
             (Some(Modifier::Length(digits)), time) => cast::rounded(time, digits),
             (Some(Modifier::Digits(digits)), number) => {

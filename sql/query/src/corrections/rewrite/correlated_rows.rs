@@ -523,6 +523,23 @@ impl OuterKeys {
         self.join(&join)
     }
 
+    /// Returns the right side of a join for each key, and the conditions that pair its keys with
+    /// those of the left side.
+    fn right_side(&self, side: &LogicalPlan) -> Result<(LogicalPlan, Vec<Expr>)> {
+        let right_name = |name: &String| format!("{name} right");
+        let keys = self.names.iter().map(|n| self.key_named(n, &right_name(n)));
+        let columns = side.schema().columns().into_iter().map(Expr::from);
+        let rows = LogicalPlanBuilder::from(self.rows(side)?).project(columns.chain(keys))?;
+        let same = self.names.iter().map(|name| {
+            binary_expr(
+                Column::from_name(name).into(),
+                Operator::IsNotDistinctFrom,
+                Column::from_name(right_name(name)).into(),
+            )
+        });
+        Ok((rows.build()?, same.collect()))
+    }
+
     fn join(&self, join: &Join) -> Result<LogicalPlan> {
         let known = matches!(
             join.join_type,
@@ -531,22 +548,16 @@ impl OuterKeys {
         if !known {
             return self.unsupported(&LogicalPlan::Join(join.clone()));
         }
-        let right = self.rows(&join.right)?;
-        let right_name = |name: &String| format!("{name} right");
-        let keys = self.names.iter().map(|n| self.key_named(n, &right_name(n)));
-        let columns = join.right.schema().columns().into_iter().map(Expr::from);
-        let right = LogicalPlanBuilder::from(right)
-            .project(columns.chain(keys))?
-            .build()?;
-        let same = self.names.iter().map(|name| {
-            binary_expr(
-                Column::from_name(name).into(),
-                Operator::IsNotDistinctFrom,
-                Column::from_name(right_name(name)).into(),
-            )
-        });
+        // A side without outer columns is the same for all keys, and can be looked up by an index.
+        // But both sides of INTERSECT and EXCEPT must keep the same columns.
+        let compares_rows = matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti);
+        let (right, same_keys) = match compares_rows || self.is_used_in(&join.right)? {
+            true => self.right_side(&join.right)?,
+            false => (join.right.as_ref().clone(), Vec::new()),
+        };
         let filter = join.filter.clone().map(|filter| self.replace_outer(filter));
-        let filter = same.chain(filter.transpose()?).reduce(Expr::and);
+        let filter = same_keys.into_iter().chain(filter.transpose()?);
+        let filter = filter.reduce(Expr::and);
         let on = join.on.iter().cloned();
         let on =
             on.map(|(left, right)| Ok((self.replace_outer(left)?, self.replace_outer(right)?)));

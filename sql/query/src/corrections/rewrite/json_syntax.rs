@@ -118,6 +118,10 @@ impl ExprPlanner for JsonSyntax {
         if let Some(planned) = opaque::operator(&expr.left, &expr.op, &expr.right, schema)? {
             return Ok(PlannerResult::Planned(planned));
         }
+        // For other types than vectors, this operator is IS NOT DISTINCT FROM.
+        if matches!(&expr.op, BinaryOperator::Custom(name) if name == "<=>") {
+            expr.op = BinaryOperator::Spaceship;
+        }
         let is_of_arrays = matches!(
             expr.op,
             BinaryOperator::AtArrow

@@ -86,6 +86,7 @@ pub mod kept_types;
 pub mod lateral_filters;
 pub mod lateral_functions;
 pub mod lateral_subqueries;
+pub mod limited_rows;
 pub mod logical_rules;
 mod members;
 pub mod missing_functions;

@@ -3,17 +3,21 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::array::{Array, Float64Array};
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
-use datafusion::common::{DFSchema, Result, internal_err};
+use datafusion::common::cast::as_large_binary_array;
+use datafusion::common::{DFSchema, Result, ScalarValue, internal_err};
+use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     Volatility,
 };
+use sql_catalog::work;
 use sql_functions::expr_types::ExprTypes;
 use sql_functions::function_named;
-use sql_functions::postgres::each_row;
+use sql_functions::postgres::{each_row, external};
 use sql_functions::refuse;
-use sql_functions::values::{cast, convert, enums};
+use sql_functions::values::{cast, convert, enums, opaque};
 use sqlparser::ast::BinaryOperator;
 use types::opaque::{Call, Function, OpaqueType};
 use types::value::{DataType, Value};
@@ -81,8 +85,14 @@ pub fn plan_call(name: &str, args: &[Expr], schema: &DFSchema) -> Result<Option<
             return internal_err!("there is no type {}", function.result);
         };
         let to = Arc::new(convert::field("", data_type, true));
-        let converted = args.iter().map(|arg| match type_of(arg, schema) {
-            Some(given) if given == of => Ok(arg.clone()),
+        let converted = args.iter().map(|arg| match (arg, type_of(arg, schema)) {
+            (_, Some(given)) if given == of => Ok(arg.clone()),
+            // Drivers encode a vector by the type of its parameter. The parameters of the other
+            // types are described as texts, which existing programs rely on.
+            (Expr::Placeholder(param), None) if of.definition().sql == "VECTOR" => {
+                let typed = Placeholder::new_with_field(param.id.clone(), Some(Arc::clone(&to)));
+                Ok(Expr::Placeholder(typed))
+            }
             _ => conversion(arg.clone(), &to, false, schema),
         });
         let converted = converted.collect::<Result<Vec<Expr>>>()?;
@@ -103,7 +113,7 @@ fn find(of: OpaqueType, name: &str, args: usize) -> Option<&'static Function> {
     functions.find(|function| {
         let takes = match function.call {
             Call::Unary(_) => 1,
-            Call::Binary(_) => 2,
+            Call::Binary(_) | Call::Checked(_) | Call::Measure(_) => 2,
         };
         function.name == name && takes == args
     })
@@ -147,6 +157,48 @@ struct OpaqueCall {
     signature: Signature,
 }
 
+impl OpaqueCall {
+    fn wrong_type(&self) -> Error {
+        let message = format!("{} got an argument of another type", self.name);
+        Error::new(ErrorCode::InternalError, message)
+    }
+
+    /// Calls a function with the bytes in Arrow's arrays. A search runs it for every row of a
+    /// table, so the values are not copied.
+    fn measured(
+        &self,
+        call: fn(&[u8], &[u8]) -> types::Result<f64>,
+        a: &ColumnarValue,
+        b: &ColumnarValue,
+    ) -> Result<ColumnarValue> {
+        work::step(0).map_err(external)?;
+        let is_constant = |arg: &ColumnarValue| matches!(arg, ColumnarValue::Scalar(_));
+        let arrays = [a.to_array(1)?, b.to_array(1)?];
+        let arrays = [
+            as_large_binary_array(&arrays[0])?,
+            as_large_binary_array(&arrays[1])?,
+        ];
+        let value = |side: usize, row: usize| {
+            let row = if is_constant([a, b][side]) { 0 } else { row };
+            let bytes = arrays[side]
+                .is_valid(row)
+                .then(|| arrays[side].value(row))?;
+            Some(opaque::bytes_of(bytes, self.of).ok_or_else(|| self.wrong_type()))
+        };
+        let rows = 0..arrays[usize::from(is_constant(a))].len();
+        let results = rows.map(|row| match (value(0, row), value(1, row)) {
+            (Some(a), Some(b)) => call(a?, b?).map(Some),
+            _ => Ok(None),
+        });
+        let results: types::Result<Float64Array> = results.collect();
+        let results = results.map_err(external)?;
+        Ok(match is_constant(a) && is_constant(b) {
+            true => ColumnarValue::Scalar(ScalarValue::try_from_array(&results, 0)?),
+            false => ColumnarValue::Array(Arc::new(results)),
+        })
+    }
+}
+
 impl ScalarUDFImpl for OpaqueCall {
     function_named!(self.name);
 
@@ -163,6 +215,9 @@ impl ScalarUDFImpl for OpaqueCall {
         let Some(function) = find(self.of, self.name, args.args.len()) else {
             return internal_err!("there is no function {}", self.name);
         };
+        if let (Call::Measure(call), [a, b]) = (&function.call, args.args.as_slice()) {
+            return self.measured(*call, a, b);
+        }
         let types = vec![DataType::Opaque(self.of); args.args.len()];
         each_row(&args, &types, self.result, |values| {
             let text = match (&function.call, values) {
@@ -170,10 +225,10 @@ impl ScalarUDFImpl for OpaqueCall {
                 (Call::Binary(call), [Value::Opaque(a), Value::Opaque(b)]) => {
                     call(a.bytes(), b.bytes())
                 }
-                _ => {
-                    let message = format!("{} got an argument of another type", self.name);
-                    return Err(Error::new(ErrorCode::InternalError, message));
+                (Call::Checked(call), [Value::Opaque(a), Value::Opaque(b)]) => {
+                    call(a.bytes(), b.bytes())?
                 }
+                _ => return Err(self.wrong_type()),
             };
             cast::cast(Value::Text(text), self.result)
         })

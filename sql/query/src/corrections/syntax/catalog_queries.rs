@@ -5,6 +5,7 @@
 //! - collations that have no effect
 //! - casts to object ids, such as `'t'::regclass`
 //! - `ARRAY(SELECT …)`
+//! - the column `tableoid`, and `typname[0]`, which `pg_dump` uses
 //! - asyncpg's query for the base type of a domain, see [`base_type`]
 //! - `_pg_expandarray`, which returns the elements of an array with their positions.
 //!
@@ -13,21 +14,23 @@
 use std::ops::ControlFlow;
 
 use sql_functions::postgres::{OR_EMPTY, POSITIONS};
+use sql_functions::values;
 use sql_syntax::names;
 use sql_syntax::visitors::visit_mut;
 use sqlparser::ast::{
-    AccessExpr, ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentClause, FunctionArguments, GroupByExpr, Ident, ObjectName,
-    ObjectNamePart, OrderByExpr, OrderByKind, Query, SelectItem, SetExpr, TableFactor, Value,
-    VisitMut, VisitorMut,
+    AccessExpr, Array, ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, Function,
+    FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, GroupByExpr, Ident,
+    ObjectName, ObjectNamePart, OrderByExpr, OrderByKind, Query, Select, SelectItem, SetExpr,
+    TableFactor, Value, VisitMut, VisitorMut,
 };
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
+use types::value::{DataType as CellType, Value as Cell};
 
 use super::empty_tables;
 use super::ordered_sets::cast;
 use super::set_functions::{call, unnamed};
-use crate::pg_catalog::{INFORMATION_SCHEMA, PG_CATALOG};
+use crate::pg_catalog::{INFORMATION_SCHEMA, PG_CATALOG, definitions};
 
 /// The function that returns the elements of an array with their positions, as a record of `x` and
 /// `n`.
@@ -53,6 +56,11 @@ impl VisitorMut for Translator {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        table_oids(select);
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
         if let TableFactor::Table {
             name,
@@ -67,7 +75,11 @@ impl VisitorMut for Translator {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        if let Some(value) = self.field(expr).or_else(|| base_type(expr)) {
+        let value = self.field(expr).or_else(|| base_type(expr));
+        if let Some(value) = value
+            .or_else(|| first_letter(expr))
+            .or_else(|| object_ids(expr))
+        {
             *expr = value;
         }
         cast_through_oid(expr);
@@ -169,6 +181,104 @@ fn base_type(expr: &Expr) -> Option<Expr> {
         }
         _ => None,
     }
+}
+
+/// Replaces `tableoid` in the list of a SELECT with the object id of its table of the catalog.
+fn table_oids(select: &mut Select) {
+    for item in &mut select.projection {
+        let (expr, alias) = match &*item {
+            SelectItem::UnnamedExpr(expr) => (expr, None),
+            SelectItem::ExprWithAlias { expr, alias } => (expr, Some(alias)),
+            _ => continue,
+        };
+        let (table, column) = match expr {
+            Expr::Identifier(column) => (None, column),
+            Expr::CompoundIdentifier(parts) if parts.len() == 2 => (Some(&parts[0]), &parts[1]),
+            _ => continue,
+        };
+        if column.value != "tableoid" {
+            continue;
+        }
+        let mut factors = select.from.iter().flat_map(|from| {
+            let joined = from.joins.iter().map(|join| &join.relation);
+            std::iter::once(&from.relation).chain(joined)
+        });
+        let oid = factors.find_map(|factor| {
+            let TableFactor::Table { name, alias, .. } = factor else {
+                return None;
+            };
+            let name = custom_name(name)?;
+            let called = alias
+                .as_ref()
+                .map_or(name.clone(), |alias| names::fold(&alias.name));
+            let found = definitions::find(PG_CATALOG, &name)?;
+            table
+                .is_none_or(|table| names::fold(table) == called)
+                .then_some(found.oid)
+        });
+        if let Some(oid) = oid {
+            let oid = Expr::Value(Value::Number(oid.to_string(), false).into());
+            *item = SelectItem::ExprWithAlias {
+                expr: cast(
+                    oid,
+                    DataType::Custom(vec![Ident::new("oid")].into(), Vec::new()),
+                ),
+                alias: alias.unwrap_or(column).clone(),
+            };
+        }
+    }
+}
+
+/// Returns `left(typname, 1)` for `typname[0]`. In PostgreSQL, a name is an array of letters.
+fn first_letter(expr: &Expr) -> Option<Expr> {
+    let Expr::CompoundFieldAccess { root, access_chain } = expr else {
+        return None;
+    };
+    let is_name = matches!(&**root, Expr::Identifier(name) if name.value == "typname");
+    let [index] = access_chain.as_slice() else {
+        return None;
+    };
+    (is_name && index.to_string() == "[0]").then(|| {
+        let one = Expr::Value(Value::Number("1".into(), false).into());
+        call("left", vec![unnamed(Expr::clone(root)), unnamed(one)])
+    })
+}
+
+/// Returns `ARRAY['a'::regtype, 'b'::regtype]` for `'{a,b}'::regtype[]` and for
+/// `ARRAY['a', 'b']::regtype[]`, and the same for the other types of object ids.
+fn object_ids(expr: &Expr) -> Option<Expr> {
+    let Expr::Cast {
+        expr: list,
+        data_type: DataType::Array(ArrayElemTypeDef::SquareBracket(of, _)),
+        ..
+    } = expr
+    else {
+        return None;
+    };
+    object_id_type(of)?;
+    let names = match &**list {
+        Expr::Array(array) => array.elem.clone(),
+        Expr::Value(literal) => {
+            let text = Cell::Text(literal.value.clone().into_string()?);
+            let texts = CellType::Array(CellType::Text.try_into().ok()?);
+            let Ok(Cell::Array(names)) = values::cast(text, texts) else {
+                return None;
+            };
+            let literals = names.into_iter().map(|name| match name {
+                Cell::Text(name) => Value::SingleQuotedString(name),
+                _ => Value::Null,
+            });
+            literals.map(|name| Expr::Value(name.into())).collect()
+        }
+        _ => return None,
+    };
+    let elem = names
+        .into_iter()
+        .map(|name| cast(name, DataType::clone(of)));
+    Some(Expr::Array(Array {
+        elem: elem.collect(),
+        named: true,
+    }))
 }
 
 impl Translator {

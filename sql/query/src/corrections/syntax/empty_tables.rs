@@ -47,6 +47,9 @@ const AGGREGATES: [&str; 18] = [
 /// partitioned tables, so it never returns rows.
 const ANCESTORS: &str = "pg_partition_ancestors";
 
+/// A function that returns a row for each option of a foreign table, which Duet does not have.
+const OPTIONS: &str = "pg_options_to_table";
+
 /// Replaces each SELECT that has no rows with one that reads no tables.
 pub fn simplify(query: &mut Query) {
     if let SetExpr::Select(select) = &mut *query.body
@@ -132,13 +135,13 @@ fn is_empty_join(table: &TableWithJoins) -> bool {
 }
 
 fn is_empty_table(factor: &TableFactor) -> bool {
-    let TableFactor::Table {
-        name, args: None, ..
-    } = factor
-    else {
+    let TableFactor::Table { name, args, .. } = factor else {
         return false;
     };
-    table_name(name).is_some_and(|(schema, name)| is_always_empty(&schema, &name))
+    table_name(name).is_some_and(|(schema, name)| match args {
+        None => is_always_empty(&schema, &name),
+        Some(_) => name == OPTIONS,
+    })
 }
 
 fn table_name(name: &ObjectName) -> Option<(String, String)> {

@@ -36,6 +36,7 @@
 //!   columns where the planner cannot.
 //! - [`empty_lists`] removes the column that the parser adds to `SELECT FROM t`.
 //! - [`sorted_sets`] lets ORDER BY and DISTINCT ON use set-returning functions.
+//! - [`unnest_aliases`] renames the values beside an UNNEST that have the names of columns.
 //! - [`row_fields`] finds the fields of rows, and the columns of functions that return rows.
 //! - [`filled_rows`] gives the row of a table in `jsonb_populate_record` the type of this table.
 //! - [`case_columns`] lets a CASE keep types such as JSON.
@@ -85,6 +86,7 @@ pub mod search_cycle;
 pub mod set_functions;
 pub mod sorted_sets;
 mod times;
+pub mod unnest_aliases;
 pub mod using;
 pub mod value_lists;
 pub mod whole_rows;

@@ -415,7 +415,6 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
     ),
     ("ALTER SEQUENCE s", (1, 17), "RESTART"),
     ("ROLLBACK TO SAVEPOINT", (1, 22), "a savepoint"),
-    ("SHOW COLUMNS", (1, 6), "NAMESPACES or TABLES"),
     ("GRANT service TO bob", (1, 7), "role membership"),
     (
         "GRANT SELECT ON t TO a WITH GRANT OPTION",

@@ -533,6 +533,7 @@ fn tables_are_altered_and_indexed() {
                 data_type: DataType::Int,
                 is_float: false,
                 is_jsonb: false,
+                has_own_name: false,
                 length: None,
                 second_digits: None,
                 type_name: None,

@@ -1,0 +1,107 @@
+//! Applies an envelope that is too large for a log entry. Earlier entries have written its parts to
+//! the state, and only one part is in memory at a time.
+//!
+//! The parts are read twice: first for their expectations, and then for their commands.
+//! `docs/adr/0041-large-transactions.md` has the reasons.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use prost::Message;
+use storage::keys::{Kind, staged as keys};
+use storage::{Batch, Direction, KeyRange, Read};
+use types::command::{Command, Envelope, Staged};
+use types::ids::{NodeId, Version};
+use types::limits::APPLY_MEMORY_MAX_BYTES;
+use types::outcome::{AppendedRange, CommandResult, Rejection};
+
+use super::context::EntryContext;
+use super::{ApplyFailure, Results, WriteEarly, first_unmet, run_all};
+
+/// Checks the expectations of the parts, and runs their commands and then those of the envelope.
+/// The only result has the messages of all commands.
+pub(super) fn run(
+    batch: &mut Batch,
+    context: &mut EntryContext,
+    (staged, envelope): (&Staged, &Envelope),
+    members: &BTreeSet<NodeId>,
+    write_early: WriteEarly<'_>,
+) -> Result<Results, ApplyFailure> {
+    let may_be_refused = |part: &Envelope| part.commands.iter().any(Command::may_be_refused);
+    let mut last_refusable = None;
+    for number in 0..staged.parts {
+        let Some(part) = load(batch, staged, number)? else {
+            let key = keys::part(staged.id, number).into();
+            return Ok(Err(Rejection::Stale { key }));
+        };
+        if let Some(key) = first_unmet(batch, context.index, &part.expectations)? {
+            return Ok(Err(Rejection::Stale { key }));
+        }
+        last_refusable = may_be_refused(&part).then_some(number).or(last_refusable);
+    }
+    let own = may_be_refused(envelope).then_some(staged.parts);
+    let last_refusable = own.or(last_refusable);
+    let mut savepoint = last_refusable.map(|_| batch.savepoint());
+    let (mut messages, mut first) = (Vec::new(), 0);
+    for number in 0..=staged.parts {
+        let is_staged = number < staged.parts;
+        if is_staged && savepoint.is_none() && batch.size_bytes() > APPLY_MEMORY_MAX_BYTES {
+            write_early(batch)?;
+        }
+        let commands = match is_staged {
+            true => load(batch, staged, number)?.unwrap_or_default().commands,
+            false => envelope.commands.clone(),
+        };
+        match run_all(batch, context, (first, &commands), members)? {
+            Ok(results) => add_messages(&mut messages, results),
+            Err(rejection) => {
+                if let Some(savepoint) = savepoint {
+                    batch.rollback(savepoint);
+                }
+                return Ok(Err(rejection));
+            }
+        }
+        first += commands.len();
+        if let Some(savepoint) = savepoint.take_if(|_| last_refusable == Some(number)) {
+            batch.release(savepoint);
+        }
+    }
+    Ok(Ok(vec![CommandResult::Written(messages)]))
+}
+
+/// Returns a part, or `None` if the state does not have all of it.
+fn load(read: &dyn Read, staged: &Staged, number: u32) -> storage::Result<Option<Envelope>> {
+    let pieces = KeyRange::prefix(&keys::part(staged.id, number));
+    let mut bytes: Option<Vec<u8>> = None;
+    for pair in read.scan(&pieces, Direction::Forward) {
+        let (_, stored) = pair?;
+        let piece = stored.get(Version::LEN..).unwrap_or_default();
+        bytes.get_or_insert_default().extend_from_slice(piece);
+    }
+    Ok(bytes.and_then(|bytes| Envelope::decode(Bytes::from(bytes)).ok()))
+}
+
+/// Adds the messages in `results`, so that a partition has one range however many parts there are.
+fn add_messages(messages: &mut Vec<AppendedRange>, results: Vec<CommandResult>) {
+    for result in results {
+        if let CommandResult::Written(ranges) = result {
+            AppendedRange::merge(messages, &ranges);
+        }
+    }
+}
+
+/// Removes the parts of an envelope.
+pub(super) fn remove(batch: &mut Batch, staged: &Staged) {
+    batch.delete_range(KeyRange::prefix(&keys::envelope(staged.id)));
+}
+
+/// Applies the first entry of a leader. It removes the parts that earlier leaders have left, whose
+/// envelopes cannot follow any more. A state has none unless all members know them.
+pub(crate) fn begin_term(batch: &mut Batch) -> storage::Result<()> {
+    let all = KeyRange::prefix(&Kind::Staged.prefix());
+    let first = batch.scan(&all, Direction::Forward).next().transpose()?;
+    if first.is_some() {
+        batch.delete_range(all);
+    }
+    Ok(())
+}

@@ -1,0 +1,43 @@
+//! The progress of an UPDATE or DELETE that is too large for one plan, and so runs in rounds.
+
+use std::fmt;
+use std::sync::Arc;
+
+use storage::Snapshot;
+
+/// A part of a statement. Each round changes the next rows, in the order of their keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Round {
+    /// The prefix of the keys of all rows that the statement can change.
+    pub prefix: Vec<u8>,
+    /// The key at which the round begins. Empty for the first one.
+    pub from: Vec<u8>,
+    /// Maximum number of rows that the round changes.
+    pub rows: usize,
+    /// Number of rows that the earlier rounds have changed.
+    pub changed: u64,
+}
+
+/// Says whether the caller of the planner can run a statement in rounds.
+#[derive(Clone, Default)]
+pub enum Rounds {
+    /// It can. A plan may name the first round instead of changing anything.
+    #[default]
+    Possible,
+    /// It does, and wants the plan of this round.
+    Running {
+        /// The state before the statement, in which all rounds find their rows.
+        before: Arc<dyn Snapshot>,
+        /// The round.
+        round: Round,
+    },
+}
+
+impl fmt::Debug for Rounds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Rounds::Possible => f.write_str("Possible"),
+            Rounds::Running { round, .. } => round.fmt(f),
+        }
+    }
+}

@@ -1,0 +1,290 @@
+//! The type VECTOR of PostgreSQL's extension pgvector: a list of finite 32-bit floats.
+//!
+//! Each number is stored in four big-endian bytes. The sign bit of a positive one is set, and all
+//! bits of a negative one are inverted, so that the bytes sort like the numbers. Zero has no sign.
+
+use std::fmt::Write;
+
+use super::{Call, Definition, Function};
+use crate::limits::VECTOR_DIMENSIONS_MAX;
+use crate::{Result, SqlState};
+
+/// The name of the type, and of its extension.
+pub const NAME: &str = "vector";
+/// The release of pgvector that the catalog names. It is the last one without further types.
+pub const EXTENSION_VERSION: &str = "0.6.2";
+/// The access methods of pgvector's indexes.
+pub const METHODS: [&str; 2] = ["hnsw", "ivfflat"];
+/// The operator classes of these indexes. The first is the default.
+pub const CLASSES: [&str; 4] = [
+    "vector_l2_ops",
+    "vector_ip_ops",
+    "vector_cosine_ops",
+    "vector_l1_ops",
+];
+
+const SIGN: u32 = 1 << 31;
+/// Number of sums that are calculated side by side, so that the compiler can use vector registers.
+const LANES: usize = 16;
+const SYNTAX: &str = "invalid input syntax for type vector";
+
+/// A vector. Its text can also be that of an array, which is how drivers send lists of numbers.
+pub const VECTOR: Definition = Definition {
+    number: 5,
+    apply_version: 11,
+    sql: "VECTOR",
+    postgres: NAME,
+    oid: 14_000,
+    array: ("vector[]", 14_001),
+    pg_type: "14000 vector -1 f b U f 0 14001 i e 0 vector_in vector_out vector_recv vector_send\n\
+              14001 _vector -1 f b A f 14000 0 i x 0 array_in array_out array_recv array_send",
+    pg_proc: "14002 vector_in\n14003 vector_out\n14004 vector_recv\n14005 vector_send",
+    sample: "[1,-0.5,2e-07]",
+    parse,
+    is_valid,
+    show: |bytes| text(numbers(bytes)),
+    cast_to_text: |bytes| text(numbers(bytes)),
+    cast_from: |_, _| None,
+    implicit_from: &[],
+    read_binary: |binary| {
+        let ([high, low, 0, 0], rest) = binary.split_first_chunk()? else {
+            return None;
+        };
+        let (all, []) = rest.as_chunks() else {
+            return None;
+        };
+        let is_whole = all.len() == usize::from(u16::from_be_bytes([*high, *low]));
+        stored(all.iter().map(|bytes| Ok(f32::from_be_bytes(*bytes))))
+            .ok()
+            .filter(|_| is_whole)
+    },
+    write_binary: |bytes| {
+        let dimensions = u16::try_from(numbers(bytes).len()).unwrap_or(u16::MAX);
+        let header = dimensions.to_be_bytes().into_iter().chain([0, 0]);
+        header
+            .chain(numbers(bytes).flat_map(f32::to_be_bytes))
+            .collect()
+    },
+    functions: &[
+        measure("<->", euclidean),
+        measure("l2_distance", euclidean),
+        measure("<=>", cosine),
+        measure("cosine_distance", cosine),
+        measure("<#>", |a, b| product(a, b).map(|product| -product)),
+        measure("inner_product", product),
+        measure("<+>", taxicab),
+        measure("l1_distance", taxicab),
+        of(
+            "vector_dims",
+            "INT",
+            Call::Unary(|a| numbers(a).len().to_string()),
+        ),
+        of(
+            "vector_norm",
+            "DOUBLE",
+            Call::Unary(|a| norm(a).to_string()),
+        ),
+        of("l2_normalize", "VECTOR", Call::Unary(normalized)),
+        of(
+            "+",
+            "VECTOR",
+            Call::Checked(|a, b| combined(a, b, |a, b| a + b)),
+        ),
+        of(
+            "-",
+            "VECTOR",
+            Call::Checked(|a, b| combined(a, b, |a, b| a - b)),
+        ),
+        of(
+            "*",
+            "VECTOR",
+            Call::Checked(|a, b| combined(a, b, |a, b| a * b)),
+        ),
+    ],
+};
+
+const fn of(name: &'static str, result: &'static str, call: Call) -> Function {
+    Function { name, result, call }
+}
+
+const fn measure(name: &'static str, call: fn(&[u8], &[u8]) -> Result<f64>) -> Function {
+    of(name, "DOUBLE", Call::Measure(call))
+}
+
+#[inline]
+fn number(stored: [u8; 4]) -> f32 {
+    let bits = u32::from_be_bytes(stored);
+    let inverted = (!bits).cast_signed() >> 31;
+    f32::from_bits(bits ^ (inverted.cast_unsigned() | SIGN))
+}
+
+pub(super) fn numbers(bytes: &[u8]) -> impl ExactSizeIterator<Item = f32> {
+    bytes.as_chunks().0.iter().map(|stored| number(*stored))
+}
+
+fn is_valid(bytes: &[u8]) -> bool {
+    let is_allowed = |number: f32| number.is_finite() & (number.to_bits() != SIGN);
+    bytes.len().is_multiple_of(4)
+        && (1..=VECTOR_DIMENSIONS_MAX as usize).contains(&(bytes.len() / 4))
+        && numbers(bytes).fold(true, |all, number| all & is_allowed(number))
+}
+
+type Parsed<T> = std::result::Result<T, &'static str>;
+
+fn stored(numbers: impl Iterator<Item = Parsed<f32>>) -> Parsed<Vec<u8>> {
+    let mut bytes = Vec::new();
+    for (number, dimensions) in numbers.zip(1..) {
+        // The addition turns -0 into 0.
+        let bits = match number? + 0.0 {
+            _ if dimensions > VECTOR_DIMENSIONS_MAX => {
+                return Err("vector cannot have more than 16000 dimensions");
+            }
+            number if number.is_nan() => return Err("NaN not allowed in vector"),
+            number if number.is_infinite() => return Err("infinite value not allowed in vector"),
+            number if number < 0.0 => !number.to_bits(),
+            number => number.to_bits() | SIGN,
+        };
+        bytes.extend_from_slice(&bits.to_be_bytes());
+    }
+    match bytes.is_empty() {
+        true => Err("vector must have at least 1 dimension"),
+        false => Ok(bytes),
+    }
+}
+
+fn parse(text: &str) -> Parsed<Vec<u8>> {
+    let inside = |open, close| text.trim().strip_prefix(open)?.strip_suffix(close);
+    let list = inside('[', ']')
+        .or_else(|| inside('{', '}'))
+        .ok_or(SYNTAX)?;
+    let numbers = list.split(',').filter(|_| !list.trim().is_empty());
+    stored(numbers.map(|number| number.trim().parse().map_err(|_| SYNTAX)))
+}
+
+/// Writes the numbers as PostgreSQL writes a REAL.
+fn text(numbers: impl Iterator<Item = f32>) -> String {
+    let mut text = String::new();
+    for number in numbers {
+        text.push(if text.is_empty() { '[' } else { ',' });
+        let written = if number == 0.0 || (1e-4..1e6).contains(&number.abs()) {
+            write!(text, "{number}")
+        } else {
+            let short = format!("{number:e}");
+            let (digits, exponent) = short.split_once('e').unwrap_or((&short, "0"));
+            write!(text, "{digits}e{:+03}", exponent.parse().unwrap_or(0))
+        };
+        debug_assert!(written.is_ok());
+    }
+    text + "]"
+}
+
+fn check_dimensions(a: &[u8], b: &[u8]) -> Result<()> {
+    let (a, b) = (numbers(a).len(), numbers(b).len());
+    match a == b {
+        true => Ok(()),
+        false => {
+            Err(SqlState::DataException.failed(format!("different vector dimensions {a} and {b}")))
+        }
+    }
+}
+
+/// Returns the sums of the terms for all pairs of numbers. They have 32 bits, as in pgvector.
+#[inline]
+fn sums<const N: usize>(
+    a: &[u8],
+    b: &[u8],
+    terms: impl Fn(f32, f32) -> [f32; N],
+) -> Result<[f64; N]> {
+    check_dimensions(a, b)?;
+    let mut sums = [[0.0_f32; LANES]; N];
+    let mut add = |a: &[[u8; 4]], b: &[[u8; 4]]| {
+        for (lane, (a, b)) in a.iter().zip(b).enumerate() {
+            for (sum, term) in sums.iter_mut().zip(terms(number(*a), number(*b))) {
+                sum[lane] += term;
+            }
+        }
+    };
+    let (a, a_rest) = a.as_chunks().0.as_chunks::<LANES>();
+    let (b, b_rest) = b.as_chunks().0.as_chunks::<LANES>();
+    for (a, b) in a.iter().zip(b) {
+        add(a, b);
+    }
+    add(a_rest, b_rest);
+    Ok(sums.map(|lanes| lanes.iter().sum::<f32>().into()))
+}
+
+fn euclidean(a: &[u8], b: &[u8]) -> Result<f64> {
+    sums(a, b, |a, b| [(a - b) * (a - b)]).map(|[sum]| sum.sqrt())
+}
+
+fn taxicab(a: &[u8], b: &[u8]) -> Result<f64> {
+    sums(a, b, |a, b| [(a - b).abs()]).map(|[sum]| sum)
+}
+
+fn product(a: &[u8], b: &[u8]) -> Result<f64> {
+    sums(a, b, |a, b| [a * b]).map(|[sum]| sum)
+}
+
+/// Returns NaN if a vector is zero. It sorts after all distances, because it has no sign.
+fn cosine(a: &[u8], b: &[u8]) -> Result<f64> {
+    let [product, a, b] = sums(a, b, |a, b| [a * b, a * a, b * b])?;
+    let distance = 1.0 - (product / (a * b).sqrt()).clamp(-1.0, 1.0);
+    Ok(if distance.is_nan() {
+        f64::NAN
+    } else {
+        distance
+    })
+}
+
+fn norm(a: &[u8]) -> f64 {
+    let squares = numbers(a).map(|number| f64::from(number) * f64::from(number));
+    squares.sum::<f64>().sqrt()
+}
+
+fn normalized(a: &[u8]) -> String {
+    let norm = Some(norm(a)).filter(|norm| *norm > 0.0).unwrap_or(1.0);
+    text(numbers(a).map(|number| (f64::from(number) / norm) as f32))
+}
+
+fn combined(a: &[u8], b: &[u8], combine: fn(f32, f32) -> f32) -> Result<String> {
+    check_dimensions(a, b)?;
+    let results = || numbers(a).zip(numbers(b)).map(|(a, b)| combine(a, b));
+    match results().all(f32::is_finite) {
+        true => Ok(text(results())),
+        false => Err(SqlState::NumberOutOfRange.failed("value out of range: overflow")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_sort_like_vectors() {
+        let sorted = [
+            "[-2]",
+            "[-1e-30,9]",
+            "[0]",
+            "[0,-1]",
+            "[1e-30]",
+            "[1,2]",
+            "[1e+30]",
+        ];
+        let bytes = sorted.map(|text| parse(text).unwrap());
+        assert!(bytes.is_sorted_by(|a, b| a < b));
+        assert_eq!(bytes.map(|bytes| text(numbers(&bytes))), sorted);
+        assert_eq!(parse("[-0]"), parse("{ 0 }"));
+    }
+
+    #[test]
+    fn distances_use_all_dimensions() {
+        for dimensions in [1, LANES - 1, LANES, 2 * LANES + 3] {
+            let vector = |step: f32| stored((1..=dimensions).map(|at| Ok(at as f32 * step)));
+            let (a, b) = (vector(1.0).unwrap(), vector(-2.0).unwrap());
+            let squares: usize = (1..=dimensions).map(|at| at * at).sum();
+            assert_eq!(product(&a, &b), Ok(-2.0 * squares as f64));
+            assert_eq!(euclidean(&a, &b), Ok((9.0 * squares as f64).sqrt()));
+            assert_eq!(cosine(&a, &b), Ok(2.0));
+        }
+    }
+}

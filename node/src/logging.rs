@@ -8,7 +8,9 @@ use crate::config::LogFormat;
 
 /// Starts logging for the process. An invalid filter is reported and replaced by `info`.
 pub fn start(filter: &str, format: Option<LogFormat>) {
-    let parsed = EnvFilter::try_new(filter);
+    // A word that is not a level, such as `warning`, names a module. Without a level for the other
+    // modules, not even their errors would be written.
+    let parsed = EnvFilter::try_new(format!("warn,{filter}"));
     let problem = parsed.as_ref().err().map(ToString::to_string);
     let filter = parsed.unwrap_or_else(|_| EnvFilter::new("info"));
     let format = format.unwrap_or(if std::io::stderr().is_terminal() {

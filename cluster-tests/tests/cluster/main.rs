@@ -42,6 +42,7 @@ mod history;
 mod hostile;
 mod identity_providers;
 mod idle_clients;
+mod imports;
 mod interleavings;
 mod isolation;
 mod large_state;

@@ -1,7 +1,7 @@
 //! Errors of a command and its exit codes.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use types::ErrorCode;
 use unicode_width::UnicodeWidthStr;
@@ -30,6 +30,16 @@ pub enum CliError {
         error: client::Error,
         /// The line of the statement, with a mark below the position.
         place: String,
+    },
+    /// A statement of a file failed.
+    #[error("{}:{line}: {error}", .path.display())]
+    Script {
+        /// Path of the file.
+        path: PathBuf,
+        /// Line of the error, or the first one of the statement.
+        line: u64,
+        /// The error.
+        error: Box<CliError>,
     },
     /// The password that a node on this machine generated for `root` is no longer valid.
     #[error(
@@ -112,10 +122,41 @@ impl CliError {
         }
     }
 
+    /// Returns the error of a statement with its place in a file, in which the statement follows
+    /// `lines` lines. Other errors stay as they are.
+    pub fn in_file(mut self, path: &Path, lines: u64) -> CliError {
+        let (error, place) = match &mut self {
+            CliError::Statement { error, place } => (error, Some(place)),
+            CliError::Client(error) => (error, None),
+            _ => return self,
+        };
+        let client::Error::Refused(refused) = error else {
+            return self;
+        };
+        let own = refused.details.line.unwrap_or(1);
+        let line = lines + own;
+        let (before, after) = (
+            format!("(line {own}, column"),
+            format!("(line {line}, column"),
+        );
+        refused.message = refused.message.replace(&before, &after);
+        if let Some(place) = place {
+            let indent = " ".repeat(after.len() - before.len());
+            let moved = place.replacen(&format!("LINE {own}:"), &format!("LINE {line}:"), 1);
+            *place = moved.replace('\n', &format!("\n{indent}"));
+        }
+        CliError::Script {
+            path: path.to_owned(),
+            line,
+            error: Box::new(self),
+        }
+    }
+
     /// Returns the server's error code, if this version knows it.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             CliError::Client(error) | CliError::Statement { error, .. } => error.code(),
+            CliError::Script { error, .. } => error.code(),
             _ => None,
         }
     }
@@ -126,6 +167,7 @@ impl CliError {
             CliError::Usage(_) | CliError::Client(client::Error::Configuration(_)) => EXIT_USAGE,
             CliError::Client(_)
             | CliError::Statement { .. }
+            | CliError::Script { .. }
             | CliError::StalePassword(_)
             | CliError::NotRunning(_)
             | CliError::Terminal(_)

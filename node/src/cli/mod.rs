@@ -13,6 +13,8 @@ pub mod error;
 mod local;
 pub mod output;
 mod sql;
+mod terminal;
+mod text_file;
 mod topic;
 mod transfer;
 
@@ -35,7 +37,7 @@ pub enum Command {
     /// incomplete Parquet file cannot be read, because the end of the file describes its content.
     Export(transfer::export::ExportArgs),
     /// Insert the rows of a file into a table
-    Import(transfer::import::ImportArgs),
+    Import(Box<transfer::import::ImportArgs>),
     /// Show the cluster and change its members
     Cluster(cluster::ClusterArgs),
     /// Back up the whole cluster to a directory or a bucket, and manage the backups
@@ -71,7 +73,7 @@ pub async fn run(command: Command) -> ExitCode {
         Command::Sql(args) => sql::run(args).await,
         Command::Topic(args) => topic::run(args).await,
         Command::Export(args) => transfer::export::run(args).await,
-        Command::Import(args) => transfer::import::run(args).await,
+        Command::Import(args) => transfer::import::run(*args).await,
         Command::Bench(args) => bench::run(args).await,
         Command::Cluster(args) => cluster::run(args).await,
         Command::Backup(args) => backup::run(args).await,
@@ -86,7 +88,7 @@ pub async fn run(command: Command) -> ExitCode {
                 Some(file) => local::explain(error, file),
                 None => error,
             };
-            eprintln!("duet: {error}");
+            terminal::report(format_args!("duet: {error}"));
             ExitCode::from(error.exit_code())
         }
     }

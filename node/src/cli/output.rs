@@ -9,6 +9,8 @@ use unicode_width::UnicodeWidthStr;
 
 pub use types::units::in_units;
 
+use super::terminal;
+
 /// Format of printed results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
@@ -113,7 +115,7 @@ fn json_object(schema: &[SchemaField], row: &[Value]) -> String {
 fn no_rows(out: &mut dyn Write, result: &ResultSet, format: Format) -> io::Result<()> {
     let message = result.message.as_deref().unwrap_or("Done");
     match format {
-        Format::Table | Format::Records => writeln!(out, "{message}"),
+        Format::Table | Format::Records => writeln!(out, "{}", terminal::escaped(message)),
         Format::Json => {
             let mut object = Map::new();
             object.insert("message".into(), message.into());
@@ -124,7 +126,7 @@ fn no_rows(out: &mut dyn Write, result: &ResultSet, format: Format) -> io::Resul
             writeln!(out, "{}", Value::Object(object))
         }
         Format::Csv => {
-            eprintln!("{message}");
+            terminal::report(message);
             Ok(())
         }
     }

@@ -1,10 +1,10 @@
 //! COPY: inserts the rows that a client sends, and sends the rows of a table or query.
 //!
 //! COPY FROM becomes INSERT statements for some rows each, so neither side holds all data. They are
-//! one transaction, because PostgreSQL inserts all rows or none. Its size is limited, since it is
-//! one log entry. With FREEZE, the rows of an empty table are written before the transaction
-//! commits. A client can also ask that each INSERT commits on its own. COPY TO reads a table in
-//! pages of one snapshot.
+//! one transaction, because PostgreSQL inserts all rows or none. With FREEZE, the rows of an empty
+//! table are written before the transaction commits, and do not count towards its size. A client
+//! can also ask that each INSERT commits on its own. COPY TO reads a table in pages of one
+//! snapshot.
 
 mod read;
 mod receive;
@@ -22,7 +22,6 @@ use sql::names::QualifiedName;
 use sql::statement::{CopyStatement, CopySubject};
 use sql::temporary::PG_TEMP;
 
-pub use self::read::Reader;
 pub use self::receive::Receiver;
 pub use self::table::Table;
 use super::errors;

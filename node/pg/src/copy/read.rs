@@ -5,8 +5,7 @@ use bytes::{Buf, BytesMut};
 use pgwire::api::Type;
 use pgwire::error::PgWireResult;
 use sql::statement::{CopyFormat, CopyOptions};
-use types::cell::to_text;
-use types::limits::{COLUMNS_MAX, PG_MESSAGE_MAX_BYTES};
+use types::limits::PG_MESSAGE_MAX_BYTES;
 use types::value::Value;
 
 use super::super::{errors, values};
@@ -93,16 +92,6 @@ impl Reader {
         self.checked(row)
     }
 
-    /// Returns the names in the first line of CSV data, or none if its end has not arrived. The
-    /// rows then have these columns.
-    ///
-    /// # Errors
-    /// As [`Reader::next_row`].
-    pub fn names(&mut self) -> PgWireResult<Option<Vec<String>>> {
-        let names = self.next_names();
-        self.checked(names)
-    }
-
     /// Adds the line to an error. Returns an error if an incomplete row is already too large.
     fn checked<T>(&self, found: Result<Option<T>, String>) -> PgWireResult<Option<T>> {
         let found = found.map_err(|message| errors::copy_data(&message, self.line))?;
@@ -136,22 +125,6 @@ impl Reader {
             }
         }
         Ok(None)
-    }
-
-    fn next_names(&mut self) -> Result<Option<Vec<String>>, String> {
-        let Some(line) = self.next_line()? else {
-            return Ok(None);
-        };
-        self.columns = vec![(String::new(), Type::TEXT); COLUMNS_MAX];
-        let values = self.csv_values(&line)?.into_iter();
-        let names = values.map(|name| to_text(&name));
-        let names: Vec<String> = names.collect();
-        self.columns = names
-            .iter()
-            .cloned()
-            .map(|name| (name, Type::TEXT))
-            .collect();
-        Ok(Some(names))
     }
 
     /// Takes the next line, without its end.
@@ -424,6 +397,7 @@ fn text(bytes: Vec<u8>) -> Result<Value, String> {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value as Json, json};
+    use types::cell::to_text;
 
     use super::*;
 
@@ -504,26 +478,6 @@ mod tests {
         let other = "COPY t FROM STDIN (FORMAT csv, QUOTE '''', ESCAPE '\\', DELIMITER ';')";
         let data = b"1;'a\\'b\\\\\n'\n";
         assert_eq!(rows(other, data), [json!(["1", "a'b\\\n"])]);
-    }
-
-    #[test]
-    fn the_first_line_of_csv_can_name_the_columns() {
-        let options = sql::parse::copy_statement("COPY t FROM STDIN CSV")
-            .unwrap()
-            .options;
-        let mut reader = Reader::new(options, Vec::new());
-        reader.add(b"a,\"b,c\"");
-        assert_eq!(reader.names().unwrap(), None);
-        reader.add(b",d\n1,\"x\ny\",\n1,2\n");
-        assert_eq!(reader.names().unwrap().unwrap(), ["a", "b,c", "d"]);
-        let row = reader.next_row().unwrap().unwrap();
-        assert_eq!(as_json(row), json!(["1", "x\ny", null]));
-        assert_eq!(reader.line(), 3);
-        let missing = reader.next_row().unwrap_err().to_string();
-        assert!(
-            missing.contains("missing data for column \"d\""),
-            "{missing}"
-        );
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::backup::progress;
 use crate::backup::target::Target;
 use crate::cli::error::CliError;
 use crate::cli::output::{Cell, in_units, table};
+use crate::cli::terminal;
 
 /// Number of files that are checked at the same time.
 const FILES_IN_FLIGHT: usize = 8;
@@ -114,7 +115,7 @@ async fn verify_log(target: &Target) -> Result<Vec<BackupError>, CliError> {
 /// Prints the errors. Fails if there are any.
 fn report(errors: &[BackupError]) -> Result<(), CliError> {
     for error in errors {
-        eprintln!("{error}");
+        terminal::report(error);
     }
     match errors.len() {
         0 => Ok(()),

@@ -5,6 +5,7 @@ pub mod restore;
 mod rows;
 mod tables;
 
+pub(super) use self::rows::persist;
 use std::io::{self, Write};
 use std::path::PathBuf;
 

@@ -12,11 +12,13 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use encoding_rs::Encoding;
 
 use self::session::{Session, read_file};
 use super::connection::ConnectionArgs;
 use super::error::CliError;
 use super::output::Format;
+use super::text_file;
 
 /// Arguments of `duet sql`.
 #[derive(Args, Debug)]
@@ -27,6 +29,9 @@ pub struct SqlArgs {
     /// Run the statements in this file and exit; `-` reads from stdin
     #[arg(short, long, value_name = "FILE", conflicts_with = "commands")]
     file: Option<PathBuf>,
+    /// Encoding of files, such as windows-1252 [default: UTF-8 or UTF-16]
+    #[arg(long, value_name = "NAME", value_parser = text_file::encoding)]
+    encoding: Option<&'static Encoding>,
     /// Format of the results
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -37,13 +42,16 @@ pub struct SqlArgs {
 /// Runs `duet sql`.
 pub async fn run(args: SqlArgs) -> Result<(), CliError> {
     let mut session = Session::new(args.connection.client()?, args.format);
-    let scripts = match args.file {
-        Some(path) => vec![read_file(&path)?],
-        None if !args.commands.is_empty() => args.commands,
-        None if io::stdin().is_terminal() => return prompt::run(session).await,
-        None => vec![read_file(Path::new("-"))?],
-    };
+    session.encoding = args.encoding;
+    if args.file.is_none() && args.commands.is_empty() && io::stdin().is_terminal() {
+        return prompt::run(session).await;
+    }
     session.fit_terminal();
+    let scripts = match args.file {
+        Some(path) => return session.run_file(&path).await,
+        None if args.commands.is_empty() => vec![read_file(Path::new("-"), args.encoding)?],
+        None => args.commands,
+    };
     for script in scripts {
         session.run_script(script).await?;
     }

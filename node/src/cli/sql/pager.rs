@@ -5,6 +5,8 @@ use std::process::{Command, Stdio};
 
 use unicode_width::UnicodeWidthStr;
 
+use crate::cli::terminal;
+
 /// Default pager.
 const PAGER: &str = "less";
 /// Default options of `less`: cut long lines instead of wrapping them, and keep the text on the
@@ -51,6 +53,7 @@ impl Screen {
 
 /// Writes to stdout, or to a pager if the text does not fit the screen.
 pub fn show(text: &str, screen: Option<Screen>) -> io::Result<()> {
+    let text = &*terminal::for_output(text);
     let paged = screen.is_some_and(|screen| screen.paged && !screen.fits(text));
     if paged && page(text)? {
         return Ok(());

@@ -12,6 +12,7 @@ use super::pager::Screen;
 use super::session::{Remaining, Session};
 use super::split::Open;
 use crate::cli::error::CliError;
+use crate::cli::terminal;
 
 /// Number of statements in the history file.
 const HISTORY_MAX: usize = 10_000;
@@ -99,7 +100,7 @@ impl Typed {
                 Ok(Remaining::Nothing) => self.open = None,
                 Ok(Remaining::Unfinished(open)) => self.open = Some(open),
                 Err(error) => {
-                    eprintln!("{error}");
+                    terminal::report(error);
                     continue;
                 }
             }

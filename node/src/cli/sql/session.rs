@@ -1,11 +1,12 @@
 //! Runs statements and keeps the settings of the session.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use client::api::{SqlRequest, SqlResponse};
 use client::{Answer, Client, RequestOptions};
+use encoding_rs::Encoding;
 
 use super::commands::{Command, Expanded, HELP};
 use super::describe;
@@ -13,6 +14,7 @@ use super::pager::{self, Screen};
 use super::split::{self, Open, Piece, Request};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, Format};
+use crate::cli::text_file;
 
 /// Result of running a text.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,6 +43,10 @@ pub struct Session {
     pub screen: Option<Screen>,
     /// True if a statement may have changed the names for completion.
     pub defined: bool,
+    /// The encoding of files without a byte order mark.
+    pub encoding: Option<&'static Encoding>,
+    /// Length of the rest of the script, from the start of the statement that runs.
+    rest_bytes: usize,
     format: Format,
     expanded: Expanded,
     timing: bool,
@@ -55,6 +61,8 @@ impl Session {
             namespace: None,
             screen: None,
             defined: false,
+            encoding: None,
+            rest_bytes: 0,
             format,
             expanded: Expanded::Off,
             timing: false,
@@ -67,6 +75,19 @@ impl Session {
     pub fn fit_terminal(&mut self) {
         self.screen = Screen::find();
         self.expanded = Expanded::Auto;
+    }
+
+    /// Runs the script in a file. An error names the line in the file.
+    pub async fn run_file(&mut self, path: &Path) -> Result<(), CliError> {
+        let text = read_file(path, self.encoding)?;
+        let done = self.run_script(text.clone()).await;
+        done.map_err(|error| {
+            let before = &text.as_bytes()[..text.len().saturating_sub(self.rest_bytes)];
+            error.in_file(
+                path,
+                before.iter().filter(|byte| **byte == b'\n').count() as u64,
+            )
+        })
     }
 
     /// Runs a script statement by statement, so that it can have any length. Stops at the first
@@ -88,6 +109,12 @@ impl Session {
         let mut at = 0;
         let left = loop {
             let (piece, length) = split::first(&text[at..]);
+            let rest = &text[at..];
+            let start = match &piece {
+                Piece::Request(request) | Piece::Unfinished(request, _) => rest.find(&request.text),
+                _ => None,
+            };
+            self.rest_bytes = rest.len() - start.unwrap_or(0);
             let done = match piece {
                 Piece::Unfinished(_, open) => break Ok(Remaining::Unfinished(open)),
                 Piece::Nothing => {
@@ -220,7 +247,7 @@ impl Session {
                 let now = if self.timing { "on" } else { "off" };
                 writeln!(io::stdout(), "Timing is {now}.")?;
             }
-            Command::Include(path) => self.run_script(read_file(&path)?).await?,
+            Command::Include(path) => self.run_file(&path).await?,
         }
         Ok(NextStep::Continue(query.to_owned()))
     }
@@ -285,22 +312,19 @@ fn edit(text: &str) -> Result<String, CliError> {
         return Err(CliError::Files(format!("{program} exited with {status}")));
     }
     // An editor may replace the file, so open it again by its path.
-    Ok(read_file(file.path())?.trim().to_owned())
+    Ok(read_file(file.path(), None)?.trim().to_owned())
 }
 
 /// Returns the text of a file; `-` stands for standard input.
-pub fn read_file(path: &Path) -> Result<String, CliError> {
-    let failed = |source| CliError::File {
+pub fn read_file(path: &Path, encoding: Option<&'static Encoding>) -> Result<String, CliError> {
+    let text = text_file::read((path != Path::new("-")).then_some(path), encoding);
+    let text = text.map_err(|source| CliError::File {
         path: path.to_owned(),
         source,
-    };
-    if path == Path::new("-") {
-        let mut text = String::new();
-        io::stdin()
-            .lock()
-            .read_to_string(&mut text)
-            .map_err(failed)?;
-        return Ok(text);
-    }
-    std::fs::read_to_string(path).map_err(failed)
+    })?;
+    // Some programs end lines with a carriage return only.
+    Ok(match text.contains('\n') {
+        true => text,
+        false => text.replace('\r', "\n"),
+    })
 }

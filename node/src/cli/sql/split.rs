@@ -217,7 +217,7 @@ impl<'a> Lexer<'a> {
                 Token::Word(&self.text[start..self.at])
             }
             '-' if rest.starts_with("--") => {
-                self.at += rest.find('\n').unwrap_or(rest.len());
+                self.at += rest.find(['\n', '\r']).unwrap_or(rest.len());
                 Token::Blank
             }
             '/' if rest.starts_with("/*") => {

@@ -1,48 +1,77 @@
-//! `duet import`: inserts the rows of a file into a table.
+//! `duet import`: inserts the rows of a file into a table. It reads the file twice, so that nothing
+//! is inserted from a file that is malformed or ambiguous.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal, Write};
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::io::{self, IsTerminal, Write};
+use std::path::PathBuf;
 
 use clap::Args;
-use client::api::sql::{DataType, SchemaField};
-use client::api::{Param, SqlRequest};
-use client::{Client, RequestOptions};
-use indicatif::ProgressBar;
-use node_pg::CopyTable;
-use serde_json::Value;
-use sql::query::ParquetReader;
-use tokio::time::Instant;
-use types::limits::{PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
-use ulid::Ulid;
+use client::Client;
+use client::api::Param;
+use client::api::sql::DataType;
+use encoding_rs::Encoding;
+use sql::names::quoted;
 
-use super::cells::{Elements, array_text, bytes_text};
+use super::columns::{Columns, Target};
+use super::csv::Layout;
+use super::inserts::{Cell, Inserts, NewRow};
 use super::rows::{BadLine, Row, Rows};
-use super::{FileFormat, parse_table};
-use crate::backup::progress;
+use super::spelling::{DateOrder, DecimalMark, Spelling};
+use super::{FileFormat, OWNER, Table, files, first_column, json, parse_table, warn};
 use crate::cli::connection::ConnectionArgs;
-use crate::cli::error::{CliError, is_temporary};
+use crate::cli::error::CliError;
+use crate::cli::text_file;
+use crate::cli::topic::select;
 
-/// Longest time without a response before the import gives up.
-const OUTAGE_MAX: Duration = Duration::from_secs(120);
-/// Time between two attempts.
-const PAUSE: Duration = Duration::from_millis(500);
+/// Number of bytes at the start of a file in which its format and its header are looked for.
+const START_BYTES: u64 = 1 << 20;
 
 /// Arguments of `duet import`.
 #[derive(Args, Debug)]
 pub struct ImportArgs {
     /// Table, such as chat.messages; columns that the file lacks get their defaults
     table: String,
-    /// File to read [default: standard input]
+    /// File to read, also compressed with gzip or zstd [default: standard input]
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
-    /// Format of the file
-    #[arg(long, value_enum, default_value_t)]
-    format: FileFormat,
+    /// Format of the file; ndjson also reads an array of objects [default: detected]
+    #[arg(long, value_enum)]
+    format: Option<FileFormat>,
+    /// Encoding of the file, such as windows-1252 [default: UTF-8 or UTF-16]
+    #[arg(long, value_name = "NAME", value_parser = text_file::encoding)]
+    encoding: Option<&'static Encoding>,
+    /// Character between the cells of CSV, or `tab` [default: detected]
+    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
+    separator: Option<u8>,
+    /// Number of lines before the header of CSV [default: detected]
+    #[arg(long, value_name = "N")]
+    skip_lines: Option<u64>,
+    /// Order in dates such as 04/03/2024 [default: detected]
+    #[arg(long, value_enum, value_name = "ORDER")]
+    date_order: Option<DateOrder>,
+    /// Mark before the fraction of a number; allows separators of thousands
+    #[arg(long, value_enum, value_name = "MARK")]
+    decimal_mark: Option<DecimalMark>,
+    /// Text that stands for NULL, such as NA
+    #[arg(long, value_name = "TEXT")]
+    null: Option<String>,
+    /// Leave out this column of the file; can be repeated
+    #[arg(long, value_name = "NAME")]
+    ignore_column: Vec<String>,
+    /// Upload the files of FILE columns from this directory, as `duet export --files` wrote it
+    #[arg(long, value_name = "DIRECTORY")]
+    files: Option<PathBuf>,
     #[command(flatten)]
     pub(in crate::cli) connection: ConnectionArgs,
+}
+
+fn separator(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
+        _ => Err("give one ASCII character other than a quote, or `tab`"),
+    }
 }
 
 /// Runs `duet import`.
@@ -53,217 +82,278 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
             "give the table without columns, because the file names them".into(),
         ));
     }
-    let client = args.connection.client()?;
-    let (rows, bar) = open(args.from.as_deref(), args.format)?;
-    // This also returns the error for a table that does not exist.
-    let schema = client
-        .query(format!("{} LIMIT 0", table.select(&[])))
-        .await?;
-    let columns = schema.body.results.into_iter().flat_map(|set| set.schema);
-    let mut import = Import {
-        client,
-        table,
-        columns: columns
-            .map(|column| (column.name.clone(), column))
-            .collect(),
-        unit: match args.format {
-            FileFormat::Csv | FileFormat::Ndjson => "line",
-            FileFormat::Parquet => "row",
-        },
-        id: Ulid::generate(),
-        requests: 0,
-        inserted: 0,
-    };
-    import.all(rows, &bar).await?;
-    bar.finish_and_clear();
-    writeln!(io::stdout(), "inserted {} rows", import.inserted)?;
-    Ok(())
-}
-
-/// Opens the file. Also returns a progress bar that shows how much of the file was read.
-fn open(path: Option<&Path>, format: FileFormat) -> Result<(Rows, ProgressBar), CliError> {
-    if path.is_none() && io::stdin().is_terminal() {
+    if args.from.is_none() && io::stdin().is_terminal() {
         return Err(CliError::Usage(
             "give --from FILE, or pass the file on standard input".into(),
         ));
     }
-    let opened = match format {
-        FileFormat::Csv => open_lines(path, Rows::csv),
-        FileFormat::Ndjson => open_lines(path, Rows::ndjson),
-        FileFormat::Parquet => open_parquet(path),
-    };
-    opened.map_err(|source| match path {
+    let client = args.connection.client()?;
+    let unreadable = |source| match &args.from {
         Some(path) => CliError::File {
-            path: path.to_owned(),
+            path: path.clone(),
             source,
         },
         None => CliError::Terminal(source),
-    })
-}
-
-fn open_lines(
-    path: Option<&Path>,
-    rows: fn(Box<dyn BufRead>) -> Rows,
-) -> io::Result<(Rows, ProgressBar)> {
-    let Some(path) = path else {
-        let input = Box::new(BufReader::new(io::stdin()));
-        return Ok((rows(input), progress::clock()));
     };
-    let file = File::open(path)?;
-    let bar = progress::bar(file.metadata()?.len());
-    let input = Box::new(BufReader::new(bar.wrap_read(file)));
-    Ok((rows(input), bar))
-}
-
-fn open_parquet(path: Option<&Path>) -> io::Result<(Rows, ProgressBar)> {
-    let file = match path {
-        Some(path) => File::open(path)?,
-        None => {
-            // Copy standard input, because a Parquet file is read from its end.
-            let mut copy = tempfile::tempfile()?;
-            io::copy(&mut io::stdin().lock(), &mut copy)?;
-            copy
+    let (file, format, start) = open(&args).map_err(unreadable)?;
+    let unit = if format == FileFormat::Parquet {
+        "row"
+    } else {
+        "line"
+    };
+    let refused = |BadLine { line, reason }| {
+        CliError::Transfer(format!("{unit} {line}: {reason}\nno rows were inserted"))
+    };
+    let mut import = Import::new(&args, format, &client, &table).await?;
+    let mut layout = Layout::default();
+    if format == FileFormat::Csv {
+        let is_column = |name: &str| import.columns.find(name).is_some();
+        layout =
+            Layout::find(&start, (args.separator, args.skip_lines), is_column).map_err(refused)?;
+        import.spelling.may_have_decimal_comma = layout.separator == b';';
+    }
+    let (rows, bar) = Rows::open(&file, format, layout).map_err(unreadable)?;
+    bar.set_message("checking");
+    let surveyed = import.survey(rows);
+    bar.finish_and_clear();
+    surveyed.map_err(refused)?;
+    if layout.skipped_lines > args.skip_lines.unwrap_or(0) {
+        warn(&format!(
+            "left out {} line(s) before the header",
+            layout.skipped_lines
+        ));
+    }
+    if let Err(error) = check_owners(&client, std::mem::take(&mut import.owners)).await {
+        warn(&format!("cannot check the owners of the rows: {error}"));
+    }
+    let (mut rows, bar) = Rows::open(&file, format, layout).map_err(unreadable)?;
+    let mut inserts = Inserts::new(&client, &table, unit);
+    loop {
+        let row = rows
+            .next_row()
+            .and_then(|row| row.map(|row| import.converted(&row)).transpose());
+        match row.map_err(|bad| inserts.stopped(bad.line, &bad.reason))? {
+            Some(Some(row)) => inserts.add(row).await?,
+            Some(None) => {}
+            None => break,
         }
-    };
-    let reader = ParquetReader::open(file)?;
-    let bar = progress::bar(reader.rows());
-    Ok((Rows::parquet(reader, bar.clone()), bar))
+        bar.set_message(format!("{} rows", inserts.inserted));
+    }
+    inserts.flush().await?;
+    bar.finish_and_clear();
+    writeln!(io::stdout(), "inserted {} rows", inserts.inserted)?;
+    if let Err(error) = check_sequences(&client, &table).await {
+        warn(&format!("cannot check the sequences of the table: {error}"));
+    }
+    Ok(())
 }
 
-/// A running import.
+/// Opens the file. Also returns its format and, if it is a text, its start.
+fn open(args: &ImportArgs) -> io::Result<(File, FileFormat, Vec<u8>)> {
+    let mut file = text_file::open(args.from.as_deref())?;
+    // A header that begins with PAR1 continues with a printable character.
+    let is_parquet = matches!(
+        *text_file::head(&mut file, 5)?,
+        [b'P', b'A', b'R', b'1', 0x15 | 0x19]
+    );
+    if args
+        .format
+        .map_or(is_parquet, |format| format == FileFormat::Parquet)
+    {
+        return Ok((file, FileFormat::Parquet, Vec::new()));
+    }
+    let mut file = text_file::decoded(file, args.encoding)?;
+    let start = text_file::head(&mut file, START_BYTES)?;
+    let format = match (args.format, json::begins(&start)) {
+        (Some(FileFormat::Csv), true) => {
+            return Err(io::Error::other("the file is JSON; leave out --format"));
+        }
+        (Some(given), _) => given,
+        (None, true) => FileFormat::Ndjson,
+        (None, false) => FileFormat::Csv,
+    };
+    Ok((file, format, start))
+}
+
+/// Converts the rows of a file to those of a table.
 struct Import {
-    client: Client,
-    table: CopyTable,
-    /// The columns of the table, by name.
-    columns: BTreeMap<String, SchemaField>,
-    /// Unit of the numbers in errors: `line` or `row`.
-    unit: &'static str,
-    /// Start of the idempotency key of each request. The number of the request follows.
-    id: Ulid,
-    requests: u64,
-    inserted: usize,
+    columns: Columns,
+    spelling: Spelling,
+    /// The columns in which a row must have a value, if the file has them. Empty except for CSV.
+    required: Vec<String>,
+    /// The directory with the content of files.
+    files: Option<PathBuf>,
+    /// The owners that the survey has found.
+    owners: BTreeSet<String>,
 }
 
 impl Import {
-    /// Inserts all rows, or those before the first invalid one.
-    async fn all(&mut self, mut rows: Rows, bar: &ProgressBar) -> Result<(), CliError> {
-        let mut batch: Vec<Row> = Vec::new();
-        let mut bytes = 0;
-        loop {
-            let next = rows.next_row();
-            let fits = match (&next, batch.first()) {
-                (Ok(Some(row)), Some(first)) => {
-                    let rows_max = (PARAMS_MAX / row.columns.len()).clamp(1, PG_COPY_INSERT_ROWS);
-                    row.columns == first.columns
-                        && batch.len() < rows_max
-                        && bytes < PG_COPY_INSERT_BYTES
-                }
-                (Ok(Some(_)), None) => true,
-                _ => false,
-            };
-            if !fits {
-                self.insert(&batch).await?;
-                bar.set_message(format!("{} rows", self.inserted));
-                (batch, bytes) = (Vec::new(), 0);
-            }
-            match next {
-                Ok(Some(row)) => {
-                    let row = self.with_parameters(row);
-                    bytes += row
-                        .values
-                        .iter()
-                        .map(|value| value.json().len())
-                        .sum::<usize>();
-                    batch.push(row);
-                }
-                Ok(None) => return Ok(()),
-                Err(BadLine { line, reason }) => return Err(self.stopped(line, &reason)),
-            }
-        }
-    }
-
-    /// Turns arrays and objects into text. The type of the column tells what they mean: `[1,2]` can
-    /// be BYTES, an array or JSON.
-    fn with_parameters(&self, mut row: Row) -> Row {
-        for (name, value) in row.columns.iter().zip(&mut row.values) {
-            let column = self.columns.get(name);
-            let elements = column.and_then(Elements::of);
-            // In Parquet files, arrays with several dimensions are texts that contain JSON.
-            let text: Option<String> =
-                elements.and_then(|_| serde_json::from_str(value.json()).ok());
-            let nested = text.as_deref().filter(|text| text.starts_with('['));
-            let json = nested.unwrap_or(value.json());
-            if json.starts_with(['[', '{']) {
-                let text = match (column, elements) {
-                    (_, Some(of)) => array_text(json, of),
-                    (Some(column), None) if column.data_type == DataType::Bytes => bytes_text(json),
-                    _ => None,
-                };
-                let text = text.unwrap_or_else(|| json.to_owned());
-                *value = Param::from(Value::from(text));
-            }
-        }
-        row
-    }
-
-    /// Inserts rows with the same columns. If the server refuses them, sends smaller and smaller
-    /// parts, which inserts the rows before the first invalid one and finds that row.
-    async fn insert(&mut self, rows: &[Row]) -> Result<(), CliError> {
-        let (mut rest, mut rows_max) = (rows, rows.len());
-        while let Some(first) = rest.first() {
-            let (part, after) = rest.split_at(rows_max.min(rest.len()));
-            match self.send(&first.columns, part).await {
-                Ok(()) => {
-                    self.inserted += part.len();
-                    rest = after;
-                }
-                Err(error) if part.len() > 1 && is_about_rows(&error) => rows_max = part.len() / 2,
-                Err(error) => {
-                    let error = CliError::statement(error, "").to_string();
-                    return Err(self.stopped(first.line, &error));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Inserts rows in one transaction. After a failure the same request is repeated. Because of
-    /// its idempotency key, it inserts the rows once.
-    async fn send(&mut self, columns: &[String], rows: &[Row]) -> Result<(), client::Error> {
-        self.requests += 1;
-        let options = RequestOptions::idempotent(format!("import-{}-{}", self.id, self.requests));
-        let request = SqlRequest {
-            sql: self.table.insert(columns, rows.len()),
-            params: Some(rows.iter().flat_map(|row| row.values.clone()).collect()),
-            ..SqlRequest::default()
+    async fn new(
+        args: &ImportArgs,
+        format: FileFormat,
+        client: &Client,
+        table: &Table,
+    ) -> Result<Import, CliError> {
+        let (columns, has_owners) = (
+            table.columns(client).await?,
+            table.has_owners(client).await?,
+        );
+        let required = "SELECT column_name FROM system.columns WHERE namespace_id = $1 AND \
+                        table_name = $2 AND NOT is_nullable";
+        let mut spelling = Spelling::default();
+        spelling.date_order = args.date_order;
+        spelling.null.clone_from(&args.null);
+        spelling.has_strings = format != FileFormat::Csv;
+        spelling.decimal_mark = match format {
+            FileFormat::Parquet => Some(DecimalMark::Point),
+            _ => args.decimal_mark,
         };
-        let until = Instant::now() + OUTAGE_MAX;
-        loop {
-            match self.client.execute(&request, &options).await {
-                Err(error) if is_temporary(&error) && Instant::now() < until => {
-                    tokio::time::sleep(PAUSE).await;
-                }
-                answer => return answer.map(drop),
-            }
-        }
+        Ok(Import {
+            columns: Columns::new(columns, has_owners, args.ignore_column.clone()),
+            spelling,
+            required: match format {
+                FileFormat::Csv => table.names(client, required).await?,
+                _ => Vec::new(),
+            },
+            files: args.files.clone(),
+            owners: BTreeSet::new(),
+        })
     }
 
-    fn stopped(&self, number: u64, reason: &str) -> CliError {
-        let (inserted, unit) = (self.inserted, self.unit);
-        CliError::Transfer(format!(
-            "{unit} {number}: {reason}\n{inserted} rows before this {unit} were inserted"
-        ))
+    /// Checks all rows, and finds their spelling.
+    fn survey(&mut self, mut rows: Rows) -> Result<(), BadLine> {
+        while let Some(row) = rows.next_row()? {
+            let line = row.line;
+            let bad = |reason| BadLine { line, reason };
+            let is_name = |(name, cell): (&String, &Param)| {
+                serde_json::from_str(cell.json()).is_ok_and(|text: String| text == *name)
+            };
+            if row.values.len() > 1
+                && !self.spelling.has_strings
+                && row.columns.iter().zip(&row.values).all(is_name)
+            {
+                return Err(bad(
+                    "it repeats the header; import each file on its own".to_owned()
+                ));
+            }
+            let targets = self.columns.targets(&row.columns).map_err(bad)?;
+            for (target, cell) in targets.iter().zip(&row.values) {
+                if let Target::Column(at) = target {
+                    let column = &self.columns.all[*at];
+                    let surveyed = self.spelling.survey(cell, column, line);
+                    surveyed
+                        .map_err(|reason| bad(format!("column {:?}: {reason}", column.name)))?;
+                }
+            }
+            let Some(converted) = self.converted(&row)? else {
+                continue;
+            };
+            self.owners.extend(converted.owner);
+            for cell in &converted.cells {
+                if let Cell::File(reference, path) = cell {
+                    files::check_content(reference, path).map_err(bad)?;
+                }
+            }
+        }
+        self.spelling.conclude()
+    }
+
+    /// Returns the row for the table, or `None` for an empty row of a spreadsheet, which the table
+    /// could not contain.
+    fn converted(&mut self, row: &Row) -> Result<Option<NewRow>, BadLine> {
+        let line = row.line;
+        let bad = |reason| BadLine { line, reason };
+        let (mut owner, mut columns, mut cells, mut is_empty) =
+            (None, Vec::new(), Vec::new(), true);
+        for (target, cell) in self
+            .columns
+            .targets(&row.columns)
+            .map_err(bad)?
+            .iter()
+            .zip(&row.values)
+        {
+            let column = match target {
+                Target::Column(at) => &self.columns.all[*at],
+                Target::Unnamed if !["null", "\"\""].contains(&cell.json()) => {
+                    return Err(bad("a column without a name has a value; name it, or give `--ignore-column \"\"`".to_owned()));
+                }
+                Target::Owner => {
+                    owner = Some(serde_json::from_str::<String>(cell.json()));
+                    continue;
+                }
+                Target::Ignored | Target::Unnamed => continue,
+            };
+            let is_null = self.spelling.is_null(cell, column);
+            is_empty &= is_null;
+            let param = self.spelling.param(cell, column);
+            columns.push(column.name.clone());
+            cells.push(match &self.files {
+                Some(directory) if column.data_type == DataType::File && !is_null => {
+                    let (reference, path) = files::content(param.json(), directory).map_err(bad)?;
+                    Cell::File(Box::new(reference), path)
+                }
+                _ => Cell::Param(param),
+            });
+        }
+        if is_empty && columns.iter().any(|name| self.required.contains(name)) {
+            return Ok(None);
+        }
+        let owner = owner
+            .transpose()
+            .map_err(|_| bad(format!("{OWNER} must be the id of a user")))?;
+        Ok(Some(NewRow {
+            line,
+            owner,
+            columns,
+            cells,
+        }))
     }
 }
 
-/// Returns true if the server may accept some of the rows without the others.
-fn is_about_rows(error: &client::Error) -> bool {
-    match error {
-        client::Error::Refused(refused) => {
-            !refused.retryable && !matches!(refused.status, 401 | 403 | 404)
-        }
-        client::Error::Unknown(_)
-        | client::Error::Unreachable { .. }
-        | client::Error::Configuration(_) => false,
+/// Warns about owners without an account, because whoever gets such a name later reads their rows.
+/// The users of identity providers never have one.
+async fn check_owners(client: &Client, mut owners: BTreeSet<String>) -> Result<(), CliError> {
+    owners.retain(|owner| !owner.starts_with("oidc:"));
+    if owners.is_empty() {
+        return Ok(());
     }
+    for user in first_column(select(client, "SELECT user_id FROM system.users", Vec::new()).await?)
+    {
+        owners.remove(&user);
+    }
+    if let Some(first) = owners.first() {
+        warn(&format!(
+            "{} owner(s) have no account, such as {first:?}; a later account with such a name \
+             gets their rows",
+            owners.len()
+        ));
+    }
+    Ok(())
+}
+
+/// Warns if the sequence of a column would return a number that a row already has. Changing the
+/// sequence could move it backward while another client takes numbers.
+async fn check_sequences(client: &Client, table: &Table) -> Result<(), CliError> {
+    let name = format!("{}.{}", quoted(&table.namespace), quoted(&table.name));
+    let serial = "SELECT column_name, format('%I.%I', schemaname, sequencename), \
+                  coalesce(last_value, start_value - 1) FROM system.columns, pg_sequences WHERE \
+                  namespace_id = $1 AND table_name = $2 AND increment_by > 0 AND \
+                  pg_get_serial_sequence($3, column_name) = format('%I.%I', schemaname, sequencename)";
+    let params = [&table.namespace, &table.name, &name].map(|text| text.as_str().into());
+    for row in select(client, serial, params.into()).await? {
+        let [Some(column), Some(sequence), Some(last)] = [0, 1, 2].map(|at| row.get(at)?.as_str())
+        else {
+            continue;
+        };
+        let column = quoted(column);
+        let highest = format!("SELECT max({column})::TEXT FROM {name} WHERE {column} > $1");
+        for highest in first_column(select(client, &highest, vec![last.into()]).await?) {
+            warn(&format!(
+                "the sequence of column {column} is behind the rows, so the next INSERT may fail; run \
+                 SELECT setval('{}', {highest})",
+                sequence.replace('\'', "''")
+            ));
+        }
+    }
+    Ok(())
 }

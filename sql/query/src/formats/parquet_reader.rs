@@ -5,8 +5,9 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use datafusion::arrow::array::types::TimestampMicrosecondType;
+use datafusion::arrow::array::types::{DurationMicrosecondType, TimestampMicrosecondType};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef, Fields, Schema, TimeUnit};
 use datafusion::arrow::json::writer::{EncoderOptions, make_encoder};
 use datafusion::common::Result as DataFusionResult;
@@ -17,6 +18,7 @@ use parquet::arrow::arrow_reader::{
 use parquet::basic::{CompressionCodec, ConvertedType, Type as PhysicalType};
 use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use sql_functions::values::convert;
+use types::interval::Interval;
 use types::limits::PARQUET_READ_ROWS;
 use types::value::{DataType, Value};
 
@@ -47,11 +49,11 @@ impl ParquetReader {
     pub fn open(file: File) -> io::Result<ParquetReader> {
         catch_panic(|| {
             // Ignore the Arrow schema that some programs add to their files. It would only give the
-            // same values other types.
+            // same values other types, except for durations.
             let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
             let metadata = ArrowReaderMetadata::load(&file, options).map_err(failed)?;
             check(&metadata)?;
-            let metadata = with_old_timestamps(metadata)?;
+            let metadata = with_exact_times(metadata)?;
             let rows = metadata.metadata().file_metadata().num_rows();
             let columns = metadata.schema().fields().clone();
             let batches = ParquetRecordBatchReaderBuilder::new_with_metadata(file, metadata)
@@ -137,38 +139,85 @@ fn check(metadata: &ArrowReaderMetadata) -> io::Result<()> {
     let is_unknown = |codec: &CompressionCodec| {
         !matches!(
             codec,
-            CompressionCodec::UNCOMPRESSED | CompressionCodec::SNAPPY
+            CompressionCodec::UNCOMPRESSED
+                | CompressionCodec::SNAPPY
+                | CompressionCodec::GZIP
+                | CompressionCodec::ZSTD
+                | CompressionCodec::LZ4
+                | CompressionCodec::LZ4_RAW
         )
     };
     match codecs.find(is_unknown) {
         Some(codec) => Err(io::Error::other(format!(
-            "the file is compressed with {codec}, which is not supported; write it with SNAPPY"
+            "the file is compressed with {codec}, which is not supported; write it with ZSTD"
         ))),
         None => Ok(()),
     }
 }
 
 /// Lets timestamps of the old type INT96 be read in microseconds. By default they are read in
-/// nanoseconds, and years after 2262 would overflow.
-fn with_old_timestamps(metadata: ArrowReaderMetadata) -> io::Result<ArrowReaderMetadata> {
+/// nanoseconds, and years after 2262 would overflow. Also gives durations their unit, which only
+/// the Arrow schema in the file has.
+fn with_exact_times(metadata: ArrowReaderMetadata) -> io::Result<ArrowReaderMetadata> {
+    let stored = Arc::clone(metadata.metadata());
+    let written =
+        ArrowReaderMetadata::try_new(stored, ArrowReaderOptions::new()).map_err(failed)?;
     let nanoseconds = ArrowType::Timestamp(TimeUnit::Nanosecond, None);
     let microseconds = ArrowType::Timestamp(TimeUnit::Microsecond, None);
     let stored = metadata.parquet_schema().root_schema().get_fields();
     let mut columns = metadata.schema().fields().to_vec();
-    let mut has_old = false;
-    for (column, stored) in columns.iter_mut().zip(stored) {
+    let mut is_changed = false;
+    for ((column, stored), written) in columns
+        .iter_mut()
+        .zip(stored)
+        .zip(written.schema().fields())
+    {
         let is_old = stored.is_primitive() && stored.get_physical_type() == PhysicalType::INT96;
         if is_old && *column.data_type() == nanoseconds {
             let new = column.as_ref().clone();
             *column = Arc::new(new.with_data_type(microseconds.clone()));
-            has_old = true;
+            is_changed = true;
+        } else if has_duration(written.data_type()) {
+            *column = Arc::clone(written);
+            is_changed = true;
         }
     }
-    if !has_old {
+    if !is_changed {
         return Ok(metadata);
     }
     let options = ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(columns)));
     ArrowReaderMetadata::try_new(Arc::clone(metadata.metadata()), options).map_err(failed)
+}
+
+fn has_duration(of: &ArrowType) -> bool {
+    match of {
+        ArrowType::Duration(_) => true,
+        ArrowType::List(item)
+        | ArrowType::LargeList(item)
+        | ArrowType::FixedSizeList(item, _)
+        | ArrowType::Map(item, _) => has_duration(item.data_type()),
+        ArrowType::Struct(fields) => fields.iter().any(|field| has_duration(field.data_type())),
+        _ => false,
+    }
+}
+
+/// Returns a type in which the keys of maps are texts, as those of JSON objects are.
+fn with_text_keys(of: &ArrowType) -> ArrowType {
+    let typed =
+        |field: &FieldRef, of: ArrowType| Arc::new(field.as_ref().clone().with_data_type(of));
+    let inner = |field: &FieldRef| typed(field, with_text_keys(field.data_type()));
+    match of {
+        ArrowType::List(item) => ArrowType::List(inner(item)),
+        ArrowType::Struct(fields) => ArrowType::Struct(fields.iter().map(inner).collect()),
+        ArrowType::Map(entries, is_sorted)
+            if let ArrowType::Struct(pair) = entries.data_type()
+                && let [key, value] = &pair[..] =>
+        {
+            let pair = [typed(key, ArrowType::Utf8), inner(value)];
+            ArrowType::Map(typed(entries, ArrowType::Struct(pair.into())), *is_sorted)
+        }
+        other => other.clone(),
+    }
 }
 
 /// Returns the values of a column or of a list.
@@ -178,6 +227,24 @@ fn values(of: &FieldRef, array: &ArrayRef) -> DataFusionResult<Vec<Value>> {
             let id = |bytes: &[u8]| <[u8; 16]>::try_from(bytes).map_or(Value::Null, Value::Uuid);
             let ids = array.as_fixed_size_binary().iter();
             Ok(ids.map(|bytes| bytes.map_or(Value::Null, id)).collect())
+        }
+        ArrowType::Duration(_) => {
+            let options = CastOptions {
+                safe: false,
+                ..CastOptions::default()
+            };
+            let micros =
+                cast_with_options(array, &ArrowType::Duration(TimeUnit::Microsecond), &options)?;
+            let interval = |micros| {
+                Value::Interval(Interval {
+                    micros,
+                    ..Interval::default()
+                })
+            };
+            let micros = micros.as_primitive::<DurationMicrosecondType>().iter();
+            Ok(micros
+                .map(|micros| micros.map_or(Value::Null, interval))
+                .collect())
         }
         ArrowType::UInt64 => convert::to_values(array, UNSIGNED),
         ArrowType::Timestamp(TimeUnit::Microsecond, None) => {
@@ -204,7 +271,12 @@ fn values(of: &FieldRef, array: &ArrayRef) -> DataFusionResult<Vec<Value>> {
 /// Returns the values of a column as JSON.
 fn json(of: &FieldRef, array: &ArrayRef) -> DataFusionResult<Vec<Value>> {
     let options = EncoderOptions::default().with_explicit_nulls(true);
-    let mut encoder = make_encoder(of, array, &options)?;
+    let array = cast_with_options(
+        array,
+        &with_text_keys(array.data_type()),
+        &CastOptions::default(),
+    )?;
+    let mut encoder = make_encoder(of, &array, &options)?;
     let text = |row: usize| {
         if encoder.is_null(row) {
             return Value::Null;
@@ -363,6 +435,11 @@ mod tests {
                     &nulls,
                 ],
             ),
+            ("zstd", vec!["1"]),
+            (
+                "durations",
+                vec!["00:00:05|[\"00:00:00.25\"]|{\"1\":\"x\"}"],
+            ),
             ("int96", vec!["1|9999-12-31T23:00:00Z"]),
             (
                 "duckdb",
@@ -381,7 +458,10 @@ mod tests {
 
     #[test]
     fn unsupported_files_are_refused() {
-        for (name, reason) in [("interval", "intervals"), ("zstd", "compressed with ZSTD")] {
+        for (name, reason) in [
+            ("interval", "intervals"),
+            ("brotli", "compressed with BROTLI"),
+        ] {
             let error = foreign(name).map(|_| ()).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }

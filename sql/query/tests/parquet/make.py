@@ -33,6 +33,14 @@ pq.write_table(pa.table(COLUMNS), "pyarrow.parquet")
 OLD = pa.table({"n": [1], "t": pa.array([datetime(9999, 12, 31, 23)], pa.timestamp("us"))})
 pq.write_table(OLD, "int96.parquet", use_deprecated_int96_timestamps=True)
 
+OTHERS = {
+    "took": pa.array([5], pa.duration("s")),
+    "laps": pa.array([[250]], pa.list_(pa.duration("ms"))),
+    "names": pa.array([[(1, "x")]], pa.map_(pa.int32(), pa.string())),
+}
+pq.write_table(pa.table(OTHERS), "durations.parquet", compression="gzip")
+pq.write_table(pa.table({"n": [1]}), "brotli.parquet", compression="brotli")
+
 duckdb.sql("CREATE TYPE mood AS ENUM ('sad', 'ok')")
 duckdb.sql(
     """

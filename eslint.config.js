@@ -6,7 +6,13 @@ import typescript from "typescript-eslint";
 
 export default defineConfig(
   // The programs of PostgreSQL's drivers are written as their users would write them.
-  globalIgnores(["**/dist", "console/built", "target", "cluster-tests"]),
+  globalIgnores([
+    "**/dist",
+    "console/built",
+    "target",
+    "cluster-tests/**/*.{js,mjs,cjs,ts}",
+    "!cluster-tests/drivers/schema-tools/*.js",
+  ]),
   js.configs.recommended,
   {
     files: ["**/*.{ts,tsx}"],

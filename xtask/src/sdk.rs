@@ -37,8 +37,8 @@ pub fn build(root: &Path) -> Result<()> {
 /// the console's built files are current.
 pub fn check(root: &Path) -> Result<()> {
     let programs = install(root)?;
-    python(&programs, root, "ruff", &["format", "--check", "--quiet"])?;
-    python(&programs, root, "ruff", &["check", "--quiet"])?;
+    python(&programs, root, "ruff", &ruff(&["format", "--check"]))?;
+    python(&programs, root, "ruff", &ruff(&["check"]))?;
     python(&programs, root, "mypy", &["--strict", "python/src"])?;
     cargo::run(&mut npm(root, &["run", "--silent", "check"]))
 }
@@ -46,8 +46,8 @@ pub fn check(root: &Path) -> Result<()> {
 /// Formats the code, applies the linters' suggestions, and builds the console.
 pub fn fix(root: &Path) -> Result<()> {
     let programs = install(root)?;
-    python(&programs, root, "ruff", &["format", "--quiet"])?;
-    python(&programs, root, "ruff", &["check", "--quiet", "--fix"])?;
+    python(&programs, root, "ruff", &ruff(&["format"]))?;
+    python(&programs, root, "ruff", &ruff(&["check", "--fix"]))?;
     cargo::run(&mut npm(root, &["run", "--silent", "fix"]))
 }
 
@@ -67,6 +67,12 @@ fn npm(root: &Path, args: &[&str]) -> Command {
     let mut npm = Command::new("npm");
     npm.args(args).current_dir(root);
     npm
+}
+
+/// Returns the arguments of ruff for the SDK and for the tests of libraries for agents.
+fn ruff<'a>(command: &[&'a str]) -> Vec<&'a str> {
+    let files = [".", "../cluster-tests/drivers/agents"];
+    [command, &["--quiet", "--config", "ruff.toml"], &files].concat()
 }
 
 fn python(programs: &Path, root: &Path, program: &str, args: &[&str]) -> Result<()> {

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use cluster_tests::differential::postgres::Postgres;
 use cluster_tests::{Cluster, ROOT_PASSWORD};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
@@ -208,4 +209,42 @@ async fn jdbc() {
 #[tokio::test]
 async fn pgbench() {
     run(Command::new("sh").arg(programs().join("pgbench/bank.sh"))).await;
+}
+
+#[tokio::test]
+async fn langgraph() {
+    run_python("agents", &["graph.py"]).await;
+}
+
+#[tokio::test]
+async fn langchain() {
+    run_python("agents", &["documents.py", "vectors.py"]).await;
+}
+
+#[tokio::test]
+async fn openai_agents() {
+    run_python("agents", &["sessions.py"]).await;
+}
+
+#[tokio::test]
+async fn mastra() {
+    run_node("schema-tools", "mastra.js").await;
+}
+
+#[tokio::test]
+async fn typeorm() {
+    run_node("schema-tools", "typeorm.js").await;
+}
+
+#[tokio::test]
+async fn drizzle_kit() {
+    run_node("schema-tools", "push.js").await;
+}
+
+#[tokio::test]
+async fn pg_dump() {
+    let postgres = Postgres::start().await;
+    let mut program = Command::new("sh");
+    program.arg(programs().join("pg_dump/restore.sh"));
+    run(program.env("POSTGRES", postgres.connection_text())).await;
 }

@@ -173,8 +173,8 @@ async fn fill(client: &Client, rows: i64, bytes: usize) {
 #[ignore = "slow: writes a million rows three times"]
 async fn a_million_rows_commit_with_their_messages_in_bounded_memory() {
     const ROWS: i64 = 1_000_000;
-    /// The caches of a node take about half of this.
-    const MEMORY_MAX_KIB: u64 = 1 << 20;
+    /// The memory that `docs/operations.md` requires for a node. Full caches take half of it.
+    const MEMORY_MAX_KIB: u64 = 3 << 19;
     let cluster = steady::cluster(1, &[]).await;
     let client = root(&cluster, 0).await;
     run(&client, &[SCHEMA]).await;

@@ -189,15 +189,18 @@ impl Spelling {
         let groups: Vec<&str> = whole
             .split([separator, ' ', '\u{a0}', '\u{202f}', '\''])
             .collect();
-        if groups[1..].iter().any(|group| group.len() != 3) {
+        let digits = groups[0].trim_start_matches(['-', '+']);
+        let may_lead = (1..=3).contains(&digits.len()) && !digits.starts_with('0');
+        if groups[1..]
+            .iter()
+            .any(|group| group.len() != 3 || !may_lead)
+        {
             return Err(format!(
                 "{text:?} is not a number with the decimal mark '{mark}'"
             ));
         }
         let mut number = groups.concat();
-        let digits = whole.trim_start_matches('-');
-        let could_be_thousands =
-            fraction.len() == 3 && (1..=3).contains(&digits.len()) && !digits.starts_with('0');
+        let could_be_thousands = fraction.len() == 3 && groups.len() == 1 && may_lead;
         if could_be_thousands && self.may_have_decimal_comma && self.decimal_mark.is_none() {
             return Err(ambiguous());
         }
@@ -320,6 +323,18 @@ mod tests {
                 ..Spelling::default()
             };
             assert_eq!(converted(spelling, of, cells), expected);
+        }
+    }
+
+    #[test]
+    fn a_fraction_with_the_other_mark_is_not_taken_for_thousands() {
+        for cells in [r#"["0.125"]"#, r#"["-.125"]"#, r#"["1234.567"]"#] {
+            let spelling = Spelling {
+                decimal_mark: Some(DecimalMark::Comma),
+                ..Spelling::default()
+            };
+            let reason = converted(spelling, "Double", cells);
+            assert!(reason.contains("with the decimal mark ','"), "{reason}");
         }
     }
 

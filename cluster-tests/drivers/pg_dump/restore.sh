@@ -23,6 +23,8 @@ touch "$work/dumped"
 wait "$writer"
 [ "$status" = 0 ]
 sql --dbname "$POSTGRES" --file "$work/dump.sql" >/dev/null
+pg_dump --table 'shop.*s' --exclude-table 'shop.[a-o]*' --file "$work/part.sql"
+[ "$(grep '^COPY' "$work/part.sql")" = 'COPY shop.payments (cents) FROM stdin;' ]
 
 rows='SELECT * FROM shop.customers ORDER BY id; SELECT * FROM shop.totals ORDER BY name;
   SELECT id, invoice, state, net, doubled, details, placed FROM shop.orders ORDER BY id'

@@ -49,6 +49,7 @@ mod no_effect;
 mod options;
 mod param_places;
 mod prepare;
+mod qualified_operators;
 mod queues;
 pub mod replace;
 mod reserved;

@@ -11,6 +11,7 @@ use types::{Error, ErrorCode, Result, SqlState};
 
 use super::dialect::BoundedDialect;
 use super::distances;
+use super::qualified_operators;
 use super::reserved::RESERVED;
 use super::row_fields::{enclosed_rows, plain_rows};
 use super::unicode;
@@ -51,7 +52,7 @@ impl<'a> Tokens<'a> {
         let tokens = lexical::substrings(locks::plain(distances::operators(tokens)));
         let tokens = frames::plain_bounds(lexical::plain_sets(tokens));
         let tokens = lexical::join_names(short_forms::written_out(tokens));
-        let tokens = enclosed_rows(plain_rows(tokens));
+        let tokens = enclosed_rows(plain_rows(qualified_operators::plain(tokens)));
         let tokens = group_by::corrected(search_cycle::moved(tokens));
         depth::check(&tokens)?;
         dialect.allow(tokens.len());

@@ -143,7 +143,7 @@ async fn a_spreadsheet_gets_text_in_place_of_formulas() {
     let plain = own.cluster.duet(&export).await;
     assert_eq!(plain.stdout, b"a,b\r\n=1+1,-1\r\n");
     assert!(said(&plain).contains("--spreadsheet"), "{plain:?}");
-    let safe = [&export[..], &["--spreadsheet"]].concat();
+    let safe = [&export[..], &["--format", "csv", "--spreadsheet"]].concat();
     let safe = own.cluster.duet_ok(&safe).await;
     assert!(safe.ends_with("a,b\r\n'=1+1,-1\r\n"), "{safe:?}");
 }

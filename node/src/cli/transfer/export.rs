@@ -39,7 +39,7 @@ pub struct ExportArgs {
     #[arg(long, value_enum, default_value_t)]
     format: FileFormat,
     /// Write CSV for a spreadsheet: a text that it would take for a formula gets a ' before it
-    #[arg(long, conflicts_with = "format")]
+    #[arg(long)]
     spreadsheet: bool,
     /// Export the rows of all users from a USER or STREAM table, with the column _owner
     #[arg(long, conflicts_with = "query")]
@@ -63,6 +63,9 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
         return Err(CliError::Usage(
             "--all-owners and --files need the format csv or ndjson".into(),
         ));
+    }
+    if args.spreadsheet && args.format != FileFormat::Csv {
+        return Err(CliError::Usage("--spreadsheet needs the format csv".into()));
     }
     let source = args.table.as_deref().map(parse_table).transpose()?;
     let client = args.connection.client()?;

@@ -317,8 +317,12 @@ async fn check_owners(client: &Client, mut owners: BTreeSet<String>) -> Result<(
     if owners.is_empty() {
         return Ok(());
     }
-    for user in first_column(select(client, "SELECT user_id FROM system.users", Vec::new()).await?)
-    {
+    let users = first_column(select(client, "SELECT user_id FROM system.users", Vec::new()).await?);
+    // A caller who does not see root does not see the other accounts either.
+    if !users.iter().any(|user| user == "root") {
+        return Ok(());
+    }
+    for user in users {
         owners.remove(&user);
     }
     if let Some(first) = owners.first() {

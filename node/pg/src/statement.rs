@@ -257,6 +257,17 @@ mod tests {
             ),
             ("DROP TYPE a, b", "DROP TYPE", false),
             ("ALTER VIEW v OWNER TO ann", "ALTER VIEW", false),
+            (
+                "ALTER TABLE v SET (security_barrier = off)",
+                "ALTER TABLE",
+                false,
+            ),
+            ("DROP TRIGGER IF EXISTS a ON t", "DROP TRIGGER", false),
+            (
+                "DROP MATERIALIZED VIEW IF EXISTS v",
+                "DROP MATERIALIZED VIEW",
+                false,
+            ),
             ("SHOW ALL", "SHOW", true),
         ] {
             assert_eq!(

@@ -144,6 +144,7 @@ fn drop_next(context: &Context<'_>, table: &Table, types: &[UserType]) -> Result
             let alter = AlterTable {
                 table: name_of(&table.name),
                 kind: RelationKind::Table,
+                tag: "ALTER TABLE",
                 if_exists: false,
                 changes: vec![change],
             };

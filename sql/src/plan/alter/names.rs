@@ -43,6 +43,7 @@ fn alter_table(table: QualifiedName, change: TableChange) -> AlterTable {
     AlterTable {
         table,
         kind: RelationKind::Table,
+        tag: "ALTER TABLE",
         if_exists: false,
         changes: vec![change],
     }

@@ -38,6 +38,7 @@ pub(super) fn alter_table(tokens: &mut Tokens<'_>) -> Result<Statement> {
     Ok(Statement::AlterTable(Box::new(AlterTable {
         table,
         kind,
+        tag: "ALTER TABLE",
         if_exists,
         changes,
     })))

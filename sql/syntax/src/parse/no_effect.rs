@@ -1,5 +1,7 @@
 //! Parses statements of PostgreSQL that have no effect here.
 
+use std::sync::LazyLock;
+
 use sqlparser::tokenizer::Token;
 use types::Result;
 
@@ -128,15 +130,15 @@ pub(super) fn create_extension(tokens: &mut Tokens<'_>) -> Result<Statement> {
 /// Parses DROP … IF EXISTS for a kind of object that does not exist here, if it is next. Scripts
 /// often begin with such statements.
 pub(super) fn drop_unknown(tokens: &mut Tokens<'_>) -> Option<Statement> {
-    let kind = unsupported::objects().find(|kind| {
+    static TAGS: LazyLock<Vec<String>> = LazyLock::new(|| {
+        unsupported::objects()
+            .map(|kind| format!("DROP {kind}"))
+            .collect()
+    });
+    let (kind, tag) = unsupported::objects().zip(&*TAGS).find(|(kind, _)| {
         let words: Vec<&str> = kind.split(' ').chain(["IF", "EXISTS"]).collect();
         tokens.take_words(&words)
     })?;
-    let tag = if kind == "EXTENSION" {
-        "DROP EXTENSION"
-    } else {
-        "DROP"
-    };
     let (kind, named) = (kind.to_ascii_lowercase(), tokens.take_rest());
     Some(Statement::NoEffect(NoEffect {
         kind: tag,

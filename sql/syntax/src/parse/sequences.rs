@@ -36,6 +36,7 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         return Ok(Statement::AlterTable(Box::new(AlterTable {
             table: name,
             kind: RelationKind::Sequence,
+            tag: "ALTER SEQUENCE",
             if_exists,
             changes: vec![change],
         })));

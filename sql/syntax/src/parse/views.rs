@@ -154,6 +154,7 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     Ok(Statement::AlterTable(Box::new(AlterTable {
         table,
         kind: RelationKind::View,
+        tag: "ALTER VIEW",
         if_exists,
         changes: vec![change],
     })))

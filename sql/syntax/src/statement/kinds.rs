@@ -1,6 +1,6 @@
 //! Tells the kinds of statements apart.
 
-use super::{DoBlock, RelationKind, Statement};
+use super::{DoBlock, Statement};
 use crate::names::PG_TEMP;
 
 impl Statement {
@@ -128,11 +128,7 @@ impl Statement {
             Statement::DropNamespace(_) => "DROP SCHEMA",
             Statement::CreateTableAs(create) if create.with_data => "SELECT",
             Statement::CreateTableAs(_) => "CREATE TABLE AS",
-            Statement::AlterTable(alter) => match alter.kind {
-                RelationKind::Table => "ALTER TABLE",
-                RelationKind::View => "ALTER VIEW",
-                RelationKind::Sequence => "ALTER SEQUENCE",
-            },
+            Statement::AlterTable(alter) => alter.tag,
             Statement::Do(DoBlock {
                 drops: Some(tag), ..
             }) => tag,

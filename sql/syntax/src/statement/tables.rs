@@ -237,6 +237,8 @@ pub struct AlterTable {
     pub table: QualifiedName,
     /// The kind that the statement names. ALTER TABLE also changes views and sequences.
     pub kind: RelationKind,
+    /// The command tag of the result.
+    pub tag: &'static str,
     /// True for IF EXISTS: a missing object is not an error.
     pub if_exists: bool,
     /// The changes.

@@ -213,7 +213,7 @@ impl<'a> QueryContext<'a> {
         {
             return found;
         }
-        let missing = || not_found(&name.to_string());
+        let missing = || not_found(&name.to_string(), name.table());
         let own = self.session.temporary_namespace();
         if let (TableReference::Bare { table }, Some(own)) = (name, own)
             && let Some(found) = source.table(own, table).map_err(storage_error)?
@@ -248,8 +248,8 @@ impl<'a> QueryContext<'a> {
     ) -> Result<Arc<dyn TableProvider>> {
         let namespaces = self.namespaces();
         if namespaces.is_empty() {
-            return Err(external(
-                ErrorCode::TableNotFound,
+            return Err(no_table(
+                table,
                 format!(
                     "relation \"{table}\" does not exist: no namespace is selected; write \
                      namespace.{table}, or run USE first"
@@ -261,7 +261,7 @@ impl<'a> QueryContext<'a> {
                 return Ok(found);
             }
         }
-        Err(not_found(table))
+        Err(not_found(table, table))
     }
 
     /// Returns the namespaces for names without one, in order. In the query of a view, this is the
@@ -424,14 +424,20 @@ fn external(code: ErrorCode, message: impl Into<String>) -> DataFusionError {
     DataFusionError::External(Box::new(Error::new(code, message)))
 }
 
-fn not_found(name: &str) -> DataFusionError {
+fn no_table(table: &str, message: String) -> DataFusionError {
+    boxed(
+        Error::new(ErrorCode::TableNotFound, message)
+            .of_table(table)
+            .into(),
+    )
+}
+
+/// `table` is `name` without its namespace.
+fn not_found(name: &str, table: &str) -> DataFusionError {
     if let Some(message) = unsupported::of_relation(name) {
         return boxed(SqlState::Unsupported.invalid(message).into());
     }
-    external(
-        ErrorCode::TableNotFound,
-        format!("relation \"{name}\" does not exist"),
-    )
+    no_table(table, format!("relation \"{name}\" does not exist"))
 }
 
 impl KeyContext for QueryContext<'_> {

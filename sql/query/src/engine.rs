@@ -29,9 +29,9 @@ use sql_functions::values::{convert, enums, lists, wire_types};
 use sql_syntax::erased::Erased;
 use sqlparser::ast;
 use storage::Snapshot;
+use types::SqlState;
 use types::limits::{QUERY_MERGE_BYTES, RESULT_MAX_BYTES, RESULT_ROWS_MAX};
 use types::value::Value;
-use types::{Error, ErrorCode};
 
 use super::limits::checkpoints;
 use super::limits::disk::QueryDisk;
@@ -362,11 +362,9 @@ impl Collector {
 }
 
 fn too_large(how: String) -> sql_catalog::failure::Failure {
-    Error::new(
-        ErrorCode::SqlExecutionError,
-        format!("the result {how}; add a LIMIT"),
-    )
-    .into()
+    SqlState::LimitExceeded
+        .failed(format!("the result {how}; add a LIMIT"))
+        .into()
 }
 
 /// Returns the approximate size of a value in a response, in bytes.

@@ -25,6 +25,7 @@ pub fn explain(query: &Query, error: &Error, is_aggregate: &dyn Fn(&str) -> bool
                 .is_break()
                 .then(|| SqlState::Unsupported.invalid(text));
         }
+        _ if error.code == types::ErrorCode::TableNotFound => return None,
         (SqlState::UndefinedTable, Some(name), _)
         | (SqlState::UndefinedColumn, None, Some(name)) => name,
         _ => return None,

@@ -35,6 +35,20 @@ async fn clients(cluster: &Cluster) -> Vec<Client> {
 }
 
 #[tokio::test]
+async fn clients_create_different_tables_at_the_same_time() {
+    let cluster = Cluster::start(1).await;
+    let clients = clients(&cluster).await;
+    let create = async |(at, client): (usize, &Client)| {
+        let table = format!("CREATE TABLE IF NOT EXISTS made_{at} (n INT)");
+        let with_key = format!("{table}; ALTER TABLE made_{at} ADD UNIQUE (n)");
+        run(client, &[if at % 2 == 0 { &table } else { &with_key }]).await;
+    };
+    join_all(clients.iter().enumerate().map(create)).await;
+    let made = "SELECT count(*) FROM pg_tables WHERE tablename LIKE 'made%'";
+    assert_eq!(number(&clients[0], made).await, CLIENTS as i64);
+}
+
+#[tokio::test]
 async fn no_increment_of_a_counter_fails() {
     let cluster = Cluster::start(3).await;
     let clients = clients(&cluster).await;

@@ -25,7 +25,7 @@ const WAIT_MAX: Duration = Duration::from_millis(WRITER_WAIT_MAX_MS);
 /// The parts of the state that a plan needs for itself.
 #[derive(Debug, Default)]
 pub struct Written {
-    /// The keys of rows and of entries in unique indexes.
+    /// The keys of rows, of entries in unique indexes, and of counters for ids.
     keys: Vec<Bytes>,
     /// Number of `keys`, at their end, whose values must be unchanged.
     existing: usize,
@@ -63,8 +63,13 @@ impl Written {
             expected.kind() == ExpectationKind::Version && !locked.contains(&*expected.key)
         });
         let is_row = |key: &&Bytes| matches!(Kind::of(key), Some(Kind::Row | Kind::UniqueIndex));
+        // New objects take their ids from one counter, so their creators conflict too.
+        let is_counter = |key: &Bytes| Kind::of(key) == Some(Kind::Counter);
         let changed = changes.map(|change| &change.key);
-        let mut keys: Vec<Bytes> = changed.filter(is_row).cloned().collect();
+        let mut keys: Vec<Bytes> = changed
+            .filter(|key| is_row(key) || is_counter(key))
+            .cloned()
+            .collect();
         let changed = keys.len();
         let updated = updated.map(|expected| &expected.key);
         keys.extend(updated.filter(is_row).cloned());

@@ -26,6 +26,8 @@ pub const CLASSES: [&str; 4] = [
 const SIGN: u32 = 1 << 31;
 /// Number of sums that are calculated side by side, so that the compiler can use vector registers.
 const LANES: usize = 16;
+/// Number of dimensions that are decoded at a time.
+const BLOCK: usize = 8 * LANES;
 const SYNTAX: &str = "invalid input syntax for type vector";
 
 /// A vector. Its text can also be that of an array, which is how drivers send lists of numbers.
@@ -129,6 +131,7 @@ fn is_valid(bytes: &[u8]) -> bool {
         && numbers(bytes).fold(true, |all, number| all & is_allowed(number))
 }
 
+type Lanes = [f32; LANES];
 type Parsed<T> = std::result::Result<T, &'static str>;
 
 fn stored(numbers: impl Iterator<Item = Parsed<f32>>) -> Parsed<Vec<u8>> {
@@ -188,46 +191,66 @@ fn check_dimensions(a: &[u8], b: &[u8]) -> Result<()> {
     }
 }
 
-/// Returns the sums of the terms for all pairs of numbers. They have 32 bits, as in pgvector.
-#[inline]
+/// Decodes at most [`BLOCK`] numbers, and fills their last group with zeros.
+#[inline(never)]
+fn decoded<'a>(stored: &[u8], block: &'a mut [f32; BLOCK]) -> &'a [Lanes] {
+    let count = stored.len() / 4;
+    for (to, from) in block.iter_mut().zip(stored.as_chunks().0) {
+        *to = number(*from);
+    }
+    let used = &mut block[..count.next_multiple_of(LANES)];
+    used[count..].fill(0.0);
+    used.as_chunks().0
+}
+
+/// Adds a term for each pair of numbers. The term of two zeros must be zero.
+#[inline(never)]
+fn add(sum: &mut Lanes, a: &[Lanes], b: &[Lanes], term: impl Fn(f32, f32) -> f32) {
+    for (a, b) in a.iter().zip(b) {
+        for lane in 0..LANES {
+            sum[lane] += term(a[lane], b[lane]);
+        }
+    }
+}
+
+/// Returns the sums to which `add_block` has added all numbers. They have 32 bits, as in pgvector.
+/// The compiler uses vector registers only if decoding and each sum are loops of their own.
 fn sums<const N: usize>(
     a: &[u8],
     b: &[u8],
-    terms: impl Fn(f32, f32) -> [f32; N],
+    add_block: impl Fn(&mut [Lanes; N], &[Lanes], &[Lanes]),
 ) -> Result<[f64; N]> {
     check_dimensions(a, b)?;
-    let mut sums = [[0.0_f32; LANES]; N];
-    let mut add = |a: &[[u8; 4]], b: &[[u8; 4]]| {
-        for (lane, (a, b)) in a.iter().zip(b).enumerate() {
-            for (sum, term) in sums.iter_mut().zip(terms(number(*a), number(*b))) {
-                sum[lane] += term;
-            }
-        }
-    };
-    let (a, a_rest) = a.as_chunks().0.as_chunks::<LANES>();
-    let (b, b_rest) = b.as_chunks().0.as_chunks::<LANES>();
-    for (a, b) in a.iter().zip(b) {
-        add(a, b);
+    let (mut sums, mut left, mut right) = ([[0.0; LANES]; N], [0.0; BLOCK], [0.0; BLOCK]);
+    for (a, b) in a.chunks(4 * BLOCK).zip(b.chunks(4 * BLOCK)) {
+        add_block(&mut sums, decoded(a, &mut left), decoded(b, &mut right));
     }
-    add(a_rest, b_rest);
     Ok(sums.map(|lanes| lanes.iter().sum::<f32>().into()))
 }
 
+fn sum(a: &[u8], b: &[u8], term: impl Fn(f32, f32) -> f32 + Copy) -> Result<f64> {
+    sums(a, b, |[sum], a, b| add(sum, a, b, term)).map(|[sum]| sum)
+}
+
 fn euclidean(a: &[u8], b: &[u8]) -> Result<f64> {
-    sums(a, b, |a, b| [(a - b) * (a - b)]).map(|[sum]| sum.sqrt())
+    sum(a, b, |a, b| (a - b) * (a - b)).map(f64::sqrt)
 }
 
 fn taxicab(a: &[u8], b: &[u8]) -> Result<f64> {
-    sums(a, b, |a, b| [(a - b).abs()]).map(|[sum]| sum)
+    sum(a, b, |a, b| (a - b).abs())
 }
 
 fn product(a: &[u8], b: &[u8]) -> Result<f64> {
-    sums(a, b, |a, b| [a * b]).map(|[sum]| sum)
+    sum(a, b, |a, b| a * b)
 }
 
 /// Returns NaN if a vector is zero. It sorts after all distances, because it has no sign.
 fn cosine(a: &[u8], b: &[u8]) -> Result<f64> {
-    let [product, a, b] = sums(a, b, |a, b| [a * b, a * a, b * b])?;
+    let [product, a, b] = sums(a, b, |sums, a, b| {
+        for (sum, (a, b)) in sums.iter_mut().zip([(a, b), (a, a), (b, b)]) {
+            add(sum, a, b, |a, b| a * b);
+        }
+    })?;
     let distance = 1.0 - (product / (a * b).sqrt()).clamp(-1.0, 1.0);
     Ok(if distance.is_nan() {
         f64::NAN
@@ -278,7 +301,7 @@ mod tests {
 
     #[test]
     fn distances_use_all_dimensions() {
-        for dimensions in [1, LANES - 1, LANES, 2 * LANES + 3] {
+        for dimensions in [1, LANES - 1, LANES, 2 * LANES + 3, BLOCK, BLOCK + 3] {
             let vector = |step: f32| stored((1..=dimensions).map(|at| Ok(at as f32 * step)));
             let (a, b) = (vector(1.0).unwrap(), vector(-2.0).unwrap());
             let squares: usize = (1..=dimensions).map(|at| at * at).sum();

@@ -17,6 +17,11 @@ pub fn memory_bytes(process: u32) -> u64 {
     status_bytes(process, "VmRSS:")
 }
 
+/// Same as [`memory_bytes`], without the pages of its program, which the kernel drops at any time.
+pub fn allocated_bytes(process: u32) -> u64 {
+    status_bytes(process, "RssAnon:")
+}
+
 /// Returns the largest memory that the process has had, in bytes, or 0 if it has ended.
 pub fn peak_memory_bytes(process: u32) -> u64 {
     status_bytes(process, "VmHWM:")

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use cluster_tests::lab::process::{files, memory_bytes, processor_time};
+use cluster_tests::lab::process::{allocated_bytes, files, processor_time};
 use cluster_tests::user::PASSWORD;
 use cluster_tests::{Cluster, wait};
 use futures::{StreamExt, stream};
@@ -58,7 +58,7 @@ async fn take_little(count: usize) {
     others_are_served(&cluster).await;
     close(pid, earlier).await;
 
-    let before = memory_bytes(pid);
+    let before = allocated_bytes(pid);
     let mut grown = Vec::new();
     for _ in 0..2 {
         let mut clients = log_in(server, &users, count).await;
@@ -72,7 +72,7 @@ async fn take_little(count: usize) {
         tokio::time::sleep(WATCHED).await;
         let used = processor_time(pid) - used;
         assert!(used < WATCHED / 5, "{used:?} of {WATCHED:?}");
-        grown.push(memory_bytes(pid).saturating_sub(before));
+        grown.push(allocated_bytes(pid).saturating_sub(before));
         close(pid, clients).await;
     }
     println!("the node's memory has grown by {grown:?} bytes for {count} clients");

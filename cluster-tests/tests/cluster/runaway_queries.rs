@@ -130,7 +130,7 @@ async fn long_texts_of_postgresql_clients_do_not_delay_others() {
     for _ in 0..SENDERS {
         clients.push(connect(&cluster, 0, "mallory", password).await);
     }
-    // The comment and the declared type each make the node split the text into tokens.
+    // The node splits the whole text into tokens before it finds the syntax error.
     let text = format!("PREPARE /**/ SELECT $1{}", ",".repeat(1_000_000));
     let send = |client: tokio_postgres::Client| {
         let text = text.clone();
@@ -144,7 +144,8 @@ async fn long_texts_of_postgresql_clients_do_not_delay_others() {
         longest = longest.max(started.elapsed());
     }
     for sender in senders {
-        sender.await.unwrap().unwrap();
+        let refused = sender.await.unwrap().unwrap_err();
+        assert_eq!(refused.code().unwrap().code(), "42601");
     }
     println!("the longest statement took {longest:?}");
     assert!(longest < ANSWER_MAX, "{longest:?}");

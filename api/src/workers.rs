@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::sql::Param;
+use crate::error::SqlError;
+use crate::sql::{Param, ResultSet, Status};
 use crate::topics::{ConsumeRequest, NackRequest, Op};
 
 /// Body with SQL statements: either `sql` or `statements`.
@@ -33,6 +34,46 @@ pub struct SqlBody {
     /// Namespace for unqualified names in the statements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace_id: Option<String>,
+    /// If `statements` ends with an ACK: messages of its group to lease in the same commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<NextMessages>,
+}
+
+/// The messages that a worker wants after those that it acknowledges. It does not wait for them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NextMessages {
+    /// Largest number of messages. Default: 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 10_000)]
+    pub limit: Option<u32>,
+    /// Partition to read. Default: any partition with messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition_id: Option<u32>,
+    /// Duration of the lease, in seconds. Default: the group's, or 60.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 3_600)]
+    pub lease_seconds: Option<u64>,
+    /// Form of the payloads in the response. Default: `base64`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payload_format: Option<PayloadFormat>,
+}
+
+/// Response to SQL statements.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = SqlResponse)]
+pub struct SqlReply {
+    /// `success` or `error`.
+    pub status: Status,
+    /// One result per statement, in order. Empty if a statement failed.
+    pub results: Vec<ResultSet>,
+    /// Time spent in the server, in milliseconds.
+    pub took: f64,
+    /// The error, if a statement failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<SqlError>,
+    /// The messages that were leased for `next`. Absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<Deliveries>,
 }
 
 /// One statement of a transaction.

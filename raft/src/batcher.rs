@@ -8,6 +8,7 @@
 //! - All envelopes of an entry were planned in one term: at most [`ENTRY_ENVELOPES_MAX`] of them,
 //!   with about [`ENTRY_MAX_BYTES`]. The entry is proposed in that term or not at all.
 //! - An entry gets its time stamps just before it is proposed, so they are in log order.
+//! - An entry that appends messages ends with the claims that wait for them.
 //! - The queue is bounded by count and bytes.
 //! - An entry also contains the highest version of apply that all members support. An envelope that
 //!   needs a higher version is refused, because some member would stop at it.
@@ -16,14 +17,14 @@
 //! error, the entry may still be committed.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use prost::Message;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::Instant;
-use types::command::{Entry, Envelope};
+use types::command::{Claim, Entry, Envelope};
 use types::ids::{LogIndex, NodeId};
 use types::limits::{
     BATCHER_QUEUE_MAX, BATCHER_QUEUE_MAX_BYTES, ENTRIES_IN_FLIGHT_MAX, ENTRY_ENVELOPES_MAX,
@@ -37,6 +38,7 @@ use crate::error::{ProposeError, Stopped};
 use crate::leadership::Leadership;
 use crate::state_machine::StateStore;
 use crate::type_config::{LeaderId, OnComplete, Proposal, TypeConfig};
+use crate::waiting_claims::{Place, WaitingClaims};
 
 /// The result of a proposal.
 #[derive(Clone, Debug, PartialEq)]
@@ -74,6 +76,13 @@ pub(crate) struct Batcher {
     /// One permit for each entry that may be in flight. Holding all of them pauses proposals.
     in_flight: Arc<Semaphore>,
     envelopes_in_flight: Arc<EnvelopesInFlight>,
+    claims: Arc<Mutex<WaitingClaims<QueuedEnvelope>>>,
+}
+
+/// A claim that waits for an entry with a message. Dropping this withdraws it, if it still waits.
+pub struct WaitingClaim {
+    batcher: Batcher,
+    place: Place,
 }
 
 /// While this guard exists, no entry is in flight and none is proposed.
@@ -106,9 +115,56 @@ struct BatcherTask {
     queued_bytes: Arc<AtomicUsize>,
     in_flight: Arc<Semaphore>,
     envelopes_in_flight: Arc<EnvelopesInFlight>,
+    claims: Arc<Mutex<WaitingClaims<QueuedEnvelope>>>,
     store: Arc<StateStore>,
     /// The highest version of apply that this task has written into an entry.
     apply_version: u32,
+}
+
+impl QueuedEnvelope {
+    fn new(envelope: Envelope) -> (QueuedEnvelope, oneshot::Receiver<ProposeResult>) {
+        let (result, receiver) = oneshot::channel();
+        let queued = QueuedEnvelope {
+            bytes: envelope.encoded_len(),
+            envelope,
+            result,
+            claimed: Arc::default(),
+        };
+        (queued, receiver)
+    }
+
+    fn fail(self, error: ProposeError) {
+        // The receiver may be gone; ignore the error.
+        drop(self.result.send(Err(error)));
+    }
+}
+
+impl WaitingClaim {
+    /// Proposes the claim, and up to `others` that wait for the same messages. Returns false if it
+    /// has already been proposed.
+    pub fn propose_now(&self, others: usize) -> bool {
+        let claims = lock(&self.batcher.claims).take(&self.place, others);
+        let was_waiting = !claims.is_empty();
+        for claim in claims {
+            self.batcher.send(claim);
+        }
+        was_waiting
+    }
+
+    /// Withdraws the claim. Returns false if it has already been proposed.
+    pub fn withdraw(&self) -> bool {
+        let Some(claim) = lock(&self.batcher.claims).take(&self.place, 0).pop() else {
+            return false;
+        };
+        claim.fail(ProposeError::Withdrawn);
+        true
+    }
+}
+
+impl Drop for WaitingClaim {
+    fn drop(&mut self) {
+        self.withdraw();
+    }
 }
 
 impl EnvelopesInFlight {
@@ -153,6 +209,7 @@ impl Batcher {
             queued_bytes: Arc::default(),
             in_flight: Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX)),
             envelopes_in_flight: Arc::default(),
+            claims: Arc::new(Mutex::new(WaitingClaims::new())),
         };
         let queued_bytes = batcher.queued_bytes.clone();
         let in_flight = batcher.in_flight.clone();
@@ -165,6 +222,7 @@ impl Batcher {
             queued_bytes,
             in_flight,
             envelopes_in_flight: batcher.envelopes_in_flight.clone(),
+            claims: batcher.claims.clone(),
             store: store.clone(),
             apply_version: 1,
         };
@@ -211,33 +269,51 @@ impl Batcher {
         }
     }
 
+    /// Lets the envelope of a claim wait. Also returns its future outcome.
+    pub(crate) fn wait_to_claim(
+        &self,
+        claim: &Claim,
+        envelope: Envelope,
+        since: std::time::Instant,
+    ) -> (WaitingClaim, impl Future<Output = ProposeResult> + use<>) {
+        let term = envelope.term;
+        let (queued, result) = QueuedEnvelope::new(envelope);
+        let place = lock(&self.claims).add(term, claim, since, queued);
+        let batcher = self.clone();
+        let outcome = async { result.await.unwrap_or(Err(ProposeError::Unknown)) };
+        (WaitingClaim { batcher, place }, outcome)
+    }
+
     fn enqueue(
         &self,
         envelope: Envelope,
     ) -> Result<(oneshot::Receiver<ProposeResult>, Arc<AtomicBool>), ProposeError> {
         self.check_apply_version(envelope.apply_version())?;
-        let bytes = envelope.encoded_len();
+        let (queued, receiver) = QueuedEnvelope::new(envelope);
+        let claimed = Arc::clone(&queued.claimed);
+        self.send(queued);
+        Ok((receiver, claimed))
+    }
+
+    /// Queues an envelope, or sends its caller the reason why it cannot.
+    fn send(&self, queued: QueuedEnvelope) {
+        let bytes = queued.bytes;
         let queued_before = self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let (sender, receiver) = oneshot::channel();
-        let claimed = Arc::new(AtomicBool::new(false));
         // An empty queue accepts an envelope of any size.
-        let sent = if queued_before > 0 && queued_before + bytes > BATCHER_QUEUE_MAX_BYTES {
+        let slot = if queued_before > 0 && queued_before + bytes > BATCHER_QUEUE_MAX_BYTES {
             Err(ProposeError::Overloaded)
         } else {
-            let queued = QueuedEnvelope {
-                envelope,
-                bytes,
-                result: sender,
-                claimed: Arc::clone(&claimed),
-            };
-            self.queue.try_send(queued).map_err(|error| match error {
-                mpsc::error::TrySendError::Full(_) => ProposeError::Overloaded,
-                mpsc::error::TrySendError::Closed(_) => Stopped.into(),
+            self.queue.try_reserve().map_err(|error| match error {
+                mpsc::error::TrySendError::Full(()) => ProposeError::Overloaded,
+                mpsc::error::TrySendError::Closed(()) => Stopped.into(),
             })
         };
-        if let Err(error) = sent {
-            self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
-            return Err(error);
+        match slot {
+            Ok(slot) => slot.send(queued),
+            Err(error) => {
+                self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+                return queued.fail(error);
+            }
         }
         // The task may be waiting with an envelope that has left the queue.
         let waiting = self.queue.max_capacity() - self.queue.capacity() + 1;
@@ -245,7 +321,6 @@ impl Batcher {
         if in_flight.allow(waiting, queued_before + bytes) {
             in_flight.may_be_enough.notify_one();
         }
-        Ok((receiver, claimed))
     }
 
     /// Refuses an envelope that some member's build could not apply.
@@ -263,6 +338,11 @@ impl Batcher {
     /// Number of envelopes in the queue, without those that the task is packing.
     pub(crate) fn queued(&self) -> u64 {
         (self.queue.max_capacity() - self.queue.capacity()) as u64
+    }
+
+    /// Number of claims that wait for a message.
+    pub(crate) fn waiting_claims(&self) -> u64 {
+        lock(&self.claims).len() as u64
     }
 
     /// Encoded bytes of the queued envelopes.
@@ -340,6 +420,12 @@ impl BatcherTask {
         packed.retain(|queued| {
             !queued.result.is_closed() && !queued.claimed.swap(true, Ordering::AcqRel)
         });
+        if bytes < ENTRY_MAX_BYTES {
+            let entry = packed.iter().map(|queued| &queued.envelope);
+            let room = ENTRY_ENVELOPES_MAX - packed.len();
+            let claims = lock(&self.claims).take_for(term, entry, room);
+            packed.extend(claims);
+        }
         (packed, left)
     }
 
@@ -422,7 +508,11 @@ impl BatcherTask {
 }
 
 fn take(callers: &Mutex<Vec<Caller>>) -> Vec<Caller> {
-    std::mem::take(&mut *callers.lock().unwrap_or_else(PoisonError::into_inner))
+    std::mem::take(&mut *lock(callers))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn fail_all(callers: Vec<Caller>, error: &ProposeError) {

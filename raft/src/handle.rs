@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use openraft::errors::{InitializeError as CoreInitializeError, RaftError};
 use tokio::sync::watch;
-use types::command::Envelope;
+use types::command::{Claim, Envelope};
 use types::ids::{LogIndex, NodeId, TopicId};
 
 use crate::add::{self, AddMember};
 use crate::announce::{self, Removed};
 use crate::archive::{self, ArchivedEntry};
-use crate::batcher::Proposed;
+use crate::batcher::{Proposed, WaitingClaim};
 use crate::clock::Stamps;
 use crate::compaction;
 use crate::consensus::{Metrics, wait_for};
@@ -141,6 +141,21 @@ impl Raft {
         self.replica.check_capacity(&envelope)?;
         let batcher = &self.replica.batcher;
         batcher.propose_or_withdraw(envelope, deadline.into()).await
+    }
+
+    /// Lets `envelope`, whose only command is `claim`, wait for an entry of its term that appends a
+    /// message for it. Claims with an earlier `since` go first. Also returns the future outcome,
+    /// which is [`ProposeError::Withdrawn`] if the claim is never proposed.
+    pub fn wait_to_claim(
+        &self,
+        claim: &Claim,
+        envelope: Envelope,
+        since: Instant,
+    ) -> (
+        WaitingClaim,
+        impl Future<Output = Result<Proposed, ProposeError>> + use<>,
+    ) {
+        self.replica.batcher.wait_to_claim(claim, envelope, since)
     }
 
     /// Returns whether this request was applied in an entry after `after`. None if this node cannot

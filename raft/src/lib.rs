@@ -66,6 +66,7 @@ pub mod status;
 mod tls;
 mod transfer;
 pub mod type_config;
+mod waiting_claims;
 
 #[cfg(test)]
 mod cluster_tests;
@@ -75,7 +76,7 @@ mod simulation;
 pub use add::AddMember;
 pub use announce::Removed;
 pub use applied::AppliedState;
-pub use batcher::Proposed;
+pub use batcher::{Proposed, WaitingClaim};
 pub use clock::Stamps;
 pub use disk::Disk;
 pub use engines::{Engines, OpenEngine};

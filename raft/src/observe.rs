@@ -59,6 +59,8 @@ pub struct Observed {
     pub batcher_queue: u64,
     /// Encoded bytes of these envelopes.
     pub batcher_queue_bytes: u64,
+    /// Number of claims that wait for a message.
+    pub waiting_claims: u64,
     /// Number of entries that are proposed and have no outcome yet.
     pub entries_in_flight: u64,
 }
@@ -95,6 +97,7 @@ pub(crate) fn observe(replica: &Replica) -> Observed {
         snapshots_not_sent: events.snapshots_not_sent.get(),
         batcher_queue: batcher.queued(),
         batcher_queue_bytes: batcher.queued_bytes(),
+        waiting_claims: batcher.waiting_claims(),
         entries_in_flight: batcher.entries_in_flight(),
         ..observed
     }

@@ -192,7 +192,8 @@ impl Consensus {
         self.outcome(staging.end(proposed))
     }
 
-    fn outcome(
+    /// Converts the error of a proposal to that of its call.
+    pub(crate) fn outcome(
         &self,
         proposed: Result<Proposed, ProposeError>,
     ) -> Result<(LogIndex, Outcome), CallFailure> {
@@ -223,7 +224,7 @@ impl Consensus {
 
     /// Returns the error for a write whose outcome is not known at its deadline. If the leader has
     /// no quorum, this is CLUSTER_UNAVAILABLE, as without a leader.
-    fn outcome_too_late(&self) -> Error {
+    pub(crate) fn outcome_too_late(&self) -> Error {
         if self.raft.quorum_answers() {
             too_late("the write timed out")
         } else {

@@ -18,7 +18,7 @@ use crate::live::Follow;
 use crate::operation::Operation;
 use crate::services::Services;
 use crate::sql::{BeginLoad, BeginTransaction, Describe, HoldSession, HoldTemporary, Inspect, Sql};
-use crate::topics::{Ack, Claim, Consume, Extend, LatestOffsets, Nack, Release};
+use crate::topics::{Ack, AckAndClaim, Claim, Consume, Extend, LatestOffsets, Nack, Release};
 
 /// An operation and the function that runs it.
 pub struct Entry {
@@ -71,6 +71,7 @@ pub static ALL: &[Entry] = &[
     entry::<RevokeKey>(),
     internal::<Inspect>(),
     entry::<Doctor>(),
+    internal::<AckAndClaim>(),
 ];
 
 const fn entry<H: Handler<Request: ClientRequest, Reply: ToSchema>>() -> Entry
@@ -210,6 +211,7 @@ mod tests {
             (51, "revoke_api_key"),
             (52, "inspect"),
             (53, "doctor"),
+            (54, "ack_and_claim"),
         ];
         assert!(numbers.starts_with(&frozen), "{numbers:?}");
     }

@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api::topics::{ConsumeRequest, ExtendRequest, NackRequest, Op, StartPosition};
-use api::workers::{ConsumeBody, DeadLetter, NackBody, PayloadFormat, SqlBody, SqlStatement};
+use api::workers::{
+    ConsumeBody, DeadLetter, NackBody, NextMessages, PayloadFormat, SqlBody, SqlStatement,
+};
 use api::{Param, SqlRequest, SqlResponse, paths};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
@@ -58,6 +60,11 @@ struct Delivery {
     lease_id: Option<String>,
 }
 
+#[derive(Deserialize)]
+struct Committed {
+    next: Option<Delivery>,
+}
+
 impl Group {
     pub fn new(client: Client, topic: &str, name: &str, lease_seconds: u64) -> Group {
         Group {
@@ -86,16 +93,18 @@ impl Group {
         };
         let options = RequestOptions::read().timeout(Duration::from_secs(POLL_SECONDS + 3));
         let polled = self.client.post(paths::TOPICS_CONSUME, &body, &options);
-        let mut delivery: Delivery = polled.await?.body;
-        let leased = delivery.lease_id.zip(delivery.messages.pop());
-        Ok(leased.map(|(id, message)| Lease {
+        Ok(self.lease(polled.await?.body))
+    }
+
+    fn lease(self: &Arc<Group>, mut delivery: Delivery) -> Option<Lease> {
+        Some(Lease {
             group: Arc::clone(self),
-            id,
-            message,
+            id: delivery.lease_id?,
+            message: delivery.messages.pop()?,
             writes: Mutex::default(),
             token_rows: AtomicU32::new(0),
             lost: Notify::new(),
-        }))
+        })
     }
 }
 
@@ -143,19 +152,26 @@ impl Lease {
     /// Commits a statement that may be repeated, if the lease still lasts.
     pub async fn write(&self, write: SqlStatement) -> Result<(), Error> {
         let options = RequestOptions::read().timeout(self.short_timeout());
-        let written = self.transaction(vec![self.own("FENCE"), write], &options);
-        written.await.inspect_err(|error| {
+        let written = self.transaction(vec![self.own("FENCE"), write], None, &options);
+        written.await.map(drop).inspect_err(|error| {
             if error.code() == Some(ErrorCode::LeaseLost) {
                 self.lost.notify_one();
             }
         })
     }
 
-    /// Commits the writes together with the acknowledgement.
-    pub async fn commit(&self) -> Result<(), Error> {
+    /// Commits the writes together with the acknowledgement. With `wants_next`, the same commit
+    /// leases the next message, if one is ready.
+    pub async fn commit(&self, wants_next: bool) -> Result<Option<Lease>, Error> {
         let mut statements = std::mem::take(&mut *lock(&self.writes));
         statements.push(self.own("ACK"));
-        self.transaction(statements, &once()).await
+        let next = wants_next.then(|| NextMessages {
+            lease_seconds: Some(self.group.lease_seconds),
+            payload_format: Some(PayloadFormat::Json),
+            ..NextMessages::default()
+        });
+        let committed = self.transaction(statements, next, &once()).await?;
+        Ok(committed.next.and_then(|next| self.group.lease(next)))
     }
 
     /// Returns the message to its group.
@@ -239,14 +255,15 @@ impl Lease {
     async fn transaction(
         &self,
         statements: Vec<SqlStatement>,
+        next: Option<NextMessages>,
         options: &RequestOptions,
-    ) -> Result<(), Error> {
+    ) -> Result<Committed, Error> {
         let body = SqlBody {
             statements: Some(statements),
+            next,
             ..SqlBody::default()
         };
-        let committed = self.post::<IgnoredAny>(paths::SQL, &body, options);
-        committed.await.map(drop)
+        self.post(paths::SQL, &body, options).await
     }
 
     /// Repeats a request for up to the length of a lease after its first failure.

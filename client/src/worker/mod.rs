@@ -153,13 +153,17 @@ where
     H: Fn(Job) -> F + Send + Sync + 'static,
     F: Future<Output = Result<(), Failure>> + Send + 'static,
 {
+    let mut next = None;
     loop {
-        let turn = polls.acquire().await;
-        if *phase.borrow() != Phase::Working {
-            return Ok(());
-        }
-        let polled = group.poll().await;
-        drop(turn);
+        let polled = if next.is_some() {
+            Ok(next.take())
+        } else {
+            let _turn = polls.acquire().await;
+            if *phase.borrow() != Phase::Working {
+                return Ok(());
+            }
+            group.poll().await
+        };
         let lease = match polled {
             Ok(Some(lease)) => Arc::new(lease),
             Ok(None) => continue,
@@ -185,22 +189,34 @@ where
                 }
             };
             task.abort_all();
-            finish(&lease, outcome).await;
+            outcome
         };
-        tokio::select! {
+        let mut keep = pin!(lease.keep());
+        let outcome = tokio::select! {
             biased;
-            () = attempt => {}
-            () = lease.keep() => tracing::warn!(lease = lease.id, "lease lost; work cancelled"),
-        }
+            outcome = attempt => outcome,
+            () = &mut keep => {
+                tracing::warn!(lease = lease.id, "lease lost; work cancelled");
+                continue;
+            }
+        };
+        let wants_next = *phase.borrow() == Phase::Working;
+        let mut finished = pin!(finish(&lease, outcome, wants_next));
+        next = tokio::select! {
+            biased;
+            next = &mut finished => next,
+            // The commit itself may have ended the lease, and its response has the next one.
+            () = keep => finished.await,
+        };
     }
 }
 
-/// Commits or releases a message.
-async fn finish(lease: &Lease, outcome: Result<(), Failure>) {
+/// Commits or releases a message. Returns the next one if the commit has leased it.
+async fn finish(lease: &Lease, outcome: Result<(), Failure>, wants_next: bool) -> Option<Lease> {
     let failure = match outcome {
         Err(failure) => failure,
-        Ok(()) => match lease.commit().await {
-            Ok(()) => return,
+        Ok(()) => match lease.commit(wants_next).await {
+            Ok(next) => return next,
             Err(error) => error.into(),
         },
     };
@@ -212,4 +228,5 @@ async fn finish(lease: &Lease, outcome: Result<(), Failure>) {
     {
         tracing::warn!(lease = lease.id, %error, "the message returns only when its lease ends");
     }
+    None
 }

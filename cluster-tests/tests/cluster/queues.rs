@@ -1,5 +1,6 @@
 //! Consumer groups with options, as workers use them. Each request goes to another node.
 
+mod commits;
 mod dead_letters;
 mod definitions;
 mod sources;

@@ -7,7 +7,8 @@ use api::cluster::{HealthResponse, ReadyResponse};
 use api::error::{AuthErrorBody, TopicErrorBody};
 use api::headers::{self, Consistency};
 use api::paths;
-use api::sql::{RowFormat, SqlResponse};
+use api::sql::RowFormat;
+use api::workers::SqlReply;
 use service::backup::BACKUP;
 use service::files::DOWNLOAD;
 use service::handler::{Handler, Schemas, schemas};
@@ -222,7 +223,7 @@ impl Routes {
         let (failed, error) = match ErrorShape::of_path(route.path) {
             ErrorShape::Sql => (
                 "A statement failed. Earlier statements of the request stay committed.",
-                schemas::<SqlResponse>(),
+                schemas::<SqlReply>(),
             ),
             ErrorShape::Auth => ("The request failed.", schemas::<AuthErrorBody>()),
             ErrorShape::Plain => ("The request failed.", schemas::<TopicErrorBody>()),

@@ -102,6 +102,10 @@ const QUEUE_BYTES: Family = Family::gauge(
     "duet_raft_batcher_queue_bytes",
     "Bytes of writes waiting to be packed into a log entry.",
 );
+const WAITING_CLAIMS: Family = Family::gauge(
+    "duet_raft_waiting_claims",
+    "Consumers of groups that wait for a message at this leader.",
+);
 const IN_FLIGHT: Family = Family::gauge(
     "duet_raft_entries_in_flight",
     "Log entries that this leader has proposed and not yet applied.",
@@ -165,5 +169,6 @@ pub fn render(text: &mut Text, about: &About<'_>, seen: &Observed) {
     text.one(&SNAPSHOTS_INSTALLED, seen.apply.snapshots_installed);
     text.one(&QUEUE, seen.batcher_queue);
     text.one(&QUEUE_BYTES, seen.batcher_queue_bytes);
+    text.one(&WAITING_CLAIMS, seen.waiting_claims);
     text.one(&IN_FLIGHT, seen.entries_in_flight);
 }

@@ -68,6 +68,18 @@ def test_a_job_reads_streams_and_writes_as_its_user(root, alice, ns):
     assert {row["name"] for row in root.sql("SELECT * FROM usage")} == {"alice", other}
 
 
+def test_each_commit_of_a_busy_worker_leases_its_next_message(root, alice, ns, caplog):
+    alice.batch([(ASK, [body]) for body in "abc"])
+    caplog.set_level("INFO", "httpx")
+
+    def answer(job):
+        job.write(REPLY, [str(caplog.text.count("/topics/consume"))])
+
+    with running(root.worker("questions", "agent", answer, concurrency=1)):
+        until(lambda: group(root, ns)["lag"] == 0)
+    assert answers(alice) == ["1", "1", "1"]
+
+
 def test_a_failure_discards_the_writes_and_returns_the_message(root, alice, ns):
     delays = iter([True] * 4 + [False])
 

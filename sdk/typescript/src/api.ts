@@ -38,6 +38,12 @@ export class Api {
     return this.#results({ ...body, namespace_id: this.namespace }, options);
   }
 
+  /** Commits statements that end with an ACK. Returns the messages that were leased for `next`. */
+  async acknowledge<T>(statements: Statement[], next: object | undefined): Promise<T | undefined> {
+    const body = { statements, next, namespace_id: this.namespace };
+    return (await this.transport.json<{ next?: T }>({ path: SQL, body, headers: once() })).next;
+  }
+
   /** Runs a statement with files. */
   upload(
     statement: Statement,

@@ -28,6 +28,11 @@ export interface Message {
   dead_letter?: DeadLetter;
 }
 
+export interface Delivery {
+  messages: Message[];
+  lease_id: string;
+}
+
 /** The server keeps 4 KiB of an error. */
 const ERROR_CHARACTERS = 4096;
 const BACKOFF_MAX_SECONDS = 300;
@@ -87,9 +92,15 @@ export class Lease {
     }
   }
 
-  /** Commits the writes together with the acknowledgement. */
-  async commit(writes: Statement[]): Promise<void> {
-    await this.api.sql([...writes, this.#own("ACK")], { headers: once() });
+  /**
+   * Commits the writes together with the acknowledgement. With `wantsNext`, the same commit leases
+   * the next message, if one is ready.
+   */
+  async commit(writes: Statement[], wantsNext: boolean): Promise<Lease | undefined> {
+    const next = wantsNext ? { lease_seconds: this.seconds, payload_format: "json" } : undefined;
+    const delivery = await this.api.acknowledge<Delivery>([...writes, this.#own("ACK")], next);
+    const message = delivery?.messages[0];
+    return message && new Lease(this.api, this.group, this.seconds, delivery.lease_id, message);
   }
 
   /** Returns the message to its group. */

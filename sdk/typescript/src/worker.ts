@@ -3,7 +3,7 @@
 import type { Api } from "./api.js";
 import { DuetError, LeaseLost, RetryLater } from "./errors.js";
 import { Job } from "./job.js";
-import { Lease, type Message } from "./lease.js";
+import { Lease, type Delivery } from "./lease.js";
 import { stopAtSignals } from "./platform.js";
 import type { Statement } from "./sql.js";
 import type { Row } from "./values.js";
@@ -118,7 +118,6 @@ export class Worker<R = Row> {
       payload_format: "json",
     };
     const request = { path: "/v1/api/topics/consume", body, timeoutSeconds: POLL_SECONDS + 3 };
-    type Delivery = { messages: Message[]; lease_id: string };
     const delivery = await this.api.transport.json<Delivery>({ ...request, retrySeconds: 0 });
     const [message] = delivery.messages;
     return message && new Lease(this.api, this.group, leaseSeconds, delivery.lease_id, message);
@@ -126,16 +125,22 @@ export class Worker<R = Row> {
 
   #start(lease: Lease): void {
     const outOfTime = new AbortController();
-    const job = this.#process(lease, outOfTime.signal).finally(() => {
-      lease.end();
+    const job = this.#work(lease, outOfTime.signal).finally(() => {
       this.#jobs.delete(job);
       this.#waiting.shift()?.();
     });
     this.#jobs.set(job, () => outOfTime.abort(new RetryLater(0)));
   }
 
+  /** Handles one message after the other, for as long as each commit leases the next one. */
+  async #work(first: Lease, outOfTime: AbortSignal): Promise<void> {
+    let lease: Lease | undefined = first;
+    while (lease && !this.#isStopping) lease = await this.#process(lease, outOfTime);
+    if (lease) await this.#release(lease, new RetryLater(0));
+  }
+
   /** Runs the handler, and commits or releases the message. A cancelled handler keeps its place. */
-  async #process(lease: Lease, outOfTime: AbortSignal): Promise<void> {
+  async #process(lease: Lease, outOfTime: AbortSignal): Promise<Lease | undefined> {
     const writes: Statement[] = [];
     const { partition_id: partition, offset } = lease.message;
     const name = `message ${partition}:${offset} of ${this.topic}`;
@@ -143,14 +148,19 @@ export class Worker<R = Row> {
     try {
       await abortable(Job.decode<R>(lease, writes).then(this.handler), outOfTime);
       lease.signal.throwIfAborted();
-      await lease.commit(writes);
+      return await lease.commit(writes, !this.#isStopping);
     } catch (error) {
       const isLost = lease.signal.aborted || error instanceof LeaseLost;
       lease.end();
-      if (isLost)
-        return this.#options.onError(`discarded the work on ${name}:`, "the lease is lost");
+      if (isLost) {
+        this.#options.onError(`discarded the work on ${name}:`, "the lease is lost");
+        return undefined;
+      }
       await this.#release(lease, error);
       if (!(error instanceof RetryLater)) this.#options.onError(`${name} has failed:`, error);
+      return undefined;
+    } finally {
+      lease.end();
     }
   }
 

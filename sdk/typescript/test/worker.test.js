@@ -142,6 +142,18 @@ describe("workers", { concurrency: true }, () => {
     assert.deepEqual(left.sort(), ["slow 1", "waiting 1"]);
   });
 
+  test("each commit of a busy worker leases its next message", async (t) => {
+    const { root, alice, ns } = await setUp();
+    await ask(alice, ["a", "b", "c"]);
+    const { mock } = t.mock.method(globalThis, "fetch");
+    const isPoll = ({ arguments: [url, { body } = {}] }) =>
+      url.endsWith("/consume") && body.includes(`"${ns}.questions"`);
+    const answer = (job) => job.write(REPLY, [`${mock.calls.filter(isPoll).length}`]);
+    work(t, root, answer, { concurrency: 1 });
+    await done(root, ns);
+    assert.deepEqual(await answers(alice), ["1", "1", "1"]);
+  });
+
   test("an unknown topic ends the worker", async () => {
     const { root } = await setUp();
     await assert.rejects(

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use api::SqlResponse;
+use api::workers::SqlReply;
 use sql::{Param, Parsed, Rows, Statement};
 use types::ids::LogIndex;
 use types::limits::RESULT_MAX_BYTES;
@@ -37,6 +37,9 @@ pub struct StatementBatch<'a> {
     /// Leases granted to CONSUME. They are released unless the response with their messages is
     /// sent.
     pub(super) held: Vec<topics::Held>,
+    /// The claim that commits with the request's ACK, and the messages that it has got.
+    pub(super) next: Option<topics::ClaimRequest>,
+    pub(super) claimed: Option<topics::Claimed>,
     began: Instant,
     /// The transaction in which the statements run, if the call names one that is open.
     pub(super) open: Option<Held>,
@@ -65,6 +68,8 @@ impl<'a> StatementBatch<'a> {
             results: Vec::with_capacity(statements.len()),
             rows: None,
             held: Vec::new(),
+            next: None,
+            claimed: None,
             began: Instant::now(),
             open: None,
             write_locks: None,
@@ -86,7 +91,8 @@ impl<'a> StatementBatch<'a> {
     }
 
     /// Runs all statements. The first error ends the batch.
-    pub(super) async fn run(mut self) -> HandlerResult<SqlResponse> {
+    pub(super) async fn run(mut self) -> HandlerResult<SqlReply> {
+        self.next = self.next_claim()?;
         if let Some(id) = &self.call.session.transaction {
             let repeated_commit = Box::pin(self.enter(id)).await?;
             self.results.extend(repeated_commit);
@@ -106,12 +112,17 @@ impl<'a> StatementBatch<'a> {
                 ..Reply::ok("", self.index())
             });
         }
+        let messages = self.next_messages().await;
         let took_ms = self.began.elapsed().as_secs_f64() * 1_000.0;
         let results = self
             .results
             .iter()
             .map(|f| (f.json.as_str(), f.receipt.as_deref()));
-        let body = render::response(results, took_ms);
+        let mut body = render::response(results, took_ms);
+        if let Some(messages) = messages {
+            body.pop();
+            body.extend([",\"next\":", &messages, "}"]);
+        }
         let reply = Reply::ok(body, self.index());
         let (leases, watches): (Vec<_>, Vec<_>) = std::mem::take(&mut self.held)
             .into_iter()
@@ -123,6 +134,37 @@ impl<'a> StatementBatch<'a> {
             numbers,
             ..reply
         })
+    }
+
+    /// Returns the claim for the request's field `next`, or INVALID_INPUT if it has no ACK for it.
+    fn next_claim(&self) -> Result<Option<topics::ClaimRequest>> {
+        let Some(next) = &self.request.next else {
+            return Ok(None);
+        };
+        let ends_with_ack = matches!(
+            self.statements[..],
+            [.., Statement::Ack(_)] | [.., Statement::Ack(_), Statement::Commit]
+        );
+        let is_own_transaction =
+            !self.request.parts.is_empty() && self.call.session.transaction.is_none();
+        if !ends_with_ack || !is_own_transaction {
+            let message = "next requires a list of statements that ends with ACK, outside of an \
+                           open transaction";
+            return Err(Error::new(ErrorCode::InvalidInput, message));
+        }
+        topics::next_claim(next).map(Some)
+    }
+
+    /// Returns the JSON of the messages that this claim has got.
+    async fn next_messages(&mut self) -> Option<String> {
+        let (claimed, next) = self.claimed.take().zip(self.request.next)?;
+        let read = self
+            .service
+            .topics
+            .next_messages(claimed, &next, self.room());
+        let (json, held) = Box::pin(read).await?;
+        self.held.push(held);
+        Some(json)
     }
 
     /// Counts the statements from `first` to before `after` as successful in the metrics, and

@@ -1,7 +1,7 @@
 //! SQL text together with the values of its parameters.
 
 use api::SqlRequest;
-use api::workers::SqlBody;
+use api::workers::{NextMessages, SqlBody};
 use serde_json::Value as Json;
 use sql::values::cast;
 use sql::{Erased, Param, Parsed};
@@ -28,6 +28,8 @@ pub struct BoundStatement {
     pub parsed: Option<Erased<Parsed>>,
     /// The parameters that may turn out to be JSON values.
     pub arrays: Vec<JsonArray>,
+    /// The messages to lease with the ACK in the last part.
+    pub next: Option<NextMessages>,
 }
 
 /// A statement of a list that is committed together.
@@ -94,6 +96,7 @@ impl BoundStatement {
             parts: parts.collect::<Result<_>>()?,
             parsed: None,
             arrays,
+            next: request.next,
         })
     }
 

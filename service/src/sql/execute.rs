@@ -4,8 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use api::SqlResponse;
-use api::workers::SqlBody;
+use api::workers::{SqlBody, SqlReply};
 use serde::Deserialize;
 use sql::{Parsed, Statement, Uploads};
 use types::{ErrorCode, Result, SqlState};
@@ -35,13 +34,13 @@ impl Handler for Sql {
     };
     type Service = SqlService;
     type Request = Arc<BoundStatement>;
-    type Reply = SqlResponse;
+    type Reply = SqlReply;
 
     async fn run(
         service: &SqlService,
         request: Arc<BoundStatement>,
         context: CallContext<'_>,
-    ) -> HandlerResult<SqlResponse> {
+    ) -> HandlerResult<SqlReply> {
         let state = RequestState {
             namespace: request.namespace.clone(),
             uploads: service.uploads(context.call)?.map(Arc::new),
@@ -153,7 +152,7 @@ impl SqlService {
         mut state: RequestState,
         request: &Arc<BoundStatement>,
         call: &Call,
-    ) -> HandlerResult<SqlResponse> {
+    ) -> HandlerResult<SqlReply> {
         let statements = self.statements_of(request, call).await?;
         if !request.params.is_empty() && statements.len() > 1 {
             return Err(CallFailure::new(

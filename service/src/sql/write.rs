@@ -236,10 +236,7 @@ impl StatementBatch<'_> {
         }
         let envelope = self.envelope(&mut planned, term, last);
         let envelope = envelope.map_err(|e| at_end(e.into()))?;
-        self.running.begin_commit();
-        let (spill, deadline) = (planned.spill.take(), self.call.deadline);
-        let proposed = service.consensus.propose_after(spill, envelope, deadline);
-        let (index, outcome) = proposed.await.map_err(at_end)?;
+        let (index, outcome) = self.propose(&mut planned, envelope).await.map_err(at_end)?;
         drop(in_flight);
         let fragments = match outcome {
             Outcome::Applied(applied) => {
@@ -269,6 +266,20 @@ impl StatementBatch<'_> {
         fragments
             .map(Attempt::Done)
             .map_err(|error| at_end(error.into()))
+    }
+
+    /// Proposes the envelope of a unit, with the claim for the worker's next messages.
+    async fn propose(
+        &mut self,
+        planned: &mut Planned,
+        envelope: Envelope,
+    ) -> Result<(LogIndex, Outcome), CallFailure> {
+        self.running.begin_commit();
+        let (topics, spill) = (&self.service.topics, planned.spill.take());
+        let proposed = topics.propose_with_next(spill, envelope, self.next.as_ref(), self.call);
+        let (index, outcome, claimed) = proposed.await?;
+        self.claimed = claimed;
+        Ok((index, outcome))
     }
 
     /// Returns the results of a unit that was applied. If it has started a background job, this

@@ -14,8 +14,10 @@ use types::outcome::{Outcome, Rejection};
 use types::schema::Topic;
 
 use super::consume::{lease_ms, unix_ms};
+use super::grants::Claimed;
+use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest};
 use super::{TopicService, bad_input, check_name, check_partition};
-use crate::call::{Call, Reply, key_reused};
+use crate::call::{Call, CallFailure, Reply, key_reused};
 use crate::consensus::View;
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
@@ -38,15 +40,7 @@ impl Handler for Ack {
     type Reply = AckResponse;
 
     fn topics(Json(request): &Json<AckRequest>) -> Result<Vec<&str>> {
-        check_name("group_id", &request.group_id)?;
-        check_offsets(request.offsets.as_deref())?;
-        if request.upto_offset.is_some() == request.lease_id.is_some() {
-            let message = "an ack requires either upto_offset or lease_id";
-            return Err(bad_input(message));
-        }
-        if request.offsets.is_some() && request.lease_id.is_none() {
-            return Err(bad_input("offsets require a lease_id"));
-        }
+        check_ack(request)?;
         Ok(vec![request.topic_id.as_str()])
     }
 
@@ -56,6 +50,40 @@ impl Handler for Ack {
         context: CallContext<'_>,
     ) -> HandlerResult<AckResponse> {
         topics.ack(request, context.call).await
+    }
+}
+
+/// Acknowledges messages, and leases the next ones in the same commit if there are any.
+/// [`super::Consume`] calls it at the leader.
+pub struct AckAndClaim;
+
+impl Handler for AckAndClaim {
+    const OPERATION: &'static Operation = &Operation {
+        number: 54,
+        name: "ack_and_claim",
+        summary: "Acknowledge messages and lease the next ones",
+        routes: &[],
+        ..*Ack::OPERATION
+    };
+    type Service = TopicService;
+    type Request = Json<AckAndClaimRequest>;
+    type Reply = ClaimReply;
+
+    fn topics(Json(request): &Json<AckAndClaimRequest>) -> Result<Vec<&str>> {
+        check_ack(&request.ack)?;
+        Ok(vec![request.ack.topic_id.as_str()])
+    }
+
+    async fn run(
+        topics: &TopicService,
+        Json(AckAndClaimRequest { ack, claim }): Json<AckAndClaimRequest>,
+        context: CallContext<'_>,
+    ) -> HandlerResult<ClaimReply> {
+        let (call, nothing) = (context.call, ClaimReply::default());
+        let build = |topic: &Topic| ack_command(&ack, topic);
+        let acked = topics.command_with(call, &ack.topic_id, &nothing, build, Some(&claim));
+        let (reply, claimed) = acked.await?;
+        Ok(claimed.map_or(Ok(reply), Claimed::into_reply)?)
     }
 }
 
@@ -136,26 +164,13 @@ impl Handler for Extend {
 
 impl TopicService {
     async fn ack(&self, request: AckRequest, call: &Call) -> HandlerResult<AckResponse> {
-        let partition = request.partition_id.unwrap_or(0);
-        let offsets = request.offsets.unwrap_or_default();
+        let highest = request.offsets.iter().flatten().max().copied();
         let answer = AckResponse {
             success: true,
-            acknowledged_offset: request.upto_offset.or(offsets.iter().max().copied()),
+            acknowledged_offset: request.upto_offset.or(highest),
         };
-        self.command(call, &request.topic_id, &answer, |topic| {
-            check_partition(topic, partition)?;
-            Ok(CommandKind::Ack(command::Ack {
-                topic_id: topic.id,
-                group: request.group_id.clone(),
-                partition,
-                upto_offset: request.upto_offset,
-                lease_id: request.lease_id.clone().unwrap_or_default(),
-                offsets: offsets.clone(),
-                consumer_id: request.consumer_id.clone().unwrap_or_default(),
-                strict: false,
-            }))
-        })
-        .await
+        let build = |topic: &Topic| ack_command(&request, topic);
+        self.command(call, &request.topic_id, &answer, build).await
     }
 
     async fn nack(&self, body: NackBody, call: &Call) -> HandlerResult<NackResponse> {
@@ -206,11 +221,23 @@ impl TopicService {
         answer: &T,
         build: impl Fn(&Topic) -> Result<CommandKind>,
     ) -> HandlerResult<T> {
+        Ok(self.command_with(call, topic, answer, build, None).await?.0)
+    }
+
+    /// Same as [`TopicService::command`]. Also returns the messages that `next` has got.
+    async fn command_with<T: Serialize>(
+        &self,
+        call: &Call,
+        topic: &str,
+        answer: &T,
+        build: impl Fn(&Topic) -> Result<CommandKind>,
+        next: Option<&ClaimRequest>,
+    ) -> Result<(Reply<T>, Option<Claimed>), CallFailure> {
         let mut reply = Reply::json(answer, 0)?;
         loop {
             let (view, term) = self.consensus.planning_view_for(call).await?;
             if let Some(replayed) = self.replay(call, &view)? {
-                return Ok(replayed);
+                return Ok((replayed, None));
             }
             let topic = self.topic(topic, call.deadline).await?;
             let envelope = Envelope {
@@ -222,17 +249,19 @@ impl TopicService {
                 commands: vec![Command::from(build(&topic)?)],
                 idempotency: idempotency_of(call, &reply.body),
             };
-            match self.consensus.propose(envelope, call.deadline).await? {
-                (index, Outcome::Applied(_)) => {
+            let proposed = self.propose_with_next(None, envelope, next, call);
+            let (index, outcome, claimed) = proposed.await?;
+            match outcome {
+                Outcome::Applied(_) => {
                     reply.index = index;
-                    return Ok(reply);
+                    return Ok((reply, claimed));
                 }
-                (_, Outcome::Replayed(first)) => return Ok(Reply::ok(first.answer, first.index)),
-                (_, Outcome::Rejected(Rejection::Stale { .. })) => {}
-                (_, Outcome::Rejected(Rejection::KeyReused)) => return Err(key_reused().into()),
-                (_, Outcome::Rejected(Rejection::Refused { error, .. })) => {
-                    return Err(error.into());
+                Outcome::Replayed(first) => {
+                    return Ok((Reply::ok(first.answer, first.index), None));
                 }
+                Outcome::Rejected(Rejection::Stale { .. }) => {}
+                Outcome::Rejected(Rejection::KeyReused) => return Err(key_reused().into()),
+                Outcome::Rejected(Rejection::Refused { error, .. }) => return Err(error.into()),
             }
         }
     }
@@ -277,6 +306,34 @@ fn request_hash(call: &Call) -> Bytes {
     hasher.update([0]);
     hasher.update(&call.body);
     Bytes::copy_from_slice(&hasher.finalize())
+}
+
+fn ack_command(request: &AckRequest, topic: &Topic) -> Result<CommandKind> {
+    let partition = request.partition_id.unwrap_or(0);
+    check_partition(topic, partition)?;
+    Ok(CommandKind::Ack(command::Ack {
+        topic_id: topic.id,
+        group: request.group_id.clone(),
+        partition,
+        upto_offset: request.upto_offset,
+        lease_id: request.lease_id.clone().unwrap_or_default(),
+        offsets: request.offsets.clone().unwrap_or_default(),
+        consumer_id: request.consumer_id.clone().unwrap_or_default(),
+        strict: false,
+    }))
+}
+
+fn check_ack(request: &AckRequest) -> Result<()> {
+    check_name("group_id", &request.group_id)?;
+    check_offsets(request.offsets.as_deref())?;
+    if request.upto_offset.is_some() == request.lease_id.is_some() {
+        let message = "an ack requires either upto_offset or lease_id";
+        return Err(bad_input(message));
+    }
+    if request.offsets.is_some() && request.lease_id.is_none() {
+        return Err(bad_input("offsets require a lease_id"));
+    }
+    Ok(())
 }
 
 fn check_offsets(offsets: Option<&[u64]>) -> Result<()> {

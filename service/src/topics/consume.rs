@@ -1,6 +1,7 @@
 //! Reads messages on the node that the client is connected to.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::headers::Consistency;
@@ -10,23 +11,25 @@ use api::topics::{
     StartPosition,
 };
 use api::workers::{ConsumeBody, Deliveries, EarlierAck, PayloadFormat};
-use bytes::Bytes;
 use raft::Raft;
 use topics::fetch;
 use types::limits::{
     CONSUME_LIMIT_DEFAULT, CONSUME_LIMIT_MAX, CONSUME_MAX_BYTES, LATEST_OFFSETS_MAX,
     LEASE_DEFAULT_MS, LEASE_MAX_MS, LONG_POLL_DEFAULT_MS, LONG_POLL_MARGIN_MS, STOPPING_POLL_MS,
 };
+use types::queue::QUEUES_VERSION;
+use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 
-use super::acks::Ack;
+use super::acks::{Ack, AckAndClaim};
 use super::claim::Claim;
 use super::query::{MessagesQuery, messages_query};
 use super::read::{ReadRequest, Reading};
 use super::release::LeaseReturn;
-use super::wire::{ClaimReply, ClaimRequest, ReleaseRequest, Start};
+use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest, GrantWire, ReleaseRequest, Start};
 use super::{TopicService, bad_input, check_name, check_partition};
 use crate::call::{Call, Reply};
+use crate::consensus::View;
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::operation::{Access, BodyFrom, Operation, Retry, Route, ServedBy};
 
@@ -68,11 +71,19 @@ impl Handler for Consume {
         let (request, format) = (body.request, body.payload_format.unwrap_or_default());
         let claim = topics.claim_wanted(&request)?;
         let mut call = context.call.clone();
+        let mut granted = None;
         if let Some(ack) = body.ack {
-            let acked = context.calls.serve(ack_call(&call, &request, ack)?).await?;
+            // Leaders of earlier releases only know the plain ack.
+            let version = topics.consensus.raft().common_apply_version();
+            let next = claim.clone().filter(|_| version >= Some(QUEUES_VERSION));
+            let acked = context
+                .calls
+                .serve(ack_call(&call, &request, ack, next)?)
+                .await?;
             if acked.status != 200 {
                 return Ok(acked.cast());
             }
+            granted = Some(acked).filter(|acked| !acked.leases.is_empty());
         }
         settle_wait(&mut call, &request, topics.long_poll_max, Instant::now());
         let stopping = topics.readiness.stopping();
@@ -84,12 +95,13 @@ impl Handler for Consume {
             return Ok(wait_or_stop(&call, stopping, read).await?);
         };
         // The leader leases the messages, and this node reads them.
-        let claim = Call {
-            operation: Claim::OPERATION,
-            body: claim,
-            ..call.clone()
+        let granted = match granted {
+            Some(granted) => granted,
+            None => {
+                let claim = inner_call::<Claim>(&call, &claim)?;
+                wait_or_stop(&claim, stopping, |claim| context.calls.serve(claim)).await?
+            }
         };
-        let granted = wait_or_stop(&claim, stopping, |claim| context.calls.serve(claim)).await?;
         if granted.status != 200 {
             return Ok(granted.cast());
         }
@@ -148,7 +160,7 @@ impl TopicService {
     }
 
     /// Returns the claim for the leader, or none for a consume without a group.
-    fn claim_wanted(&self, request: &ConsumeRequest) -> Result<Option<Bytes>> {
+    fn claim_wanted(&self, request: &ConsumeRequest) -> Result<Option<ClaimRequest>> {
         let Some(group) = &request.group_id else {
             return Ok(None);
         };
@@ -167,9 +179,7 @@ impl TopicService {
             lease_ms: lease_ms(request.lease_seconds)?,
             has_default_lease: request.lease_seconds.is_none(),
         };
-        let body = serde_json::to_vec(&claim)
-            .map_err(|e| Error::new(ErrorCode::InternalError, format!("no claim: {e}")))?;
-        Ok(Some(body.into()))
+        Ok(Some(claim))
     }
 
     /// Reads messages without a group.
@@ -206,9 +216,8 @@ impl TopicService {
         Reply::json(&body, reading.view.index)
     }
 
-    /// Reads the messages that the leader has granted. Releases messages that do not fit into the
-    /// response before it is sent, so that the next consume gets them in order. Releases all
-    /// messages if the client does not receive the response.
+    /// Reads the messages that the leader has granted. Releases them if the client does not receive
+    /// the response.
     async fn deliver(
         &self,
         call: &Call,
@@ -227,11 +236,32 @@ impl TopicService {
         let lease = granted.leases.first().ok_or_else(|| odd(&"no lease"))?;
         let view = self.consensus.view_at(reply.index, call.deadline).await?;
         let topic = self.topic_by_id(&view, lease.topic_id, &request.topic_id)?;
+        let (index, form) = (view.index, (format, max_bytes(request.max_bytes)));
+        // If the task failed, nothing was released.
+        let give_back = |rest| async move { lease_return.give_back(rest).await.unwrap_or(false) };
+        let body = self
+            .read_granted((view, topic), (grant, lease), form, give_back)
+            .await?;
+        Ok(Reply {
+            undelivered: granted.undelivered,
+            ..Reply::json(&body, index)?
+        })
+    }
+
+    /// Reads the messages of a lease. Releases those that do not fit into the response with
+    /// `give_back` before it is sent, so that the next consume gets them in order.
+    pub(super) async fn read_granted<F: Future<Output = bool>>(
+        &self,
+        (view, topic): (View, Arc<Topic>),
+        (grant, lease): (GrantWire, &ReleaseRequest),
+        (format, max_bytes): (PayloadFormat, usize),
+        give_back: impl FnOnce(ReleaseRequest) -> F,
+    ) -> Result<Deliveries> {
         let (messages, left) = self.consensus.stored(fetch::fetch_granted(
             &*view.state,
             (topic.id, &lease.group),
             &grant.grant(),
-            max_bytes(request.max_bytes),
+            max_bytes,
         ))?;
         let mut has_more = grant.has_more;
         if let Some(from_offset) = left {
@@ -239,10 +269,10 @@ impl TopicService {
                 from_offset,
                 ..lease.clone()
             };
-            // If the task failed, nothing was released.
-            has_more |= lease_return.give_back(rest).await.unwrap_or(false);
+            has_more |= give_back(rest).await;
         }
-        let next_offset = messages.last().map_or(reply.next_offset, |m| m.offset + 1);
+        let end = grant.ranges.last().map_or(0, |(_, end, _)| *end);
+        let next_offset = messages.last().map_or(end, |m| m.offset + 1);
         let reading = Reading {
             topic,
             partition: grant.partition,
@@ -253,16 +283,12 @@ impl TopicService {
         };
         let messages = self.render(&reading, format)?;
         self.metrics.delivered(messages.len());
-        let body = Deliveries {
+        Ok(Deliveries {
             messages,
             next_offset,
             has_more,
             lease_id: Some(grant.lease_id),
             lease_expires_ms: Some(unix_ms(self.consensus.raft()) + grant.remaining_ms),
-        };
-        Ok(Reply {
-            undelivered: granted.undelivered,
-            ..Reply::json(&body, reading.view.index)?
         })
     }
 
@@ -291,8 +317,13 @@ impl TopicService {
     }
 }
 
-/// Returns the call for the ack inside a consume.
-fn ack_call(call: &Call, request: &ConsumeRequest, ack: EarlierAck) -> Result<Call> {
+/// Returns the call for the ack inside a consume, together with `claim`.
+fn ack_call(
+    call: &Call,
+    request: &ConsumeRequest,
+    ack: EarlierAck,
+    claim: Option<ClaimRequest>,
+) -> Result<Call> {
     let group_id = request.group_id.clone();
     let of_consume = request.partition_id.filter(|_| ack.lease_id.is_none());
     let ack = AckRequest {
@@ -304,10 +335,19 @@ fn ack_call(call: &Call, request: &ConsumeRequest, ack: EarlierAck) -> Result<Ca
         lease_id: ack.lease_id,
         offsets: ack.offsets,
     };
-    let body = serde_json::to_vec(&ack)
-        .map_err(|e| Error::new(ErrorCode::InternalError, format!("no ack: {e}")))?;
+    match claim {
+        Some(claim) => inner_call::<AckAndClaim>(call, &AckAndClaimRequest { ack, claim }),
+        None => inner_call::<Ack>(call, &ack),
+    }
+}
+
+/// Returns a call of the operation `H` on behalf of `call`.
+fn inner_call<H: Handler>(call: &Call, request: &impl serde::Serialize) -> Result<Call> {
+    let name = H::OPERATION.name;
+    let body = serde_json::to_vec(request)
+        .map_err(|e| Error::new(ErrorCode::InternalError, format!("no {name}: {e}")))?;
     Ok(Call {
-        operation: Ack::OPERATION,
+        operation: H::OPERATION,
         body: body.into(),
         ..call.clone()
     })
@@ -380,7 +420,7 @@ fn start(given: Option<&StartPosition>) -> Result<Start> {
     })
 }
 
-fn limit(given: Option<u32>) -> Result<u32> {
+pub(super) fn limit(given: Option<u32>) -> Result<u32> {
     let limit = given.unwrap_or(CONSUME_LIMIT_DEFAULT);
     if (1..=CONSUME_LIMIT_MAX).contains(&limit) {
         return Ok(limit);
@@ -430,7 +470,7 @@ mod tests {
         change: impl FnOnce(&mut Call, Instant),
     ) -> (u128, u128) {
         let now = Instant::now();
-        let mut call = Call::new(Consume::OPERATION, Bytes::new());
+        let mut call = Call::new(Consume::OPERATION, bytes::Bytes::new());
         call.deadline = now + Duration::from_millis(DEADLINE_DEFAULT_MS);
         change(&mut call, now);
         let request = ConsumeRequest {

@@ -7,13 +7,14 @@ use parking_lot::Mutex;
 use types::ids::{PartitionId, TopicId};
 
 /// A queue for each group and requested partition with waiting consumers. Only its first consumer
-/// looks for messages and claims them, so a message does not wake thousands of consumers. Consumers
+/// watches the state for messages, so a message does not wake thousands of consumers. Consumers
 /// are served in the order of their arrival, and those of different partitions do not delay each
 /// other.
 #[derive(Clone, Default)]
 pub struct GroupQueues(Arc<Mutex<Queues>>);
 
-type Queue = tokio::sync::Mutex<()>;
+/// The lock holds the number of other claims that the first consumer proposes with its own.
+type Queue = tokio::sync::Mutex<usize>;
 /// The key is topic, group and partition; none stands for any partition.
 type Queues = HashMap<(TopicId, String, Option<PartitionId>), Weak<Queue>>;
 

@@ -8,7 +8,7 @@ use types::Result;
 use types::ids::TopicId;
 use types::schema::Topic;
 
-use super::claim::wait_for_change;
+use super::waiting::wait_for_change;
 use super::wire::Start;
 use super::{TopicService, check_partition, no_topic};
 use crate::access::Visible;

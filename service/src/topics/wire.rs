@@ -1,5 +1,6 @@
 //! Messages about claims between the node that the consumer is connected to and the leader.
 
+use api::topics::AckRequest;
 use serde::{Deserialize, Serialize};
 use types::ids::TopicId;
 use types::outcome::{Grant, GrantedRange};
@@ -26,6 +27,15 @@ pub struct ClaimRequest {
     pub has_default_lease: bool,
 }
 
+/// An acknowledgement, and a claim in the same group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AckAndClaimRequest {
+    /// The acknowledgement.
+    pub ack: AckRequest,
+    /// The claim.
+    pub claim: ClaimRequest,
+}
+
 /// A start position with a parsed time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Start {
@@ -40,7 +50,7 @@ pub enum Start {
 }
 
 /// The leader's response to a claim.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimReply {
     /// Log index at which the messages can be read.
     pub index: u64,

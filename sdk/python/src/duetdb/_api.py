@@ -42,10 +42,16 @@ class Api:
         self, body: Statement, headers: dict[str, str], **options: Any
     ) -> list[dict[str, Any]]:
         """Runs `sql` or `statements`. `options` are fields of `Request`."""
+        return list((await self.response(body, headers, **options))["results"])
+
+    async def response(
+        self, body: Statement, headers: dict[str, str], **options: Any
+    ) -> dict[str, Any]:
+        """Same as `sql`, but returns the whole response."""
         if self._namespace:
             body = {**body, "namespace_id": self._namespace}
         request = Request("POST", _SQL, {"json": body}, headers, **options)
-        return list((await self.transport.json(request))["results"])
+        return dict(await self.transport.json(request))
 
     async def upload(
         self, statement: Statement, files: Mapping[str, Upload], headers: dict[str, str]

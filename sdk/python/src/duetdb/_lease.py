@@ -53,9 +53,18 @@ class Lease:
         """Commits a statement that may be repeated, if the lease still lasts."""
         await self.api.sql({"statements": [self._own("FENCE"), write]}, {}, timeout=self._timeout)
 
-    async def commit(self, writes: list[Statement]) -> None:
-        """Commits the writes together with the acknowledgement."""
-        await self.api.sql({"statements": [*writes, self._own("ACK")]}, new_key())
+    async def commit(self, writes: list[Statement], *, wants_next: bool) -> "Lease | None":
+        """Commits the writes together with the acknowledgement.
+
+        With `wants_next`, the same commit leases the next message, if one is ready.
+        """
+        body: Statement = {"statements": [*writes, self._own("ACK")]}
+        if wants_next:
+            body["next"] = {"lease_seconds": self._seconds, "payload_format": "json"}
+        delivery = (await self.api.response(body, new_key())).get("next")
+        if not delivery or not delivery["messages"]:
+            return None
+        return Lease(self.api, self._group, self._seconds, delivery)
 
     async def release(self, reason: BaseException) -> None:
         """Returns the message to its group."""

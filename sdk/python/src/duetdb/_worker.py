@@ -108,10 +108,10 @@ class AsyncWorker:
                 failures += 1
                 continue
             failures, self._has_reported_outage = 0, False
-            if lease and self._stopping.is_set():
+            while lease and not self._stopping.is_set():
+                lease = await self._process(lease)
+            if lease:
                 await self._release(lease, RetryLater(0))
-            elif lease:
-                await self._process(lease)
 
     async def _poll(self) -> Lease | None:
         body = {
@@ -133,8 +133,11 @@ class AsyncWorker:
             return None
         return Lease(self._api, self._group, self._lease_seconds, delivery)
 
-    async def _process(self, lease: Lease) -> None:
-        """Runs the handler while the lease lasts, and commits or releases the message."""
+    async def _process(self, lease: Lease) -> Lease | None:
+        """Runs the handler while the lease lasts, and commits or releases the message.
+
+        Returns the next message if the commit has leased it.
+        """
         writes: list[Statement] = []
         handling = asyncio.create_task(self._handle(lease, writes))
         keeping = asyncio.create_task(lease.keep())
@@ -143,8 +146,7 @@ class AsyncWorker:
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             if handling.done():
-                await self._finish(lease, handling, writes)
-                return
+                return await self._finish(lease, handling, writes)
             lease.is_lost = True
             handling.cancel()
             if out_of_time.done():
@@ -153,6 +155,7 @@ class AsyncWorker:
                 log.warning("cancelled the handler of %s: its lease is lost", self._name(lease))
                 # The handler keeps its place until it has ended.
                 await asyncio.wait([handling, out_of_time], return_when=asyncio.FIRST_COMPLETED)
+            return None
         finally:
             lease.is_lost = True
             for task in tasks:
@@ -164,12 +167,12 @@ class AsyncWorker:
 
     async def _finish(
         self, lease: Lease, handling: asyncio.Task[None], writes: list[Statement]
-    ) -> None:
+    ) -> Lease | None:
         try:
             if handling.cancelled():
                 raise RuntimeError("the handler raised CancelledError")
             handling.result()
-            await lease.commit(writes)
+            return await lease.commit(writes, wants_next=not self._stopping.is_set())
         except LeaseLost:
             log.warning("discarded the work on %s: its lease is lost", self._name(lease))
         except RetryLater as reason:
@@ -177,6 +180,7 @@ class AsyncWorker:
         except Exception as error:
             log.exception("the work on %s has failed", self._name(lease))
             await self._release(lease, error)
+        return None
 
     async def _release(self, lease: Lease, reason: Exception) -> None:
         try:

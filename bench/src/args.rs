@@ -183,9 +183,13 @@ pub struct CompareArgs {
     /// Path of the `duet` program; use a release build
     #[arg(long, value_name = "PATH")]
     pub duet: PathBuf,
-    /// Path of another `duet` program, such as an older release; its writes are measured too
+    /// Path of another `duet` program, such as an older release; its jobs and writes are
+    /// measured too
     #[arg(long, value_name = "PATH")]
     pub baseline: Option<PathBuf>,
+    /// Path of pgmq.sql, from PGMQ's package for Python; without it, jobs leave out PGMQ
+    #[arg(long, value_name = "PATH")]
+    pub pgmq: Option<PathBuf>,
     /// Directory for performance.md, performance.json and performance.svg. The table between the
     /// performance markers of ../README.md is updated too, if there are any
     #[arg(long, value_name = "DIR")]
@@ -263,6 +267,8 @@ pub enum System {
 /// A part of the comparison.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
+    /// Questions that workers answer, with Duet and with queues in PostgreSQL
+    Jobs,
     /// Writes, reads and messages, with all systems
     Systems,
     /// PostgreSQL's own benchmark, with Duet and PostgreSQL
@@ -281,6 +287,7 @@ impl Part {
     /// Returns true if the part measures this system.
     pub fn covers(self, system: System) -> bool {
         match self {
+            Part::Jobs => !matches!(system, System::Etcd | System::Nats),
             Part::Systems => true,
             Part::Pgbench | Part::Sql => matches!(system, System::Duet | System::Postgres),
             Part::Protocols | Part::Files | Part::Backup => system == System::Duet,

@@ -29,6 +29,12 @@ pub enum BenchError {
     },
     #[error("rows and messages do not match: {0}")]
     Discrepancy(#[from] Discrepancy),
+    #[error("{answered} of {questions} questions were answered, with {answers} answers")]
+    Answers {
+        questions: i64,
+        answers: i64,
+        answered: i64,
+    },
     #[error("found offset {found} instead of {expected}")]
     Gap { expected: u64, found: u64 },
     #[error("the topic {0} is empty; run `insert` first")]

@@ -4,9 +4,10 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::cargo::Workspace;
+use crate::setup;
 
 /// Option of the benchmark program that names the directory for its results.
 const OUT: &str = "--out";
@@ -26,10 +27,27 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
         .arg("compare")
         .arg("--duet")
         .arg(programs.join("duet"));
+    match pgmq(workspace) {
+        Ok(sql) => {
+            bench.arg("--pgmq").arg(sql);
+        }
+        Err(error) => eprintln!("xtask: cannot install PGMQ: {error:#}"),
+    }
     if let Some(directory) = default_directory(workspace, args)? {
         bench.arg(OUT).arg(directory);
     }
     Err(anyhow::Error::new(bench.args(args).exec()).context("cannot start the measurement"))
+}
+
+/// Installs PGMQ's package for Python, and returns the path of the SQL in it.
+fn pgmq(workspace: &Workspace) -> Result<PathBuf> {
+    let requirements = workspace.root().join("bench/requirements.txt");
+    let python = setup::python::environment("bench-python", &requirements)?.join("python");
+    let script = "import sysconfig; print(sysconfig.get_path('purelib'))";
+    let packages = Command::new(python).args(["-c", script]).output()?.stdout;
+    let sql = PathBuf::from(String::from_utf8(packages)?.trim()).join("pgmq/sql/pgmq.sql");
+    ensure!(sql.is_file(), "{} does not exist", sql.display());
+    Ok(sql)
 }
 
 /// Returns the directory for the results, or none if the user has chosen one. A run with any other

@@ -1,4 +1,4 @@
-//! Draws the rates of writes as an SVG image: a group of bars for each number of clients.
+//! Draws the headline rates as an SVG image: a group of bars for each number of clients.
 
 use super::page::thousands;
 use super::results::{Row, clients, headline, subjects};
@@ -18,7 +18,7 @@ const COLOURS: [&str; 7] = [
 
 /// Returns the image. Its background is white, so that dark pages can show it too.
 pub fn draw(rows: &[Row]) -> String {
-    let rows = headline(rows);
+    let (title, rows) = headline(rows);
     let subjects = subjects(&rows);
     let clients = clients(&rows);
     let rates = rows.iter().map(|row| row.figures.per_second);
@@ -35,7 +35,7 @@ pub fn draw(rows: &[Row]) -> String {
         SIDE,
         22.0,
         "start",
-        "Writes per second, by number of clients",
+        &format!("{title}, by number of clients"),
     );
     for (place, subject) in subjects.iter().enumerate() {
         let x = SIDE + place as f64 * (WIDTH - 2.0 * SIDE) / subjects.len() as f64;

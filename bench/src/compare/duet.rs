@@ -21,7 +21,7 @@ use crate::report::Printer;
 use crate::requests::Endpoint;
 use crate::servers::Servers;
 use crate::usage::Process;
-use crate::workload::consume_group::members;
+use crate::workload::consume_group::{Chained, members};
 use crate::workload::insert::insert;
 use crate::workload::point_select::{existing_ids, select};
 use crate::workload::{Bench, TABLE, address, schema};
@@ -47,6 +47,15 @@ pub async fn start(
     results: &mut Results,
 ) -> Result<Duet, BenchError> {
     start_as(DUET, servers, program, results).await
+}
+
+/// Starts three nodes of another build of Duet.
+pub async fn start_baseline(
+    servers: &mut Servers,
+    program: &Path,
+    results: &mut Results,
+) -> Result<Duet, BenchError> {
+    start_as("Baseline: another build of Duet", servers, program, results).await
 }
 
 /// Starts three nodes of a program, which has this name in the results.
@@ -109,8 +118,7 @@ pub async fn measure_baseline(
     program: &Path,
     results: &mut Results,
 ) -> Result<(), BenchError> {
-    let name = "Baseline: another build of Duet";
-    let Duet { bench, leader, .. } = start_as(name, servers, program, results).await?;
+    let Duet { bench, leader, .. } = start_baseline(servers, program, results).await?;
     write(&bench, results, &leader, BASELINE).await
 }
 
@@ -191,6 +199,7 @@ async fn consume(bench: &Bench, results: &mut Results) -> Result<(), BenchError>
             bench.client.sql(sql.clone()).await?;
         }
         let members = members(bench, consumers, BATCH, &start).await?;
+        let members = members.into_iter().map(Chained::new).collect();
         let drained = drain(members, u64::from(MESSAGES), &bench.processes).await?;
         results.add(Operation::Consume, DUET, consumers, &drained)?;
     }

@@ -14,6 +14,7 @@ mod files;
 mod floor;
 pub mod handler;
 mod hot_row;
+mod jobs;
 mod large_queries;
 // Only `cargo xtask bench` compiles the client library for NATS. Other builds use `no_nats.rs`.
 #[cfg_attr(not(feature = "nats"), path = "no_nats.rs")]
@@ -38,7 +39,7 @@ use crate::args::{CompareArgs, Part, System};
 use crate::error::BenchError;
 use crate::servers::{Servers, until_interrupted};
 
-use self::results::{DUET, Results};
+use self::results::{BASELINE_JOBS, DUET, JOBS, Results};
 
 /// Durations of the measurements by `floor.rs`.
 const FLOOR_DURATION: Duration = Duration::from_secs(1);
@@ -67,6 +68,9 @@ pub async fn run(args: &CompareArgs) -> Result<(), BenchError> {
     systems.extend(args.baseline.is_some().then_some(System::Baseline));
     systems.retain(|&system| parts.iter().any(|part| part.covers(system)));
     systems.retain(|&system| is_possible(missing(system)));
+    if parts.contains(&Part::Jobs) && systems.contains(&System::Postgres) && args.pgmq.is_none() {
+        is_possible(Some("PGMQ, because --pgmq is not given".into()));
+    }
     if systems.is_empty() {
         return Err(BenchError::Usage(
             "none of the systems can be measured".into(),
@@ -147,6 +151,17 @@ async fn measure(
         _ => &args.duet,
     };
     match (part, system) {
+        (Part::Jobs, System::Postgres) => {
+            jobs::postgres::measure(servers, args.pgmq.as_deref(), results).await
+        }
+        (Part::Jobs, System::Baseline) => {
+            let duet = duet::start_baseline(servers, program, results).await?;
+            jobs::duet::measure(&duet, BASELINE_JOBS, results).await
+        }
+        (Part::Jobs, _) => {
+            let duet = duet::start(servers, program, results).await?;
+            jobs::duet::measure(&duet, JOBS, results).await
+        }
         (Part::Systems, System::Duet) => duet::measure(servers, program, results).await,
         (Part::Systems, System::Baseline) => {
             duet::measure_baseline(servers, program, results).await

@@ -2,10 +2,17 @@
 
 use super::results::{
     BATCH, BackupTimes, Delivery, FileRates, MESSAGES, NodeMemory, Operation, Results, Row,
-    SqlTimes, TableTimes, clients, median, subjects,
+    SqlTimes, TableTimes, clients, headline, median, subjects,
 };
 use super::sql::{CLIENTS, ROWS};
 use crate::recorder::Latency;
+
+const JOBS: &str = "\
+## Jobs
+
+A client inserts a question of 200 bytes. A worker leases its message, and commits an answer with the
+acknowledgement. [bench/README.md](../bench/README.md#jobs) says how each system does that.
+";
 
 const WRITES: &str = "\
 ## Writes
@@ -13,8 +20,6 @@ const WRITES: &str = "\
 Each write is a row with a text of 200 bytes. In Duet it also creates a message in a topic, and in
 PostgreSQL a row in an outbox table. etcd stores the text under a new key, and NATS appends it to a
 stream.
-
-![Writes per second](performance.svg)
 ";
 
 const READS: &str = "\
@@ -34,7 +39,7 @@ All clients add 1 to the same row, at Duet's leader.
 const PROTOCOLS: &str = "\
 ## HTTP and PostgreSQL's protocol
 
-Clients insert the rows of the first section at Duet's leader, with parameters over HTTP and with a
+Clients insert the rows of \"Writes\" at Duet's leader, with parameters over HTTP and with a
 prepared statement over PostgreSQL's protocol.
 ";
 
@@ -55,7 +60,12 @@ The script `select-only` selects one of these accounts by its key.
 /// Returns the page. `rows` are the medians of the results.
 pub fn write(results: &Results, rows: &[Row]) -> String {
     let mut page = introduction(results);
+    let (title, shown) = headline(rows);
+    if !shown.is_empty() {
+        page += &format!("\n![{title}](performance.svg)\n");
+    }
     for (operation, text) in [
+        (Operation::Job, JOBS.to_owned()),
         (Operation::Write, WRITES.to_owned()),
         (Operation::Read, READS.to_owned()),
         (Operation::HotRow, HOT_ROW.to_owned()),
@@ -143,8 +153,8 @@ fn consuming() -> String {
 ## Consuming messages
 
 Consumers receive {BATCH} messages at a time and acknowledge them, until {} are consumed. In Duet
-they form a consumer group. In PostgreSQL each deletes rows of the outbox that no other has locked
-(`FOR UPDATE SKIP LOCKED`). Latencies are those of a batch.
+they form a consumer group, and each request acknowledges the last batch. In PostgreSQL each deletes
+rows of the outbox that no other has locked (`FOR UPDATE SKIP LOCKED`). Latencies are those of a batch.
 ",
         thousands(f64::from(MESSAGES))
     )

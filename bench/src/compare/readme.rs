@@ -1,4 +1,4 @@
-//! Writes the rates of writes into README.md, between two markers.
+//! Writes the headline rates into README.md, between two markers.
 
 use super::page::rates;
 use super::results::{Results, Row, headline};
@@ -6,19 +6,19 @@ use super::results::{Results, Row, headline};
 const START: &str = "<!-- performance: start -->\n";
 const END: &str = "<!-- performance: end -->\n";
 
-/// Returns the README with a new table. Returns none if it has no place for one, or if no writes
-/// were measured.
+/// Returns the README with a new table. Returns none if it has no place for one, or if neither jobs
+/// nor writes were measured.
 pub fn update(readme: &str, results: &Results, rows: &[Row]) -> Option<String> {
     let (before, rest) = readme.split_once(START)?;
     let (_, after) = rest.split_once(END)?;
-    let rows = headline(rows);
+    let (title, rows) = headline(rows);
     if rows.is_empty() {
         return None;
     }
     let (table, date, machine) = (rates(&rows), &results.date, &results.machine);
     Some(format!(
         "{before}{START}\n{table}\n\
-         Measured on {date} with {machine}.\n\
+         {title}, measured on {date} with {machine}.\n\
          [docs/performance.md](docs/performance.md) has all other measurements and the \
          settings.\n\n\
          {END}{after}"
@@ -27,8 +27,8 @@ pub fn update(readme: &str, results: &Results, rows: &[Row]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::results::BASELINE;
     use super::super::results::tests::results;
+    use super::super::results::{BASELINE, Operation};
     use super::*;
 
     #[test]
@@ -40,7 +40,7 @@ mod tests {
         let expected = "# Duet\n\n<!-- performance: start -->\n\n\
                         | clients | Duet, at the leader | etcd |\n|---|---|---|\n\
                         | 1 | 200/s | 200/s |\n| 16 | 3,200/s | 3,200/s |\n\n\
-                        Measured on 2026-01-31 with 2 cores (Model), ext4.\n";
+                        Writes per second, measured on 2026-01-31 with 2 cores (Model), ext4.\n";
         assert!(updated.starts_with(expected), "{updated}");
         let end = "\n\n<!-- performance: end -->\n\n## Next\n";
         assert!(updated.ends_with(end), "{updated}");
@@ -58,6 +58,20 @@ mod tests {
             ..rows[0].clone()
         });
         assert_eq!(update(&readme, &results, &rows), without);
+    }
+
+    #[test]
+    fn jobs_take_the_place_of_writes() {
+        let results = results();
+        let mut rows = results.medians();
+        rows.push(Row {
+            operation: Operation::Job,
+            subject: "PGMQ",
+            ..rows[0].clone()
+        });
+        let updated = update(&format!("{START}{END}"), &results, &rows).unwrap();
+        let table = "| clients | PGMQ |\n|---|---|\n| 1 | 200/s |\n\nJobs per second";
+        assert!(updated.contains(table), "{updated}");
     }
 
     #[test]

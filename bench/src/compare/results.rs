@@ -23,6 +23,9 @@ pub const OVER_ALL_NODES: &str = "Duet, over all nodes";
 pub const LOCAL_READS: &str = "Duet, local reads";
 /// Names of the build that `--baseline` names, at the leader and over all nodes.
 pub const BASELINE: [&str; 2] = ["Baseline, at the leader", "Baseline, over all nodes"];
+/// Names of the ways in which jobs are done, in Duet and in the baseline.
+pub const JOBS: [&str; 2] = ["Duet", "Duet, three commits"];
+pub const BASELINE_JOBS: [&str; 2] = ["Baseline", "Baseline, three commits"];
 /// Numbers of consumers that share the messages.
 pub const CONSUMERS: [u32; 2] = [1, 4];
 /// Number of messages that they consume in all.
@@ -34,6 +37,8 @@ pub const BATCH: u32 = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Operation {
+    /// Insert a question, lease its message, and commit an answer with the acknowledgement.
+    Job,
     /// Write a row of 200 bytes.
     Write,
     /// Read a row by its key.
@@ -362,11 +367,16 @@ impl Results {
     }
 }
 
-/// Returns the rows for the README and the plot: the writes, except those of the baseline.
-pub fn headline(rows: &[Row]) -> Vec<&Row> {
-    let is_shown =
-        |row: &&Row| row.operation == Operation::Write && !BASELINE.contains(&row.subject);
-    rows.iter().filter(is_shown).collect()
+/// Returns the title and the rows for the README and the plot: the jobs or, in a run without them,
+/// the writes. Leaves out the baseline.
+pub fn headline(rows: &[Row]) -> (&'static str, Vec<&Row>) {
+    let (title, operation, baseline) = match rows.iter().any(|row| row.operation == Operation::Job)
+    {
+        true => ("Jobs per second", Operation::Job, BASELINE_JOBS),
+        false => ("Writes per second", Operation::Write, BASELINE),
+    };
+    let is_shown = |row: &&Row| row.operation == operation && !baseline.contains(&row.subject);
+    (title, rows.iter().filter(is_shown).collect())
 }
 
 /// Returns the subjects of the rows, each once.

@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::paths;
 use api::topics::{AckRequest, ConsumeRequest, ConsumeResponse, StartPosition};
+use api::workers::{ConsumeBody, EarlierAck};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Request;
@@ -139,6 +140,43 @@ impl Consumer for Member {
         let claimed = self.claim().await?;
         self.acknowledge(&claimed).await?;
         Ok(claimed.0.messages.len() as u64)
+    }
+}
+
+/// A member that acknowledges each batch in its request for the next one.
+pub struct Chained {
+    member: Member,
+    held: Option<Claimed>,
+}
+
+impl Chained {
+    pub fn new(member: Member) -> Chained {
+        Chained { member, held: None }
+    }
+}
+
+impl Consumer for Chained {
+    async fn consume(&mut self) -> Result<u64, Failure> {
+        let member = &mut self.member;
+        let Claimed(held) = match self.held.take().filter(|held| held.lease().is_some()) {
+            Some(held) => held,
+            None => member.claim().await?,
+        };
+        if held.messages.is_empty() {
+            return Ok(0);
+        }
+        let mut body: ConsumeBody =
+            serde_json::from_slice(&member.claim_body).expect("is a request");
+        // A wait after the last batch would count as the time of its ack.
+        body.request.timeout_seconds = Some(0);
+        body.ack = Some(EarlierAck {
+            lease_id: held.lease_id,
+            ..EarlierAck::default()
+        });
+        let body = serde_json::to_vec(&body).expect("strings and numbers are JSON");
+        let request = member.claim.template.with(body.into());
+        self.held = Some(claimed(&member.send(request).await?)?);
+        Ok(held.messages.len() as u64)
     }
 }
 

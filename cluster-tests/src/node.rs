@@ -292,6 +292,8 @@ impl Node {
             .args(["--log-format", "json"])
             // Older servers, which some tests start, have no such flag but ignore the variable.
             .env("DUET_PG", self.pg.to_string())
+            // The memory that tests measure must not depend on the machine.
+            .env("DUET_CACHE_BYTES", (128 << 20).to_string())
             .envs(self.env.iter().map(|(name, value)| (name, value)))
             .envs(self.clock.iter().flat_map(Clock::env))
             .stdin(Stdio::null());

@@ -125,6 +125,10 @@ pub struct ServeArgs {
     /// need space are refused [default: 5 % of the disk, see docs/operations.md]
     #[arg(long, env = "DUET_DISK_RESERVE_BYTES", value_name = "N")]
     pub disk_reserve_bytes: Option<u64>,
+    /// Memory for cached rows and messages, in bytes [default: a sixteenth of the memory, at least
+    /// 128 MiB]
+    #[arg(long, env = "DUET_CACHE_BYTES", value_name = "N")]
+    pub cache_bytes: Option<usize>,
     /// Largest file in a row, in bytes [default: 1073741824]
     #[arg(long, env = "DUET_FILE_MAX_BYTES", value_name = "N")]
     pub file_max_bytes: Option<u64>,
@@ -234,6 +238,8 @@ pub struct Config {
     pub long_poll_max_ms: u64,
     /// Free bytes below which the disk counts as full. None means a share of the file system.
     pub disk_reserve_bytes: Option<u64>,
+    /// Size of the state's block cache. None means a share of the memory.
+    pub cache_bytes: Option<usize>,
     /// Limits of files in rows.
     pub files: FileLimits,
     /// The rules for taking snapshots and purging the log.
@@ -381,12 +387,10 @@ impl Config {
         let cluster_secret = given(args.cluster_secret).or(given(file.cluster_secret));
         let cors_origins = origins(args.cors_origins.or(file.cors_origins), http)?;
         let long_poll_max = args.long_poll_max_seconds.or(file.long_poll_max_seconds);
+        let data_dir = args.data_dir.or(file.data_dir);
         let config = Config {
             node_id,
-            data_dir: args
-                .data_dir
-                .or(file.data_dir)
-                .unwrap_or_else(|| data_dir::DEFAULT.into()),
+            data_dir: data_dir.unwrap_or_else(|| data_dir::DEFAULT.into()),
             http,
             rpc,
             pg,
@@ -409,6 +413,7 @@ impl Config {
             providers: providers::parse(args.oidc.or(file.oidc))?,
             long_poll_max_ms: long_poll_ms(long_poll_max)?,
             disk_reserve_bytes: args.disk_reserve_bytes.or(file.disk_reserve_bytes),
+            cache_bytes: args.cache_bytes.or(file.cache_bytes),
             files,
             retention,
             backups,
@@ -424,6 +429,12 @@ impl Config {
 
     /// Checks combinations of options that are valid on their own.
     fn check(&self) -> Result<(), ConfigError> {
+        let least = limits::CACHE_MIN_BYTES;
+        if let Some(given) = self.cache_bytes.filter(|given| *given < least) {
+            return Err(bad(format!(
+                "--cache-bytes is {given}, but must be at least {least}"
+            )));
+        }
         let (least, most) = (limits::PASSWORD_MIN_BYTES, limits::PASSWORD_MAX_BYTES);
         let fits = |password: &String| (least..=most).contains(&password.len());
         if !self.root_password.as_ref().is_none_or(fits) {

@@ -71,7 +71,7 @@ impl Options {
             secret,
             timing: Timing::default(),
             retention: Retention::default(),
-            engines: Engines::Disk,
+            engines: Engines::default(),
             clock: Box::new(SystemTimeSource::default()),
             disk: watch::channel(Disk::UNKNOWN).1,
             certificates: watch::channel(Certificates::default()).1,

@@ -47,7 +47,7 @@ impl StoppedNode {
     /// Opens the data of a node. The node must not run meanwhile.
     pub async fn open(data_dir: &Path, node_id: NodeId) -> Result<StoppedNode, StartError> {
         let path = data_dir.to_owned();
-        let opened = tokio::task::spawn_blocking(move || data_dir::open(&path, Engines::Disk));
+        let opened = tokio::task::spawn_blocking(move || data_dir::open(&path, Engines::default()));
         let (mut log, store) = opened.await.map_err(core)??;
         let state = log.get_log_state().await.map_err(core)?;
         let applied = store.applied();

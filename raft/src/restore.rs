@@ -54,7 +54,7 @@ impl Restore {
     /// Creates an empty log and an empty state in the directory, which must be empty or not exist.
     /// Blocks on the disk.
     pub fn create(data_dir: &Path) -> Result<Restore, StartError> {
-        let (log, store) = data_dir::open(data_dir, Engines::Disk)?;
+        let (log, store) = data_dir::open(data_dir, Engines::default())?;
         Ok(Restore { log, store })
     }
 

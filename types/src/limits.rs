@@ -792,8 +792,20 @@ pub const LOG_BLOCK_CACHE_BYTES: usize = 32 * MIB;
 pub const SCRATCH_MEMORY_BYTES: usize = 16 * MIB;
 /// Memory for the state's unflushed writes. Beyond: RocksDB flushes them.
 pub const STATE_MEMTABLE_BYTES: usize = 128 * MIB;
-/// Memory for cached blocks, indexes and filters of the state.
+/// Least default memory for cached blocks, indexes and filters of the state.
 pub const STATE_BLOCK_CACHE_BYTES: usize = 128 * MIB;
+/// By default, this cache has one of so many bytes of a node's memory.
+pub const MEMORY_PER_CACHE_BYTE: u64 = 16;
+/// Least value of `--cache-bytes`. Below: the node does not start.
+pub const CACHE_MIN_BYTES: usize = 16 * MIB;
+/// Largest part of this cache for messages and change logs.
+pub const MESSAGES_BLOCK_CACHE_BYTES: usize = 64 * MIB;
+/// One scan fills at most one of so many parts of a cache, as in PostgreSQL. Beyond: it reads
+/// blocks without caching them.
+pub const CACHE_PARTS_PER_SCAN: usize = 4;
+/// Number of serving threads that wait for the disk while others take over their requests. Beyond:
+/// these requests wait too.
+pub const DISK_READS_ASIDE_MAX: usize = 32;
 /// Memory for a copy of the keys that consumer groups scan. Each lease and each run of
 /// unacknowledged messages has two or three of these keys, with about 150 bytes each. Beyond: the
 /// keys are read from the disk until the node is restarted. This is slow if many keys were deleted

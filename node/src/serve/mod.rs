@@ -3,6 +3,7 @@
 mod backups;
 mod begin;
 mod bootstrap;
+mod cache;
 mod error;
 mod facts;
 mod next_command;
@@ -81,6 +82,7 @@ fn start_runtimes(config: Config) -> Result<(), ServeError> {
     let serve = tokio::runtime::Builder::new_multi_thread()
         .thread_name("serve")
         .thread_stack_size(service::PLANNING_STACK_BYTES)
+        .on_thread_start(|| storage::rocks::report_misses(cache::read_aside))
         .enable_all()
         .build()
         .map_err(threads)?;
@@ -312,6 +314,9 @@ async fn start_raft(
         runtime.clone(),
     );
     options.retention = config.retention;
+    let cache_bytes = config.cache_bytes.unwrap_or_else(cache::default_bytes);
+    tracing::info!(cache_bytes, "opening the state");
+    options.engines = raft::Engines::Disk { cache_bytes };
     options.disk = disk::measure(&config.data_dir, config.disk_reserve_bytes);
     options.certificates = certificates;
     options.files_complete_at = Some(files.complete_at.subscribe());

@@ -5,10 +5,14 @@
 //! last flush, which is atomic over all column families, and the later entries of the log are
 //! applied again.
 
+#[cfg(test)]
+mod cache_tests;
 mod copies;
 mod deleted;
 mod format;
+mod misses;
 mod options;
+mod scan;
 mod snapshot;
 mod steps;
 
@@ -20,9 +24,12 @@ use rocksdb::{
     ColumnFamily, DB, DEFAULT_COLUMN_FAMILY_NAME, FlushOptions, WriteBatch, WriteOptions,
     properties,
 };
+use types::limits::{LOG_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES, STATE_BLOCK_CACHE_BYTES};
 
 use self::copies::Copies;
 use self::deleted::DeletedRanges;
+pub use self::misses::{OnMiss, report_misses};
+pub use self::scan::continue_scan;
 pub use self::steps::count_deleted_keys_read;
 use crate::engine::{Direction, Durability, Engine, KeyRange, Op, Snapshot, Usage};
 use crate::error::{Error, Result};
@@ -54,6 +61,7 @@ struct Database {
     /// Copies in memory of some keys, for the state only.
     copies: Option<Copies>,
     deleted: DeletedRanges,
+    cache_bytes: usize,
     role: Role,
     dir: PathBuf,
 }
@@ -66,7 +74,7 @@ impl RocksEngine {
     /// write was never acknowledged. [`Error::Foreign`] if another version wrote the directory, or
     /// if another process uses it.
     pub fn open_log(dir: &Path) -> Result<RocksEngine> {
-        RocksEngine::open(dir, Role::Log)
+        RocksEngine::open(dir, Role::Log, LOG_BLOCK_CACHE_BYTES)
     }
 
     /// Opens the state's database in `dir`, or creates it. It accepts only the keys of
@@ -75,7 +83,12 @@ impl RocksEngine {
     /// # Errors
     /// The same as for [`RocksEngine::open_log`].
     pub fn open_state(dir: &Path) -> Result<RocksEngine> {
-        RocksEngine::open(dir, Role::State)
+        RocksEngine::open_state_with(dir, STATE_BLOCK_CACHE_BYTES)
+    }
+
+    /// Same as [`RocksEngine::open_state`], with a block cache of this size.
+    pub fn open_state_with(dir: &Path, cache_bytes: usize) -> Result<RocksEngine> {
+        RocksEngine::open(dir, Role::State, cache_bytes)
     }
 
     /// Creates a database in `dir` for data that need not outlive the process. It accepts any keys.
@@ -83,17 +96,19 @@ impl RocksEngine {
     /// # Errors
     /// If the directory cannot be written.
     pub fn open_scratch(dir: &Path) -> Result<RocksEngine> {
-        RocksEngine::open(dir, Role::Scratch)
+        RocksEngine::open(dir, Role::Scratch, SCRATCH_MEMORY_BYTES)
     }
 
-    fn open(dir: &Path, role: Role) -> Result<RocksEngine> {
+    fn open(dir: &Path, role: Role, cache_bytes: usize) -> Result<RocksEngine> {
         format::prepare(dir, role)?;
-        let db = DB::open_cf_descriptors(&options::database(role), dir, options::families(role))
+        let families = options::families(role, cache_bytes);
+        let db = DB::open_cf_descriptors(&options::database(role), dir, families)
             .map_err(|e| open_error(dir, &e))?;
         let mut database = Database {
             db,
             copies: None,
             deleted: DeletedRanges::default(),
+            cache_bytes,
             role,
             dir: dir.to_owned(),
         };
@@ -211,11 +226,10 @@ impl Database {
     }
 
     fn load_copies(&self) -> Result<Copies> {
+        let snapshot = self.db.snapshot();
         Copies::load(|kind| {
             let range = KeyRange::prefix(&kind.prefix());
-            snapshot::scan(self, &range, Direction::Forward, |family, options| {
-                self.db.raw_iterator_cf_opt(family, options)
-            })
+            scan::scan((self, &snapshot), &range, Direction::Forward)
         })
     }
 
@@ -269,8 +283,10 @@ impl Database {
             usage.compaction_pending_bytes +=
                 property(properties::ESTIMATE_PENDING_COMPACTION_BYTES)?;
             usage.writes_stopped |= property(properties::IS_WRITE_STOPPED)? > 0;
-            // All families share one cache, and each reports its total size.
-            usage.cache_bytes = property(properties::BLOCK_CACHE_USAGE)?;
+            // This family shares the cache of the rows, and would report all of it again.
+            if name != Family::Meta.name() {
+                usage.cache_bytes += property(properties::BLOCK_CACHE_USAGE)?;
+            }
         }
         Ok(usage)
     }

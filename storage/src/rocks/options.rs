@@ -5,7 +5,7 @@ use rocksdb::{
     DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Options,
 };
 use types::limits::{
-    LOG_BLOCK_CACHE_BYTES, LOG_MEMTABLE_BYTES, SCRATCH_MEMORY_BYTES, STATE_BLOCK_CACHE_BYTES,
+    LOG_MEMTABLE_BYTES, MESSAGES_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES,
     STATE_MEMTABLE_BYTES, STORAGE_INFO_LOG_BYTES, STORAGE_SYNC_BYTES,
 };
 use types::planted::{self, Bug};
@@ -53,28 +53,35 @@ pub(super) fn database(role: Role) -> Options {
 }
 
 /// The column families and their options.
-pub(super) fn families(role: Role) -> Vec<ColumnFamilyDescriptor> {
+pub(super) fn families(role: Role, cache_bytes: usize) -> Vec<ColumnFamilyDescriptor> {
     match role {
         Role::Log => {
-            let cache = Cache::new_lru_cache(LOG_BLOCK_CACHE_BYTES);
+            let cache = Cache::new_lru_cache(cache_bytes);
             vec![ColumnFamilyDescriptor::new(
                 DEFAULT_COLUMN_FAMILY_NAME,
                 log(&cache),
             )]
         }
         Role::State => {
-            let cache = Cache::new_lru_cache(STATE_BLOCK_CACHE_BYTES);
+            // Most messages are read once, so they get a small part, where they displace no rows.
+            let messages_bytes = MESSAGES_BLOCK_CACHE_BYTES.min(cache_bytes / 4);
+            let messages = Cache::new_lru_cache(messages_bytes);
+            let others = Cache::new_lru_cache(cache_bytes - messages_bytes);
+            let cache = |family| match family {
+                Family::Messages => &messages,
+                Family::Meta | Family::Rows => &others,
+            };
             let mut families = vec![ColumnFamilyDescriptor::new(
                 DEFAULT_COLUMN_FAMILY_NAME,
                 Options::default(),
             )];
             families.extend(
-                Family::ALL.map(|f| ColumnFamilyDescriptor::new(f.name(), state(f, &cache))),
+                Family::ALL.map(|f| ColumnFamilyDescriptor::new(f.name(), state(f, cache(f)))),
             );
             families
         }
         Role::Scratch => {
-            let mut options = state(Family::Rows, &Cache::new_lru_cache(SCRATCH_MEMORY_BYTES));
+            let mut options = state(Family::Rows, &Cache::new_lru_cache(cache_bytes));
             options.set_write_buffer_size(SCRATCH_MEMORY_BYTES);
             vec![ColumnFamilyDescriptor::new(
                 DEFAULT_COLUMN_FAMILY_NAME,

@@ -1,15 +1,14 @@
-//! Snapshots of a RocksDB database, and scans.
+//! Snapshots of a RocksDB database.
 
 use std::sync::Arc;
 
-use rocksdb::{
-    ColumnFamily, DB, DBRawIteratorWithThreadMode, Range, ReadOptions, SnapshotWithThreadMode,
-};
+use rocksdb::{DB, Range, SnapshotWithThreadMode};
 
 use self::cell::Cell;
 use super::copies::CopiesView;
-use super::{Database, database_error};
-use crate::engine::{Direction, KeyRange, Pair, Read, Scan, Visitor, visit_scan};
+use super::scan::{Pairs, scan};
+use super::{Database, database_error, misses};
+use crate::engine::{Direction, KeyRange, Read, Scan, Visitor, visit_scan};
 use crate::error::Result;
 use crate::memory::map::Map;
 
@@ -51,6 +50,10 @@ impl OwnedSnapshot {
         OwnedSnapshot { cell, copies }
     }
 
+    fn parts(&self) -> (&Database, &SnapshotWithThreadMode<'_, DB>) {
+        (self.cell.borrow_owner(), self.cell.borrow_dependent())
+    }
+
     /// Returns the copy in memory that contains `key` and all keys of its kind, if there is one.
     fn copy_of(&self, key: &[u8]) -> Option<&Map> {
         self.copies.as_ref()?.of(key)
@@ -63,9 +66,11 @@ impl Read for OwnedSnapshot {
             return Read::get(copy, key);
         }
         let family = self.cell.borrow_owner().family_of(key)?;
-        self.cell
-            .borrow_dependent()
-            .get_cf(family, key)
+        let view = self.cell.borrow_dependent();
+        let in_memory = || view.get_cf_opt(family, key, misses::only_memory());
+        let read = misses::are_reported().then(in_memory);
+        read.filter(|read| !misses::is_miss(read))
+            .unwrap_or_else(|| misses::on_disk(|| view.get_cf(family, key)))
             .map_err(|e| database_error("read", &e))
     }
 
@@ -78,29 +83,14 @@ impl Read for OwnedSnapshot {
             let found = self.get(key).map(|value| Some((key.to_vec(), value?)));
             return Box::new(found.transpose().into_iter());
         }
-        let database = self.cell.borrow_owner();
-        scan(database, range, direction, |family, options| {
-            let view = self.cell.borrow_dependent();
-            view.raw_iterator_cf_opt(family, options)
-        })
+        scan(self.parts(), range, direction)
     }
 
     fn visit(&self, range: &KeyRange, direction: Direction, visitor: Visitor<'_>) -> Result<()> {
         if range.is_empty() || range.only_key().is_some() || self.copy_of(&range.start).is_some() {
             return visit_scan(self.scan(range, direction), visitor);
         }
-        let database = self.cell.borrow_owner();
-        let mut pairs = pairs(database, range, direction, |family, options| {
-            let view = self.cell.borrow_dependent();
-            view.raw_iterator_cf_opt(family, options)
-        })?;
-        while let Some((key, value)) = pairs.iterator.item() {
-            if visitor(key, value).is_break() {
-                return Ok(());
-            }
-            pairs.advance();
-        }
-        pairs.status()
+        Pairs::open(self.parts(), range, direction)?.visit(visitor)
     }
 
     fn file_bytes(&self, range: &KeyRange) -> Result<u64> {
@@ -113,86 +103,5 @@ impl Read for OwnedSnapshot {
             .db
             .get_approximate_sizes_cf(family, &[Range::new(&range.start, end)]);
         Ok(sizes.into_iter().sum())
-    }
-}
-
-/// Scans a range of `database`. `open` creates the iterator.
-pub(super) fn scan<'a>(
-    database: &Database,
-    range: &KeyRange,
-    direction: Direction,
-    open: impl FnOnce(&ColumnFamily, ReadOptions) -> DBRawIteratorWithThreadMode<'a, DB>,
-) -> Scan<'a> {
-    if range.is_empty() {
-        return Box::new(std::iter::empty());
-    }
-    match pairs(database, range, direction, open) {
-        Ok(pairs) => Box::new(pairs),
-        Err(e) => Box::new(std::iter::once(Err(e))),
-    }
-}
-
-/// Opens a scan of a range that is not empty.
-fn pairs<'a>(
-    database: &Database,
-    range: &KeyRange,
-    direction: Direction,
-    open: impl FnOnce(&ColumnFamily, ReadOptions) -> DBRawIteratorWithThreadMode<'a, DB>,
-) -> Result<Pairs<'a>> {
-    let family = database.family_of_range(range)?;
-    let mut options = ReadOptions::default();
-    options.set_iterate_lower_bound(range.start.as_slice());
-    if let Some(end) = &range.end {
-        options.set_iterate_upper_bound(end.as_slice());
-    }
-    let mut iterator = open(family, options);
-    match direction {
-        Direction::Forward => iterator.seek_to_first(),
-        Direction::Reverse => iterator.seek_to_last(),
-    }
-    Ok(Pairs {
-        iterator,
-        direction,
-        ended: false,
-    })
-}
-
-/// An open scan. The iterator is at the pair that is returned next.
-struct Pairs<'a> {
-    iterator: DBRawIteratorWithThreadMode<'a, DB>,
-    direction: Direction,
-    ended: bool,
-}
-
-impl Pairs<'_> {
-    fn advance(&mut self) {
-        match self.direction {
-            Direction::Forward => self.iterator.next(),
-            Direction::Reverse => self.iterator.prev(),
-        }
-    }
-
-    /// Returns the error that has ended the scan, if any. RocksDB stops both at the end of the
-    /// range and after an error.
-    fn status(&self) -> Result<()> {
-        let status = self.iterator.status();
-        status.map_err(|e| database_error("scan", &e))
-    }
-}
-
-impl Iterator for Pairs<'_> {
-    type Item = Result<Pair>;
-
-    fn next(&mut self) -> Option<Result<Pair>> {
-        if self.ended {
-            return None;
-        }
-        let Some((key, value)) = self.iterator.item() else {
-            self.ended = true;
-            return self.status().err().map(Err);
-        };
-        let pair = (key.to_vec(), value.to_vec());
-        self.advance();
-        Some(Ok(pair))
     }
 }

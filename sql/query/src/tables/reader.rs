@@ -126,6 +126,8 @@ pub struct Reader {
     path: Path,
     /// Number of rows that the limit still allows.
     limit_left: usize,
+    /// Size of the rows of all batches so far, in storage.
+    scanned_bytes: usize,
     schema: SchemaRef,
 }
 
@@ -168,6 +170,7 @@ impl Reader {
             wanted_at: wanted.iter().map(|(_, at)| *at).collect(),
             path,
             limit_left: limit.unwrap_or(usize::MAX),
+            scanned_bytes: 0,
             schema,
         })
     }
@@ -186,7 +189,8 @@ impl Reader {
             rows_max: self.path.batch_rows.min(self.limit_left),
         };
         while let Some(mut range) = self.path.ranges.pop() {
-            let Some(mut next) = self.read_range(&range, &mut batch)? else {
+            let read = || self.read_range(&range, &mut batch);
+            let Some(mut next) = storage::rocks::continue_scan(self.scanned_bytes, read)? else {
                 continue;
             };
             match self.path.direction {
@@ -200,6 +204,7 @@ impl Reader {
             self.path.ranges.push(range);
             break;
         }
+        self.scanned_bytes += batch.bytes;
         let Batch { builders, rows, .. } = batch;
         if rows == 0 {
             return Ok(None);

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic makes the test fail")]
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use storage::keys::{Kind, meta, topics};
@@ -149,6 +150,20 @@ fn a_reopened_state_has_flushed_data_and_detects_damage() {
         what.contains(".sst"),
         "the error does not name the file: {what}"
     );
+}
+
+#[test]
+fn a_log_takes_little_more_space_than_its_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = RocksEngine::open_log(dir.path()).unwrap();
+    for index in 0..(10 << 20) / VALUE_BYTES as u64 {
+        log.write(&put(index), Durability::Flushed).unwrap();
+    }
+    let files = fs::read_dir(dir.path()).unwrap();
+    let blocks = files.map(|file| file.unwrap().metadata().unwrap().blocks());
+    let bytes = 512 * blocks.sum::<u64>();
+    assert!(bytes < 24 << 20, "{bytes} bytes");
+    assert_eq!(log.usage().unwrap().table_bytes, 0);
 }
 
 #[test]

@@ -786,6 +786,8 @@ pub const DISK_RECOVERY_PERCENT: u64 = 10;
 
 /// Memory for the log's writes that RocksDB has not written to a table file yet.
 pub const LOG_MEMTABLE_BYTES: usize = 64 * MIB;
+/// Disk space that a file of the log reserves at a time.
+pub const LOG_RESERVED_BYTES: u64 = 4 * MIB as u64;
 /// Memory for cached blocks of the log.
 pub const LOG_BLOCK_CACHE_BYTES: usize = 32 * MIB;
 /// Memory for writes, and again for cached blocks, of the transactions that are on disk.

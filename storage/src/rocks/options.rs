@@ -5,7 +5,7 @@ use rocksdb::{
     DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Options,
 };
 use types::limits::{
-    LOG_MEMTABLE_BYTES, MESSAGES_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES,
+    LOG_MEMTABLE_BYTES, LOG_RESERVED_BYTES, MESSAGES_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES,
     STATE_MEMTABLE_BYTES, STORAGE_INFO_LOG_BYTES, STORAGE_SYNC_BYTES,
 };
 use types::planted::{self, Bug};
@@ -40,6 +40,9 @@ pub(super) fn database(role: Role) -> Options {
             // With this option, RocksDB detects if a closed WAL is missing or too short. It cannot
             // detect this for the last WAL, so `crate::marker` does.
             options.set_track_and_verify_wals_in_manifest(true);
+            // With one column family, this only limits preallocation. Otherwise each flush takes
+            // space for a whole new WAL, also the one that is to free space on a full disk.
+            options.set_max_total_wal_size(LOG_RESERVED_BYTES);
         }
         Role::State => {
             // Without a WAL, families that are flushed separately would be inconsistent after a

@@ -51,7 +51,7 @@ use crate::schema::{PayloadMode, RowOp};
 ///   `TendGroup`, `Redrive`), `Publish`, the keys of `RouteTarget` and the verdicts of `Nack`.
 ///   Released messages do not count towards a group's limit of messages in flight. It adds
 ///   `Fence` and the change logs of tables. Builds that support it keep the API keys of users,
-///   and can read the type VECTOR. It adds [`Staged`] Envelopes.
+///   and can read the type VECTOR. It adds [`Staged`] Envelopes and the expectation `Value`.
 pub const APPLY_VERSION: u32 = 11;
 
 /// The version of apply since which the state has the log index of the last write to each table.
@@ -62,6 +62,9 @@ pub const KEEPS_CHANGES: u32 = 11;
 
 /// The version of apply since which an Envelope can be [`Staged`].
 pub const STAGES: u32 = 11;
+
+/// The version of apply that adds [`ExpectationKind::Value`].
+pub const EXPECTS_VALUES: u32 = 11;
 
 /// One entry of the log.
 #[derive(Clone, PartialEq, Message)]
@@ -162,6 +165,9 @@ pub struct Expectation {
     /// For `RangeUnchanged`, the first key after the range. Empty if the range has no end.
     #[prost(bytes = "bytes", tag = "6")]
     pub end: Bytes,
+    /// For `Value`, the value without its version.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub value: Bytes,
 }
 
 /// The kinds of [`Expectation`].
@@ -181,18 +187,25 @@ pub enum ExpectationKind {
     PrefixUnchanged = 4,
     /// The number of keys in the range is as expected, and none has a newer value.
     RangeUnchanged = 5,
+    /// The key has exactly this value, with any version.
+    Value = 6,
 }
 
 impl Expectation {
     /// Expects that the key still has the value with this version.
     pub fn version(key: impl Into<Bytes>, version: Version) -> Expectation {
         Expectation {
-            key: key.into(),
-            kind: ExpectationKind::Version.into(),
             version_index: version.index,
             version_ordinal: version.ordinal,
-            count: 0,
-            end: Bytes::new(),
+            ..Expectation::of(key, ExpectationKind::Version)
+        }
+    }
+
+    /// Expects that the key has this value, with any version.
+    pub fn value(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Expectation {
+        Expectation {
+            value: value.into(),
+            ..Expectation::of(key, ExpectationKind::Value)
         }
     }
 
@@ -241,6 +254,7 @@ impl Expectation {
     pub fn apply_version(&self) -> u32 {
         match ExpectationKind::try_from(self.kind) {
             Ok(ExpectationKind::RangeUnchanged) => 6,
+            Ok(ExpectationKind::Value) => EXPECTS_VALUES,
             _ => 1,
         }
     }
@@ -253,6 +267,7 @@ impl Expectation {
             version_ordinal: 0,
             count: 0,
             end: Bytes::new(),
+            value: Bytes::new(),
         }
     }
 }

@@ -830,6 +830,11 @@ pub const REPLAN_MAX: u32 = 64;
 /// Longest time for which writers of a contended row wait for one other writer. Beyond: they
 /// continue without a turn, and the first commit wins.
 pub const CONTENDED_TURN_MAX_MS: u64 = 1_000;
+/// Largest contended row whose proposed value the next writer plans on. Beyond: this writer waits
+/// for the commit.
+pub const PREDICTED_ROW_MAX_BYTES: usize = 16 * KIB;
+/// Number of other keys that such a plan can read. Beyond: it is made again after the commit.
+pub const PREDICTED_READS_MAX: usize = 64;
 /// Maximum number of requests that one node has forwarded to the leader and that wait for its
 /// response. Beyond: 503 `OVERLOADED`.
 pub const FORWARD_IN_FLIGHT_MAX: usize = 8_192;

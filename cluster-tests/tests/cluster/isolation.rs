@@ -312,7 +312,7 @@ async fn writers_of_one_row_take_turns() {
     };
     futures::future::join_all((0..CLIENTS).map(|_| client())).await;
     assert_eq!(admin.cells("SELECT v FROM n.t").await, json!([[UPDATES]]));
-    // Writers that reject each other need about two log entries for each update.
+    // Writers that wait for each other's commits need a log entry for each update.
     let entries = admin.sql("SELECT 1").await.index() - before;
-    assert!(entries < UPDATES * 5 / 4, "{entries} log entries");
+    assert!(entries < UPDATES, "{entries} log entries");
 }

@@ -40,6 +40,7 @@ mod group_rules;
 mod groups;
 mod history;
 mod hostile;
+mod hot_rows;
 mod identity_providers;
 mod idle_clients;
 mod imports;

@@ -270,6 +270,11 @@ fn holds(
             let stored = read.get(key)?;
             stored.is_some_and(|value| starts_with_version(&value, expected))
         }
+        ExpectationKind::Value => {
+            let stored = read.get(key)?;
+            let stored = stored.as_deref().and_then(Version::split);
+            stored.is_some_and(|(_, value)| value == expectation.value)
+        }
         ExpectationKind::Absent => read.get(key)?.is_none(),
         ExpectationKind::Exists => read.get(key)?.is_some(),
         ExpectationKind::PrefixEmpty => read

@@ -130,6 +130,7 @@ fn an_envelope_is_rejected_if_an_expectation_does_not_hold() {
     let (present, absent) = (row_key(1), row_key(9));
     let prefix = Kind::Row.prefix();
     let holds = [
+        Expectation::value(present.clone(), "x"),
         Expectation::version(present.clone(), at(1, 0)),
         Expectation::absent(absent.clone()),
         Expectation::exists(present.clone()),
@@ -141,6 +142,9 @@ fn an_envelope_is_rejected_if_an_expectation_does_not_hold() {
         Expectation::range_unchanged(prefix.clone(), prefix.clone(), 0, 0),
     ];
     let misses = [
+        Expectation::value(present.clone(), "y"),
+        Expectation::value(present.clone(), ""),
+        Expectation::value(absent.clone(), ""),
         Expectation::version(present.clone(), at(1, 1)),
         Expectation::version(present.clone(), at(2, 0)),
         Expectation::version(absent.clone(), at(1, 0)),

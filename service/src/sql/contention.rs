@@ -1,6 +1,9 @@
 //! Queues for contended keys. Writers that conflict on a key run one after another instead of
 //! rejecting each other again and again.
 //!
+//! A writer can pass its turn as soon as its write is proposed. The next one then plans on the
+//! proposed value ([`super::prediction`]), so that many writes of a row share a log entry.
+//!
 //! The queues only save work. Apply checks the expectations of every write, with or without a turn.
 
 use std::collections::HashMap;
@@ -9,10 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::OwnedMutexGuard;
+use storage::keys::Kind;
+use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::{Instant, timeout_at};
 use types::Error;
-use types::limits::CONTENDED_TURN_MAX_MS;
+use types::command::Change;
+use types::limits::{CONTENDED_TURN_MAX_MS, PREDICTED_ROW_MAX_BYTES};
 
 use crate::consensus::too_late;
 
@@ -24,8 +29,12 @@ pub struct Contention(Mutex<HashMap<Bytes, Queue>>);
 
 struct Queue {
     turn: Arc<tokio::sync::Mutex<()>>,
-    /// Number of writers that have the turn or wait for it.
+    /// Number of writers that have the turn, wait for it, or are in `passed`.
     writers: usize,
+    /// Number of writers that have passed the turn and have no outcome yet.
+    passed: watch::Sender<usize>,
+    /// The value that the last of them has proposed, unless one has failed since then.
+    proposed: Option<Bytes>,
     /// Time after which the others no longer wait for the writer that has the turn.
     turn_ends: Instant,
 }
@@ -33,7 +42,15 @@ struct Queue {
 /// A writer's turn. The next writer continues when it is dropped.
 pub struct Turn<'a> {
     _guard: OwnedMutexGuard<()>,
-    _place: Place<'a>,
+    place: Place<'a>,
+    /// True if the writer may plan on a proposed value, and may pass the turn.
+    pub predicts: bool,
+}
+
+/// A writer that has passed its turn. Dropping this reports that its write has failed.
+pub struct Passed<'a> {
+    place: Place<'a>,
+    is_applied: bool,
 }
 
 /// A writer's place in a queue.
@@ -77,7 +94,8 @@ impl Contention {
                 place.with_queue(|queue| queue.turn_ends = Instant::now() + TURN_MAX);
                 return Ok(Some(Turn {
                     _guard: guard,
-                    _place: place,
+                    place,
+                    predicts: false,
                 }));
             }
             if Instant::now() >= deadline {
@@ -96,6 +114,8 @@ impl Contention {
         let queue = queues.entry(key.clone()).or_insert_with(|| Queue {
             turn: Arc::default(),
             writers: 0,
+            passed: watch::Sender::new(0),
+            proposed: None,
             turn_ends: Instant::now() + TURN_MAX,
         });
         queue.writers += 1;
@@ -108,6 +128,73 @@ impl Contention {
 
     fn queues(&self) -> MutexGuard<'_, HashMap<Bytes, Queue>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<'a> Turn<'a> {
+    /// Returns the key with the value that the previous writer has proposed, but only once.
+    /// Otherwise waits until the state has the earlier writes, at most until the turn ends.
+    pub async fn predict_or_wait(&self, deadline: std::time::Instant) -> Option<(Bytes, Bytes)> {
+        let (proposed, mut passed, turn_ends) = self.place.with_queue(|queue| {
+            (
+                queue.proposed.take(),
+                queue.passed.subscribe(),
+                queue.turn_ends,
+            )
+        });
+        if let Some(value) = proposed.filter(|_| self.predicts) {
+            return Some((self.place.key.clone(), value));
+        }
+        let ended = passed.wait_for(|passed| *passed == 0);
+        // After a timeout, apply finds the conflict.
+        drop(timeout_at(turn_ends.min(deadline.into()), ended).await);
+        None
+    }
+
+    /// Returns the value with which a writer of `changes` can pass the turn. A write of a second
+    /// contended key has none: it fails too often, and so would all writes that are planned on it.
+    pub fn value_in<'c>(&self, changes: impl Iterator<Item = &'c Change> + Clone) -> Option<Bytes> {
+        let Place { contention, key } = &self.place;
+        let others = changes
+            .clone()
+            .map(|change| &change.key)
+            .filter(|other| *other != key);
+        let own = changes.filter(|change| change.key == key).last();
+        let value = own?.after.clone()?;
+        let is_small_row =
+            Kind::of(key) == Some(Kind::Row) && value.len() <= PREDICTED_ROW_MAX_BYTES;
+        (self.predicts && is_small_row && contention.first_contended(others).is_none())
+            .then_some(value)
+    }
+
+    /// Ends the turn of a writer that has proposed `value` for the key.
+    pub fn pass(self, value: Bytes) -> Passed<'a> {
+        self.place.with_queue(|queue| {
+            queue.proposed = Some(value);
+            queue.passed.send_modify(|passed| *passed += 1);
+        });
+        Passed {
+            place: self.place,
+            is_applied: false,
+        }
+    }
+}
+
+impl Passed<'_> {
+    /// Reports that the write was applied.
+    pub fn applied(mut self) {
+        self.is_applied = true;
+    }
+}
+
+impl Drop for Passed<'_> {
+    fn drop(&mut self) {
+        self.place.with_queue(|queue| {
+            queue.passed.send_modify(|passed| *passed -= 1);
+            if !self.is_applied || *queue.passed.borrow() == 0 {
+                queue.proposed = None;
+            }
+        });
     }
 }
 
@@ -182,6 +269,29 @@ mod tests {
         // The client of the second writer disconnects.
         drop(second);
         assert!(contention.queues().is_empty());
+    }
+
+    #[tokio::test]
+    async fn the_next_writer_plans_on_a_proposed_value_until_a_write_fails() {
+        let (contention, deadline) = (Contention::default(), std::time::Instant::now() + LONG);
+        let next = async || {
+            let mut turn = first(&contention, LONG).await;
+            turn.predicts = true;
+            turn
+        };
+        let failing = next().await.pass("1".into());
+        let second = next().await;
+        assert_eq!(
+            second.predict_or_wait(deadline).await,
+            Some((ROW.clone(), "1".into()))
+        );
+        let second = second.pass("2".into());
+        drop(failing);
+        let third = next().await;
+        let mut waiting = pin!(third.predict_or_wait(deadline));
+        assert!(poll!(&mut waiting).is_pending());
+        drop(second);
+        assert_eq!(waiting.await, None);
     }
 
     #[tokio::test]

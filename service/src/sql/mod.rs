@@ -26,6 +26,7 @@ mod locks;
 mod open;
 mod params;
 mod planning;
+mod prediction;
 mod render;
 mod rounds;
 mod row_locks;

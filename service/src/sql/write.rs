@@ -1,14 +1,18 @@
 //! Writes: planned on the leader's state, proposed, and planned again if the state has changed.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use raft::apply::idempotency;
 use sha2::{Digest, Sha256};
 use sql::statement::Isolation;
 use sql::{Answer, RowLock, Spill, Statement};
 use storage::Snapshot;
-use types::command::{Command, CommandKind, Envelope, Expectation, Idempotency};
+use types::command::{
+    Change, Command, CommandKind, EXPECTS_VALUES, Envelope, Expectation, Idempotency,
+};
 use types::ids::{JobId, LogIndex, TableId, Term};
 use types::limits::{IDEMPOTENCY_ANSWER_MAX_BYTES, REPLAN_MAX};
 use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection, Replayed};
@@ -20,6 +24,7 @@ use super::contention::Turn;
 use super::evaluate::{Evaluated, Evaluation};
 use super::locks::Written;
 use super::planning::StatementSession;
+use super::prediction::{Conditions, Prediction};
 use super::render::{self, ReceiptRange};
 use super::{Fragment, SqlService};
 use crate::call::{CallFailure, key_reused};
@@ -86,6 +91,8 @@ pub(super) struct Planned {
     spill: Option<Spill>,
     /// The prefix of the rows that must be locked before the unit can be planned.
     needs_lock: Option<Vec<u8>>,
+    /// Set if the unit was planned on a value that is only proposed.
+    conditions: Option<Conditions>,
 }
 
 /// Reason why a unit cannot be planned.
@@ -113,16 +120,24 @@ impl Planned {
         written
     }
 
-    /// Returns the keys that the unit writes or deletes.
-    fn changed_keys(&self) -> impl Iterator<Item = &Bytes> {
-        let changes = self
-            .commands
+    fn changes(&self) -> impl Iterator<Item = &Change> + Clone {
+        self.commands
             .iter()
             .flat_map(|command| match &command.kind {
                 Some(CommandKind::Write(write)) => write.changes.as_slice(),
                 _ => &[],
-            });
-        changes.map(|change| &change.key)
+            })
+    }
+
+    /// Returns the keys that the unit writes or deletes.
+    fn changed_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.changes().map(|change| &change.key)
+    }
+
+    /// Returns true if the results count only when apply has accepted one small envelope.
+    fn is_plain_write(&self) -> bool {
+        let waits = self.job.or(self.waits_for).is_some() || self.needs_lock.is_some();
+        !self.commands.is_empty() && self.spill.is_none() && !waits
     }
 }
 
@@ -154,6 +169,8 @@ impl StatementBatch<'_> {
         let service = self.service;
         let mut turn = None;
         let mut conflicts = 0;
+        // After a wrong prediction, a writer keeps its turn until it commits, so it cannot starve.
+        let mut may_predict = !unit.serializable;
         loop {
             let key = match self.attempt(unit, &mut turn).await? {
                 Attempt::Done(fragments) => {
@@ -173,6 +190,11 @@ impl StatementBatch<'_> {
             if turn.is_none() {
                 let next = service.contention.turn(key, self.call.deadline).await;
                 turn = next.map_err(|error| (unit.last(), error.into()))?;
+                if let Some(turn) = &mut turn {
+                    let version = service.consensus.raft().common_apply_version();
+                    turn.predicts =
+                        std::mem::take(&mut may_predict) && version >= Some(EXPECTS_VALUES);
+                }
             }
         }
     }
@@ -187,13 +209,23 @@ impl StatementBatch<'_> {
         let last = unit.last();
         let at_end = |failure: CallFailure| (last, failure);
         let service = self.service;
+        let predicted = match turn {
+            Some(turn) => turn.predict_or_wait(self.call.deadline).await,
+            None => None,
+        };
         let view = service.consensus.planning_view_for(self.call).await;
         let (view, term) = view.map_err(at_end)?;
         let replay = self.replay(&view, last, unit.statements.len());
         if let Some(fragments) = replay.map_err(|e| at_end(e.into()))? {
             return Ok(Attempt::Done(fragments));
         }
-        let mut planned = self.plan(&view, unit).await;
+        let mut planned = match predicted {
+            None => self.plan(&view, unit).await,
+            Some(row) => match Box::pin(self.plan_predicted(&view, row, unit)).await {
+                Some(planned) => Ok(planned),
+                None => return Ok(Attempt::Outdated),
+            },
+        };
         if let Some(prefix) = planned.as_mut().ok().and_then(|p| p.needs_lock.take()) {
             *turn = None;
             let locked = Box::pin(self.lock_prefix(prefix)).await;
@@ -234,9 +266,8 @@ impl StatementBatch<'_> {
         {
             return Ok(Attempt::Contended { key });
         }
-        let envelope = self.envelope(&mut planned, term, last);
-        let envelope = envelope.map_err(|e| at_end(e.into()))?;
-        let (index, outcome) = self.propose(&mut planned, envelope).await.map_err(at_end)?;
+        let proposed = self.propose(&mut planned, (term, last), turn).await;
+        let (index, outcome) = proposed.map_err(at_end)?;
         drop(in_flight);
         let fragments = match outcome {
             Outcome::Applied(applied) => {
@@ -268,16 +299,35 @@ impl StatementBatch<'_> {
             .map_err(|error| at_end(error.into()))
     }
 
-    /// Proposes the envelope of a unit, with the claim for the worker's next messages.
+    /// Proposes the envelope of a unit, with the claim for the worker's next messages. Passes
+    /// the turn if the next writer can plan on this one's value.
     async fn propose(
         &mut self,
         planned: &mut Planned,
-        envelope: Envelope,
+        (term, last): (Term, usize),
+        turn: &mut Option<Turn<'_>>,
     ) -> Result<(LogIndex, Outcome), CallFailure> {
+        let value = turn
+            .as_ref()
+            .and_then(|turn| turn.value_in(planned.changes()));
+        let value = value.filter(|_| planned.is_plain_write());
+        let envelope = self.envelope(planned, term, last)?;
         self.running.begin_commit();
         let (topics, spill) = (&self.service.topics, planned.spill.take());
-        let proposed = topics.propose_with_next(spill, envelope, self.next.as_ref(), self.call);
-        let (index, outcome, claimed) = proposed.await?;
+        let next = self.next.as_ref();
+        let mut proposed = pin!(topics.propose_with_next(spill, envelope, next, self.call));
+        // The first poll queues the envelope, which must come before that of the next writer.
+        let ended = value
+            .as_ref()
+            .and_then(|_| proposed.as_mut().now_or_never());
+        let passed = value.and_then(|value| Some(turn.take()?.pass(value)));
+        let (index, outcome, claimed) = match ended {
+            Some(ended) => ended?,
+            None => proposed.await?,
+        };
+        if let (Some(passed), Outcome::Applied(_)) = (passed, &outcome) {
+            passed.applied();
+        }
         self.claimed = claimed;
         Ok((index, outcome))
     }
@@ -403,6 +453,24 @@ impl StatementBatch<'_> {
         }
     }
 
+    /// Plans a unit as if a key had a value. Returns `None` unless apply can check the plan. It
+    /// would never see an error or an empty plan, so these must come from the real state.
+    async fn plan_predicted(
+        &self,
+        view: &View,
+        row: (Bytes, Bytes),
+        unit: &Unit<'_>,
+    ) -> Option<Planned> {
+        let prediction = Arc::new(Prediction::new(Arc::clone(&view.state), row));
+        let view = View {
+            index: view.index,
+            state: prediction.clone(),
+        };
+        let mut planned = self.plan(&view, unit).await.ok()?;
+        planned.conditions = Some(prediction.conditions()?);
+        planned.is_plain_write().then_some(planned)
+    }
+
     async fn plan_all(
         &self,
         view: &View,
@@ -512,6 +580,9 @@ impl StatementBatch<'_> {
     /// Moves the commands of a planned unit into an envelope.
     fn envelope(&self, planned: &mut Planned, term: Term, last: usize) -> Result<Envelope> {
         let mut commands = std::mem::take(&mut planned.commands);
+        if let Some(conditions) = planned.conditions.take() {
+            conditions.add_to(&mut planned.expectations);
+        }
         // A retry of the request must not find the results of a part of it.
         let results = (!planned.continues).then_some(&planned.results);
         let mut idempotency = results.and_then(|results| self.idempotency(results, last));

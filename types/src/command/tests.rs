@@ -15,6 +15,13 @@ fn an_envelope_needs_the_version_of_its_newest_command() {
 }
 
 #[test]
+fn the_bytes_of_an_expected_value_are_frozen() {
+    let expectation = Expectation::value("a", "b");
+    assert_eq!(expectation.encode_to_vec(), b"\x0a\x01a\x10\x06\x3a\x01b");
+    assert_eq!(expectation.apply_version(), 11);
+}
+
+#[test]
 fn the_bytes_of_range_unchanged_are_frozen() {
     let expectation = Expectation::range_unchanged(&b"a"[..], &b"b"[..], 7, 2);
     let frozen = [0x0a, 1, b'a', 0x10, 5, 0x18, 7, 0x28, 2, 0x32, 1, b'b'];

@@ -267,6 +267,9 @@ impl Model {
                 (version.index, version.ordinal)
                     == (expectation.version_index, expectation.version_ordinal)
             }),
+            ExpectationKind::Value => self
+                .value(key)
+                .is_some_and(|(_, value)| value[..] == expectation.value),
             ExpectationKind::Absent => !self.records.contains_key(key),
             ExpectationKind::Exists => self.records.contains_key(key),
             ExpectationKind::PrefixEmpty => under().next().is_none(),

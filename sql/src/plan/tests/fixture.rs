@@ -657,6 +657,7 @@ fn holds(state: &dyn Read, expectation: &Expectation) -> bool {
             version.index == expectation.version_index
                 && version.ordinal == expectation.version_ordinal
         }),
+        ExpectationKind::Value => unreachable!("the planner expects versions"),
         ExpectationKind::Absent => stored.is_none(),
         ExpectationKind::Exists => stored.is_some(),
         ExpectationKind::PrefixEmpty => state

@@ -72,6 +72,7 @@ fn value(arg: &Arg) -> String {
         return "false".to_owned();
     }
     let numeric = [
+        TypeId::of::<usize>(),
         TypeId::of::<u64>(),
         TypeId::of::<u32>(),
         TypeId::of::<u16>(),

@@ -10,8 +10,8 @@ use crate::recorder::Latency;
 const JOBS: &str = "\
 ## Jobs
 
-A client inserts a question of 200 bytes. A worker leases its message, and commits an answer with the
-acknowledgement. [bench/README.md](../bench/README.md#jobs) says how each system does that.
+A client inserts a question of 200 bytes. A worker leases its message, and commits an answer with
+the acknowledgement. [bench/README.md](../bench/README.md#jobs) says how each system does that.
 ";
 
 const WRITES: &str = "\
@@ -154,7 +154,8 @@ fn consuming() -> String {
 
 Consumers receive {BATCH} messages at a time and acknowledge them, until {} are consumed. In Duet
 they form a consumer group, and each request acknowledges the last batch. In PostgreSQL each deletes
-rows of the outbox that no other has locked (`FOR UPDATE SKIP LOCKED`). Latencies are those of a batch.
+rows of the outbox that no other has locked (`FOR UPDATE SKIP LOCKED`). Latencies are those of a
+batch.
 ",
         thousands(f64::from(MESSAGES))
     )

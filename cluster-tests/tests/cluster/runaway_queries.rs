@@ -145,7 +145,11 @@ async fn long_texts_of_postgresql_clients_do_not_delay_others() {
     }
     for sender in senders {
         let refused = sender.await.unwrap().unwrap_err();
-        assert_eq!(refused.code().unwrap().code(), "42601");
+        // The texts of one user wait for each other, so the last ones can time out.
+        assert!(
+            matches!(refused.code().unwrap().code(), "42601" | "57014"),
+            "{refused:?}"
+        );
     }
     println!("the longest statement took {longest:?}");
     assert!(longest < ANSWER_MAX, "{longest:?}");

@@ -1,7 +1,7 @@
 //! Leases a consumer's next messages in the commit that acknowledges its last ones.
 //!
 //! The claim is the last command of that envelope, so a refused acknowledgement leases nothing. The
-//! commit never fails because of the claim: a consumer that gets no messages asks for them as usual.
+//! commit never fails because of the claim: a consumer without messages asks for them as usual.
 
 use std::sync::Arc;
 

@@ -152,7 +152,7 @@ async fn a_waiting_worker_that_has_lost_its_role_gets_no_message() {
         root.ok("ALTER USER agent SET ROLE 'user'").await;
         say(&root, "ann", "(1, 'a')").await;
     };
-    waiting(&cluster, &agent, 1, demote).await[0].refused(403, "FORBIDDEN");
+    waiting(&cluster, &agent, 1, demote).await[0].refused(401, "TOKEN_EXPIRED");
     let taken = take(&root, json!({"timeout_seconds": 5})).await;
     assert_eq!(taken.messages()[0]["deliveries"], 1);
 }

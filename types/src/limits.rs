@@ -805,9 +805,6 @@ pub const MESSAGES_BLOCK_CACHE_BYTES: usize = 64 * MIB;
 /// One scan fills at most one of so many parts of a cache, as in PostgreSQL. Beyond: it reads
 /// blocks without caching them.
 pub const CACHE_PARTS_PER_SCAN: usize = 4;
-/// Number of serving threads that wait for the disk while others take over their requests. Beyond:
-/// these requests wait too.
-pub const DISK_READS_ASIDE_MAX: usize = 32;
 /// Memory for a copy of the keys that consumer groups scan. Each lease and each run of
 /// unacknowledged messages has two or three of these keys, with about 150 bytes each. Beyond: the
 /// keys are read from the disk until the node is restarted. This is slow if many keys were deleted

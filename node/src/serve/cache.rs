@@ -1,8 +1,7 @@
-//! The size of the state's block cache, and what a serving thread does if a block is not in it.
+//! The size of the state's block cache.
 
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
-use tokio::sync::Semaphore;
-use types::limits::{DISK_READS_ASIDE_MAX, MEMORY_PER_CACHE_BYTE, STATE_BLOCK_CACHE_BYTES};
+use types::limits::{MEMORY_PER_CACHE_BYTE, STATE_BLOCK_CACHE_BYTES};
 
 /// Returns the size of the cache for the memory of this machine, container or service.
 pub(super) fn default_bytes() -> usize {
@@ -24,15 +23,6 @@ fn memory_bytes() -> Option<u64> {
     limits.chain([system.total_memory()]).min()
 }
 
-/// Runs a read from the disk, while another thread serves the other requests of this one.
-pub(super) fn read_aside(read: &mut dyn FnMut()) {
-    static THREADS: Semaphore = Semaphore::const_new(DISK_READS_ASIDE_MAX);
-    match THREADS.try_acquire() {
-        Ok(_thread) => tokio::task::block_in_place(read),
-        Err(_) => read(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -44,19 +34,5 @@ mod tests {
             [128 << 20, 128 << 20, 4 << 30]
         );
         assert!(memory_bytes().unwrap() > 128 << 20);
-    }
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn other_requests_are_served_during_a_read() {
-        let request = tokio::spawn(async {
-            let (served, is_served) = std::sync::mpsc::channel();
-            tokio::spawn(async move { served.send(()) });
-            read_aside(&mut || {
-                is_served
-                    .recv_timeout(std::time::Duration::from_secs(30))
-                    .unwrap();
-            });
-        });
-        request.await.unwrap();
     }
 }

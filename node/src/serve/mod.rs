@@ -82,7 +82,6 @@ fn start_runtimes(config: Config) -> Result<(), ServeError> {
     let serve = tokio::runtime::Builder::new_multi_thread()
         .thread_name("serve")
         .thread_stack_size(service::PLANNING_STACK_BYTES)
-        .on_thread_start(|| storage::rocks::report_misses(cache::read_aside))
         .enable_all()
         .build()
         .map_err(threads)?;

@@ -1,8 +1,6 @@
-//! Tests of reads whose blocks are not in the cache.
+//! Tests how much of the cache a scan fills.
 
-use std::cell::Cell;
-
-use super::{RocksEngine, continue_scan, report_misses};
+use super::{RocksEngine, continue_scan};
 use crate::keys::Kind;
 use crate::{Direction, Durability, Engine, KeyRange, Op};
 
@@ -59,39 +57,5 @@ fn a_long_scan_caches_only_its_beginning() {
         // The blocks also contain the deleted rows.
         let cached = state.usage().unwrap().cache_bytes;
         assert_eq!(4 * cached / CACHE_BYTES as u64, 1, "{cached} bytes");
-    }
-}
-
-#[test]
-fn only_reads_from_files_are_reported_and_they_find_everything() {
-    thread_local!(static MISSES: Cell<usize> = const { Cell::new(0) });
-    report_misses(|read| {
-        MISSES.set(MISSES.get() + 1);
-        read();
-    });
-    // Scans miss at their first block, or after the blocks of these rows.
-    for cached in [vec![], Vec::from_iter((0..20).chain(80..100))] {
-        for direction in [Direction::Forward, Direction::Reverse] {
-            let dir = tempfile::tempdir().unwrap();
-            let (state, keys) = state(&dir, 100);
-            let get = |number| {
-                state
-                    .snapshot()
-                    .get(&key(number))
-                    .unwrap()
-                    .map(|value| value.len())
-            };
-            for misses in [1, 0] {
-                assert_eq!((get(50), MISSES.take()), (Some(VALUE_BYTES), misses));
-            }
-            for &number in &cached {
-                assert_eq!(get(number), (number % 3 != 0).then_some(VALUE_BYTES));
-            }
-            MISSES.take();
-            for misses in [true, false] {
-                assert_eq!(scanned(&state, direction), keys);
-                assert_eq!(MISSES.take() > 0, misses);
-            }
-        }
     }
 }

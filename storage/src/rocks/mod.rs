@@ -9,8 +9,8 @@
 mod cache_tests;
 mod copies;
 mod deleted;
+mod errors;
 mod format;
-mod misses;
 mod options;
 mod scan;
 mod snapshot;
@@ -28,8 +28,9 @@ use types::limits::{LOG_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES, STATE_BLOCK_CAC
 
 use self::copies::Copies;
 use self::deleted::DeletedRanges;
-pub use self::misses::{OnMiss, report_misses};
+use self::errors::{database_error, open_error};
 pub use self::scan::continue_scan;
+use self::scan::{Pairs, Source};
 pub use self::steps::count_deleted_keys_read;
 use crate::engine::{Direction, Durability, Engine, KeyRange, Op, Snapshot, Usage};
 use crate::error::{Error, Result};
@@ -225,11 +226,27 @@ impl Database {
         Ok(())
     }
 
+    /// Opens a scan of a range that is not empty.
+    fn pairs<'a>(
+        &'a self,
+        snapshot: &'a rocksdb::Snapshot<'a>,
+        range: &KeyRange,
+        direction: Direction,
+    ) -> Result<Pairs<'a>> {
+        let source = Source {
+            snapshot,
+            family: self.family_of_range(range)?,
+            range: range.clone(),
+            direction,
+        };
+        Ok(Pairs::open(source, self.cache_bytes))
+    }
+
     fn load_copies(&self) -> Result<Copies> {
         let snapshot = self.db.snapshot();
         Copies::load(|kind| {
             let range = KeyRange::prefix(&kind.prefix());
-            scan::scan((self, &snapshot), &range, Direction::Forward)
+            scan::boxed(self.pairs(&snapshot, &range, Direction::Forward))
         })
     }
 
@@ -337,41 +354,5 @@ fn unknown_key(key: &[u8]) -> Error {
     let start = &key[..key.len().min(16)];
     Error::Corrupt {
         what: format!("unknown kind of state key: {start:02x?}"),
-    }
-}
-
-/// Converts an error of RocksDB. Its message contains the file if there is one.
-fn database_error(operation: &'static str, error: &rocksdb::Error) -> Error {
-    match error.kind() {
-        rocksdb::ErrorKind::Corruption => Error::Corrupt {
-            what: error.to_string(),
-        },
-        _ => Error::Io {
-            operation,
-            message: error.to_string(),
-        },
-    }
-}
-
-fn open_error(dir: &Path, error: &rocksdb::Error) -> Error {
-    let text: &str = error.as_ref();
-    // RocksDB has no error kind for a locked directory, so compare the text.
-    if text.contains("While lock file") || text.contains("lock hold by current process") {
-        let what = format!("{} is in use by another process", dir.display());
-        return Error::Foreign { what };
-    }
-    match error.kind() {
-        rocksdb::ErrorKind::Corruption => {
-            // RocksDB names the damaged file, unless it is a WAL.
-            let names_it = ["/", "CURRENT", ".log"].iter().any(|it| text.contains(it));
-            let place = if names_it { "" } else { "/*.log" };
-            Error::Corrupt {
-                what: format!("{}{place}: {text}", dir.display()),
-            }
-        }
-        _ => Error::Io {
-            operation: "open",
-            message: format!("{}: {text}", dir.display()),
-        },
     }
 }

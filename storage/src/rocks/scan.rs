@@ -5,7 +5,7 @@ use std::cell::Cell;
 use rocksdb::{ColumnFamily, DBRawIterator, ReadOptions, Snapshot};
 use types::limits::CACHE_PARTS_PER_SCAN;
 
-use super::{Database, database_error, misses};
+use super::errors::database_error;
 use crate::engine::{Direction, KeyRange, Pair, Scan, Visitor};
 use crate::error::Result;
 
@@ -21,44 +21,26 @@ pub fn continue_scan<T>(scanned_bytes: usize, part: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Scans a range in a snapshot of `database`.
-pub(super) fn scan<'a>(
-    (database, snapshot): (&'a Database, &'a Snapshot<'a>),
-    range: &KeyRange,
-    direction: Direction,
-) -> Scan<'a> {
-    if range.is_empty() {
-        return Box::new(std::iter::empty());
-    }
-    match Pairs::open((database, snapshot), range, direction) {
+/// Returns the pairs of a scan, or only the error with which it failed to open.
+pub(super) fn boxed(opened: Result<Pairs<'_>>) -> Scan<'_> {
+    match opened {
         Ok(pairs) => Box::new(pairs),
         Err(e) => Box::new(std::iter::once(Err(e))),
     }
 }
 
-/// How an iterator treats blocks that are not in the cache. A scan only moves down this list.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Uncached {
-    Fail,
-    ReadAndCache,
-    Read,
-}
-
 /// The pairs that a scan reads.
-struct Source<'a> {
-    snapshot: &'a Snapshot<'a>,
-    family: &'a ColumnFamily,
-    range: KeyRange,
-    direction: Direction,
+pub(super) struct Source<'a> {
+    pub snapshot: &'a Snapshot<'a>,
+    pub family: &'a ColumnFamily,
+    pub range: KeyRange,
+    pub direction: Direction,
 }
 
 /// An open scan. The iterator is at the pair that is returned next.
 pub(super) struct Pairs<'a> {
     source: Source<'a>,
     iterator: DBRawIterator<'a>,
-    uncached: Uncached,
-    /// With [`Uncached::Fail`], the key before the iterator's.
-    previous: Vec<u8>,
     /// Size of the pairs that may still be added to the cache.
     room: usize,
     ended: bool,
@@ -66,12 +48,9 @@ pub(super) struct Pairs<'a> {
 
 impl<'a> Source<'a> {
     /// Returns an iterator at the first pair, or at the existing key `at`.
-    fn iterator(&self, uncached: Uncached, at: Option<&[u8]>) -> DBRawIterator<'a> {
-        let mut options = match uncached {
-            Uncached::Fail => misses::only_memory(),
-            Uncached::ReadAndCache | Uncached::Read => ReadOptions::default(),
-        };
-        options.fill_cache(uncached != Uncached::Read);
+    fn iterator(&self, caches: bool, at: Option<&[u8]>) -> DBRawIterator<'a> {
+        let mut options = ReadOptions::default();
+        options.fill_cache(caches);
         options.set_iterate_lower_bound(self.range.start.as_slice());
         if let Some(end) = &self.range.end {
             options.set_iterate_upper_bound(end.as_slice());
@@ -87,37 +66,14 @@ impl<'a> Source<'a> {
 }
 
 impl<'a> Pairs<'a> {
-    /// Opens a scan of a range that is not empty.
-    pub(super) fn open(
-        (database, snapshot): (&'a Database, &'a Snapshot<'a>),
-        range: &KeyRange,
-        direction: Direction,
-    ) -> Result<Pairs<'a>> {
-        let source = Source {
-            snapshot,
-            family: database.family_of_range(range)?,
-            range: range.clone(),
-            direction,
-        };
-        let room =
-            (database.cache_bytes / CACHE_PARTS_PER_SCAN).saturating_sub(SCANNED_BYTES.get());
-        let uncached = match misses::are_reported() {
-            true => Uncached::Fail,
-            false if room == 0 => Uncached::Read,
-            false => Uncached::ReadAndCache,
-        };
-        let mut pairs = Pairs {
-            iterator: source.iterator(uncached, None),
+    pub(super) fn open(source: Source<'a>, cache_bytes: usize) -> Pairs<'a> {
+        let room = (cache_bytes / CACHE_PARTS_PER_SCAN).saturating_sub(SCANNED_BYTES.get());
+        Pairs {
+            iterator: source.iterator(room > 0, None),
             source,
-            uncached,
-            previous: Vec::new(),
             room,
             ended: false,
-        };
-        if pairs.has_missed() {
-            pairs.reopen(Uncached::ReadAndCache, None);
         }
-        Ok(pairs)
     }
 
     /// Implements [`crate::Read::visit`].
@@ -133,39 +89,14 @@ impl<'a> Pairs<'a> {
 
     /// Moves past the current pair, which has `bytes`.
     fn advance(&mut self, bytes: usize) {
-        self.room = self.room.saturating_sub(bytes);
-        if self.uncached == Uncached::Fail {
-            self.previous.clear();
-            self.previous
-                .extend(self.iterator.key().unwrap_or_default());
-            self.step();
-            if !self.has_missed() {
-                return;
-            }
-            let previous = std::mem::take(&mut self.previous);
-            self.reopen(Uncached::ReadAndCache, Some(&previous));
-        } else if self.uncached == Uncached::ReadAndCache && self.room == 0 {
-            let current = self.iterator.key().map(<[u8]>::to_vec);
-            self.reopen(Uncached::Read, current.as_deref());
+        if (1..=bytes).contains(&self.room) {
+            self.iterator = self.source.iterator(false, self.iterator.key());
         }
-        misses::on_disk(|| self.step());
-    }
-
-    /// Does nothing after an error.
-    fn step(&mut self) {
+        self.room = self.room.saturating_sub(bytes);
         match self.source.direction {
             Direction::Forward => self.iterator.next(),
             Direction::Reverse => self.iterator.prev(),
         }
-    }
-
-    fn has_missed(&self) -> bool {
-        !self.iterator.valid() && misses::is_miss(&self.iterator.status())
-    }
-
-    fn reopen(&mut self, uncached: Uncached, at: Option<&[u8]>) {
-        self.iterator = misses::on_disk(|| self.source.iterator(uncached, at));
-        self.uncached = uncached;
     }
 
     /// Returns the error that has ended the scan, if any. RocksDB stops both at the end of the

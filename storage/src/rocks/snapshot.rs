@@ -5,9 +5,10 @@ use std::sync::Arc;
 use rocksdb::{DB, Range, SnapshotWithThreadMode};
 
 use self::cell::Cell;
+use super::Database;
 use super::copies::CopiesView;
-use super::scan::{Pairs, scan};
-use super::{Database, database_error, misses};
+use super::errors::database_error;
+use super::scan::{self, Pairs};
 use crate::engine::{Direction, KeyRange, Read, Scan, Visitor, visit_scan};
 use crate::error::Result;
 use crate::memory::map::Map;
@@ -50,8 +51,9 @@ impl OwnedSnapshot {
         OwnedSnapshot { cell, copies }
     }
 
-    fn parts(&self) -> (&Database, &SnapshotWithThreadMode<'_, DB>) {
-        (self.cell.borrow_owner(), self.cell.borrow_dependent())
+    fn pairs(&self, range: &KeyRange, direction: Direction) -> Result<Pairs<'_>> {
+        let (database, view) = (self.cell.borrow_owner(), self.cell.borrow_dependent());
+        database.pairs(view, range, direction)
     }
 
     /// Returns the copy in memory that contains `key` and all keys of its kind, if there is one.
@@ -66,11 +68,9 @@ impl Read for OwnedSnapshot {
             return Read::get(copy, key);
         }
         let family = self.cell.borrow_owner().family_of(key)?;
-        let view = self.cell.borrow_dependent();
-        let in_memory = || view.get_cf_opt(family, key, misses::only_memory());
-        let read = misses::are_reported().then(in_memory);
-        read.filter(|read| !misses::is_miss(read))
-            .unwrap_or_else(|| misses::on_disk(|| view.get_cf(family, key)))
+        self.cell
+            .borrow_dependent()
+            .get_cf(family, key)
             .map_err(|e| database_error("read", &e))
     }
 
@@ -83,14 +83,17 @@ impl Read for OwnedSnapshot {
             let found = self.get(key).map(|value| Some((key.to_vec(), value?)));
             return Box::new(found.transpose().into_iter());
         }
-        scan(self.parts(), range, direction)
+        if range.is_empty() {
+            return Box::new(std::iter::empty());
+        }
+        scan::boxed(self.pairs(range, direction))
     }
 
     fn visit(&self, range: &KeyRange, direction: Direction, visitor: Visitor<'_>) -> Result<()> {
         if range.is_empty() || range.only_key().is_some() || self.copy_of(&range.start).is_some() {
             return visit_scan(self.scan(range, direction), visitor);
         }
-        Pairs::open(self.parts(), range, direction)?.visit(visitor)
+        self.pairs(range, direction)?.visit(visitor)
     }
 
     fn file_bytes(&self, range: &KeyRange) -> Result<u64> {

@@ -41,6 +41,7 @@ pub struct SqlBody {
 
 /// The messages that a worker wants after those that it acknowledges. It does not wait for them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, expecting = "an object for `next`")]
 pub struct NextMessages {
     /// Largest number of messages. Default: 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -122,15 +122,19 @@ async fn the_commit_of_an_answer_leases_the_next_message_once() {
     for (body, status, code) in [
         (answer(11, &first, json!({})), 409, "LEASE_LOST"),
         (answer(10, second, json!({})), 400, "UNIQUE_VIOLATION"),
-        (
-            answer(11, second, json!({"limit": 0})),
-            400,
-            "INVALID_INPUT",
-        ),
         (json!({"sql": "SELECT 1", "next": {}}), 400, "INVALID_INPUT"),
         (ack_first, 400, "INVALID_INPUT"),
     ] {
         post(&body, "b").await.refused(status, code);
+    }
+    for (next, reason) in [
+        (json!({"limit": 0}), "limit"),
+        (json!({"consumer_id": "c"}), "unknown field `consumer_id`"),
+        (json!(true), "expected an object"),
+    ] {
+        let refused = post(&answer(11, second, next), "b").await;
+        assert!(refused.body.to_string().contains(reason), "{refused:?}");
+        refused.refused(400, "INVALID_INPUT");
     }
     assert_eq!(root.cells(STATE).await, json!([["3", "1"]]));
 

@@ -125,8 +125,8 @@ pub struct ServeArgs {
     /// need space are refused [default: 5 % of the disk, see docs/operations.md]
     #[arg(long, env = "DUET_DISK_RESERVE_BYTES", value_name = "N")]
     pub disk_reserve_bytes: Option<u64>,
-    /// Memory for cached rows and messages, in bytes [default: a sixteenth of the memory, at least
-    /// 128 MiB]
+    /// Memory for cached rows and messages, in bytes, from 16 MiB on [default: a sixteenth of the
+    /// memory, at least 128 MiB]
     #[arg(long, env = "DUET_CACHE_BYTES", value_name = "N")]
     pub cache_bytes: Option<usize>,
     /// Largest file in a row, in bytes [default: 1073741824]

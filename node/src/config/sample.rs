@@ -79,7 +79,9 @@ fn value(arg: &Arg) -> String {
         TypeId::of::<u8>(),
     ];
     if numeric.iter().any(|number| kind == *number) {
-        return default.unwrap_or_else(|| "1".to_owned());
+        let is_size = arg.get_id().as_str().ends_with("_bytes");
+        let example = if is_size { 1 << 30 } else { 1 };
+        return default.unwrap_or_else(|| example.to_string());
     }
     let possible = arg.get_possible_values();
     let text = default
@@ -134,7 +136,8 @@ mod tests {
                 text.push('\n');
             }
         }
-        toml::from_str::<ServeArgs>(&text).unwrap_or_else(|e| panic!("{e}\n{text}"));
+        let args = toml::from_str::<ServeArgs>(&text).unwrap_or_else(|e| panic!("{e}\n{text}"));
+        assert!(args.cache_bytes >= Some(types::limits::CACHE_MIN_BYTES));
         assert_eq!(
             keys,
             file_keys(),

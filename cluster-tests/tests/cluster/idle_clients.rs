@@ -45,7 +45,8 @@ async fn take_little(count: usize) {
     // own limit itself.
     let limit = rlimit::increase_nofile_limit(u64::MAX).unwrap();
     assert!(limit > 3 * count as u64, "only {limit} files can be open");
-    let cluster = Cluster::start(1).await;
+    // Freed memory that the allocator keeps would count as used, and hide most of the growth.
+    let cluster = Cluster::start_with(1, &[("MIMALLOC_PURGE_DELAY", "0")]).await;
     let (pid, server) = (cluster.nodes()[0].pid(), cluster.nodes()[0].pg);
     let root = cluster.root().await;
     let mut users = Vec::new();

@@ -33,6 +33,10 @@ use crate::sql::SqlService;
 /// only the connection to it broke.
 const SAME_TERM_MAX: Duration = Duration::from_secs(3);
 
+/// Time that a former leader has for its last responses. After a transfer, news of the next leader
+/// can overtake the response to a write that was committed before.
+const LAST_RESPONSES_MAX: Duration = Duration::from_millis(250);
+
 /// Serves the calls of all clients. Clones are cheap.
 #[derive(Clone)]
 pub struct Dispatcher {
@@ -245,11 +249,13 @@ impl Dispatcher {
                 let outcome = if now.is_leader {
                     self.run(call).await
                 } else {
+                    let response = self.forward(leader, &member.rpc, call);
                     tokio::select! {
-                        outcome = self.forward(leader, &member.rpc, call) => outcome,
-                        // A leader that is paused or disconnected may never respond. Stop waiting
-                        // for it as soon as there is a leader of a later term.
-                        () = self.superseded(now.term) => Err(CallFailure::Lost(lost())),
+                        biased;
+                        outcome = response => outcome,
+                        () = superseded(leadership.clone(), now.term) => {
+                            Err(CallFailure::Lost(lost()))
+                        }
                     }
                 };
                 match outcome {
@@ -270,17 +276,6 @@ impl Dispatcher {
                     _ => no_leader(),
                 });
             }
-        }
-    }
-
-    /// Waits until a later term has a leader.
-    async fn superseded(&self, term: Term) {
-        let mut leadership = self.consensus.leadership_watch();
-        let later = |now: &raft::Leadership| now.term > term && now.leader.is_some();
-        let stopped = leadership.wait_for(later).await.is_err();
-        if stopped {
-            // The node is stopping, which also ends this request.
-            pending::<()>().await;
         }
     }
 
@@ -383,6 +378,18 @@ impl Calls for Dispatcher {
     fn detached(&self) -> Arc<dyn Calls> {
         Arc::new(self.clone())
     }
+}
+
+/// Waits until no more responses are expected from the leader of `term`, because a later term has a
+/// leader. One that is paused or disconnected may never respond.
+async fn superseded(mut leadership: watch::Receiver<raft::Leadership>, term: Term) {
+    let later = |now: &raft::Leadership| now.term > term && now.leader.is_some();
+    let stopped = leadership.wait_for(later).await.is_err();
+    if stopped {
+        // The node is stopping, which also ends this request.
+        pending::<()>().await;
+    }
+    tokio::time::sleep(LAST_RESPONSES_MAX).await;
 }
 
 /// Waits until the leadership changes, but at most for a moment, because a connection can recover
@@ -564,6 +571,21 @@ mod tests {
         let took = began.elapsed();
         assert!(took < 2 * SAME_TERM_MAX, "{took:?}");
         node.raft.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn a_former_leader_has_time_for_its_last_responses() {
+        let (_sender, leadership) = watch::channel(raft::Leadership {
+            leader: Some(2),
+            term: 2,
+            ..raft::Leadership::default()
+        });
+        let began = Instant::now();
+        tokio::select! {
+            biased;
+            () = superseded(leadership.clone(), 2) => panic!("gave up on the current leader"),
+            () = superseded(leadership, 1) => assert!(began.elapsed() >= LAST_RESPONSES_MAX),
+        }
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -1,6 +1,7 @@
 //! Appends the messages of sources with DELIVER AT when they are due.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use sql::{DueMessages, DueSearch, Found};
@@ -29,6 +30,8 @@ struct Place {
     is_contended: bool,
     /// The time of the next search that begins with the earliest time.
     restart_at: Option<Instant>,
+    /// True if the last attempt has failed, and the log says so already.
+    has_failed: bool,
 }
 
 type Places = BTreeMap<(TableId, TopicId), Place>;
@@ -64,11 +67,13 @@ impl JobService {
                 .entry(id)
                 .or_insert(known.remove(&id).unwrap_or_default());
             match self.send_some(id, place).await {
-                Ok(sent) => has_sent |= sent,
+                Ok(sent) => (has_sent, place.has_failed) = (has_sent || sent, false),
                 Err(CallFailure::NotLeader) => return Err(CallFailure::NotLeader),
+                Err(_) if place.has_failed => {}
                 Err(failure) => {
                     let (table, topic) = id;
-                    tracing::debug!(?failure, table, topic, "sending scheduled messages failed");
+                    tracing::warn!(?failure, table, topic, "scheduled messages wait; retrying");
+                    place.has_failed = true;
                 }
             }
         }
@@ -110,7 +115,7 @@ impl JobService {
         let Some(table) = self.consensus.stored(table)? else {
             return Ok(false);
         };
-        let began = Instant::now();
+        let (began, record) = (Instant::now(), Arc::clone(&table.record));
         let restarts = place.restart_at.is_none_or(|at| at <= began);
         if restarts {
             place.from.clear();
@@ -123,7 +128,11 @@ impl JobService {
             is_contended: place.is_contended,
         };
         let plan = move |planner: &sql::Planner| planner.due_messages(&view.state, &search);
-        let DueMessages { plan, reached } = self.planned(plan).await?;
+        let DueMessages {
+            plan,
+            reached,
+            errors,
+        } = self.planned(plan).await?;
         if restarts {
             place.restart_at = Some(began + RESTART.max(began.elapsed() * RESTART_FACTOR));
         }
@@ -139,8 +148,18 @@ impl JobService {
         };
         let (_, outcome) = self.consensus.propose(envelope, deadline).await?;
         place.is_contended = !matches!(outcome, Outcome::Applied(_));
-        if !place.is_contended {
-            place.from = reached;
+        if place.is_contended {
+            return Ok(true);
+        }
+        place.from = reached;
+        if let Some(error) = errors.first() {
+            tracing::warn!(
+                table = record.qualified_name(),
+                topic,
+                errors = errors.len(),
+                %error,
+                "scheduled messages were sent without their KEY, WHERE or new columns"
+            );
         }
         Ok(true)
     }

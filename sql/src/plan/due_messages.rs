@@ -2,25 +2,26 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use prost::Message;
 use sql_catalog::answer::Answer;
-use sql_catalog::catalog::{Found, unchanged};
-use sql_catalog::expiry::Expiry;
+use sql_catalog::catalog::{Found, unchanged, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
 use sql_catalog::user_types::UserTypes;
 use sql_query::{StoredRow, corrupt};
-use storage::keys::rows::table_prefix;
-use storage::{Direction, KeyRange, Snapshot};
+use storage::keys::rows::{split_row, table_prefix};
+use storage::{Direction, KeyRange, Pair, Snapshot};
+use types::Error;
 use types::command::{CommandKind, Expectation, Publish, Published};
-use types::ids::{TopicId, WallTimeUs};
+use types::ids::{TopicId, Version, WallTimeUs};
 use types::limits::{SENT_ROWS_MAX, SENT_ROWS_MAX_BYTES};
-use types::schema::Table;
+use types::schema::{RowOp, Table};
 
-use super::backfill::owners;
 use super::context::{Context, Planner};
-use super::draft::{Draft, Plan};
+use super::draft::Plan;
 use super::rows::RowWriter;
-use super::schedules::{Pending, keys_of, scheduled_route};
+use super::schedules::{Pending, SHARED_BY_UPDATE, keys_of, row_of, scheduled_route};
 
 /// A search for the messages of one table and one topic that are due.
 pub struct DueSearch {
@@ -46,6 +47,39 @@ pub struct DueMessages {
     pub plan: Option<Plan>,
     /// The key at which the next search can begin after the plan is applied.
     pub reached: Vec<u8>,
+    /// The errors that the plan has worked around, because one row must not stop the others.
+    pub errors: Vec<Error>,
+}
+
+/// A key in the index by time.
+struct Due {
+    key: Vec<u8>,
+    version: Version,
+    at: WallTimeUs,
+    /// True if its value is [`SHARED_BY_UPDATE`].
+    is_shared: bool,
+    row_key: Vec<u8>,
+    owner: Option<String>,
+}
+
+impl Due {
+    fn decode(search: &DueSearch, (key, stored): Pair) -> storage::Result<Due> {
+        let table = &search.table.record;
+        let (version, value) = versioned(&key, &stored)?;
+        let damaged = |_| corrupt(table, &key);
+        let split = keys_of(table, search.topic).split_due(&key);
+        let (at, row) = split.map_err(damaged)?;
+        let row_key = [&table_prefix(table.storage_id()), row].concat();
+        let (_, owner, _) = split_row(&row_key).map_err(damaged)?;
+        Ok(Due {
+            is_shared: value == SHARED_BY_UPDATE,
+            key,
+            version,
+            at,
+            row_key,
+            owner,
+        })
+    }
 }
 
 impl Planner {
@@ -58,43 +92,20 @@ impl Planner {
         read: &Arc<dyn Snapshot>,
         search: &DueSearch,
     ) -> Result<DueMessages> {
-        let (table, keys) = (
-            &search.table.record,
-            keys_of(&search.table.record, search.topic),
-        );
+        let keys = keys_of(&search.table.record, search.topic);
         let start = keys.due_prefix().max(search.from.clone());
-        let due = KeyRange::new(start, keys.due(search.now.saturating_add(1), &[]));
-        let expiry = Expiry::of(&**read, table)?;
-        let mut draft = Draft::default();
-        let (mut rows, mut routes, mut bytes, mut last) = (Vec::new(), Vec::new(), 0, None);
-        for pair in read.scan(&due, Direction::Forward).take(SENT_ROWS_MAX) {
-            if bytes >= SENT_ROWS_MAX_BYTES {
-                break;
-            }
-            let (key, _) = pair?;
-            let (due_at, row) = keys.split_due(&key).map_err(|_| corrupt(table, &key))?;
-            let pending = Pending::load(&**read, keys, row)?;
-            if let Some(pending) = pending.filter(|pending| pending.due_at == due_at) {
-                draft.expect(unchanged(&keys.pending(row), pending.version));
-                draft.delete(keys.pending(row));
-                let row_key = [&table_prefix(table.storage_id()), row].concat();
-                let stored = read.get(&row_key)?.filter(|row| !expiry.has_expired(row));
-                let route = scheduled_route(table, search.topic, pending.op);
-                if let Some((stored, route)) = stored.zip(route) {
-                    // The KEY of the route may be as long as the row.
-                    bytes += 2 * stored.len();
-                    rows.push(StoredRow::decode(table, row_key, &stored)?);
-                    routes.push(route);
-                }
-            }
-            bytes += 5 * key.len();
-            draft.delete(key.clone());
-            last = Some(key);
-        }
-        let Some(last) = last else {
-            let (plan, reached) = (None, due.end.unwrap_or_default());
-            return Ok(DueMessages { plan, reached });
+        let range = KeyRange::new(start, keys.due(search.now.saturating_add(1), &[]));
+        let pairs = read.scan(&range, Direction::Forward).take(SENT_ROWS_MAX);
+        let all = pairs.map(|pair| Due::decode(search, pair?));
+        let all = all.collect::<storage::Result<Vec<Due>>>()?;
+        let mut found = DueMessages {
+            plan: None,
+            reached: range.end.unwrap_or_default(),
+            errors: Vec::new(),
         };
+        if all.is_empty() {
+            return Ok(found);
+        }
         let types = UserTypes::new(read, self.engine.catalog());
         let context = Context {
             planner: self,
@@ -103,26 +114,71 @@ impl Planner {
             params: &[],
             in_transaction: false,
         };
-        let owners = owners(table, &rows)?;
         let mut writer = RowWriter::unchecked(&context, &search.table)?;
-        let mut messages = Vec::with_capacity(rows.len());
-        for ((row, owner), at) in rows.iter().zip(&owners).zip(routes) {
-            writer.owner = owner.as_deref();
-            draft.expect(match search.is_contended {
-                true => Some(Expectation::exists(row.key.clone())),
-                false => unchanged(&row.key, row.version),
-            });
-            let op = table.routes[at].op;
-            messages.push(Published {
-                event: writer.event_of(&[at], op, (&row.values, None), &row.key)?,
-                body: writer.image(row)?,
-            });
+        let (mut messages, mut bytes) = (Vec::new(), 0);
+        for due in &all {
+            writer.owner = due.owner.as_deref();
+            let message = take(&mut writer, search, due, &mut found.errors)?;
+            // The key of the row is in three expectations and in two deletions.
+            bytes += 5 * due.key.len() + message.as_ref().map_or(0, Message::encoded_len);
+            messages.extend(message);
+            found.reached = [&due.key[..], &[0]].concat();
+            if bytes >= SENT_ROWS_MAX_BYTES {
+                break;
+            }
         }
-        draft.append(writer.draft);
+        let mut draft = writer.draft;
         draft.command(CommandKind::Publish(Publish { messages }));
-        Ok(DueMessages {
-            plan: Some(draft.into_plan(Answer::done(""))?),
-            reached: [&last[..], &[0]].concat(),
-        })
+        found.plan = Some(draft.into_plan(Answer::done(""))?);
+        Ok(found)
     }
+}
+
+/// Removes a message from the schedule, and returns it unless its row or its source is gone.
+///
+/// The definitions may have changed since the row was written, so their expressions can fail now.
+/// The message is then sent as well as possible, and the error is added to `errors`.
+fn take(
+    writer: &mut RowWriter<'_>,
+    search: &DueSearch,
+    due: &Due,
+    errors: &mut Vec<Error>,
+) -> Result<Option<Published>> {
+    let (table, read) = (&search.table.record, writer.context.snapshot());
+    let (keys, row) = (keys_of(table, search.topic), row_of(&due.row_key));
+    writer.draft.expect(unchanged(&due.key, due.version));
+    writer.draft.delete(due.key.clone());
+    let pending = Pending::load(read, keys, row)?.filter(|pending| pending.due_at == due.at);
+    if let Some(pending) = pending {
+        let key = keys.pending(row);
+        writer.draft.expect(unchanged(&key, pending.version));
+        writer.draft.delete(key);
+    }
+    let stored = read.get(&due.row_key)?;
+    let Some(stored) = stored.filter(|row| !writer.expiry.has_expired(row)) else {
+        return Ok(None);
+    };
+    let row = StoredRow::decode(table, due.row_key.clone(), &stored)?;
+    let ops = pending.map(|pending| pending.op).into_iter();
+    let ops = ops.chain(due.is_shared.then_some(RowOp::Update));
+    let mut routes = ops.filter_map(|op| scheduled_route(table, search.topic, op));
+    let selects = |at: &usize| noted(writer.matches(*at, &row.values), errors).unwrap_or(true);
+    let Some(at) = routes.find(selects) else {
+        return Ok(None);
+    };
+    writer.draft.expect(match search.is_contended {
+        true => Some(Expectation::exists(row.key.clone())),
+        false => unchanged(&row.key, row.version),
+    });
+    let event = writer.event_of(&[at], table.routes[at].op, (&row.values, None), &row.key);
+    let event = noted(event, errors).map_or_else(|| writer.event_without_key(at, &row), Ok)?;
+    // The defaults of new columns can make a row too large. It is then sent without them.
+    let body = noted(writer.image(&row), errors);
+    let body = body.unwrap_or_else(|| Bytes::copy_from_slice(&row.row));
+    Ok(Some(Published { event, body }))
+}
+
+/// Returns the value of a result, or adds its error to `errors`.
+fn noted<T>(result: types::Result<T>, errors: &mut Vec<Error>) -> Option<T> {
+    result.map_err(|error| errors.push(error)).ok()
 }

@@ -47,8 +47,13 @@ impl RowWriter<'_> {
         }
     }
 
-    /// Returns true if the WHERE of the route at position `at` selects a row.
+    /// Returns true if the route at position `at` has a message for a row.
     pub fn matches(&self, at: usize, values: &[Value]) -> types::Result<bool> {
+        Ok(!self.prepared.table.routes[at].awaits_check && self.selects(at, values)?)
+    }
+
+    /// Returns true if the WHERE of the route at position `at` selects a row.
+    pub fn selects(&self, at: usize, values: &[Value]) -> types::Result<bool> {
         let filter = self.prepared.routes[at].filter.as_ref();
         filter.map_or(Ok(true), |filter| filter.matches(values))
     }
@@ -151,6 +156,21 @@ impl RowWriter<'_> {
             before,
             targets,
         })
+    }
+
+    /// Same as [`RowWriter::event_of`] for one route, but the message has no key.
+    pub fn event_without_key(&self, at: usize, row: &StoredRow) -> types::Result<RowEvent> {
+        let route = &self.prepared.table.routes[at];
+        let mut event = self.event_of(&[], route.op, (&row.values, None), &row.key)?;
+        let partitioned_by = self.partitioned_by(&event.message_key, &row.key);
+        let partition = partition_of(&event.user, &partitioned_by, route.partitions);
+        event.targets.push(RouteTarget {
+            topic_id: route.topic_id,
+            partition,
+            payload: route.payload.into(),
+            key: Some(String::new()),
+        });
+        Ok(event)
     }
 
     /// Returns the events for the new row after an UPDATE has changed its primary key. For a

@@ -16,7 +16,7 @@ use super::context::{Context, failed, invalid};
 use super::draft::{AuditEntry, Draft, Plan, json};
 use super::expressions::{compile_route_text, expression_text};
 use super::type_users::{register, with_namespaces};
-use super::{backfill, jobs, schedules};
+use super::{backfill, dropped_sources, jobs, schedules};
 
 pub(super) fn add(context: &Context<'_>, add: &AddSource) -> Result<Plan> {
     context.require(Role::Dba, "ALTER TOPIC")?;
@@ -67,6 +67,7 @@ pub(super) fn add(context: &Context<'_>, add: &AddSource) -> Result<Plan> {
         key: key.collect::<Result<_>>()?,
         deliver_at: deliver_at.transpose()?,
         backfilled_by: None,
+        awaits_check: false,
     };
     let mut draft = Draft::default();
     if !route.key.is_empty() || route.deliver_at.is_some() || add.backfills {
@@ -78,8 +79,9 @@ pub(super) fn add(context: &Context<'_>, add: &AddSource) -> Result<Plan> {
         topic.sources.push(table.id);
         topic.sources.sort_unstable();
     }
-    if add.backfills {
-        backfill::begin(context, &mut draft, &mut table, &topic)?;
+    match add.backfills {
+        true => backfill::begin(context, &mut draft, &mut table, &topic)?,
+        false => dropped_sources::resume(context, &mut draft, &found_table, &table)?,
     }
     let (topic, table) = ((found_topic, topic), (found_table, table));
     finish(context, draft, topic, table, "ADD SOURCE")
@@ -130,10 +132,15 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropSource) -> Result<Plan> {
         return Err(failed(message).into());
     };
     let mut draft = Draft::default();
+    if context.in_transaction && table.routes[at].deliver_at.take().is_some() {
+        // Without its DELIVER AT, the route cancels no messages here.
+        dropped_sources::note(context, &mut draft, schedules::keys_of(&table, topic.id))?;
+    }
+    let before = table.clone();
     if let Some(job) = table.routes.remove(at).backfilled_by {
         jobs::cancel(&mut draft, job);
     }
-    schedules::forget(&mut draft, &found_table.record, &table.routes);
+    schedules::forget(&mut draft, &before, &table.routes);
     if table.routes.iter().all(|route| route.topic_id != topic.id) {
         topic.sources.retain(|source| *source != table.id);
     }
@@ -180,8 +187,6 @@ fn finish(
     what: &str,
 ) -> Result<Plan> {
     topic.updated_at = context.session.now;
-    draft.expect_unchanged(&found_topic);
-    draft.expect_unchanged(&found_table);
     register(context, &mut draft, &table)?;
     draft.put(found_table.key, json(&table));
     draft.put(found_topic.key, json(&topic));

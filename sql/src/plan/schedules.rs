@@ -4,11 +4,17 @@
 //! A scheduled message is a reference to its row. [`super::due_messages`] builds the message when
 //! it is due. So statements that delete rows as a range can leave their records behind, and a new
 //! row replaces those of an earlier one with the same key.
+//!
+//! The message can be appended between the plan of an UPDATE and its commit. An UPDATE that shares
+//! the message therefore writes [`SHARED_BY_UPDATE`] to its key in the index by time. If the record
+//! of the row is gone by then, this key alone sends the message of the UPDATE, without a
+//! conflict.
 
 use std::sync::Arc;
 
 use sql_catalog::catalog::{corrupt, unchanged, versioned};
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use sql_query::StoredRow;
 use storage::Read;
 use storage::keys::rows::table_prefix;
@@ -21,6 +27,9 @@ use types::value::Value;
 use super::changes::RowChange;
 use super::draft::Draft;
 use super::rows::RowWriter;
+
+/// The value of a key in the index by time whose message is also that of an UPDATE.
+pub(super) const SHARED_BY_UPDATE: [u8; 1] = [RowOp::Update as u8];
 
 /// The scheduled message of a row.
 #[derive(Clone, Copy)]
@@ -75,13 +84,21 @@ pub(super) fn forget(draft: &mut Draft, table: &Table, left: &[Route]) {
     for route in &table.routes {
         let keys = keys_of(table, route.topic_id);
         let of_topic = || left.iter().filter(|left| left.topic_id == route.topic_id);
-        if route.deliver_at.is_some() && of_topic().all(|left| left.deliver_at.is_none()) {
-            draft.delete_prefix(&keys.pending(&[]));
-            draft.delete_prefix(&keys.due_prefix());
+        if route.deliver_at.is_some() {
+            cancel_unless_scheduled(draft, keys, left);
         }
         if route.backfilled_by.is_some() && of_topic().all(|left| left.backfilled_by.is_none()) {
             draft.delete_prefix(&keys.sent(&[]));
         }
+    }
+}
+
+/// Cancels all messages of a schedule, unless one of the table's routes needs it.
+pub(super) fn cancel_unless_scheduled(draft: &mut Draft, keys: ScheduleKeys, routes: &[Route]) {
+    let mut of_topic = routes.iter().filter(|route| route.topic_id == keys.topic);
+    if of_topic.all(|route| route.deliver_at.is_none()) {
+        draft.delete_prefix(&keys.pending(&[]));
+        draft.delete_prefix(&keys.due_prefix());
     }
 }
 
@@ -91,6 +108,12 @@ pub(super) fn keys_of(table: &Table, topic: TopicId) -> ScheduleKeys {
 }
 
 impl RowWriter<'_> {
+    /// Reads the scheduled message of a row. The plan does not expect it to be unchanged, because
+    /// a writer must not fail when the message is appended before its commit.
+    pub fn pending(&self, keys: ScheduleKeys, row: &[u8]) -> storage::Result<Option<Pending>> {
+        Pending::load(&self.context.unexpected(Reason::Schedule), keys, row)
+    }
+
     /// Updates the records for the changes of a statement, each with the key of its new row. Must
     /// be called before the rows are added to the draft.
     pub fn update_schedules(&mut self, changes: &[(&RowChange, Option<&[u8]>)]) -> Result<()> {
@@ -122,7 +145,7 @@ impl RowWriter<'_> {
         }
         // New rows come last, because they may have the keys that other rows had.
         for ((key, values), has_moved) in arrivals {
-            for route in table.routes.iter().filter(|of| of.backfilled_by.is_some()) {
+            for route in table.routes.iter().filter(|of| of.is_backfilling()) {
                 self.mark_sent(route.topic_id, key)?;
             }
             for topic in &topics {
@@ -147,62 +170,82 @@ impl RowWriter<'_> {
         let table = Arc::clone(&self.prepared.table);
         let mut backfilled = Vec::new();
         for (at, route) in table.routes.iter().enumerate() {
-            if route.backfilled_by.is_some() {
+            if route.is_backfilling() {
                 backfilled.extend(self.send_before_update(at, before)?);
             }
         }
         for topic in topics {
-            let keys = keys_of(&table, *topic);
-            let stored = Pending::load(self.context.snapshot(), keys, row_of(&before.key))?;
+            let (keys, row) = (keys_of(&table, *topic), row_of(&before.key));
+            let stored = self.pending(keys, row)?;
             let new = backfilled.iter().find(|(of, _)| of == topic);
             let pending = new.map(|(_, planned)| *planned);
             let pending = pending.or(stored.map(|stored| (stored.due_at, stored.op)));
-            let next = self.after_update(*topic, pending, &before.values, values)?;
-            if next == pending && new.is_none() {
-                continue;
+            let waiting = self.still_waiting(*topic, pending, &before.values, values)?;
+            let (next, is_shared) = self.after_update(*topic, waiting, &before.values, values)?;
+            let is_insert = next.is_some_and(|(_, op)| op == RowOp::Insert);
+            let is_same = next == pending && new.is_none();
+            if !is_same {
+                if let Some(stored) = stored.filter(|_| is_insert) {
+                    // The message of the INSERT must not be appended a second time.
+                    let expected = unchanged(&keys.pending(row), stored.version);
+                    self.draft.expect(expected);
+                }
+                self.reschedule(*topic, &before.key, next)?;
             }
-            if let Some(stored) = stored.filter(|_| next.is_some()) {
-                // The message must not be scheduled again if it was appended meanwhile.
-                let key = keys.pending(row_of(&before.key));
-                self.draft.expect(unchanged(&key, stored.version));
+            if let Some((due_at, _)) = next.filter(|_| is_shared && (is_same || is_insert)) {
+                self.push(keys.due(due_at, row), Some(SHARED_BY_UPDATE.into()), None)?;
             }
-            self.reschedule(*topic, &before.key, next)?;
         }
         Ok(())
     }
 
-    /// Returns the time and the operation of a row's scheduled message after an UPDATE.
-    fn after_update(
+    /// Returns the time and the operation that a row's earlier message has after an UPDATE.
+    fn still_waiting(
         &self,
         topic: TopicId,
         pending: Option<(WallTimeUs, RowOp)>,
         before: &[Value],
         values: &[Value],
     ) -> types::Result<Option<(WallTimeUs, RowOp)>> {
-        let table = &self.prepared.table;
-        // A message that waits ends if its route does not select the row any more.
-        let mut waiting = None;
-        if let Some((due_at, op)) = pending
-            && let Some(at) = self.matching_route(topic, op, values)?
-        {
-            self.route_key(at, values)?;
-            let time = self.due_at(at, values)?;
-            let now = self.context.session.now;
-            let has_moved = time != self.due_at(at, before)?;
-            let moved = has_moved.then(|| time.map_or(now, |time| time.max(now)));
-            waiting = Some((moved.unwrap_or(due_at), op));
+        let Some((due_at, op)) = pending else {
+            return Ok(None);
+        };
+        let Some(at) = scheduled_route(&self.prepared.table, topic, op) else {
+            // The transaction that has dropped the source may add it again.
+            return Ok(pending.filter(|_| self.is_redefined));
+        };
+        if !self.matches(at, values)? {
+            return Ok(None);
         }
+        self.route_key(at, values)?;
+        let (time, now) = (self.due_at(at, values)?, self.context.session.now);
+        // The expression may fail for the old row, which the UPDATE must be able to correct.
+        Ok(Some(match self.due_at(at, before) == Ok(time) {
+            true => (due_at, op),
+            false => (time.map_or(now, |time| time.max(now)), op),
+        }))
+    }
+
+    /// Returns the time and the operation of a row's scheduled message after an UPDATE, and true if
+    /// it stands for the message of this UPDATE.
+    fn after_update(
+        &self,
+        topic: TopicId,
+        waiting: Option<(WallTimeUs, RowOp)>,
+        before: &[Value],
+        values: &[Value],
+    ) -> types::Result<(Option<(WallTimeUs, RowOp)>, bool)> {
         // In a table with a TTL, an UPDATE that changes nothing is written too.
-        let is_change = table.ttl_seconds.is_none() || before != values;
+        let is_change = self.prepared.table.ttl_seconds.is_none() || before != values;
         let of_update = self.matching_route(topic, RowOp::Update, values)?;
         let Some(at) = of_update.filter(|_| is_change) else {
-            return Ok(waiting);
+            return Ok((waiting, false));
         };
         let is_new_row = |(_, op): &(WallTimeUs, RowOp)| *op == RowOp::Insert;
         Ok(match self.planned(at, values)? {
-            Some((due_at, op)) => Some((due_at, waiting.map_or(op, |(_, op)| op))),
+            Some((due_at, op)) => (Some((due_at, waiting.map_or(op, |(_, op)| op))), true),
             // The UPDATE sends its message now.
-            None => waiting.filter(is_new_row),
+            None => (waiting.filter(is_new_row), false),
         })
     }
 
@@ -239,7 +282,7 @@ impl RowWriter<'_> {
         next: Option<(WallTimeUs, RowOp)>,
     ) -> Result<()> {
         let (keys, row) = (keys_of(&self.prepared.table, topic), row_of(row_key));
-        let before = Pending::load(self.context.snapshot(), keys, row)?;
+        let before = self.pending(keys, row)?;
         if let Some(before) = before {
             self.push(keys.due(before.due_at, row), None, None)?;
         }

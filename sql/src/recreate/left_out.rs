@@ -49,15 +49,18 @@ impl Objects<'_> {
             }
         }
         for route in &table.routes {
-            if self.new_topic(route.topic_id).is_some() {
+            let Some(topic) = self.catalog.topic_by_id(self.read, route.topic_id)? else {
                 continue;
+            };
+            let (op, topic) = (route.op.as_str(), topic.record.qualified_name());
+            let source = format!("source {name} ON {} of topic {topic}", op.to_uppercase());
+            if self.new_topic(route.topic_id).is_none() {
+                left_out.push(format!("{source}: the topic is not restored with it"));
             }
-            let topic = self.catalog.topic_by_id(self.read, route.topic_id)?;
-            if let Some(topic) = topic {
-                let (op, topic) = (route.op.as_str(), topic.record.qualified_name());
-                let op = op.to_uppercase();
+            if route.deliver_at.is_some() {
                 left_out.push(format!(
-                    "source {name} ON {op} of topic {topic}: the topic is not restored with it"
+                    "scheduled messages that were waiting for the DELIVER AT of {source}: the \
+                     restored rows send no messages"
                 ));
             }
         }

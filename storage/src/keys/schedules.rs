@@ -3,8 +3,9 @@
 //! | after table id and topic id | value after the version |
 //! |---|---|
 //! | 0, row | time at which the row's message is due (i64), operation (u8) |
-//! | 1, that time (i64), row | empty |
+//! | 1, that time (i64), row | empty, or the operation (u8) if an UPDATE shares the message |
 //! | 2, row | empty; the running backfill does not have to send the row |
+//! | 3, row | empty; the row has changed since DROP SOURCE, in a transaction that has not ended |
 //!
 //! `row` is the part of a row's key after the table: its owner and its primary key. The table id is
 //! the table's own, and not its storage id.
@@ -17,8 +18,16 @@ use super::encoding::MalformedKey;
 const PENDING: u8 = 0;
 const DUE: u8 = 1;
 const SENT: u8 = 2;
+const CHANGED: u8 = 3;
+const DROPPED: u8 = 4;
 /// Inverts the sign of a time, so that negative times sort first.
 const SIGN: u64 = 1 << 63;
+
+/// The key of the sources that a transaction has dropped, as JSON. The transaction deletes it
+/// before it commits. No table or topic has the id 0.
+pub fn dropped_sources() -> Vec<u8> {
+    ScheduleKeys { table: 0, topic: 0 }.prefix(DROPPED)
+}
 
 /// The keys of one table and one topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,5 +75,11 @@ impl ScheduleKeys {
     /// The key that marks a row as sent. With an empty `row`, the prefix of all of them.
     pub fn sent(self, row: &[u8]) -> Vec<u8> {
         [&self.prefix(SENT), row].concat()
+    }
+
+    /// The key that marks a row as changed since DROP SOURCE. With an empty `row`, the prefix of
+    /// all of them.
+    pub fn changed(self, row: &[u8]) -> Vec<u8> {
+        [&self.prefix(CHANGED), row].concat()
     }
 }

@@ -186,6 +186,19 @@ fn a_single_table_keeps_its_comments_and_grants() {
 }
 
 #[test]
+fn a_restore_says_that_scheduled_messages_are_left_out() {
+    let database = database();
+    let source = "CREATE TOPIC due; ALTER TOPIC due ADD SOURCE parts ON INSERT DELIVER AT (added)";
+    database.ok("root", source);
+    let said = "scheduled messages that were waiting for the DELIVER AT of source demo.parts ON \
+                INSERT of topic demo.due: the restored rows send no messages";
+    for selection in [namespace("demo", "copy"), table("parts", "old")] {
+        let left_out = described(&database, &selection).expect("exists").left_out;
+        assert!(left_out.iter().any(|what| what == said), "{left_out:?}");
+    }
+}
+
+#[test]
 fn a_single_table_depends_on_no_other_object() {
     let database = database();
     create(&database, &table("parts", "old"));

@@ -132,3 +132,16 @@ async fn slow_statements_show_no_password_and_nothing_of_a_dropped_user() {
         json!([])
     );
 }
+
+#[tokio::test]
+async fn a_block_sets_passwords_and_does_not_show_them() {
+    let cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    let block = "DO $$ BEGIN IF true THEN CREATE ROLE bob LOGIN PASSWORD 'a long secret'; END IF;
+        ALTER ROLE bob PASSWORD 'another secret'; END $$";
+    let shown = "SELECT query FROM system.activity WHERE state = 'active'";
+    let reply = root.sql(&format!("{block}; {shown}")).await;
+    let rows = &reply.results()[1]["rows"];
+    assert!(rows.to_string().contains("DO; SELECT"), "{reply:?}");
+    postgres_clients::connect(&cluster, 0, "bob", "another secret").await;
+}

@@ -196,10 +196,10 @@ impl<'a> Sent<'a> {
     /// for a lock on a table, until another migration has ended. The others may have to read or
     /// change all rows of a table.
     pub fn deadline_ms(&self) -> u64 {
-        let kind = self.statement().kind();
-        let is_long = ["ALTER", "CREATE", "DELETE", "LOCK", "REINDEX", "UPDATE"]
-            .iter()
-            .any(|word| kind.starts_with(word));
+        let is_long = self.statement().runs_any(|statement| {
+            let words = ["ALTER", "CREATE", "DELETE", "LOCK", "REINDEX", "UPDATE"];
+            words.iter().any(|word| statement.kind().starts_with(word))
+        });
         match is_long || self.locks_session(|action| action == AdvisoryAction::Lock) {
             true => DEADLINE_MAX_MS,
             false => DEADLINE_DEFAULT_MS,
@@ -294,6 +294,8 @@ mod tests {
         }
         for (text, deadline) in [
             ("alter table t ADD PRIMARY KEY (a)", DEADLINE_MAX_MS),
+            ("DO $$ BEGIN CREATE INDEX ON t (a); END $$", DEADLINE_MAX_MS),
+            ("EXECUTE AS USER 'ann' (DELETE FROM t)", DEADLINE_MAX_MS),
             ("SELECT PG_ADVISORY_LOCK_shared(1)", DEADLINE_MAX_MS),
             ("SELECT pg_advisory_xact_lock(1)", DEADLINE_DEFAULT_MS),
             ("SELECT 'pg_advisory_lock'", DEADLINE_DEFAULT_MS),

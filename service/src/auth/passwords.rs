@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
-use tokio::runtime::Handle;
 use types::limits::{
     PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES, PASSWORDS_AT_ONCE, PASSWORDS_WAITING_MAX,
     WRONG_PROOF_MS,
@@ -173,14 +172,20 @@ impl PasswordWork {
         Ok(checked)
     }
 
-    /// Runs `work` on the current thread, for callers that are not async. Meanwhile, Tokio moves
-    /// the other tasks of this thread to other threads.
+    /// Runs `work` on the current thread, for callers that are not async. If this thread serves
+    /// requests, Tokio moves its other tasks to other threads meanwhile.
     fn run_here<T>(&self, work: impl FnOnce() -> T) -> Result<T> {
         let _place = self.place(Asker::Server)?;
-        Ok(tokio::task::block_in_place(|| {
-            let _turn = Handle::current().block_on(self.turns.turn(Asker::Server));
+        let in_turn = || {
+            // The task cannot yield here, so it must not run out of Tokio's budget.
+            let turn = tokio::task::unconstrained(self.turns.turn(Asker::Server));
+            let _turn = futures::executor::block_on(turn);
             work()
-        }))
+        };
+        Ok(match sql::work::has_own_thread() {
+            true => in_turn(),
+            false => tokio::task::block_in_place(in_turn),
+        })
     }
 
     fn place(&self, asker: Asker) -> Result<Share<Asker>> {

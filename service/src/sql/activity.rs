@@ -160,10 +160,8 @@ impl Listed {
     /// Returns the beginning of the text. For a request that may contain a password, it returns
     /// only the kinds of the statements.
     fn text(&self) -> String {
-        let is_secret =
-            |of: &Statement| matches!(of, Statement::CreateUser(_) | Statement::AlterUser(_));
         let parts = &self.request.parts;
-        let texts: Vec<&str> = match self.statements.iter().any(is_secret) {
+        let texts: Vec<&str> = match self.statements.iter().any(Statement::holds_password) {
             true => self.statements.iter().map(Statement::kind).collect(),
             false if parts.is_empty() => vec![&self.request.text],
             false => parts.iter().map(|part| part.text.as_str()).collect(),

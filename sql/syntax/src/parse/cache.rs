@@ -102,7 +102,8 @@ impl StatementCache {
         let length = text.len();
         let is_repeated = length <= LONG_MAX_BYTES
             && (text.contains("$1") || (length <= SHORT_MAX_BYTES && self.was_used(text)));
-        if is_repeated && !statements.iter().any(holds_password) {
+        // Passwords in plain text must not outlive their request.
+        if is_repeated && !statements.iter().any(Statement::holds_password) {
             self.texts(length).insert(text.to_owned(), parsed);
         }
         statements
@@ -124,16 +125,6 @@ impl StatementCache {
             true => &self.short,
             false => &self.long,
         }
-    }
-}
-
-/// Returns true if the statement contains a password. Passwords in plain text must not outlive
-/// their request.
-fn holds_password(statement: &Statement) -> bool {
-    match statement {
-        Statement::CreateUser(_) | Statement::AlterUser(_) => true,
-        Statement::Do(block) => block.has(holds_password),
-        _ => false,
     }
 }
 

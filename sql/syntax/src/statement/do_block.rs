@@ -28,8 +28,8 @@ pub struct DoBlock {
 
 impl DoBlock {
     /// Returns true if `is_meant` holds for a statement of the block.
-    pub fn has(&self, is_meant: fn(&Statement) -> bool) -> bool {
-        fn any(steps: &[DoStep], is_meant: fn(&Statement) -> bool) -> bool {
+    pub fn has(&self, is_meant: &dyn Fn(&Statement) -> bool) -> bool {
+        fn any(steps: &[DoStep], is_meant: &dyn Fn(&Statement) -> bool) -> bool {
             steps.iter().any(|step| match step {
                 DoStep::Run(statement) => is_meant(statement),
                 DoStep::If(branches) => branches.iter().any(|of| any(&of.steps, is_meant)),

@@ -146,6 +146,24 @@ impl Statement {
         }
     }
 
+    /// Returns true if `is_meant` holds for this statement, or for one that runs as a part of it.
+    pub fn runs_any(&self, is_meant: fn(&Statement) -> bool) -> bool {
+        let runs = |part: &Statement| part.runs_any(is_meant);
+        is_meant(self)
+            || match self {
+                Statement::Do(block) => block.has(&runs),
+                Statement::ExecuteAs(execute) => runs(&execute.statement),
+                Statement::With(with) => with.statements().any(runs),
+                Statement::CreateNamespace(create) => create.elements.iter().any(runs),
+                _ => false,
+            }
+    }
+
+    /// Returns true if the text of the statement may contain a password.
+    pub fn holds_password(&self) -> bool {
+        self.runs_any(|of| matches!(of, Statement::CreateUser(_) | Statement::AlterUser(_)))
+    }
+
     /// Returns true if the statement creates a temporary table, view or sequence.
     pub fn creates_temporary(&self) -> bool {
         let (is_temporary, name) = match self {
@@ -153,7 +171,7 @@ impl Statement {
             Statement::CreateTableAs(create) => (create.table.temporary, &create.table.name),
             Statement::CreateView(create) => (create.temporary, &create.name),
             Statement::CreateSequence(create) => (create.temporary, &create.name),
-            Statement::Do(block) => return block.has(Statement::creates_temporary),
+            Statement::Do(block) => return block.has(&Statement::creates_temporary),
             _ => return false,
         };
         is_temporary || name.namespace.as_deref() == Some(PG_TEMP)

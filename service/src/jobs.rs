@@ -245,10 +245,16 @@ impl JobService {
     /// The error with which the job failed, `SQL_EXECUTION_ERROR` if its table, index or column was
     /// dropped, and those of [`JobService::wait_for_end`].
     pub async fn wait_for_success(&self, id: JobId, deadline: Instant) -> Result<Found<Job>> {
+        let job = self.catalog.job(&*self.consensus.local_view().state, id);
+        let job = self.consensus.stored(job)?;
+        // The messages of a backfill stay when it is cancelled.
+        let may_send = job.is_none_or(|job| job.record.work == JobWork::Backfill);
         let Some(found) = self.wait_for_end(id, deadline).await? else {
-            let message =
-                "the table, index or column of the statement was dropped while it was running";
-            return Err(Error::new(ErrorCode::SqlExecutionError, message));
+            let message = "the table, index, column or source of the statement was dropped while \
+                           it was running";
+            let mut error = Error::new(ErrorCode::SqlExecutionError, message);
+            error.maybe_applied = may_send;
+            return Err(error);
         };
         match found.record.state.error() {
             Some(error) => Err(error),

@@ -30,6 +30,10 @@ pub struct Job {
     pub state: JobState,
     /// Number of rows that were processed.
     pub rows_done: u64,
+    /// While a backfill checks its rows, the key of the next one. The position in `state` stays at
+    /// the beginning meanwhile, because a leader of 5024a059 would send the rows from there on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub next_checked: Vec<u8>,
     /// The user who ran the statement.
     pub started_by: String,
     /// Time at which the job started.
@@ -139,7 +143,7 @@ pub enum JobState {
     },
     /// The job has succeeded.
     Done,
-    /// The job has failed, and its changes were undone.
+    /// The job has failed. Its changes were undone, except for messages that it has sent.
     Failed {
         /// The error code, as clients see it.
         code: String,
@@ -151,6 +155,9 @@ pub enum JobState {
         /// The objects that the error is about.
         #[serde(default)]
         subject: Box<Subject>,
+        /// True if the job may have sent messages.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        maybe_applied: bool,
     },
 }
 
@@ -162,6 +169,7 @@ impl JobState {
             message: error.message.clone(),
             sqlstate: error.state.as_str().to_owned(),
             subject: Box::new(error.subject()),
+            maybe_applied: error.maybe_applied,
         }
     }
 
@@ -172,17 +180,16 @@ impl JobState {
             message,
             sqlstate,
             subject,
+            maybe_applied,
         } = self
         else {
             return None;
         };
         let code = ErrorCode::from_str_opt(code).unwrap_or(ErrorCode::SqlExecutionError);
         let state = SqlState::from_str_opt(sqlstate).unwrap_or(SqlState::of(code));
-        Some(
-            state
-                .error(code, message)
-                .with_subject(Subject::clone(subject)),
-        )
+        let mut error = state.error(code, message);
+        error.maybe_applied = *maybe_applied;
+        Some(error.with_subject(Subject::clone(subject)))
     }
 }
 

@@ -26,7 +26,10 @@ impl StatementBatch<'_> {
         let starts_job = |statement: &Statement| {
             matches!(
                 statement,
-                Statement::CreateIndex(_) | Statement::AlterTable(_) | Statement::Do(_)
+                Statement::CreateIndex(_)
+                    | Statement::AlterTable(_)
+                    | Statement::AddSource(_)
+                    | Statement::Do(_)
             )
         };
         // An earlier attempt of this request may have started a job. The new plan is then wrong: it

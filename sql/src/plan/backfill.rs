@@ -1,25 +1,32 @@
 //! Sends the rows that exist when a source is added `WITH (backfill = true)`.
 //!
 //! The rows of a small table are sent in the commit that adds the source. A large table gets a
-//! background job. Meanwhile, the job and the writers mark the rows that they have sent
-//! ([`super::schedules`]), so each row is sent once.
+//! background job, which reads it twice:
+//!
+//! 1. It checks that every row can have a message. The route sends nothing yet, but writers check
+//!    their rows too. So a job that fails because of a row has had no effect.
+//! 2. It sends the rows. The job and the writers mark those that they have sent
+//!    ([`super::schedules`]), so each row is sent once.
 
 use std::sync::Arc;
 
 use prost::Message;
-use sql_catalog::catalog::{Found, PROVISIONAL_INDEX, unchanged};
-use sql_catalog::failure::Result;
+use sql_catalog::catalog::{Catalog, Found, PROVISIONAL_INDEX, unchanged};
+use sql_catalog::failure::{Failure, Result};
 use sql_catalog::work;
 use sql_query::{Chunk, ChunkSize, StoredRow, corrupt, rows_from};
+use storage::Read;
 use storage::keys::{catalog as keys, rows};
 use types::command::{CommandKind, Publish, Published};
 use types::ids::{JobId, Version};
-use types::job::JobWork;
-use types::limits::{SENT_ROWS_MAX, SENT_ROWS_MAX_BYTES};
+use types::job::{Job, JobWork};
+use types::limits::{JOB_CHECK_ROWS, JOB_STEP_BYTES, SENT_ROWS_MAX, SENT_ROWS_MAX_BYTES};
 use types::schema::{RowOp, Table, Topic};
+use types::value::Value;
 
+use super::changes::RowChange;
 use super::context::{Context, failed};
-use super::draft::Draft;
+use super::draft::{Draft, json};
 use super::jobs::{self, StepResult};
 use super::rows::RowWriter;
 use super::schedules::{self, keys_of, row_of};
@@ -38,6 +45,7 @@ pub(super) fn begin(
         let statement = format!("ALTER TOPIC {topic} ADD SOURCE {source} WITH (backfill = true)");
         let job = jobs::start(context, draft, table, statement, JobWork::Backfill)?;
         table.routes[at].backfilled_by = Some(job);
+        table.routes[at].awaits_check = true;
         return Ok(());
     };
     // The record with the new route is not stored yet.
@@ -62,27 +70,100 @@ pub(super) fn begin(
     Ok(())
 }
 
-/// Sends the next rows of a job.
+/// Checks or sends the next rows of a job.
 pub(super) fn step(
     context: &Context<'_>,
     table: &Table,
-    job: JobId,
+    job: &Job,
     next: &[u8],
 ) -> Result<StepResult> {
     let gone = || failed("the source of the background job was dropped");
     let mut routes = table.routes.iter();
-    let at = routes.position(|route| route.backfilled_by == Some(job));
+    let at = routes.position(|route| route.backfilled_by == Some(job.id));
     let at = at.ok_or_else(gone)?;
     let found = context
         .catalog()
         .table_by_id(context.snapshot(), table.id)?;
+    let found = found.ok_or_else(gone)?;
+    if table.routes[at].awaits_check {
+        return check_next(context, &found, at, &job.next_checked);
+    }
+    send_next(context, &found, at, next).map_err(|failure| match failure {
+        Failure::Refused(error) => error.maybe_applied().into(),
+        Failure::Storage(_) => failure,
+    })
+}
+
+/// Checks the next rows for the route at position `at`. After the last one, lets the route send.
+fn check_next(
+    context: &Context<'_>,
+    found: &Found<Table>,
+    at: usize,
+    next: &[u8],
+) -> Result<StepResult> {
+    let size = ChunkSize {
+        rows: JOB_CHECK_ROWS,
+        bytes: JOB_STEP_BYTES,
+    };
+    let Chunk { rows, next } = rows_from(&context.read, &found.record, next, size)?;
+    let writer = RowWriter::unchecked(context, found)?;
+    for row in &rows {
+        if writer.check_message(at, &row.values)? {
+            writer.image(row)?;
+        }
+    }
+    let mut draft = Draft::default();
+    if next.is_none() {
+        let mut table = Table::clone(&found.record);
+        table.routes[at].awaits_check = false;
+        draft.put(found.key.clone(), json(&table));
+    }
+    Ok(StepResult {
+        draft,
+        next: Some(Vec::new()),
+        next_checked: next.unwrap_or_default(),
+        ..StepResult::default()
+    })
+}
+
+impl RowWriter<'_> {
+    /// Checks new rows for the routes that await their check, because the job may be past them.
+    pub fn check_for_backfills(&self, changes: &[&RowChange]) -> types::Result<()> {
+        let routes = self.prepared.table.routes.iter().enumerate();
+        for (at, _) in routes.filter(|(_, route)| route.awaits_check) {
+            for values in changes.iter().filter_map(|change| change.after()) {
+                self.check_message(at, values)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Evaluates the clauses of the route at position `at` for a row. Returns true if the route
+    /// selects the row.
+    fn check_message(&self, at: usize, values: &[Value]) -> types::Result<bool> {
+        if !self.selects(at, values)? {
+            return Ok(false);
+        }
+        self.route_key(at, values)?;
+        self.due_at(at, values).map(|_| true)
+    }
+}
+
+/// Sends the next rows for the route at position `at`.
+fn send_next(
+    context: &Context<'_>,
+    found: &Found<Table>,
+    at: usize,
+    next: &[u8],
+) -> Result<StepResult> {
+    let table = &*found.record;
     let size = ChunkSize {
         rows: SENT_ROWS_MAX,
         bytes: SENT_ROWS_MAX_BYTES,
     };
     let Chunk { rows, mut next } = rows_from(&context.read, table, next, size)?;
     let (owners, topic) = (owners(table, &rows)?, table.routes[at].topic_id);
-    let mut writer = RowWriter::unchecked(context, &found.ok_or_else(gone)?)?;
+    let mut writer = RowWriter::unchecked(context, found)?;
     let (mut messages, mut sent, mut bytes, mut done) = (Vec::new(), Vec::new(), 0, 0);
     for (row, owner) in rows.iter().zip(&owners) {
         if bytes >= SENT_ROWS_MAX_BYTES {
@@ -127,6 +208,25 @@ pub(super) fn finish(draft: &mut Draft, table: &mut Table, job: JobId, is_done: 
         route.backfilled_by = route.backfilled_by.filter(|other| *other != job);
     }
     schedules::forget(draft, &before, &table.routes);
+}
+
+/// Removes a table from the sources of the topics to which a failed job has left it no route.
+pub(super) fn unlist(
+    (catalog, read): (&Catalog, &dyn Read),
+    draft: &mut Draft,
+    before: &Table,
+    after: &Table,
+) -> Result<()> {
+    for id in before.routes.iter().map(|route| route.topic_id) {
+        if after.routes.iter().all(|route| route.topic_id != id)
+            && let Some(found) = catalog.topic_by_id(read, id)?
+        {
+            let mut topic = Topic::clone(&found.record);
+            topic.sources.retain(|source| *source != after.id);
+            draft.put(found.key, json(&topic));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the owner of each row.

@@ -27,6 +27,7 @@ use types::{Error, ErrorCode};
 use super::context::{Context, Planner, failed};
 use super::draft::{Draft, Plan, json};
 use super::edits::remove_storage;
+use super::expected::Lookups;
 use super::expressions::compile_stored_check;
 use super::indexes::{self, IndexBuilder};
 use super::jobs::StepResult;
@@ -83,6 +84,8 @@ impl Planner {
             is_idle,
             ahead,
         } = input;
+        let lookups = Lookups::new(Arc::clone(read), false);
+        let read = &lookups.state();
         let catalog = self.engine.catalog();
         let Some(found) = catalog.job(&**read, id)? else {
             return Ok(None);
@@ -123,6 +126,7 @@ impl Planner {
             Ok(result) => {
                 (draft, entries) = (result.draft, result.entries);
                 job.rows_done += result.rows;
+                job.next_checked = result.next_checked;
                 if let JobWork::Rewrite(rewrite) = &mut job.work {
                     rewrite.rows_changed += result.changed;
                 }
@@ -134,18 +138,17 @@ impl Planner {
             Err(Failure::Refused(error)) => job.state = JobState::failed(&error),
             Err(failure @ Failure::Storage(_)) => return Err(failure),
         }
-        draft.expect_unchanged(&found);
         if let Some(table) = table
             && !job.is_running()
         {
-            draft.expect_unchanged(&table);
             let mut after = Table::clone(&table.record);
             finish(&mut draft, &mut after, &job);
+            backfill::unlist((catalog, &**read), &mut draft, &table.record, &after)?;
             draft.put(table.key, json(&after));
         }
         draft.job_step(&job, entries, Some(index));
         let plan = draft.into_plan(Answer::done(""))?;
-        let plan = with_changes(plan, sequences.finish(), None)?;
+        let plan = lookups.complete(with_changes(plan, sequences.finish(), None)?)?;
         Ok(Some(JobPlan { plan, job }))
     }
 
@@ -226,7 +229,7 @@ impl Planner {
                     params: &[],
                     in_transaction: false,
                 };
-                backfill::step(&context, table, job.id, next)
+                backfill::step(&context, table, job, next)
             }
             JobWork::Rewrite(rewrite) if now > rewrite.deadline => {
                 let message = "canceling statement due to statement timeout; it changed nothing";

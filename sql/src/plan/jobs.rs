@@ -13,6 +13,7 @@
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use storage::keys::catalog as keys;
 use types::command::{BuiltEntry, Command, CommandKind, Idempotency};
 use types::ids::{JobId, WallTimeUs};
@@ -37,6 +38,8 @@ pub(super) struct StepResult {
     pub draft: Draft,
     /// The key of the next row to process. `None` if there are no more rows.
     pub next: Option<Vec<u8>>,
+    /// The new value of [`Job::next_checked`].
+    pub next_checked: Vec<u8>,
 }
 
 /// Starts a job on a table. The caller must also store the job's id in the table's record.
@@ -47,7 +50,9 @@ pub(super) fn start(
     statement: String,
     work: JobWork,
 ) -> Result<JobId> {
-    let jobs = context.catalog().all_jobs(context.snapshot())?;
+    let jobs = context
+        .catalog()
+        .all_jobs(&context.unexpected(Reason::Limit))?;
     if !has_room(&jobs, &work, context.session.user) {
         let message = "too many background jobs are running already; system.jobs lists them";
         return Err(SqlState::LimitExceeded.failed(message).into());
@@ -64,6 +69,7 @@ pub(super) fn start(
         work,
         state: JobState::Running { next: Vec::new() },
         rows_done: 0,
+        next_checked: Vec::new(),
         started_by: context.session.user.to_owned(),
         started_at: context.session.now,
         updated_at: context.session.now,

@@ -82,9 +82,18 @@ pub struct Route {
     /// The job that sends the messages of the rows which existed before the route, while it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfilled_by: Option<JobId>,
+    /// True until that job has checked that every row can have a message. Until then, the route
+    /// sends nothing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_check: bool,
 }
 
 impl Route {
+    /// Returns true if a job is sending the messages of existing rows.
+    pub fn is_backfilling(&self) -> bool {
+        self.backfilled_by.is_some() && !self.awaits_check
+    }
+
     /// Returns the SQL texts of all expressions, each with the name of its clause.
     pub fn texts(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let filter = self.filter.iter().map(|text| ("WHERE", text.as_str()));

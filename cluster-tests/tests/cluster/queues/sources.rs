@@ -163,3 +163,19 @@ async fn published_messages_commit_with_their_transaction() {
     assert_eq!(json!(payloads), json!([{"a": [1]}, "no JSON", {"n": 2}]));
     assert_eq!(messages[2]["user"], "ann");
 }
+
+#[tokio::test]
+async fn a_backfill_that_fails_has_sent_nothing() {
+    let table = "CREATE TABLE app.t (id INT PRIMARY KEY, n INT);
+        INSERT INTO app.t SELECT n, n - 1400 FROM generate_series(1, 1500) n";
+    let (_cluster, root) = chat(1, table).await;
+    let add = "ALTER TOPIC app.work ADD SOURCE app.t ON INSERT KEY (id + 0 / n) WITH (backfill)";
+    let failed = root.sql(add).await;
+    assert_eq!(failed.body["error"]["sqlstate"], "22012", "{failed:?}");
+    assert_eq!(failed.body["error"]["maybe_applied"], false);
+    assert_eq!(all_of(&root, "app.work", 0).await.len(), 0);
+    root.ok("UPDATE app.t SET n = 1 WHERE n = 0").await;
+    root.ok(add).await;
+    let expected: Vec<String> = (1..=1_500).map(|id| id.to_string()).collect();
+    assert_eq!(keys(&all_of(&root, "app.work", 1_500).await), expected);
+}

@@ -417,6 +417,7 @@ pub fn with_catalog(database: &Database, table: &Table) {
         key: Vec::new(),
         deliver_at: None,
         backfilled_by: None,
+        awaits_check: false,
     });
     database.define(&routed);
 }

@@ -154,6 +154,7 @@ fn the_catalog_hides_tables_that_the_session_may_not_read() {
         key: Vec::new(),
         deliver_at: None,
         backfilled_by: None,
+        awaits_check: false,
     });
     database.define(&secret);
     for sql in [

@@ -608,3 +608,23 @@ fn a_job_stores_the_idempotency_key_of_its_request() {
     let mut others = vec![CommandKind::Write(types::command::Write::default()).into()];
     assert!(!crate::plan::attach_request(&mut others, Some(&once), 0).unwrap());
 }
+
+#[test]
+fn a_backfill_sends_nothing_until_it_has_checked_its_rows() {
+    let database = large();
+    database.ok("root", "CREATE TOPIC out");
+    let add = "ALTER TOPIC out ADD SOURCE t ON INSERT KEY (1 / (b + 1)) WITH (backfill = true)";
+    let job = start(&database, add);
+    database.ok("root", "INSERT INTO t VALUES (-1, 'new', 0, NULL)");
+    database.ok("root", "UPDATE t SET b = 1 WHERE id = 7");
+    // The job may be past these rows.
+    database.refused("root", "INSERT INTO t VALUES (-2, 'new', -1, NULL)");
+    database.refused("root", "UPDATE t SET b = -1 WHERE id = 7");
+    assert!(database.take_events().is_empty());
+    assert!(database.under(&Kind::Schedule.prefix()).is_empty());
+    step(&database, job);
+    database.ok("root", "INSERT INTO t VALUES (-2, 'new', 0, NULL)");
+    assert_eq!(database.take_events().len(), 1);
+    database.end_job(job).unwrap();
+    assert_eq!(database.job(job).unwrap().rows_done, ROWS as u64 + 2);
+}

@@ -200,7 +200,7 @@ pub fn group_row(
         oldest_waiting_ms: position.oldest_waiting_ms(read, tail, now)?.unwrap_or(0),
         redelivered: position.report.redelivered,
         dead_lettered: position.report.dead_lettered,
-        dropped: position.report.dropped,
+        dropped: position.dropped(read, tail)?,
         group_id: position.group,
     })
 }

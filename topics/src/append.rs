@@ -11,7 +11,7 @@ use types::schema::{PayloadMode, RowOp};
 use crate::groups::queue::arrival;
 use crate::message::{Message, Notes};
 use crate::render::RENDERER_VERSION;
-use crate::{ApplyContext, Tail};
+use crate::{ApplyContext, Tail, owners};
 
 /// Appends one message for each target of a row change, and adds their offsets to `appended`. A
 /// target is a partition of a topic.
@@ -77,6 +77,9 @@ pub(crate) fn append_one(
     tail.chain = message.chain;
     batch.put(key, stored);
     tail.store(batch, topic_id, partition);
+    if !message.user.is_empty() {
+        owners::mark(batch, at, (topic_id, partition), offset);
+    }
     arrival::index(batch, at, (topic_id, partition), offset, message)?;
     Ok(offset)
 }

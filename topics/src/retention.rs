@@ -3,7 +3,8 @@
 //!
 //! The leader finds the messages that are [`due`], and proposes to remove them. Apply only checks
 //! that the floor has not changed meanwhile. The positions of groups stay as they are; a position
-//! below the floor moves up at the group's next claim.
+//! below the floor moves up at the group's next claim, and the group counts the messages that it
+//! has missed (`groups/missed.rs`).
 
 use storage::keys;
 use storage::{Batch, Direction, Error, KeyRange, Read};
@@ -11,7 +12,7 @@ use types::command::{ClearTopic, Retain};
 use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 
 use crate::groups::queue::removal;
-use crate::{Tail, chain, message};
+use crate::{Tail, chain, message, owners};
 
 /// The retention limits of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,11 +77,11 @@ pub fn due(
 }
 
 /// Removes all messages of a topic. New messages continue with the next offsets.
-pub fn clear(batch: &mut Batch, command: &ClearTopic) -> storage::Result<()> {
+pub fn clear(batch: &mut Batch, apply_version: u32, command: &ClearTopic) -> storage::Result<()> {
     for partition in 0..command.partitions {
         let tail = Tail::load(batch, command.topic_id, partition)?;
         raise_floor(batch, command.topic_id, partition, tail, tail.next, 0)?;
-        removal::clear(batch, command.topic_id, partition)?;
+        removal::clear(batch, apply_version, command.topic_id, partition)?;
     }
     Ok(())
 }
@@ -124,6 +125,7 @@ fn raise_floor(
         keys::topics::message(topic, partition, floor),
     ));
     removal::forget_dead_letters(batch, topic, partition, tail.earliest..floor)?;
+    owners::forget_below(batch, (topic, partition), floor)?;
     let tail = Tail {
         earliest: floor,
         bytes: if floor == tail.next { 0 } else { bytes },

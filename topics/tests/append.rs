@@ -174,12 +174,14 @@ fn all_keys_of_a_topic_are_under_its_prefixes() {
         consumer_id: String::new(),
         limit: 1,
         lease_ms: 1,
+        max_bytes: 0,
     };
     topics::groups::claim(&mut batch, at(), &claim)
         .unwrap()
         .unwrap();
     let ops = batch.into_ops();
-    let prefixes = keys::topics::all_prefixes(1);
+    let mut prefixes = keys::topics::all_prefixes(1).to_vec();
+    prefixes.push(keys::meta::last_owned_prefix(1));
     let under = |key: &[u8]| prefixes.iter().filter(|p| key.starts_with(p)).count();
     for op in &ops {
         let Op::Put { key, .. } = op else {
@@ -187,8 +189,8 @@ fn all_keys_of_a_topic_are_under_its_prefixes() {
         };
         assert_eq!(under(key), 1);
     }
-    // There is one key of each kind: message, tail, group, cursor, segment, lease and deadline.
-    // Only the key for the end of a lease is missing, since that is written by an acknowledgement.
+    // There is one key of each kind: message, tail, owner, group, cursor, segment, lease and
+    // deadline. Only the key for the end of a lease is missing, which an acknowledgement writes.
     assert_eq!(under(&keys::topics::lease_end(1, "g", 0, "l")), 1);
     assert_eq!(ops.len() + 1, prefixes.len());
 }
@@ -257,7 +259,7 @@ fn the_chain_continues_after_retention_and_clear() {
         topic_id: 1,
         partitions: 1,
     };
-    retention::clear(&mut cut, &clear).unwrap();
+    retention::clear(&mut cut, types::command::APPLY_VERSION, &clear).unwrap();
     assert_eq!(chain_value(&cut, None), chain_value(&whole, Some(2)));
     assert!(chain_value(&cut, Some(1)).is_err());
     let event = event(RowOp::Insert, &[PayloadMode::Full]);

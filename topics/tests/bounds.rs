@@ -83,6 +83,7 @@ impl World {
             consumer_id: String::new(),
             limit,
             lease_ms: 100,
+            max_bytes: 0,
         };
         match self
             .apply(|batch, at| groups::claim(batch, at, &claim))

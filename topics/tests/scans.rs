@@ -92,6 +92,7 @@ impl World {
             consumer_id: String::new(),
             limit: 1,
             lease_ms,
+            max_bytes: 0,
         };
         match self.apply(|batch, at| groups::claim(batch, at, &claim)) {
             Ok(CommandResult::Granted(grant)) => grant,

@@ -12,6 +12,7 @@ use prost::{Message, Oneof};
 
 pub use self::groups::{
     Ack, Claim, ClearTopic, Extend, GroupId, Nack, Position, Release, ResetGroup, Retain, StartAt,
+    Undeliverable,
 };
 pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
 use crate::ids::{JobId, LeaseTimeMs, LogIndex, PartitionId, Term, TopicId, Version, WallTimeUs};
@@ -52,7 +53,11 @@ use crate::schema::{PayloadMode, RowOp};
 ///   Released messages do not count towards a group's limit of messages in flight. It adds
 ///   `Fence` and the change logs of tables. Builds that support it keep the API keys of users,
 ///   and can read the type VECTOR. It adds [`Staged`] Envelopes and the expectation `Value`.
-pub const APPLY_VERSION: u32 = 11;
+/// - 12 adds `max_bytes` of `Claim` and `undeliverable` of `Release`. Groups count the messages
+///   that are removed before they are done. `ArrangeGroup` puts a leased message first among those
+///   of its key, and `TendGroup` repairs options that refer to something dropped. The state marks
+///   the partitions that have messages of users.
+pub const APPLY_VERSION: u32 = 12;
 
 /// The version of apply since which the state has the log index of the last write to each table.
 pub const KEEPS_LAST_WRITES: u32 = 11;

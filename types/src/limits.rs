@@ -520,10 +520,15 @@ pub const LEASE_DONE_SWEEP_MAX: usize = 4;
 pub const NACK_DELAY_MAX_MS: u64 = 43_200_000;
 /// Maximum number of partitions in one request for the latest offsets. Beyond: 400 `INVALID_INPUT`.
 pub const LATEST_OFFSETS_MAX: usize = PARTITIONS_MAX as usize;
-/// Size after which the result of the SQL statement CONSUME gets no further messages. The result
-/// has at least one message, if there are any. It shows payloads as arrays of numbers, which take
-/// several times the size of the payload.
+/// Size after which the result of the SQL statement CONSUME without a group gets no further
+/// messages. The result has at least one message, if there are any. It shows payloads as arrays of
+/// numbers, which take several times the size of the payload.
 pub const SQL_CONSUME_MAX_BYTES: usize = 16 * MIB;
+/// Stored size of the messages after which CONSUME with a group leases no further ones.
+pub const SQL_CLAIM_MAX_BYTES: usize = 4 * MIB;
+/// Largest message in the result of CONSUME. It leaves room for the rest of a response. Beyond: 400
+/// `SQL_EXECUTION_ERROR`, and a group counts a failed attempt.
+pub const SQL_MESSAGE_MAX_BYTES: usize = RESULT_MAX_BYTES - 16 * KIB;
 /// Maximum number of message streams that are open on one node. Beyond: 503 `OVERLOADED`. One user
 /// can have at most half of them, and fewer while others have some. Beyond: 429
 /// `RATE_LIMIT_EXCEEDED`.
@@ -781,6 +786,10 @@ pub const DISK_RESERVE_SMALL_PERCENT: u64 = 20;
 /// Free space beyond the reserve at which a full disk no longer counts as full, in percent of the
 /// reserve.
 pub const DISK_RECOVERY_PERCENT: u64 = 10;
+/// Free space that a transaction above [`ENVELOPE_MAX_BYTES`] needs on a full disk, in multiples of
+/// its size: for the log, its parts, its messages, and a margin. It must only remove data. Beyond:
+/// 503 `DISK_FULL`.
+pub const LARGE_REMOVAL_SPACE_FACTOR: u64 = 4;
 
 // ---- Storage ----------------------------------------------------------------------------------
 
@@ -1015,3 +1024,9 @@ pub const ACTIVITY_ROWS_MAX: usize = 500;
 pub const ACTIVITY_WAIT_MS: u64 = 2_000;
 /// Queries that wait to ask the members for their activity. Beyond: 503 `OVERLOADED`.
 pub const ACTIVITY_QUESTIONS_MAX: usize = 64;
+
+/// Violations that a check of the state reports for each kind of record. Beyond: the rest of the
+/// kind is not checked.
+pub const CHECK_VIOLATIONS_MAX: usize = 20;
+/// The part of a record's key that a violation shows. Beyond: it is cut off.
+pub const CHECK_KEY_MAX_BYTES: usize = 64;

@@ -4,6 +4,7 @@ use cluster_tests::{User, wait};
 use serde_json::{Value, json};
 use std::time::Duration;
 
+use crate::open_transactions::Open;
 use crate::own::Own;
 
 /// Returns a topic whose offsets 0 to 1,199 belong to Bob. Alice has the next one, and the last has
@@ -130,4 +131,34 @@ async fn a_waiting_consume_gets_nothing_that_is_written_after_revoke() {
     alone.refused(403, "FORBIDDEN");
     in_group.refused(403, "FORBIDDEN");
     assert_eq!(own.agent.consume(waits(Some("g"))).await.offsets(), [1_202]);
+}
+
+#[tokio::test]
+async fn a_grant_to_all_users_gives_no_groups_while_a_topic_has_a_published_message_of_a_user() {
+    let own = Own::new().await;
+    own.given(&[
+        "CREATE TOPIC {ns}.out",
+        "GRANT CONSUME ON TOPIC {ns}.out TO ROLE user",
+        "CREATE CONSUMER GROUP 'g' ON {ns}.out",
+    ])
+    .await;
+    let reset = own.sql("RESET CONSUMER GROUP 'g' ON {ns}.out TO LATEST");
+    let open = Open::begin(&own.alice).await;
+    assert_eq!(open.sql(&reset).await.status, 200);
+    own.given(&["EXECUTE AS USER '{ns}_bob' (PUBLISH INTO {ns}.out VALUES ('k', '1'))"])
+        .await;
+    assert_ne!(open.sql("COMMIT").await.status, 200);
+    own.alice.refused(&reset, 403, "PERMISSION_DENIED").await;
+
+    let leased = own.agent.consume(first(&own, Some("g"))).await;
+    assert_eq!(leased.offsets(), [0]);
+    let by_lease = format!("ACK {{ns}}.out GROUP 'g' LEASE '{}'", leased.lease());
+    own.alice
+        .refused(&own.sql(&by_lease), 403, "PERMISSION_DENIED")
+        .await;
+    let ack = json!({"topic_id": own.name("out"), "group_id": "g", "upto_offset": 0});
+    own.alice.ack(ack).await.refused(403, "FORBIDDEN");
+
+    own.given(&["CLEAR TOPIC {ns}.out"]).await;
+    own.alice.ok(&reset).await;
 }

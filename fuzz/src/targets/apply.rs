@@ -151,6 +151,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         group: group(),
         lease_id,
         from_offset: 0,
+        undeliverable: None,
     };
     let reset = ResetGroup {
         topic_id: 1,

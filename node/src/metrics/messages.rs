@@ -47,7 +47,8 @@ const DEAD_LETTERED: Family = Family::counter(
 );
 const DROPPED: Family = Family::counter(
     "duet_topic_group_dropped_total",
-    "Messages of the partition that the group has given up without a dead-letter topic.",
+    "Messages of the partition that the group has given up without a dead-letter topic, or that \
+     were removed before it had acknowledged them.",
 );
 const LEASES: Family = Family::gauge(
     "duet_topic_leases",

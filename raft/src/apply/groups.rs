@@ -8,8 +8,12 @@ use types::command::{ClearTopic, GroupId, Redrive, Retain, TendGroup};
 use types::outcome::CommandResult;
 
 /// Removes all messages of a topic.
-pub(super) fn clear(batch: &mut Batch, command: &ClearTopic) -> storage::Result<CommandResult> {
-    topics::retention::clear(batch, command).map(|()| CommandResult::Done)
+pub(super) fn clear(
+    batch: &mut Batch,
+    apply_version: u32,
+    command: &ClearTopic,
+) -> storage::Result<CommandResult> {
+    topics::retention::clear(batch, apply_version, command).map(|()| CommandResult::Done)
 }
 
 /// Removes old messages of a partition.

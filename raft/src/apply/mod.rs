@@ -342,7 +342,7 @@ fn run(
         Fence(fence) => topics::groups::fence(batch, context.next(), fence)?,
         Release(release) => groups::release(batch, context.next(), release)?,
         Reset(reset) => groups::reset(batch, context.next(), reset)?,
-        ClearTopic(clear) => Ok(groups::clear(batch, clear)?),
+        ClearTopic(clear) => Ok(groups::clear(batch, context.apply_version, clear)?),
         Retain(retain) => Ok(groups::retain(batch, retain)?),
         UseGroup(group) => Ok(groups::record_use(batch, context.next(), group)?),
         ExpireGroup(group) => Ok(groups::expire(batch, context.next(), group)?),

@@ -164,6 +164,7 @@ mod tests {
                 consumer_id: String::new(),
                 limit: 1,
                 lease_ms: 1_000,
+                max_bytes: 0,
             };
             match self.woken(|batch, at| groups::claim(batch, at, &claim)).1 {
                 Ok(Ok(CommandResult::Granted(grant))) => grant.lease_id,
@@ -215,6 +216,7 @@ mod tests {
             group: "a".to_owned(),
             lease_id: world.claim(),
             from_offset: 0,
+            undeliverable: None,
         };
         let (woken, result) = world.woken(|batch, at| groups::release(batch, at, &release));
         assert!(result.unwrap().is_ok());

@@ -1,6 +1,7 @@
 //! CONSUME: returns messages as rows.
 
-use std::time::Duration;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use api::headers::Consistency;
 use api::workers::Payload;
@@ -10,19 +11,23 @@ use sql::statement::{Consume, Given};
 use sql::{Answer, Param, Permissions, ResultColumn, Rows};
 use topics::fetch::{self, Fetched};
 use types::cell::push_json_string;
-use types::command::Position;
-use types::ids::PartitionId;
-use types::limits::{CONSUME_LIMIT_MAX, CONSUME_MAX_BYTES, SQL_CONSUME_MAX_BYTES};
+use types::command::{Position, Undeliverable};
+use types::ids::{Offset, PartitionId};
+use types::limits::{
+    CONSUME_LIMIT_MAX, CONSUME_MAX_BYTES, RESULT_MAX_BYTES, SQL_CLAIM_MAX_BYTES,
+    SQL_CONSUME_MAX_BYTES, SQL_MESSAGE_MAX_BYTES,
+};
 use types::schema::{Role, Topic, User};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Result, SqlState};
 
 use super::batch::StatementBatch;
 use super::{Fragment, invalid, render};
 use crate::call::CallFailure;
 use crate::consensus::View;
 use crate::topics::{
-    ClaimRequest, Claimed, ReadRequest, ReleaseRequest, Start, dead_letter, lease_ms,
+    ClaimRequest, Claimed, GrantWire, Held, ReadRequest, ReleaseRequest, Start, dead_letter,
+    lease_ms, still_held,
 };
 
 /// The messages that a CONSUME asks for.
@@ -153,18 +158,16 @@ impl StatementBatch<'_> {
         let reading = self.service.topics.read(&request, self.call).await?;
         let rows = self.rows(
             (&reading.topic, reading.partition),
-            (wanted.shape, ""),
+            (wanted.shape, "", SQL_CONSUME_MAX_BYTES),
             &reading.messages,
             &reading.view,
         )?;
-        let json = render::result(&wanted.shape.answer(rows), "SELECT", user, self.room())?;
-        Ok(Fragment {
-            json,
-            receipt: None,
-            index: reading.view.index,
-        })
+        let rows = rows.map_err(|too_large| too_large.error())?;
+        Ok(self.fragment(wanted.shape.answer(rows), user, &reading.view)?)
     }
 
+    /// Leases messages. One that fits into no response counts a failed attempt and is delayed, so
+    /// the next claim gets those behind it. Its error is returned if there are none.
     async fn consume_as(
         &mut self,
         wanted: Wanted,
@@ -173,7 +176,7 @@ impl StatementBatch<'_> {
         user: &str,
     ) -> Result<Fragment, CallFailure> {
         let request = ClaimRequest {
-            topic: topic.clone(),
+            topic,
             group,
             partition: wanted.partition,
             start: wanted.start,
@@ -181,89 +184,130 @@ impl StatementBatch<'_> {
             limit: wanted.limit,
             lease_ms: lease_ms(wanted.lease_seconds)?,
             has_default_lease: wanted.lease_seconds.is_none(),
+            max_bytes: Some(SQL_CLAIM_MAX_BYTES as u64),
         };
-        let deadline = self.call.deadline;
-        let wait_until = self.service.topics.wait_until(self.call, wanted.wait);
-        let Claimed { reply, held } = self
-            .service
-            .topics
-            .claim_at_leader(&request, self.caller()?, wait_until, deadline)
-            .await?;
-        let view = self
-            .service
-            .consensus
-            .view_at(reply.index, deadline)
-            .await?;
-        let (Some(grant), Some(held)) = (reply.grant, held) else {
-            return Ok(Fragment {
-                json: render::result(
-                    &wanted.shape.answer(Vec::new()),
-                    "SELECT",
-                    user,
-                    self.room(),
-                )?,
-                receipt: None,
-                index: view.index,
-            });
-        };
-        // Look the topic up by the id in the lease, because another topic may have its name by now.
-        let id = held.lease.topic_id;
-        let found = self.service.catalog.topic_by_id(&*view.state, id);
-        let Some(found) = self.service.consensus.stored(found)? else {
-            let message = format!("topic \"{topic}\" does not exist");
-            return Err(CallFailure::new(ErrorCode::TableNotFound, message));
-        };
-        let granted = fetch::fetch_granted(
-            &*view.state,
-            (id, &request.group),
-            &grant.grant(),
-            CONSUME_MAX_BYTES,
-        );
-        let (messages, left) = self.service.consensus.stored(granted)?;
-        let place = (&*found.record, grant.partition);
-        let rows = self.rows(place, (wanted.shape, &grant.lease_id), &messages, &view)?;
-        let shown = rows.len();
-        let unshown = messages.get(shown).map(|message| message.offset);
-        if let Some(from_offset) = unshown.or(left) {
+        let (service, deadline) = (self.service, self.call.deadline);
+        let mut wait_until = service.topics.wait_until(self.call, wanted.wait);
+        let (mut failed, mut first_error) = (BTreeSet::new(), None);
+        loop {
+            let topics = &service.topics;
+            let claimed = topics.claim_at_leader(&request, self.caller()?, wait_until, deadline);
+            let Claimed { reply, held } = claimed.await?;
+            let view = service.consensus.view_at(reply.index, deadline).await?;
+            let (Some(grant), Some(held)) = (reply.grant, held) else {
+                let rows = first_error.map_or(Ok(Vec::new()), Err::<_, Error>)?;
+                return Ok(self.fragment(wanted.shape.answer(rows), user, &view)?);
+            };
+            let leased = (&grant, &held.lease);
+            let too_large = match self.leased_rows(&request, leased, wanted.shape, &view)? {
+                Err(too_large) => too_large,
+                Ok((rows, surplus)) => {
+                    let count = rows.len();
+                    let mut fragment = self.fragment(wanted.shape.answer(rows), user, &view)?;
+                    self.keep(held, surplus).await?;
+                    fragment.json.push_str(",\"lease_id\":");
+                    push_json_string(&mut fragment.json, &grant.lease_id);
+                    service.metrics.delivered(count);
+                    return Ok(fragment);
+                }
+            };
+            let error = too_large.error();
+            let failure = Undeliverable {
+                error: error.message.clone(),
+                delay_ms: grant.remaining_ms,
+            };
+            if !topics.give_back_after(held.lease, Some(failure)).await {
+                return Err(error.into());
+            }
+            held.undelivered.disarm();
+            if !failed.insert((too_large.partition, too_large.offset)) {
+                return Err(error.into());
+            }
+            (wait_until, first_error) = (Instant::now(), first_error.or(Some(error)));
+        }
+    }
+
+    /// Keeps a lease for the response, after releasing its messages from the offset `surplus` on.
+    /// The claim has limited their stored size, but a few grow far more than others as JSON.
+    async fn keep(&mut self, held: Held, surplus: Option<Offset>) -> Result<()> {
+        if let Some(from_offset) = surplus {
             let rest = ReleaseRequest {
                 from_offset,
                 ..held.lease.clone()
             };
-            // If the release fails, these messages are delivered again when the lease ends.
-            self.service.topics.give_back(rest).await;
+            if !self.service.topics.give_back(rest).await {
+                return Err(still_held());
+            }
         }
-        let mut json = render::result(&wanted.shape.answer(rows), "SELECT", user, self.room())?;
-        json.push_str(",\"lease_id\":");
-        push_json_string(&mut json, &grant.lease_id);
-        self.service.metrics.delivered(shown);
         self.held.push(held);
+        Ok(())
+    }
+
+    fn fragment(&self, answer: Answer, user: &str, view: &View) -> Result<Fragment> {
         Ok(Fragment {
-            json,
+            json: render::result(&answer, "SELECT", user, self.room())?,
             receipt: None,
             index: view.index,
         })
     }
 
-    /// Returns the messages as rows: as many as fit into the response, but at least one.
+    /// Returns the rows of a lease that fit into the response, and the first offset that does not.
+    fn leased_rows(
+        &self,
+        request: &ClaimRequest,
+        (grant, lease): (&GrantWire, &ReleaseRequest),
+        shape: Shape,
+        view: &View,
+    ) -> Result<Result<(MessageRows, Option<Offset>), TooLarge>> {
+        let (state, consensus) = (&*view.state, &self.service.consensus);
+        // Look the topic up by the id in the lease, because another topic may have its name by now.
+        let found = self.service.catalog.topic_by_id(state, lease.topic_id);
+        let Some(found) = consensus.stored(found)? else {
+            let message = format!("topic \"{}\" does not exist", request.topic);
+            return Err(Error::new(ErrorCode::TableNotFound, message));
+        };
+        let group = (lease.topic_id, lease.group.as_str());
+        let granted = fetch::fetch_granted(state, group, &grant.grant(), SQL_CLAIM_MAX_BYTES);
+        let (messages, left) = consensus.stored(granted)?;
+        let place = (&*found.record, grant.partition);
+        let form = (shape, grant.lease_id.as_str(), SQL_MESSAGE_MAX_BYTES);
+        Ok(self.rows(place, form, &messages, view)?.map(|rows| {
+            let unshown = messages.get(rows.len()).map(|message| message.offset);
+            (rows, unshown.or(left))
+        }))
+    }
+
+    /// Returns the messages as rows: as many as fit into `max_bytes` and into the response, but at
+    /// least one, unless that one fits into no response.
     fn rows(
         &self,
         (topic, partition): (&Topic, u32),
-        (shape, lease_id): (Shape, &str),
+        (shape, lease_id, max_bytes): (Shape, &str, usize),
         messages: &[Fetched],
         view: &View,
-    ) -> Result<Vec<Vec<Value>>> {
+    ) -> Result<Result<MessageRows, TooLarge>> {
         let consensus = &self.service.consensus;
         let mut renderer = self.service.topics.renderer(view);
         let mut rows = Vec::with_capacity(messages.len());
+        let used = RESULT_MAX_BYTES - self.room();
+        let max_bytes = max_bytes.min(SQL_MESSAGE_MAX_BYTES.saturating_sub(used));
         let mut bytes = 0;
         for fetched in messages {
             let message = consensus.stored(fetched.message())?;
             let payload = consensus.stored(renderer.payload(&message))?;
             let key = consensus.stored(renderer.key(&message))?;
-            bytes += ROW_BYTES + ESCAPED_MAX * (message.key.len() + message.user.len());
-            bytes += rendered_bytes(payload.as_bytes()) + ESCAPED_MAX * message.notes.len();
-            if bytes > SQL_CONSUME_MAX_BYTES && !rows.is_empty() {
+            let payload = match shape.has_json_payloads {
+                true => json(&Payload::json(payload))?,
+                false => Value::Bytes(payload.into_bytes()),
+            };
+            let texts = message.key.len() + message.user.len() + message.notes.len();
+            bytes += ROW_BYTES + ESCAPED_MAX * texts + rendered_bytes(&payload);
+            if bytes > max_bytes && !rows.is_empty() {
                 break;
+            }
+            if bytes > SQL_MESSAGE_MAX_BYTES {
+                let offset = fetched.offset;
+                return Ok(Err(TooLarge { partition, offset }));
             }
             let user = match message.user {
                 "" => Value::Null,
@@ -274,10 +318,7 @@ impl StatementBatch<'_> {
                 Value::Int(i32::try_from(partition).map_err(|_| too_large())?),
                 Value::BigInt(i64::try_from(fetched.offset).map_err(|_| too_large())?),
                 key.map_or(Value::Null, |key| Value::Text(key.to_owned())),
-                match shape.has_json_payloads {
-                    true => json(&Payload::json(payload))?,
-                    false => Value::Bytes(payload.into_bytes()),
-                },
+                payload,
                 Value::BigInt(message.timestamp_ms()),
                 user,
                 Value::Text(message.op.as_lower_str().to_owned()),
@@ -293,7 +334,26 @@ impl StatementBatch<'_> {
             }
             rows.push(row);
         }
-        Ok(rows)
+        Ok(Ok(rows))
+    }
+}
+
+type MessageRows = Vec<Vec<Value>>;
+
+/// A message that exceeds [`SQL_MESSAGE_MAX_BYTES`].
+struct TooLarge {
+    partition: PartitionId,
+    offset: Offset,
+}
+
+impl TooLarge {
+    fn error(&self) -> Error {
+        let TooLarge { partition, offset } = self;
+        SqlState::LimitExceeded.failed(format!(
+            "the message at offset {offset} of partition {partition} takes more than \
+             {SQL_MESSAGE_MAX_BYTES} bytes in the result of CONSUME; use payload_format = 'json', \
+             which is shorter, or the topic routes of the HTTP interface"
+        ))
     }
 }
 
@@ -302,14 +362,20 @@ const ROW_BYTES: usize = 512;
 /// Maximum number of JSON bytes for one byte of text, as in `\u0001`.
 const ESCAPED_MAX: usize = 6;
 
-/// Returns the size of a payload in the response, where it is an array of numbers.
-fn rendered_bytes(payload: &[u8]) -> usize {
-    let digits = |byte: &u8| match byte {
-        0..10 => 1,
-        10..100 => 2,
-        100.. => 3,
+/// Returns the size of a payload in the response, where it is an array of numbers, or a string with
+/// JSON. The only control characters in JSON are whitespace, which has short escapes.
+fn rendered_bytes(payload: &Value) -> usize {
+    let with_comma = |byte: &u8| match byte {
+        0..10 => 2,
+        10..100 => 3,
+        100.. => 4,
     };
-    payload.iter().map(|byte| digits(byte) + 1).sum()
+    let is_escaped = |byte: &u8| matches!(byte, 0..0x20 | b'"' | b'\\');
+    match payload {
+        Value::Bytes(bytes) => bytes.iter().map(with_comma).sum(),
+        Value::Json(text) => text.len() + text.bytes().filter(is_escaped).count(),
+        _ => 0,
+    }
 }
 
 fn json(value: &impl serde::Serialize) -> Result<Value> {
@@ -397,11 +463,13 @@ mod tests {
 
     #[test]
     fn a_payload_is_counted_with_its_size_in_the_response() {
-        let payload: Vec<u8> = (0..=255).collect();
-        let counted = rendered_bytes(&payload);
-        let mut sent = String::new();
-        write_json(&Value::Bytes(payload), JsonStyle::Cell, &mut sent);
-        // The last number has no comma, and the brackets are counted with the rest of the row.
-        assert_eq!(counted - 1 + 2, sent.len());
+        let numbers = Value::Bytes((0..=255).collect());
+        let text = Value::Json("{\"a\":\n\"\\u0001é\"}".to_owned());
+        // Brackets and quotes are counted with the rest of the row. The last number has no comma.
+        for (payload, around) in [(numbers, 1), (text, 2)] {
+            let mut sent = String::new();
+            write_json(&payload, JsonStyle::Cell, &mut sent);
+            assert_eq!(rendered_bytes(&payload) + around, sent.len());
+        }
     }
 }

@@ -4,9 +4,10 @@ use api::paths;
 use api::topics::{AckRequest, AckResponse, ExtendRequest, ExtendResponse, NackResponse};
 use api::workers::NackBody;
 use bytes::Bytes;
-use raft::apply::idempotency;
+use raft::apply::{all_hold, idempotency};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+use storage::keys;
 use types::Result;
 use types::command::{self, Command, CommandKind, Envelope, Expectation, Idempotency};
 use types::limits::{ACK_OFFSETS_MAX, NACK_DELAY_MAX_MS};
@@ -17,6 +18,7 @@ use super::consume::{lease_ms, unix_ms};
 use super::grants::Claimed;
 use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest};
 use super::{TopicService, bad_input, check_name, check_partition};
+use crate::access::{Visible, no_groups};
 use crate::call::{Call, CallFailure, Reply, key_reused};
 use crate::consensus::View;
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
@@ -245,7 +247,7 @@ impl TopicService {
                 request_id: Bytes::copy_from_slice(&call.request),
                 term,
                 actor: call.caller()?.user.clone(),
-                expectations: vec![Expectation::exists(storage::keys::catalog::topic(topic.id))],
+                expectations: self.consumer_expectations(call, &topic)?,
                 commands: vec![Command::from(build(&topic)?)],
                 idempotency: idempotency_of(call, &reply.body),
             };
@@ -264,6 +266,23 @@ impl TopicService {
                 Outcome::Rejected(Rejection::Refused { error, .. }) => return Err(error.into()),
             }
         }
+    }
+
+    /// Returns the expectations of a consumer's command. If the caller may not see the messages of
+    /// all users, the topic must have none when the command is applied.
+    fn consumer_expectations(&self, call: &Call, topic: &Topic) -> Result<Vec<Expectation>> {
+        let view = self.consensus.local_view();
+        let mut expectations = vec![Expectation::exists(keys::catalog::topic(topic.id))];
+        if let Visible::Own(_) = self.accounts.visible(&view, call.caller()?, topic)?? {
+            let unowned = [Expectation::prefix_empty(keys::meta::last_owned_prefix(
+                topic.id,
+            ))];
+            if !self.consensus.stored(all_hold(&*view.state, &unowned))? {
+                return Err(no_groups());
+            }
+            expectations.extend(unowned);
+        }
+        Ok(expectations)
     }
 
     /// Returns the first response if this request was applied before.

@@ -12,7 +12,7 @@ use types::{Error, limits};
 
 use super::grants::{Claimed, granted};
 use super::wire::{ClaimReply, ClaimRequest, Start};
-use super::{TopicService, check_partition};
+use super::{TopicService, check_partition, max_bytes};
 use crate::call::{CallFailure, Caller};
 use crate::consensus::View;
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
@@ -177,6 +177,8 @@ impl TopicService {
                 true => options.lease_ms(),
                 false => request.lease_ms,
             },
+            // For the command, 0 means no limit.
+            max_bytes: max_bytes(request.max_bytes).max(1) as u64,
         };
         let nothing_for = |ms: u64| Outlook::Nothing {
             until: Some(
@@ -205,7 +207,7 @@ impl TopicService {
     }
 }
 
-fn claim_envelope(claim: &command::Claim, term: Term, actor: &str) -> Envelope {
+pub(crate) fn claim_envelope(claim: &command::Claim, term: Term, actor: &str) -> Envelope {
     let topic = storage::keys::catalog::topic(claim.topic_id);
     Envelope {
         term,

@@ -14,8 +14,8 @@ use api::workers::{ConsumeBody, Deliveries, EarlierAck, PayloadFormat};
 use raft::Raft;
 use topics::fetch;
 use types::limits::{
-    CONSUME_LIMIT_DEFAULT, CONSUME_LIMIT_MAX, CONSUME_MAX_BYTES, LATEST_OFFSETS_MAX,
-    LEASE_DEFAULT_MS, LEASE_MAX_MS, LONG_POLL_DEFAULT_MS, LONG_POLL_MARGIN_MS, STOPPING_POLL_MS,
+    CONSUME_LIMIT_DEFAULT, CONSUME_LIMIT_MAX, LATEST_OFFSETS_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS,
+    LONG_POLL_DEFAULT_MS, LONG_POLL_MARGIN_MS, STOPPING_POLL_MS,
 };
 use types::queue::QUEUES_VERSION;
 use types::schema::Topic;
@@ -25,9 +25,9 @@ use super::acks::{Ack, AckAndClaim};
 use super::claim::Claim;
 use super::query::{MessagesQuery, messages_query};
 use super::read::{ReadRequest, Reading};
-use super::release::LeaseReturn;
+use super::release::{LeaseReturn, still_held};
 use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest, GrantWire, ReleaseRequest, Start};
-use super::{TopicService, bad_input, check_name, check_partition};
+use super::{TopicService, bad_input, check_name, check_partition, max_bytes};
 use crate::call::{Call, Reply};
 use crate::consensus::View;
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
@@ -178,6 +178,7 @@ impl TopicService {
             limit: limit(request.limit)?,
             lease_ms: lease_ms(request.lease_seconds)?,
             has_default_lease: request.lease_seconds.is_none(),
+            max_bytes: request.max_bytes,
         };
         Ok(Some(claim))
     }
@@ -248,8 +249,8 @@ impl TopicService {
         })
     }
 
-    /// Reads the messages of a lease. Releases those that do not fit into the response with
-    /// `give_back` before it is sent, so that the next consume gets them in order.
+    /// Reads all messages of a lease. While a member has 5024a059, a claim can lease more than
+    /// `max_bytes`. There is a response then only if `give_back` has released the rest.
     pub(super) async fn read_granted<F: Future<Output = bool>>(
         &self,
         (view, topic): (View, Arc<Topic>),
@@ -263,13 +264,15 @@ impl TopicService {
             &grant.grant(),
             max_bytes,
         ))?;
-        let mut has_more = grant.has_more;
+        let has_more = grant.has_more || left.is_some();
         if let Some(from_offset) = left {
             let rest = ReleaseRequest {
                 from_offset,
                 ..lease.clone()
             };
-            has_more |= give_back(rest).await;
+            if !give_back(rest).await {
+                return Err(still_held());
+            }
         }
         let end = grant.ranges.last().map_or(0, |(_, end, _)| *end);
         let next_offset = messages.last().map_or(end, |m| m.offset + 1);
@@ -426,14 +429,6 @@ pub(super) fn limit(given: Option<u32>) -> Result<u32> {
         return Ok(limit);
     }
     Err(bad_input(format!("limit must be 1 to {CONSUME_LIMIT_MAX}")))
-}
-
-fn max_bytes(given: Option<u64>) -> usize {
-    given
-        .map_or(CONSUME_MAX_BYTES, |n| {
-            usize::try_from(n).unwrap_or(usize::MAX)
-        })
-        .min(CONSUME_MAX_BYTES)
 }
 
 /// Converts the length of a lease from seconds to milliseconds. Returns INVALID_INPUT if it is out

@@ -34,7 +34,7 @@ use sql::Catalog;
 use storage::Read;
 use topics::render::{Definitions, Renderer};
 use types::ids::TopicId;
-use types::limits::{NAME_MAX_BYTES, STREAMS_OPEN_MAX};
+use types::limits::{CONSUME_MAX_BYTES, NAME_MAX_BYTES, STREAMS_OPEN_MAX};
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 
@@ -54,10 +54,12 @@ pub use self::grants::Claimed;
 pub use self::next::next_claim;
 pub use self::query::stream_query;
 pub use self::read::ReadRequest;
-pub use self::release::{Held, LeaseReturn, Release};
+pub use self::release::{Held, LeaseReturn, Release, still_held};
 pub use self::render::dead_letter;
 pub use self::stream::{MessageStream, STREAM, StreamRequest};
-pub use self::wire::{ClaimRequest, ReleaseRequest, Start};
+pub use self::wire::{ClaimRequest, GrantWire, ReleaseRequest, Start};
+#[cfg(test)]
+pub(crate) use self::{claim::claim_envelope, retention::first_cut};
 
 /// Serves the operations under `/v1/api/topics`. Clones are cheap.
 #[derive(Clone)]
@@ -176,6 +178,12 @@ fn check_name(what: &str, name: &str) -> Result<()> {
     Err(bad_input(format!(
         "{what} must have 1 to {NAME_MAX_BYTES} bytes"
     )))
+}
+
+/// Returns the limit for the stored size of the messages in a response.
+fn max_bytes(given: Option<u64>) -> usize {
+    let given = given.and_then(|bytes| usize::try_from(bytes).ok());
+    given.unwrap_or(usize::MAX).min(CONSUME_MAX_BYTES)
 }
 
 fn bad_input(message: impl Into<String>) -> Error {

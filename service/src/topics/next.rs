@@ -37,6 +37,7 @@ pub fn next_claim(next: &NextMessages) -> Result<ClaimRequest> {
         limit: limit(next.limit.or(Some(1)))?,
         lease_ms: lease_ms(next.lease_seconds)?,
         has_default_lease: next.lease_seconds.is_none(),
+        max_bytes: None,
     })
 }
 

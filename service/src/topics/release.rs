@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
-use types::ErrorCode;
-use types::command::{self, Command, CommandKind, Envelope, Expectation};
+use types::command::{self, Command, CommandKind, Envelope, Expectation, Undeliverable};
 use types::ids::{LogIndex, Term};
 use types::outcome::{Outcome, Rejection};
+use types::{Error, ErrorCode};
 
 use super::TopicService;
 use super::wire::ReleaseRequest;
@@ -47,7 +47,7 @@ impl Handler for Release {
         let call = context.call;
         let (_, term) = topics.consensus.planning_view_for(call).await?;
         let actor = &call.caller()?.user;
-        let released = topics.propose_release(lease, term, actor, call.deadline);
+        let released = topics.propose_release((lease, None), term, actor, call.deadline);
         Ok(Reply::json(&Released {}, released.await?)?)
     }
 }
@@ -105,6 +105,14 @@ impl LeaseReturn {
     }
 }
 
+/// Returns the error for a lease that holds more messages than fit into its response. The consumer
+/// must not get that lease, because its acknowledgement would end all of them.
+pub fn still_held() -> Error {
+    let message = "the leased messages do not fit into one response, and releasing the surplus \
+                   failed; consume again";
+    Error::new(ErrorCode::ClusterUnavailable, message)
+}
+
 /// A lease whose messages are on their way to the client. Dropping this value releases the lease.
 pub struct Held {
     /// The lease.
@@ -127,10 +135,20 @@ impl TopicService {
     /// Releases a lease on the leader. Returns false if that failed; the messages are then
     /// delivered again when the lease ends.
     pub async fn give_back(&self, lease: ReleaseRequest) -> bool {
+        self.give_back_after(lease, None).await
+    }
+
+    /// Same as [`TopicService::give_back`], but counts a `failure` of the first message.
+    pub async fn give_back_after(
+        &self,
+        lease: ReleaseRequest,
+        failure: Option<Undeliverable>,
+    ) -> bool {
         let deadline = Instant::now() + GIVE_BACK_TIMEOUT;
         let given_back = async {
             let (_, term) = self.consensus.planning_view(deadline).await?;
-            self.propose_release(lease, term, "", deadline).await
+            self.propose_release((lease, failure), term, "", deadline)
+                .await
         };
         match given_back.await {
             Ok(_) => true,
@@ -143,7 +161,7 @@ impl TopicService {
 
     async fn propose_release(
         &self,
-        lease: ReleaseRequest,
+        (lease, undeliverable): (ReleaseRequest, Option<Undeliverable>),
         term: Term,
         actor: &str,
         deadline: Instant,
@@ -154,6 +172,7 @@ impl TopicService {
             group: lease.group,
             lease_id: lease.lease_id,
             from_offset: lease.from_offset,
+            undeliverable,
         };
         let envelope = Envelope {
             term,

@@ -45,7 +45,12 @@ impl TopicService {
         let deadline = Instant::now() + VIEW_TIMEOUT;
         let (view, _) = self.consensus.planning_view(deadline).await?;
         let now = self.consensus.raft().now().lease_time;
-        let look = move || topics::groups::untended(&*view.state, now);
+        let version = self.consensus.raft().common_apply_version().unwrap_or(0);
+        let look = move || -> storage::Result<_> {
+            let mut due = topics::groups::unrepaired(&*view.state, version)?;
+            due.extend(topics::groups::untended(&*view.state, now)?);
+            Ok(due)
+        };
         let looked = tokio::task::spawn_blocking(look).await;
         let due = self.consensus.stored(looked.map_err(|_| stopping())?)?;
         for some in due.chunks(AT_ONCE) {

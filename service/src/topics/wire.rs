@@ -25,6 +25,9 @@ pub struct ClaimRequest {
     /// True if the consumer has named no length, so that the group's applies.
     #[serde(default)]
     pub has_default_lease: bool,
+    /// Maximum stored size of the messages, if it is not the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<u64>,
 }
 
 /// An acknowledgement, and a claim in the same group.

@@ -9,8 +9,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use storage::Read;
 use storage::keys::catalog as keys;
+use storage::keys::meta;
+use storage::{Direction, KeyRange, Read};
 use types::grant::{GrantObject, Grantee, Privilege};
 use types::ids::{NamespaceId, TableId, Version};
 use types::schema::{AccessLevel, Role, Table, Topic};
@@ -21,6 +22,7 @@ use types::{Error, ErrorCode};
 use crate::catalog::{Catalog, Found, queues, versioned};
 use crate::failure::Result;
 use crate::session::Session;
+use crate::unexpected::{Reason, Unexpected};
 
 /// The privileges that UPDATE needs. It always reads the rows that it changes.
 pub const UPDATE: &[Privilege] = &[Privilege::Select, Privilege::Update];
@@ -34,7 +36,7 @@ pub const NO_GROUPS: &str = "permission denied: the topic has rows of other user
 /// The permissions of a user, in one snapshot.
 #[derive(Clone, Copy)]
 pub struct Permissions<'a> {
-    read: &'a dyn Read,
+    read: Unexpected<&'a dyn Read>,
     catalog: &'a Catalog,
     user: &'a str,
     role: Role,
@@ -62,7 +64,7 @@ impl<'a> Permissions<'a> {
         role: Role,
     ) -> Permissions<'a> {
         Permissions {
-            read,
+            read: Unexpected(Reason::Rights, read),
             catalog,
             user,
             role,
@@ -102,7 +104,7 @@ impl<'a> Permissions<'a> {
         if table.kind.has_owner() || least == Role::User {
             return Ok(since);
         }
-        if let Some(account) = self.catalog.user(self.read, self.user)? {
+        if let Some(account) = self.catalog.user(&self.read, self.user)? {
             since = since.max(account.version);
         }
         if self.role >= least {
@@ -110,7 +112,7 @@ impl<'a> Permissions<'a> {
         }
         let namespace = GrantObject::Namespace(table.namespace_id);
         for object in [GrantObject::Table(table.id), namespace] {
-            let grants = self.catalog.grants_on(self.read, object)?.into_iter();
+            let grants = self.catalog.grants_on(&self.read, object)?.into_iter();
             let own = grants.filter(|grant| self.includes(&grant.record.grantee));
             since = own.fold(since, |since, grant| since.max(grant.version));
         }
@@ -153,7 +155,7 @@ impl<'a> Permissions<'a> {
         // view, it reads one such as `audit_log`.
         let mut reads_secret = relation.access == AccessLevel::Dba;
         for source in &view.sources {
-            let Some(found) = self.catalog.table_by_id(self.read, source.table_id)? else {
+            let Some(found) = self.catalog.table_by_id(&self.read, source.table_id)? else {
                 return Ok(false);
             };
             reads_secret &= found.record.access != AccessLevel::Dba;
@@ -227,7 +229,7 @@ impl<'a> Permissions<'a> {
         &self,
         is_wanted: impl Fn(Privilege) -> bool,
     ) -> storage::Result<BTreeSet<GrantObject>> {
-        let mut grants = self.catalog.all_grants(self.read)?;
+        let mut grants = self.catalog.all_grants(&self.read)?;
         grants.retain(|found| {
             let mut privileges = found.record.privileges.iter().copied();
             self.includes(&found.record.grantee) && privileges.any(&is_wanted)
@@ -272,7 +274,7 @@ impl<'a> Permissions<'a> {
     }
 
     /// Returns true if a consumer of the topic may use its groups. A group leases and acknowledges
-    /// the messages of all owners.
+    /// the messages of all owners, whether they come from rows or were published.
     ///
     /// # Errors
     /// If the storage fails.
@@ -280,15 +282,20 @@ impl<'a> Permissions<'a> {
         if self.consumes_all_owners(topic)? {
             return Ok(true);
         }
-        // Dead letters keep their owners.
+        let owned = KeyRange::prefix(&meta::last_owned_prefix(topic.id));
+        let first = self.read.scan(&owned, Direction::Forward).next();
+        if first.transpose()?.is_some() {
+            return Ok(false);
+        }
+        // The topic may get such messages at any moment. Dead letters keep their owners.
         if topic.has_queue_keys {
-            let queues = queues(self.read, None)?;
+            let queues = queues(&self.read, None)?;
             if queues.iter().any(|queue| queue.options.sends_to(topic.id)) {
                 return Ok(false);
             }
         }
         for source in &topic.sources {
-            let table = self.catalog.table_by_id(self.read, *source)?;
+            let table = self.catalog.table_by_id(&self.read, *source)?;
             if table.is_some_and(|table| table.record.kind.has_owner()) {
                 return Ok(false);
             }
@@ -373,7 +380,7 @@ impl<'a> Permissions<'a> {
         privilege: Privilege,
     ) -> storage::Result<bool> {
         for object in objects {
-            let grant = self.catalog.grant(self.read, object, grantee)?;
+            let grant = self.catalog.grant(&self.read, object, grantee)?;
             if grant.is_some_and(|grant| grant.record.privileges.contains(&privilege)) {
                 return Ok(true);
             }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use sql_catalog::catalog::{Found, queues};
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use sql_syntax::names::full_name;
 use sql_syntax::parse::default_sequences;
 use storage::keys::{Kind, catalog as keys, queues as queue_keys, rows, topics as topic_keys};
@@ -67,8 +68,7 @@ impl Edits {
         Ok(())
     }
 
-    /// Deletes the grants on an object that is dropped. A grant that is created at the same time
-    /// remains without effect, because the ids of such objects are never reused.
+    /// Deletes the grants on an object that is dropped.
     pub fn drop_grants(&mut self, context: &Context<'_>, object: GrantObject) -> Result<()> {
         let grants = context.catalog().grants_on(context.snapshot(), object)?;
         self.grants
@@ -103,7 +103,7 @@ impl Edits {
             let used = default_sequences(column.default.as_ref())?;
             Ok(used.iter().any(|name| names.contains(name)))
         };
-        for found in context.catalog().all_tables(context.snapshot())? {
+        for found in context.search_tables()? {
             let concerned = found.record.columns.iter().map(is_concerned);
             if !concerned
                 .collect::<types::Result<Vec<_>>>()?
@@ -198,10 +198,9 @@ impl Edits {
             .and_then(|edit| edit.after.as_mut()))
     }
 
-    /// Adds the changes to the draft, and expects that the records have not changed.
+    /// Adds the changes to the draft.
     pub fn write(self, draft: &mut Draft) {
         for (_, edit) in self.tables {
-            draft.expect_unchanged(&edit.found);
             let routes = edit.after.as_ref().map(|table| table.routes.as_slice());
             schedules::forget(draft, &edit.found.record, routes.unwrap_or_default());
             match edit.after {
@@ -216,7 +215,6 @@ impl Edits {
             }
         }
         for (_, edit) in self.topics {
-            draft.expect_unchanged(&edit.found);
             match edit.after {
                 Some(topic) => draft.put(edit.found.key, json(&topic)),
                 None => remove_topic(draft, edit.found.key, &edit.found.record),
@@ -269,7 +267,7 @@ fn remove_table(draft: &mut Draft, key: Vec<u8>, table: &Arc<Table>) {
 fn check_unused(context: &Context<'_>, dropped: &[Found<Topic>]) -> Result<()> {
     let is_dropped = |id: TopicId| dropped.iter().any(|topic| topic.record.id == id);
     for topic in dropped.iter().filter(|topic| topic.record.has_queue_keys) {
-        for queue in queues(context.snapshot(), None)? {
+        for queue in queues(&context.unexpected(Reason::Search), None)? {
             if queue.options.sends_to(topic.record.id) && !is_dropped(queue.topic_id) {
                 let message = format!(
                     "cannot drop topic {} because it has the dead letters of consumer group \
@@ -296,6 +294,7 @@ fn remove_topic(draft: &mut Draft, key: Vec<u8>, topic: &Arc<Topic>) {
     );
     draft.delete_prefix(&topic_keys::messages_prefix(topic.id));
     draft.delete_prefix(&topic_keys::tails_prefix(topic.id));
+    draft.delete_prefix(&storage::keys::meta::last_owned_prefix(topic.id));
     for kind in [
         Kind::Group,
         Kind::Cursor,

@@ -2,10 +2,11 @@
 //! GROUP, which deletes the group's keys.
 
 use sql_catalog::answer::Answer;
-use sql_catalog::catalog::group_options;
+use sql_catalog::catalog::{Found, group_options};
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use sql_syntax::statement::{self, AckTarget, Given};
-use storage::keys::{queues as queue_keys, topics as keys};
+use storage::keys::{meta, queues as queue_keys, topics as keys};
 use types::command::{Ack, CommandKind, Expectation, Extend, Fence, Nack, Position, ResetGroup};
 use types::ids::{Offset, PartitionId};
 use types::limits::{
@@ -34,8 +35,7 @@ pub(super) fn ack(context: &Context<'_>, ack: &statement::Ack) -> Result<Plan> {
             (None, id, self::offsets(context, offsets)?, message)
         }
     };
-    let mut draft = Draft::default();
-    draft.expect(still_exists(&topic));
+    let mut draft = consumer_draft(context, &topic)?;
     draft.command(CommandKind::Ack(Ack {
         topic_id: topic.record.id,
         group,
@@ -82,8 +82,7 @@ pub(super) fn nack(context: &Context<'_>, nack: &statement::Nack) -> Result<Plan
     let error = error.map(|error| error.get(context.params, "error"));
     let error = Nack::kept_error(&error.transpose()?.unwrap_or_default());
     let message = format!("Released messages of lease {lease_id}");
-    let mut draft = Draft::default();
-    draft.expect(still_exists(&topic));
+    let mut draft = consumer_draft(context, &topic)?;
     draft.command(CommandKind::Nack(Nack {
         topic_id: topic.record.id,
         group,
@@ -106,7 +105,7 @@ pub(super) fn extend(context: &Context<'_>, extend: &statement::Extend) -> Resul
         Some(seconds) => seconds
             .get(context.params, "lease_seconds")?
             .saturating_mul(1_000),
-        None => group_options(context.snapshot(), &topic.record, &group)?
+        None => group_options(&context.unexpected(Reason::Query), &topic.record, &group)?
             .map_or(LEASE_DEFAULT_MS, |options| options.record.lease_ms()),
     };
     if !(1..=LEASE_MAX_MS).contains(&lease_ms) {
@@ -114,8 +113,7 @@ pub(super) fn extend(context: &Context<'_>, extend: &statement::Extend) -> Resul
         return Err(invalid(format!("lease_seconds must be 1 to {max}")).into());
     }
     let message = format!("Extended lease {lease_id} to {} s", lease_ms / 1_000);
-    let mut draft = Draft::default();
-    draft.expect(still_exists(&topic));
+    let mut draft = consumer_draft(context, &topic)?;
     draft.command(CommandKind::Extend(Extend {
         topic_id: topic.record.id,
         group,
@@ -129,8 +127,7 @@ pub(super) fn fence(context: &Context<'_>, fence: &statement::Fence) -> Result<P
     let topic = context.consumed_topic(&fence.topic, "FENCE")?;
     let lease_id = name(context, "lease id", &fence.lease_id)?;
     let message = format!("Fenced by lease {lease_id}");
-    let mut draft = Draft::default();
-    draft.expect(still_exists(&topic));
+    let mut draft = consumer_draft(context, &topic)?;
     draft.command(CommandKind::Fence(Fence {
         topic_id: topic.record.id,
         group: name(context, "group name", &fence.group)?,
@@ -146,8 +143,7 @@ pub(super) fn reset(context: &Context<'_>, reset: &statement::ResetGroup) -> Res
     let to = reset
         .to
         .get_as(context.params, "offset", Position::Offset)?;
-    let mut draft = Draft::default();
-    draft.expect(still_exists(&topic));
+    let mut draft = consumer_draft(context, &topic)?;
     draft.command(CommandKind::Reset(ResetGroup {
         topic_id: topic.record.id,
         group: group.clone(),
@@ -167,6 +163,18 @@ pub(super) fn reset(context: &Context<'_>, reset: &statement::ResetGroup) -> Res
     Ok(draft.into_plan(Answer::done(message))?)
 }
 
+/// Begins the plan of a consumer's command. A consumer who may not see the messages of all users
+/// has found none in the topic, and none may arrive before the command is applied.
+fn consumer_draft(context: &Context<'_>, topic: &Found<Topic>) -> Result<Draft> {
+    let mut draft = Draft::default();
+    draft.expect(still_exists(topic));
+    if !context.permissions().consumes_all_owners(&topic.record)? {
+        let owned = meta::last_owned_prefix(topic.record.id);
+        draft.expect([Expectation::prefix_empty(owned)]);
+    }
+    Ok(draft)
+}
+
 /// Drops the group with its leases. A consumer that still requests messages creates the group again
 /// and starts at the position that its request specifies.
 pub(super) fn drop(context: &Context<'_>, drop: &statement::DropGroup) -> Result<Plan> {
@@ -184,16 +192,10 @@ pub(super) fn drop(context: &Context<'_>, drop: &statement::DropGroup) -> Result
         return Err(missing.into());
     }
     let mut draft = Draft::default();
-    // A statement that gives the group options changes the record of the topic.
-    draft.expect_unchanged(&topic);
-    match options {
-        Some(options) => {
-            draft.expect_unchanged(&options);
-            for prefix in queue_keys::group_prefixes(id, group) {
-                draft.delete_prefix(&prefix);
-            }
+    if options.is_some() {
+        for prefix in queue_keys::group_prefixes(id, group) {
+            draft.delete_prefix(&prefix);
         }
-        None => draft.expect([Expectation::exists(key)]),
     }
     for prefix in keys::group_prefixes(id, group) {
         draft.delete_prefix(&prefix);

@@ -1,6 +1,6 @@
 //! Keys of information about the whole state database.
 
-use types::ids::TableId;
+use types::ids::{PartitionId, TableId, TopicId};
 
 use super::Kind;
 use super::encoding::put_bytes;
@@ -20,6 +20,12 @@ pub fn applied() -> Vec<u8> {
 /// [`types::schema::ClusterRecord`] as JSON.
 pub fn cluster() -> Vec<u8> {
     named("cluster")
+}
+
+/// The key of the log indexes at which a restore or a recovery has made a new cluster of this data.
+/// Its value is these indexes (u64 each), in ascending order. It is never removed.
+pub fn foundings() -> Vec<u8> {
+    named("foundings")
 }
 
 /// The key of the record of the last backup. Its value is a version, followed by a
@@ -51,6 +57,21 @@ pub fn default_isolation() -> Vec<u8> {
 pub fn last_write(table: TableId) -> Vec<u8> {
     let mut key = named("last_write");
     key.extend_from_slice(&table.to_be_bytes());
+    key
+}
+
+/// The key of a partition's last message that belongs to a user. Its value is the offset (u64). The
+/// key is removed with that message.
+pub fn last_owned(topic: TopicId, partition: PartitionId) -> Vec<u8> {
+    let mut key = last_owned_prefix(topic);
+    key.extend_from_slice(&partition.to_be_bytes());
+    key
+}
+
+/// The prefix of the [`last_owned`] keys of a topic.
+pub fn last_owned_prefix(topic: TopicId) -> Vec<u8> {
+    let mut key = named("last_owned");
+    key.extend_from_slice(&topic.to_be_bytes());
     key
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use storage::{Batch, keys};
+use storage::{Batch, Read, keys};
 use types::command::Ack;
 use types::ids::Offset;
 use types::limits;
@@ -13,7 +13,7 @@ use super::failure::{CommandFailure, into_result, invalid, lease_lost};
 use super::lease::{self, Lease, Selection};
 use super::lease_id::LeaseId;
 use super::partition::GroupPartition;
-use super::queue::{self, options::options};
+use super::queue::{self, options::options, repair};
 use super::record::{self, Cursor, Group, LeaseRecord};
 use super::segment::SegmentState;
 use crate::{ApplyContext, Tail};
@@ -69,7 +69,7 @@ fn by_lease(batch: &mut Batch, at: ApplyContext, command: &Ack) -> Result<Cursor
         strict: command.strict,
         accept_done: true,
     };
-    if let Some(options) = options(batch, command.topic_id, &command.group)? {
+    if let Some(options) = repair::indexed_options(batch, command.topic_id, &command.group)? {
         let place = (command.topic_id, command.group.as_str(), partition);
         return queue::settle::ack(batch, at, (place, &options), &lease, &selection);
     }
@@ -91,7 +91,13 @@ fn cumulative(
         ..
     } = *command;
     if let Some(options) = options(batch, topic_id, &command.group)? {
-        return queue::settle::ack_upto(batch, at, &options, command, upto);
+        let cursor = keys::topics::cursor(topic_id, &command.group, partition);
+        if batch.get(&cursor)?.is_none() {
+            return Err(invalid(format!("partition {partition} does not exist")));
+        }
+        if !repair::remove_unindexed(batch, topic_id, &command.group)? {
+            return queue::settle::ack_upto(batch, at, &options, command, upto);
+        }
     }
     let tail = Tail::load(batch, topic_id, partition)?;
     let Some(mut work) = GroupPartition::open(batch, at, topic_id, &command.group, partition)?

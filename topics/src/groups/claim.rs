@@ -8,6 +8,7 @@ use types::ids::{Offset, PartitionId};
 use types::limits;
 use types::outcome::{CommandResult, Grant, GrantedRange};
 
+use super::budget::Budget;
 use super::demand::{self, Demand};
 use super::failure::{CommandFailure, into_result, invalid};
 use super::lease;
@@ -21,7 +22,7 @@ use crate::{ApplyContext, Tail};
 
 /// Grants a lease on messages of one partition. Selects first the messages that have to be
 /// delivered again, starting with those that have waited longest, and then fresh messages. The
-/// result is in offset order.
+/// result is in offset order. It ends before the first message that exceeds [`Claim::max_bytes`].
 ///
 /// The first claim creates the group, and sets its position in every partition that the claim
 /// addresses. If there are no messages to grant, a claim changes nothing else, except that a
@@ -220,8 +221,11 @@ fn grant(
 ) -> storage::Result<Vec<GrantedRange>> {
     let Claim { topic_id, .. } = *command;
     let granted = match queue::options::options(batch, topic_id, &command.group)? {
-        Some(options) => queue::claim::grant(batch, at, command, &options, partition)?,
-        None => grant_segments(batch, at, command, partition)?,
+        Some(options) if options.pause_end(at.wall_time).is_some() => Vec::new(),
+        Some(options) if !queue::repair::remove_unindexed(batch, topic_id, &command.group)? => {
+            queue::claim::grant(batch, at, command, &options, partition)?
+        }
+        _ => grant_segments(batch, at, command, partition)?,
     };
     if !granted.is_empty() {
         lease::remove_expired_done(batch, topic_id, &command.group, at.lease_time)?;
@@ -254,11 +258,12 @@ fn grant_segments(
     };
     let limit = u64::from(command.limit);
 
-    let mut granted = grant_again(&mut work, limit, leased)?;
+    let mut budget = Budget::new(at, command, partition);
+    let mut granted = grant_again(&mut work, (limit, &mut budget), leased)?;
     let taken: u64 = granted.iter().map(|range| range.end - range.start).sum();
-    let fresh = (tail.next - work.cursor().next)
-        .min(limit - taken)
-        .min(work.cursor().room());
+    let next = work.cursor().next;
+    let wanted = (limit - taken).min(work.cursor().room());
+    let fresh = budget.take_range(work.read(), next..tail.next.min(next + wanted))?;
     if fresh > 0 {
         let segment = work.append(fresh, leased(1));
         granted.push(GrantedRange {
@@ -274,13 +279,17 @@ fn grant_segments(
 /// Leases messages that have to be delivered again, up to `limit` offsets.
 fn grant_again(
     work: &mut GroupPartition<'_>,
-    limit: u64,
+    (limit, budget): (u64, &mut Budget<'_>),
     leased: impl Fn(u32) -> SegmentState,
 ) -> storage::Result<Vec<GrantedRange>> {
     let mut granted = Vec::new();
     let mut left = limit;
     for segment in work.claimable(limit, limits::CLAIM_SCAN_MAX)? {
-        let end = segment.end.min(segment.start + left);
+        let wanted = segment.start..segment.end.min(segment.start + left);
+        let end = segment.start + budget.take_range(work.read(), wanted)?;
+        if end == segment.start {
+            break;
+        }
         left -= end - segment.start;
         let deliveries = segment.state.deliveries().saturating_add(1);
         granted.push(GrantedRange {

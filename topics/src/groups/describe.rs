@@ -6,6 +6,7 @@ use storage::keys::{self, Kind};
 use storage::{Direction, KeyRange, Read};
 use types::ids::{LeaseTimeMs, Offset, PartitionId, TopicId, WallTimeUs};
 
+use super::missed;
 use super::queue::records::Summary;
 use super::record::{self, Cursor, LeaseRecord};
 use super::segment::Segment;
@@ -41,7 +42,7 @@ pub struct GroupReport {
     pub redelivered: u64,
     /// Number of messages that were moved to a dead-letter topic.
     pub dead_lettered: u64,
-    /// Number of messages that were given up without a dead-letter topic.
+    /// The part of [`GroupPosition::dropped`] that the group has stored.
     pub dropped: u64,
     /// Number of open messages that REDRIVE has returned.
     pub redriven: u64,
@@ -56,6 +57,14 @@ impl GroupPosition {
         let kept = tail.next.saturating_sub(self.committed.max(tail.earliest));
         // Some messages in flight may have been removed by retention. Do not count them.
         (self.in_flight + fresh).min(kept + self.report.redriven)
+    }
+
+    /// Returns the number of messages that were given up without a dead-letter topic, or removed
+    /// before they were done.
+    pub fn dropped(&self, read: &dyn Read, tail: Tail) -> storage::Result<u64> {
+        let place = (self.topic_id, self.group.as_str(), self.partition);
+        let window = self.committed..self.next;
+        Ok(self.report.dropped + missed::uncounted(read, place, window, tail.earliest)?)
     }
 
     /// Returns the age at `now` of the oldest message that is not done, in ms.

@@ -7,7 +7,7 @@ use types::outcome::CommandResult;
 
 use super::failure::{CommandFailure, into_result, invalid, lease_lost};
 use super::lease::{self, Lease, Selection};
-use super::queue::{self, options::options};
+use super::queue::{self, repair::indexed_options};
 use super::record::{self, LeaseRecord};
 use super::segment::SegmentState;
 use crate::ApplyContext;
@@ -47,7 +47,7 @@ fn run(
         return Err(lease_lost("the lease has expired"));
     }
     let expires = at.lease_time.saturating_add(lease_ms);
-    if let Some(options) = options(batch, topic_id, &command.group)? {
+    if let Some(options) = indexed_options(batch, topic_id, &command.group)? {
         let place = (topic_id, command.group.as_str(), lease.record.partition);
         queue::settle::extend(batch, at, (place, &options), &lease, expires)?;
     } else {

@@ -46,6 +46,8 @@
 //! `tests/machine.rs` checks these against a model that stores a state for every offset.
 
 mod ack;
+mod budget;
+pub(crate) mod check;
 mod claim;
 mod deadline;
 mod demand;
@@ -57,6 +59,7 @@ mod holdings;
 mod idle;
 mod lease;
 mod lease_id;
+mod missed;
 mod nack;
 mod partition;
 mod position;
@@ -82,6 +85,7 @@ pub use nack::nack;
 pub use queue::arrange::arrange;
 pub use queue::dead_letters::redrive;
 pub use queue::options::options;
+pub use queue::repair::unrepaired;
 pub use queue::tend::{tend, untended};
 pub use release::release;
 pub use reset::reset;

@@ -7,7 +7,7 @@ use types::outcome::CommandResult;
 
 use super::failure::{CommandFailure, into_result, invalid};
 use super::lease::{self, Lease, Selection};
-use super::queue::{self, options::options};
+use super::queue::{self, repair::indexed_options};
 use super::releaser::Releaser;
 use super::segment::SegmentState;
 use crate::ApplyContext;
@@ -45,7 +45,7 @@ fn run(
         strict: command.strict,
         accept_done: false,
     };
-    if let Some(options) = options(batch, command.topic_id, &command.group)? {
+    if let Some(options) = indexed_options(batch, command.topic_id, &command.group)? {
         queue::settle::nack(batch, at, &options, command, (&lease, &selection))?;
         return Ok(CommandResult::Done);
     }

@@ -9,6 +9,7 @@ use types::queue::QUEUES_VERSION;
 
 use super::holdings::Holdings;
 use super::lease_id::LeaseId;
+use super::missed;
 use super::record::{self, Cursor};
 use super::segment::{self, Segment, SegmentState};
 use crate::ApplyContext;
@@ -26,8 +27,7 @@ pub struct GroupPartition<'b> {
     cursor: Cursor,
     stored: Cursor,
     holdings: Holdings,
-    /// True if the entry's version of apply has the counters of the cursor.
-    counts: bool,
+    apply_version: u32,
 }
 
 impl<'b> GroupPartition<'b> {
@@ -51,7 +51,7 @@ impl<'b> GroupPartition<'b> {
             stored: cursor.clone(),
             cursor,
             holdings: Holdings::default(),
-            counts: at.apply_version >= QUEUES_VERSION,
+            apply_version: at.apply_version,
         }))
     }
 
@@ -189,12 +189,12 @@ impl<'b> GroupPartition<'b> {
 
     fn is_fresh(&self, state: SegmentState) -> bool {
         matches!(state, SegmentState::Ready { deliveries: 0, not_before, .. }
-            if not_before <= self.now || !self.counts)
+            if not_before <= self.now || self.apply_version < QUEUES_VERSION)
     }
 
     /// Counts deliveries of messages that had been delivered before.
     pub fn count_redelivered(&mut self, count: u64) {
-        if self.counts {
+        if self.apply_version >= QUEUES_VERSION {
             self.cursor.redelivered += count;
         }
     }
@@ -205,10 +205,15 @@ impl<'b> GroupPartition<'b> {
     }
 
     /// Moves the position up to the floor. Offsets below it no longer exist, even if they were
-    /// leased.
+    /// leased. Counts those that were not done.
     pub fn trim(&mut self, floor: Offset) -> storage::Result<()> {
         if floor <= self.cursor.committed {
             return Ok(());
+        }
+        if self.apply_version >= missed::COUNTED_SINCE {
+            let place = (self.topic, self.group, self.partition);
+            let window = self.cursor.committed..self.cursor.next;
+            self.cursor.dropped += missed::uncounted(self.batch, place, window, floor)?;
         }
         let removed = self.cursor.committed..floor.min(self.cursor.next);
         if !removed.is_empty() {

@@ -75,7 +75,8 @@ pub struct Cursor {
     /// Number of messages that were moved to a dead-letter topic.
     #[prost(uint64, tag = "8")]
     pub dead_lettered: u64,
-    /// Number of messages that were given up without a dead-letter topic.
+    /// Number of messages that were given up without a dead-letter topic, or removed before they
+    /// were done.
     #[prost(uint64, tag = "9")]
     pub dropped: u64,
     /// The summary of the index, if the group has options.

@@ -10,15 +10,21 @@ use types::outcome::CommandResult;
 
 use super::failure::{CommandFailure, into_result};
 use super::lease::{self, Lease, Selection};
-use super::queue::{self, options::options};
+use super::queue::{self, repair::indexed_options};
 use super::record::{self, LeaseRecord, RangeRecord};
 use super::releaser::Releaser;
 use super::segment::SegmentState;
 use crate::ApplyContext;
 
+/// The version of apply since which a release can count the failure of an undeliverable message.
+const COUNTS_FAILURES_SINCE: u32 = 12;
+
 /// Releases the offsets of a lease from `from_offset` on. They can be granted again at once, and
 /// the delivery does not count. Offsets at the end that were never delivered become fresh again.
 /// Releasing a lease that holds no offsets succeeds and changes nothing.
+///
+/// The delivery of an undeliverable message counts, and the message is delayed. As for the others,
+/// no cumulative acknowledgement covers it.
 ///
 /// # Refusals
 /// `INVALID_INPUT` for an invalid lease id.
@@ -44,8 +50,10 @@ fn run(
     if lease.record.held == 0 {
         return Ok(CommandResult::Done);
     }
-    if let Some(options) = options(batch, command.topic_id, &command.group)? {
-        let released = queue::settle::release(batch, at, &options, command, &lease)?;
+    let failure = command.undeliverable.as_ref();
+    let failure = failure.filter(|_| at.apply_version >= COUNTS_FAILURES_SINCE);
+    if let Some(options) = indexed_options(batch, command.topic_id, &command.group)? {
+        let released = queue::settle::release(batch, at, &options, command, (&lease, failure))?;
         remove_from_lease(batch, command, &released)?;
         return Ok(CommandResult::Done);
     }
@@ -60,6 +68,14 @@ fn run(
         deliveries: piece.state.deliveries().saturating_sub(1),
         releaser: Releaser::of(at, None),
     })?;
+    if let Some((failure, range)) = failure.zip(released.first()) {
+        let first = range.start..range.start + 1;
+        work.rewrite(&[first], |piece| SegmentState::Ready {
+            not_before: at.lease_time.saturating_add(failure.delay_ms),
+            deliveries: piece.state.deliveries() + 1,
+            releaser: Releaser::of(at, None),
+        })?;
+    }
     work.shrink()?;
     work.finish()?;
     remove_from_lease(batch, command, &released)?;

@@ -10,11 +10,10 @@ use types::limits;
 use types::outcome::CommandResult;
 
 use super::failure::{CommandFailure, into_result, invalid};
-use super::partition;
-use super::position;
 use super::queue::{self, options::options};
 use super::record::{self, Cursor, Group};
 use super::segment::Segment;
+use super::{missed, partition, position};
 use crate::ApplyContext;
 
 /// Sets a group's position in one partition or in all, forwards or backwards, and cancels the
@@ -70,14 +69,22 @@ fn run(
     group.complete |= partition.is_none() || partitions == 1;
     record::store(batch, group_key, &group);
 
-    match (options(batch, topic_id, &command.group)?, partition) {
-        (Some(_), _) => {
+    let mut is_queue = options(batch, topic_id, &command.group)?.is_some();
+    for (partition, _) in &targets {
+        let cursor = keys::topics::cursor(topic_id, &command.group, *partition);
+        if is_queue && batch.get(&cursor)?.is_none() {
+            is_queue = !queue::repair::remove_unindexed(batch, topic_id, &command.group)?;
+        }
+        missed::count_before_reset(batch, at, (topic_id, &command.group, *partition))?;
+    }
+    match (is_queue, partition) {
+        (true, _) => {
             for (partition, _) in &targets {
                 queue::removal::forget_all(batch, (topic_id, &command.group, *partition))?;
             }
         }
-        (None, None) => cancel_all_leases(batch, command),
-        (None, Some(one)) => cancel_leases(batch, command, one)?,
+        (false, None) => cancel_all_leases(batch, command),
+        (false, Some(one)) => cancel_leases(batch, command, one)?,
     }
     for (partition, offset) in targets {
         set(batch, at, command, partition, offset)?;

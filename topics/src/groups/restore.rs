@@ -7,7 +7,7 @@ use storage::{Batch, Direction, KeyRange, Read};
 use types::ids::{Offset, PartitionId, TopicId};
 
 use super::partition::GroupPartition;
-use super::queue::{self, options::options};
+use super::queue::{self, repair::indexed_options};
 use super::record::{self, Group};
 use super::releaser::Releaser;
 use super::segment::SegmentState;
@@ -22,7 +22,7 @@ pub fn restore(
     topic: TopicId,
     group: &str,
 ) -> storage::Result<()> {
-    let options = options(batch, topic, group)?;
+    let options = indexed_options(batch, topic, group)?;
     for partition in partitions(batch, topic, group)? {
         if let Some(options) = &options {
             queue::settle::end_leases(batch, at, (topic, group, partition), options)?;
@@ -96,6 +96,7 @@ mod tests {
             consumer_id: String::new(),
             limit,
             lease_ms: 60_000,
+            max_bytes: 0,
         };
         match world.apply(now, |batch, at| claim(batch, at, &command)) {
             Ok(CommandResult::Granted(grant)) => grant,

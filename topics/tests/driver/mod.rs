@@ -122,7 +122,7 @@ impl Driver {
                     topic_id: TOPIC,
                     partitions: self.partitions,
                 };
-                self.apply(|batch, _| retention::clear(batch, &command).map(Ok))
+                self.apply(|batch, at| retention::clear(batch, at.apply_version, &command).map(Ok))
                     .unwrap();
                 String::new()
             }
@@ -402,6 +402,7 @@ impl Driver {
                     group,
                     lease_id,
                     from_offset,
+                    undeliverable: None,
                 };
                 self.apply(|batch, at| groups::release(batch, at, &command))
             }
@@ -430,6 +431,7 @@ impl Driver {
             consumer_id: words.text("by", ""),
             limit: words.get("limit", 100),
             lease_ms: words.get("lease_ms", 60_000),
+            max_bytes: 0,
         };
         self.apply(|batch, at| groups::claim(batch, at, &command))
     }

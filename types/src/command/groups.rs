@@ -72,6 +72,10 @@ pub struct Claim {
     /// Duration of the lease, in ms.
     #[prost(uint64, tag = "8")]
     pub lease_ms: u64,
+    /// Maximum stored size of the leased messages, in bytes. The first one can be larger. 0 for no
+    /// limit. Versions of apply before 12 ignore it.
+    #[prost(uint64, tag = "9")]
+    pub max_bytes: u64,
 }
 
 /// Acknowledges messages of a group, either cumulatively or by lease.
@@ -176,6 +180,22 @@ pub struct Release {
     /// The first offset to release. 0 for all offsets that the lease holds.
     #[prost(uint64, tag = "4")]
     pub from_offset: Offset,
+    /// Set if the first of these messages fits into no response. Its delivery then counts as
+    /// failed. Versions of apply before 12 ignore it.
+    #[prost(message, optional, tag = "5")]
+    pub undeliverable: Option<Undeliverable>,
+}
+
+/// The failure of a message that the server cannot deliver.
+#[derive(Clone, PartialEq, Message)]
+pub struct Undeliverable {
+    /// The reason, for a dead letter.
+    #[prost(string, tag = "1")]
+    pub error: String,
+    /// Time before the next delivery, in ms. A group that limits the deliveries of a message uses
+    /// its backoff instead.
+    #[prost(uint64, tag = "2")]
+    pub delay_ms: u64,
 }
 
 /// Moves a group to another position, and cancels its leases.

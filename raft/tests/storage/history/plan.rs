@@ -38,6 +38,19 @@ pub enum EntryPlan {
     Membership(u8),
 }
 
+impl EntryPlan {
+    /// Returns true if retention may subtract the sizes of a dropped topic's messages from a new
+    /// topic. Only these logs reuse the ids of topics.
+    pub fn may_retain_another_topic(&self) -> bool {
+        let EntryPlan::Envelopes { plans, .. } = self else {
+            return false;
+        };
+        let steps = plans.iter().flat_map(|plan| &plan.steps);
+        let mut after_drop = steps.skip_while(|step| !matches!(step, Step::DropTopic(_)));
+        after_drop.any(|step| matches!(step, Step::Retain { .. }))
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct EnvelopePlan {
     steps: Vec<Step>,
@@ -363,7 +376,9 @@ fn command(step: &Step, model: &Model, state: &dyn Read) -> Command {
                 after: None,
                 ..change
             });
-            write(keys::all_prefixes(topic).to_vec(), gone)
+            let mut prefixes = keys::all_prefixes(topic).to_vec();
+            prefixes.push(storage::keys::meta::last_owned_prefix(topic));
+            write(prefixes, gone)
         }
         Step::Retain {
             topic,
@@ -414,6 +429,7 @@ fn group_command(step: &Step, model: &Model) -> CommandKind {
             consumer_id: consumer(by),
             limit,
             lease_ms,
+            max_bytes: 0,
         }),
         Step::AckLease { .. } | Step::AckUpto { .. } => CommandKind::Ack(ack(step, model)),
         Step::Nack {
@@ -451,6 +467,7 @@ fn group_command(step: &Step, model: &Model) -> CommandKind {
                 group,
                 lease_id,
                 from_offset,
+                undeliverable: None,
             })
         }
         Step::Reset {

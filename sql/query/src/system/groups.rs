@@ -47,7 +47,8 @@ pub struct GroupRow {
     pub redelivered: u64,
     /// Number of messages that were moved to the dead-letter topic.
     pub dead_lettered: u64,
-    /// Number of messages that were given up without a dead-letter topic.
+    /// Number of messages that were given up without a dead-letter topic, or removed before they
+    /// were done.
     pub dropped: u64,
 }
 

@@ -11,15 +11,19 @@ use types::limits::{ARRANGE_MAX, TEND_MAX};
 use types::outcome::CommandResult;
 use types::queue::GroupOptions;
 
-use super::index::{Index, LetGo};
+use super::index::Index;
 use super::options::options;
 use super::records::{Item, Place, Status, Summary};
 use super::removal;
 use crate::groups::failure::{CommandFailure, into_result, invalid};
+use crate::groups::missed;
 use crate::groups::partition::{self, GroupPartition};
 use crate::groups::record::{self, Cursor, Group};
 use crate::groups::segment::SegmentState;
 use crate::{ApplyContext, Tail, fetch};
+
+/// The version of apply since which a leased message holds up all others of its key in a new index.
+const LEASED_FIRST_SINCE: u32 = 12;
 
 /// Creates the group and its missing positions, and builds its index in all partitions.
 ///
@@ -55,7 +59,7 @@ fn run(
         let key = keys::topics::cursor(topic, group, partition);
         let tail = Tail::load(batch, topic, partition)?;
         let cursor: Option<Cursor> = record::load(batch, &key)?;
-        let (end, items) = match &cursor {
+        let (end, mut items) = match &cursor {
             None if command.starts_at_end => (tail.next, Vec::new()),
             None => (tail.earliest, Vec::new()),
             Some(cursor) if cursor.queue.is_some() => of_index(batch, at, place, &options, left)?,
@@ -73,6 +77,15 @@ fn run(
         };
         record::store(batch, key, &cursor);
         let mut index = Index::open(batch, at, place, &options)?;
+        if at.apply_version >= LEASED_FIRST_SINCE {
+            // After REDRIVE, or in a group without order, an earlier message of a key may wait
+            // while a later one is leased.
+            items.sort_by_key(|(_, item)| item.status() != Status::Leased);
+        } else {
+            for (_, item) in &mut items {
+                item.chain = None;
+            }
+        }
         for (offset, item) in items {
             add(&mut index, offset, item)?;
         }
@@ -99,7 +112,7 @@ fn add(index: &mut Index<'_>, offset: Offset, item: Item) -> storage::Result<()>
     index.add(offset, ("", ""), item)?;
     match is_leased {
         true => Ok(()),
-        false => index.remove(offset, LetGo::Lost),
+        false => index.remove_missed(offset),
     }
 }
 
@@ -117,7 +130,12 @@ fn of_index(
 ) -> storage::Result<Kept> {
     let mut index = Index::open(batch, at, place, options)?;
     let committed = index.cursor.committed;
-    let end = index.summary.granted_end.max(committed);
+    let mut end = index.summary.granted_end.max(committed);
+    if at.apply_version >= missed::COUNTED_SINCE {
+        // The new index must not count the removed messages that this one has counted.
+        let floor = Tail::load(index.batch, place.0, place.2)?.earliest;
+        end = end.max(floor.min(index.cursor.next));
+    }
     let mut items = Vec::new();
     for offset in index.offsets(committed..end, max + 1)? {
         items.extend(index.get(offset)?.map(|item| (offset, item)));

@@ -4,7 +4,7 @@ use storage::Batch;
 use types::ids::{Offset, PartitionId, TopicId};
 
 use super::index::Index;
-use super::options;
+use super::{options, repair};
 use crate::ApplyContext;
 use crate::message::Message;
 
@@ -17,11 +17,20 @@ pub fn index(
     message: &Message<'_>,
 ) -> storage::Result<()> {
     for (_, group, options) in options::all(batch, Some(topic))? {
-        let mut index = Index::open(batch, at, (topic, &group, partition), &options)?;
-        if index.cursor.next == offset {
-            index.add_next(message)?;
+        let opened = Index::open(batch, at, (topic, &group, partition), &options);
+        match opened {
+            Ok(mut index) => {
+                if index.cursor.next == offset {
+                    index.add_next(message)?;
+                }
+                index.finish()?;
+            }
+            Err(error) => {
+                if !repair::remove_unindexed(batch, topic, &group)? {
+                    return Err(error);
+                }
+            }
         }
-        index.finish()?;
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use types::queue::GroupOptions;
 use super::allowance;
 use super::index::{Index, LetGo};
 use crate::ApplyContext;
+use crate::groups::budget::Budget;
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record::{self, Group};
 
@@ -17,7 +18,7 @@ use crate::groups::record::{self, Group};
 const TENDED: (usize, usize) = (16, 256);
 
 /// Leases the messages of one partition whose turn it is, within the limits of the group. Returns
-/// them in offset order. The caller stores the record of the lease.
+/// them in offset order. The group must not be paused. The caller stores the record of the lease.
 pub fn grant(
     batch: &mut Batch,
     at: ApplyContext,
@@ -25,9 +26,6 @@ pub fn grant(
     options: &GroupOptions,
     partition: PartitionId,
 ) -> storage::Result<Vec<GrantedRange>> {
-    if options.pause_end(at.wall_time).is_some() {
-        return Ok(Vec::new());
-    }
     let place = (command.topic_id, command.group.as_str(), partition);
     let group_key = keys::topics::group(command.topic_id, &command.group);
     let mut group: Group = record::required(batch, &group_key)?;
@@ -41,12 +39,17 @@ pub fn grant(
         .min(GROUP_IN_FLIGHT_MAX.saturating_sub(index.summary.leased))
         .min(u64::from(command.limit));
     let mut granted: Vec<(Offset, u32)> = Vec::new();
+    let mut budget = Budget::new(at, command, partition);
     for _ in 0..limit {
-        let Some(offset) = index.take_turn()? else {
+        let Some(offset) = index.next_turn()? else {
             break;
         };
+        if !budget.take_one(index.batch, offset)? {
+            break;
+        }
+        index.take_turn(offset)?;
         if index.is_removed(offset, tail)? {
-            index.remove(offset, LetGo::Lost)?;
+            index.remove_missed(offset)?;
             continue;
         }
         index.let_go(offset, LetGo::Lost)?;

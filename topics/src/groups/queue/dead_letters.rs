@@ -10,8 +10,8 @@ use types::command::{DeadLetterId, Redrive};
 use types::ids::TopicId;
 
 use super::index::Index;
-use super::options::options;
 use super::records::Item;
+use super::repair::indexed_options;
 use crate::groups::record;
 use crate::message::{self, Message};
 use crate::{ApplyContext, Tail};
@@ -39,7 +39,7 @@ fn redrive_one(
     let letter = message::decode(&key, &stored)?;
     let mut notes = letter.notes()?;
     let origin = notes.origin.take().ok_or_else(damaged)?;
-    let Some(options) = options(batch, origin.topic_id, &origin.group)? else {
+    let Some(options) = indexed_options(batch, origin.topic_id, &origin.group)? else {
         return Ok(());
     };
     batch.delete(mark);

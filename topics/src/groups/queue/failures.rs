@@ -38,7 +38,7 @@ impl Index<'_> {
     /// Lets an item be delivered again from a lease time on, if its message still exists.
     pub fn retry_at(&mut self, offset: Offset, at: LeaseTimeMs) -> storage::Result<()> {
         if self.is_removed(offset, Tail::load(self.batch, self.place.0, self.place.2)?)? {
-            return self.remove(offset, LetGo::Lost);
+            return self.remove_missed(offset);
         }
         self.detach(offset)?;
         self.delay(offset, at)

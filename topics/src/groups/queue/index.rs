@@ -106,7 +106,8 @@ impl<'b> Index<'b> {
     }
 
     /// Adds a message below [`Cursor::next`] at the end of its chain. `item` is its history. It
-    /// stays leased or delayed if it is, and otherwise becomes ready in its turn.
+    /// stays leased or delayed if it is, and otherwise becomes ready in its turn. If it names a
+    /// chain, it keeps that one, so `user` and `key` can be unknown.
     pub fn add(
         &mut self,
         offset: Offset,
@@ -114,22 +115,17 @@ impl<'b> Index<'b> {
         item: Item,
     ) -> storage::Result<()> {
         let (status, until) = (item.status(), item.until);
-        let of_key = || hash(user, key);
-        let is_ordered = self.options.ordered_by_key && !key.is_empty();
+        let (lane, chain) = lane_and_chain(self.options, (user, key));
+        let chain = item.chain.filter(|_| self.options.ordered_by_key).or(chain);
         let item = Item {
             status: Status::Blocked.into(),
-            lane: match self.options.fair_by() {
-                FairBy::Nothing => 0,
-                FairBy::User => hash(user, ""),
-                FairBy::Key => of_key(),
-            },
-            chain: is_ordered.then(of_key),
+            lane,
+            chain,
             ..item
         };
         self.cursor.open += 1;
         self.cursor.committed = self.cursor.committed.min(offset);
         self.summary.redriven += u64::from(item.is_redriven);
-        let chain = item.chain;
         self.items.set(offset, Some(item));
         if let Some(number) = chain {
             let mut chain = self.chains.get(self.batch, number)?.unwrap_or_default();
@@ -244,14 +240,19 @@ impl<'b> Index<'b> {
         Ok(())
     }
 
-    /// Detaches the item whose turn it is, and returns its offset.
-    pub fn take_turn(&mut self) -> storage::Result<Option<Offset>> {
+    /// Returns the offset of the item whose turn it is.
+    pub fn next_turn(&mut self) -> storage::Result<Option<Offset>> {
         let Some(number) = self.summary.turns.first else {
             return Ok(None);
         };
         let first = self.lanes.change(self.batch, number)?.first();
         let empty = || record::corrupt(&self.lanes.key(number), "an empty lane has a turn");
-        let offset = first.ok_or_else(empty)?;
+        first.ok_or_else(empty).map(Some)
+    }
+
+    /// Detaches the item of [`Index::next_turn`], and moves its lane to the end of the turns.
+    pub fn take_turn(&mut self, offset: Offset) -> storage::Result<()> {
+        let number = self.item(offset)?.lane;
         self.detach(offset)?;
         let turns = &mut self.summary.turns;
         if turns.first == Some(number) && turns.last != Some(number) {
@@ -260,7 +261,7 @@ impl<'b> Index<'b> {
             self.lanes
                 .push(self.batch, (turns, |lane| &mut lane.in_turns), number)?;
         }
-        Ok(Some(offset))
+        Ok(())
     }
 
     /// Ends the hold of an item's lease, if it has one.
@@ -357,6 +358,17 @@ impl HoldsLeases for Index<'_> {
         }
         Ok(found)
     }
+}
+
+/// Returns the lane of a message with this user and key, and its chain if it has to keep its order.
+pub fn lane_and_chain(options: &GroupOptions, (user, key): (&str, &str)) -> (u64, Option<u64>) {
+    let lane = match options.fair_by() {
+        FairBy::Nothing => 0,
+        FairBy::User => hash(user, ""),
+        FairBy::Key => hash(user, key),
+    };
+    let is_ordered = options.ordered_by_key && !key.is_empty();
+    (lane, is_ordered.then(|| hash(user, key)))
 }
 
 /// Returns the number of a lane or chain. The hash is cryptographic, so that no user can choose a

@@ -27,6 +27,7 @@
 pub mod allowance;
 pub mod arrange;
 pub mod arrival;
+pub mod check;
 pub mod claim;
 pub mod dead_letters;
 pub mod due;
@@ -36,6 +37,7 @@ mod lists;
 pub mod options;
 pub mod records;
 pub mod removal;
+pub mod repair;
 pub mod settle;
 pub mod tend;
 #[cfg(test)]

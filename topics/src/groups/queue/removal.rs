@@ -12,8 +12,8 @@ use super::records::Place;
 use crate::Tail;
 use crate::groups::lease::Lease;
 use crate::groups::lease_id::LeaseId;
-use crate::groups::partition;
 use crate::groups::record::{self, Cursor, Group, LeaseRecord};
+use crate::groups::{missed, partition};
 
 /// Returns the leases that hold offsets of a partition, including expired ones.
 pub fn leases(
@@ -73,14 +73,22 @@ pub fn forget_all(batch: &mut Batch, place: Place<'_>) -> storage::Result<()> {
 }
 
 /// Empties all queues of a partition whose messages CLEAR TOPIC has removed.
-pub fn clear(batch: &mut Batch, topic: TopicId, partition: PartitionId) -> storage::Result<()> {
+pub fn clear(
+    batch: &mut Batch,
+    apply_version: u32,
+    topic: TopicId,
+    partition: PartitionId,
+) -> storage::Result<()> {
     for (_, group, _) in options::all(batch, Some(topic))? {
         let key = keys::topics::cursor(topic, &group, partition);
-        let Some(cursor) = record::load::<Cursor>(batch, &key)? else {
+        let Some(mut cursor) = record::load::<Cursor>(batch, &key)? else {
             continue;
         };
         forget_all(batch, (topic, &group, partition))?;
         let end = Tail::load(batch, topic, partition)?.next;
+        if apply_version >= missed::COUNTED_SINCE {
+            cursor.dropped += cursor.open + end.saturating_sub(cursor.next);
+        }
         record::store(batch, key, &cursor.moved_to(end));
     }
     Ok(())

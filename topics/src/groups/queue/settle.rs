@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use storage::{Batch, Read, keys};
-use types::command::{Ack, Nack, Release};
+use storage::{Batch, Read};
+use types::command::{Ack, Nack, Release, Undeliverable};
 use types::ids::{LeaseTimeMs, Offset};
 use types::queue::GroupOptions;
 
@@ -42,10 +42,6 @@ pub fn ack_upto(
     upto: Offset,
 ) -> Result<Cursor, CommandFailure> {
     let place = (command.topic_id, command.group.as_str(), command.partition);
-    let cursor = keys::topics::cursor(place.0, place.1, place.2);
-    if batch.get(&cursor)?.is_none() {
-        return Err(invalid(format!("partition {} does not exist", place.2)));
-    }
     let mut index = Index::open(batch, at, place, options)?;
     let delivered_end = index.summary.granted_end.max(index.cursor.committed);
     if upto >= delivered_end {
@@ -137,13 +133,14 @@ pub fn extend(
     Ok(())
 }
 
-/// Undoes the deliveries of a lease from an offset on. Returns the released offsets.
+/// Undoes the deliveries of a lease from an offset on. If there is a `failure`, the first of them
+/// counts as failed instead. Returns the released offsets.
 pub fn release(
     batch: &mut Batch,
     at: ApplyContext,
     options: &GroupOptions,
     command: &Release,
-    lease: &Lease,
+    (lease, mut failure): (&Lease, Option<&Undeliverable>),
 ) -> Result<Vec<Range<Offset>>, CommandFailure> {
     let place = (
         command.topic_id,
@@ -156,8 +153,14 @@ pub fn release(
     for offset in released.iter().cloned().flatten() {
         index.let_go(offset, LetGo::Returned)?;
         let item = index.item(offset)?;
-        item.deliveries = item.deliveries.saturating_sub(1);
-        index.retry_at(offset, at.lease_time)?;
+        if let Some(Undeliverable { error, delay_ms }) = failure.take() {
+            item.error.clone_from(error);
+            let delay_ms = options.deliveries_max().is_none().then_some(*delay_ms);
+            index.fail(offset, at.lease_time, delay_ms, str::to_owned)?;
+        } else {
+            item.deliveries = item.deliveries.saturating_sub(1);
+            index.retry_at(offset, at.lease_time)?;
+        }
     }
     index.finish()?;
     Ok(released)

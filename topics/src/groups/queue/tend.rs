@@ -4,23 +4,23 @@
 use storage::keys::queues::Part;
 use storage::{Batch, KeyRange, Read, keys};
 use types::command::TendGroup;
-use types::ids::LeaseTimeMs;
+use types::ids::{LeaseTimeMs, Offset};
 use types::limits::{TEND_MAX, TEND_MAX_BYTES};
 
 use super::index::{Index, LetGo};
 use super::records::Status;
-use super::{due, options};
-use crate::groups::demand;
+use super::{due, options, repair};
+use crate::groups::{demand, missed};
 use crate::{ApplyContext, Tail, fetch};
 
 /// Tends a partition. Does nothing if the group has no options or no such partition.
 pub fn tend(batch: &mut Batch, at: ApplyContext, command: &TendGroup) -> storage::Result<()> {
     let place = (command.topic_id, command.group.as_str(), command.partition);
-    let Some(options) = options::options(batch, place.0, place.1)? else {
-        return Ok(());
-    };
+    repair::repair(batch, at, place.0, place.1)?;
     let cursor = keys::topics::cursor(place.0, place.1, place.2);
-    if batch.get(&cursor)?.is_some() {
+    if batch.get(&cursor)?.is_some()
+        && let Some(options) = repair::indexed_options(batch, place.0, place.1)?
+    {
         let mut index = Index::open(batch, at, place, &options)?;
         index.tend(TEND_MAX)?;
         index.finish()?;
@@ -73,7 +73,7 @@ impl Index<'_> {
         };
         for offset in offsets {
             if self.item(offset)?.status() != Status::Leased && self.is_removed(offset, tail)? {
-                self.remove(offset, LetGo::Lost)?;
+                self.remove_missed(offset)?;
             }
         }
         Ok(())
@@ -145,9 +145,22 @@ impl Index<'_> {
 
     /// Moves the end of the index past the messages that retention removed before they were in it.
     pub fn skip_removed(&mut self, tail: Tail) {
+        self.count_missed(tail.earliest.saturating_sub(self.cursor.next));
         self.cursor.next = self.cursor.next.max(tail.earliest);
         if self.cursor.open == 0 {
             self.cursor.committed = self.cursor.next;
+        }
+    }
+
+    /// Removes and counts an item whose message retention has removed.
+    pub fn remove_missed(&mut self, offset: Offset) -> storage::Result<()> {
+        self.count_missed(1);
+        self.remove(offset, LetGo::Lost)
+    }
+
+    fn count_missed(&mut self, count: u64) {
+        if self.at.apply_version >= missed::COUNTED_SINCE {
+            self.cursor.dropped += count;
         }
     }
 }

@@ -13,7 +13,7 @@ use types::limits::LEASE_DONE_KEEP_MS;
 use types::outcome::{CommandResult, Grant};
 
 use super::model::{Lease, Model, Offset};
-use super::{GROUP, TOPIC, World, invariants};
+use super::{GROUP, TOPIC, World};
 use crate::groups::{self, Demand};
 use crate::{ApplyContext, fetch, retention};
 
@@ -225,7 +225,7 @@ impl Run {
                     topic_id: TOPIC,
                     partitions: PARTITIONS,
                 };
-                self.apply(|batch, _| retention::clear(batch, &command).map(Ok))
+                self.apply(|batch, at| retention::clear(batch, at.apply_version, &command).map(Ok))
                     .unwrap();
                 for part in &mut self.model.partitions {
                     part.earliest = part.end;
@@ -277,6 +277,7 @@ impl Run {
             consumer_id: consumer(by),
             limit,
             lease_ms,
+            max_bytes: 0,
         };
         let result = self.apply(|batch, at| groups::claim(batch, at, &command));
         if let Err(code) = self.model.ensure(partition, start.into()) {
@@ -483,6 +484,7 @@ impl Run {
             group: GROUP.to_owned(),
             lease_id,
             from_offset,
+            undeliverable: None,
         };
         let result = self.apply(|batch, at| groups::release(batch, at, &command));
         assert_eq!(result, Ok(CommandResult::Done));
@@ -515,7 +517,7 @@ impl Run {
     /// Checks the invariants after a step.
     fn check(&self, before: &[Option<u64>], sets_position: bool) {
         let snapshot = self.world.snapshot();
-        invariants::check(&*snapshot, PARTITIONS);
+        self.world.assert_sound(PARTITIONS);
         for address in [None, Some(0), Some(1)] {
             let now = self.model.now;
             let demand =
@@ -523,9 +525,8 @@ impl Run {
             assert_eq!(demand, self.model.demand(address), "demand of {address:?}");
         }
         for (partition, part) in (0..).zip(&self.model.partitions) {
-            let bytes = self.bytes(partition, part.earliest..part.end);
             let tail = fetch::tail(&*snapshot, TOPIC, partition).unwrap();
-            assert_eq!(tail.bytes, bytes, "bytes of partition {partition}");
+            assert_eq!((tail.earliest, tail.next), (part.earliest, part.end));
         }
         for (partition, (before, after)) in (0..).zip(before.iter().zip(self.committed())) {
             let part = &self.model.partitions[partition as usize];

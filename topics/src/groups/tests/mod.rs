@@ -1,6 +1,5 @@
 //! Compares the group state machine with a model that stores a state for every offset.
 
-mod invariants;
 mod machine;
 mod model;
 
@@ -13,6 +12,7 @@ use types::ids::{PartitionId, TopicId, Version};
 use types::schema::{PayloadMode, RowOp};
 
 use crate::ApplyContext;
+use crate::check::{self, Definitions};
 
 pub const TOPIC: TopicId = 7;
 pub const GROUP: &str = "g";
@@ -21,6 +21,8 @@ pub const GROUP: &str = "g";
 pub struct World {
     engine: MemoryEngine,
     index: u64,
+    /// The version of apply of the next commands.
+    pub apply_version: u32,
 }
 
 impl World {
@@ -28,11 +30,18 @@ impl World {
         World {
             engine: MemoryEngine::new(),
             index: 0,
+            apply_version: types::command::APPLY_VERSION,
         }
     }
 
     pub fn snapshot(&self) -> Arc<dyn Snapshot> {
         self.engine.snapshot()
+    }
+
+    /// Runs the checker on the state, in which every topic has this number of partitions.
+    pub fn assert_sound(&self, partitions: u32) {
+        let violations = check::state(&*self.snapshot(), Definitions::Absent { partitions });
+        assert_eq!(violations.unwrap(), [""; 0]);
     }
 
     /// Applies a command as one log entry. Checks that a refused command has changed nothing.
@@ -43,7 +52,7 @@ impl World {
     ) -> types::Result<T> {
         self.index += 1;
         let at = ApplyContext {
-            apply_version: types::command::APPLY_VERSION,
+            apply_version: self.apply_version,
             version: Version {
                 index: self.index,
                 ordinal: 0,

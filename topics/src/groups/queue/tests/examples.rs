@@ -12,21 +12,21 @@ use super::{DEAD, Queue, granted};
 use crate::groups::tests::{GROUP, TOPIC};
 use crate::{groups, retention};
 
-fn ordered() -> GroupOptions {
+pub fn ordered() -> GroupOptions {
     GroupOptions {
         ordered_by_key: true,
         ..GroupOptions::default()
     }
 }
 
-fn of(grant: &Grant) -> Ack {
+pub fn of(grant: &Grant) -> Ack {
     Ack {
         lease_id: grant.lease_id.clone(),
         ..Ack::default()
     }
 }
 
-fn later(grant: &Grant, delay_ms: u64) -> Nack {
+pub fn later(grant: &Grant, delay_ms: u64) -> Nack {
     Nack {
         lease_id: grant.lease_id.clone(),
         delay_ms,
@@ -140,7 +140,7 @@ fn reset_and_clear_end_the_leases_and_free_the_limits() {
         topic_id: TOPIC,
         partitions: 1,
     };
-    queue.run(|batch, _| retention::clear(batch, &clear));
+    queue.run(|batch, at| retention::clear(batch, at.apply_version, &clear));
     assert_eq!(queue.count(Kind::QueueIndex, TOPIC), 0);
     assert_eq!(
         queue.ack(of(&again.unwrap())).unwrap_err().code,
@@ -172,7 +172,7 @@ fn clearing_the_dead_letters_removes_their_records() {
         topic_id: DEAD.topic_id,
         partitions: 1,
     };
-    queue.run(|batch, _| retention::clear(batch, &clear));
+    queue.run(|batch, at| retention::clear(batch, at.apply_version, &clear));
     assert_eq!(queue.count(Kind::DeadLetter, DEAD.topic_id), 0);
 }
 

@@ -120,10 +120,14 @@ impl Machine {
             Step::Retain(count) => {
                 let from = self.model.floor;
                 let earliest = (from + count).min(self.model.senders.len() as u64);
+                let state = self.queue.world.snapshot();
+                let all = fetch::fetch(&*state, TOPIC, 0, from, u32::MAX, usize::MAX).unwrap();
+                let removed = all.iter().filter(|message| message.offset < earliest);
                 let command = Retain {
                     topic_id: TOPIC,
                     from,
                     earliest,
+                    bytes: removed.map(|message| message.raw().len() as u64).sum(),
                     ..Retain::default()
                 };
                 self.queue
@@ -133,7 +137,6 @@ impl Machine {
             Step::Arrange(options) => {
                 self.queue.arrange(&options);
                 self.model.arrange(options);
-                self.model.open.sort_by_key(|open| open.offset);
                 self.model.passed_by.clear();
                 self.model.tend(now);
             }
@@ -162,6 +165,7 @@ impl Machine {
         assert_eq!(position.in_flight, model.open.len() as u64);
         assert_eq!(position.report.leased, model.leased());
         assert_eq!(position.report.redelivered, model.redelivered);
+        assert_eq!(position.report.dropped, model.dropped);
         assert_eq!(position.report.dead_lettered, model.dead.len() as u64);
         let dead = self.queue.dead_letters().into_iter();
         let dead: Vec<_> = dead
@@ -345,6 +349,7 @@ impl Machine {
             group: GROUP.into(),
             lease_id,
             from_offset: 0,
+            undeliverable: None,
         };
         let released = self
             .queue
@@ -402,6 +407,7 @@ proptest! {
         for step in steps {
             machine.run(step);
         }
+        machine.queue.world.assert_sound(1);
         // Every message comes to an end, and leaves nothing behind.
         for _ in 0..2 * machine.model.open.len() {
             if !machine.model.open.is_empty() {
@@ -410,6 +416,7 @@ proptest! {
                 }
             }
         }
+        machine.queue.world.assert_sound(1);
         prop_assert!(machine.model.open.is_empty(), "{:?}", machine.model.open);
         for kind in [Kind::QueueIndex, Kind::Deadline, Kind::Redriven] {
             prop_assert_eq!(machine.queue.count(kind, TOPIC), 0, "{:?}", kind);

@@ -3,12 +3,15 @@
 mod examples;
 mod machine;
 mod model;
+mod repairs;
+mod safety;
 
 use prost::Message as _;
 use storage::keys::{self, Kind};
 use storage::{Direction, KeyRange};
 use types::command::{
-    Ack, ArrangeGroup, Claim, NO_TABLE, Nack, Position, RouteTarget, RowEvent, TendGroup,
+    Ack, ArrangeGroup, Claim, NO_TABLE, Nack, Position, ResetGroup, RouteTarget, RowEvent,
+    TendGroup,
 };
 use types::ids::{LeaseTimeMs, Offset, PartitionId, TopicId};
 use types::outcome::{CommandResult, Grant};
@@ -89,6 +92,10 @@ impl Queue {
     }
 
     fn claim(&mut self, limit: u32) -> Option<Grant> {
+        self.claim_within(limit, 0)
+    }
+
+    fn claim_within(&mut self, limit: u32, max_bytes: u64) -> Option<Grant> {
         let command = Claim {
             topic_id: TOPIC,
             group: GROUP.to_owned(),
@@ -96,6 +103,7 @@ impl Queue {
             start: Some(Position::Earliest(true).into()),
             limit,
             lease_ms: LEASE_MS,
+            max_bytes,
             ..Claim::default()
         };
         match self
@@ -126,6 +134,19 @@ impl Queue {
         };
         self.world
             .apply(self.now, |batch, at| groups::nack(batch, at, &command))
+    }
+
+    fn reset(&mut self, to: Position) {
+        let command = ResetGroup {
+            topic_id: TOPIC,
+            group: GROUP.to_owned(),
+            partitions: self.partitions,
+            to: Some(to.into()),
+            ..ResetGroup::default()
+        };
+        self.world
+            .apply(self.now, |batch, at| groups::reset(batch, at, &command))
+            .unwrap();
     }
 
     /// Tends the partitions as the leader does, until none has work.

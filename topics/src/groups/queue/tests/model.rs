@@ -31,6 +31,8 @@ pub struct Model {
     /// Offset, deliveries and error of each dead letter.
     pub dead: Vec<(Offset, u32, String)>,
     pub redelivered: u64,
+    /// Number of messages that ended with neither an acknowledgement nor a dead letter.
+    pub dropped: u64,
     /// The times of all deliveries while there was a limit on their rate.
     pub delivered_at: Vec<LeaseTimeMs>,
     /// For each lane that has been ready since its last turn, the lanes that had one meanwhile.
@@ -92,14 +94,18 @@ impl Model {
         ready.map(|open| open.offset).collect()
     }
 
-    /// Sets the options. A new index cannot learn the key of a message that retention has removed.
+    /// Sets the options. A new index learns the key of a message that retention has removed only
+    /// from its chain.
     pub fn arrange(&mut self, options: GroupOptions) {
+        let keeps_chains = self.options.ordered_by_key && options.ordered_by_key;
         for open in self.open.clone() {
-            if !self.exists(&open) {
+            if !self.exists(&open) && !keeps_chains {
                 self.senders[usize::try_from(open.offset).unwrap()] = ("", "");
             }
         }
         self.options = options;
+        self.open
+            .sort_by_key(|open| (open.leased_until.is_none(), open.offset));
     }
 
     /// Forgets the turns of lanes that have nothing ready.
@@ -113,6 +119,7 @@ impl Model {
         (open.leased_until, open.not_before) = (None, at);
         let open = open.clone();
         if !self.exists(&open) {
+            self.dropped += 1;
             self.remove(offset);
         }
     }
@@ -121,6 +128,8 @@ impl Model {
         let open = self.get(offset).clone();
         if self.options.dead_letter.is_some() && self.exists(&open) {
             self.dead.push((offset, open.deliveries, open.error));
+        } else {
+            self.dropped += 1;
         }
         self.remove(offset);
     }
@@ -141,6 +150,7 @@ impl Model {
         let open = std::mem::take(&mut self.open).into_iter();
         let stays = |open: &Open| open.leased_until.is_some() || self.exists(open);
         self.open = open.filter(stays).collect();
+        self.dropped += (before - self.open.len()) as u64;
         if self.open.len() < before {
             // A lane whose ready messages were all removed has lost its place.
             self.passed_by.clear();

@@ -1,0 +1,68 @@
+//! Limits the size of the messages in a lease, so that its response can have all of them.
+
+use std::ops::Range;
+
+use storage::{Direction, KeyRange, Read, keys};
+use types::command::Claim;
+use types::ids::{Offset, PartitionId};
+
+use super::queue::records::Place;
+use crate::{ApplyContext, fetch};
+
+/// The version of apply since which a claim obeys [`Claim::max_bytes`].
+const OBEYED_SINCE: u32 = 12;
+
+/// The space that is left in a lease. The first message always fits. Once a message has not fitted,
+/// no other one does, so that none overtakes it.
+pub struct Budget<'a> {
+    place: Place<'a>,
+    /// In stored bytes. None if there is no limit.
+    left: Option<u64>,
+    is_empty: bool,
+}
+
+impl<'a> Budget<'a> {
+    /// Returns the space for a claim in a partition.
+    pub fn new(at: ApplyContext, command: &'a Claim, partition: PartitionId) -> Budget<'a> {
+        let applies = at.apply_version >= OBEYED_SINCE && command.limit > 1;
+        Budget {
+            place: (command.topic_id, &command.group, partition),
+            left: Some(command.max_bytes).filter(|max| applies && *max > 0),
+            is_empty: true,
+        }
+    }
+
+    /// Takes the space for a message of a queue. Returns false if it does not fit.
+    pub fn take_one(&mut self, read: &dyn Read, offset: Offset) -> storage::Result<bool> {
+        if self.left.is_none() {
+            return Ok(true);
+        }
+        let (topic, group, partition) = self.place;
+        let fetched = fetch::fetch_one(read, (topic, group), partition, offset)?;
+        Ok(fetched.is_none_or(|fetched| self.take(fetched.raw())))
+    }
+
+    /// Takes the space for the first messages of a range, which the partition must have. Returns
+    /// the number of those that fit.
+    pub fn take_range(&mut self, read: &dyn Read, range: Range<Offset>) -> storage::Result<u64> {
+        if self.left.is_none() || range.is_empty() {
+            return Ok(range.end - range.start);
+        }
+        let key = |offset| keys::topics::message(self.place.0, self.place.2, offset);
+        let messages = KeyRange::new(key(range.start), key(range.end));
+        let mut count = 0;
+        for pair in read.scan(&messages, Direction::Forward) {
+            if !self.take(&pair?.1) {
+                break;
+            }
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    fn take(&mut self, stored: &[u8]) -> bool {
+        let (left, bytes) = (self.left.unwrap_or(u64::MAX), stored.len() as u64);
+        self.left = Some(left.saturating_sub(bytes));
+        std::mem::take(&mut self.is_empty) || bytes <= left
+    }
+}

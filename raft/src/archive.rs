@@ -101,7 +101,7 @@ fn commands(entry: &Entry) -> impl Iterator<Item = &CommandKind> {
     commands.filter_map(|command| command.kind.as_ref())
 }
 
-/// Applies archived entries to a state that is being restored.
+/// Applies entries to a state that is being restored or recovered.
 pub struct Replay {
     engine: Arc<dyn Engine>,
     applied: AppliedState,
@@ -142,15 +142,28 @@ impl Replay {
     /// after `until`, which completes the restore. Blocks on the disk. After an error, the state
     /// cannot be used.
     pub fn apply(&mut self, part: &[u8]) -> Result<bool, ApplyFailure> {
+        self.apply_entries(parts::split(part).map(|pair| decode(pair?.1)))
+    }
+
+    /// Index of the first entry that the state lacks.
+    pub(crate) fn next_index(&self) -> LogIndex {
+        self.applied.last.map_or(0, |last| last.index + 1)
+    }
+
+    /// Like [`Replay::apply`], for decoded entries.
+    pub(crate) fn apply_entries(
+        &mut self,
+        entries: impl Iterator<Item = storage::Result<LogEntry>>,
+    ) -> Result<bool, ApplyFailure> {
         let mut batch = Batch::with_digest(self.engine.snapshot(), self.applied.digest);
         let mut is_complete = false;
-        for pair in parts::split(part) {
-            let entry = decode(pair?.1)?;
+        for entry in entries {
+            let entry = entry?;
             let (index, last) = (entry.log_id.index, self.position());
-            if index <= last {
+            if index < self.next_index() {
                 continue;
             }
-            if index != last + 1 {
+            if index > self.next_index() {
                 return Err(ApplyFailure::OutOfOrder { index, last });
             }
             if !self.apply_entry(&mut batch, entry)? {

@@ -7,6 +7,7 @@
 //! 2. **Storage**: [`log_store`] holds the log. [`apply`] is the effect of an entry,
 //!    [`state_machine`] applies entries to the state, and [`snapshot`] copies the state.
 //!    [`archive`] reads entries for an archive, and applies archived entries in a restore.
+//!    [`check`] has the rules for the records that this crate keeps in the state.
 //! 3. **Network**: [`rpc`] defines the calls between nodes, and [`network`] makes them.
 //! 4. **Consensus**: `consensus` is openraft's core with the parts above.
 //! 5. **Tasks around the core**: `leadership`, `batcher` (writes), `confirmation` and `read_index`
@@ -26,6 +27,7 @@ mod applied;
 pub mod apply;
 pub mod archive;
 mod batcher;
+pub mod check;
 pub mod clock;
 mod clock_check;
 pub mod codec;
@@ -46,6 +48,7 @@ mod members;
 mod membership;
 mod monitor;
 pub mod network;
+pub mod new_cluster;
 mod observe;
 mod options;
 mod own_status;
@@ -83,6 +86,7 @@ pub use engines::{Engines, OpenEngine};
 pub use error::{
     Fatal, InitializeError, MembershipError, ProposeError, ReadIndexError, StartError, Stopped,
 };
+pub use growth::grows;
 pub use handle::{Raft, StateView};
 pub use leadership::Leadership;
 pub use observe::{Observed, StorageObserved};

@@ -1,23 +1,27 @@
 //! Disaster recovery after a quorum was lost for good: a stopped node becomes the only member of a
 //! new cluster, with the data that it has.
 //!
-//! This appends one entry to the node's log: a membership with only this node, in a new term. When
-//! the node starts, it elects itself, and its whole log counts as committed, even entries that the
-//! old cluster may never have committed. Data that only the lost nodes had is gone. The node needs
+//! The node applies its whole log, even entries that the old cluster may never have committed, and
+//! [`crate::new_cluster`] does the rest. Data that only the lost nodes had is gone. The node needs
 //! a new cluster name first. Otherwise it could be a second leader next to the old members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
-use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
-use types::ids::{LogIndex, NodeId};
+use openraft::storage::{RaftLogReader, RaftLogStorage};
+use storage::Engine;
+use types::ids::{LogIndex, NodeId, WallTimeUs};
+use types::limits::APPLY_RUN_MAX_BYTES;
 
+use crate::archive::Replay;
 use crate::data_dir;
 use crate::engines::Engines;
-use crate::error::{Fatal, StartError};
-use crate::log_store::LogStore;
+use crate::error::StartError;
+use crate::log_store::{LogHandle, LogStore};
+use crate::new_cluster::{self, NewCluster, core};
 use crate::state_machine::StateStore;
-use crate::type_config::{LeaderId, LogEntry, LogId, Member, Membership, Payload, Vote};
+use crate::type_config::{LogId, Member, Payload};
 
 /// Number of entries to read at once.
 const READ_ENTRIES: LogIndex = 256;
@@ -37,17 +41,20 @@ pub struct Remains {
 /// A node that is not running, with its log open.
 pub struct StoppedNode {
     log: LogStore,
-    node_id: NodeId,
+    store: Arc<StateStore>,
     end: Option<LogId>,
-    members: BTreeMap<NodeId, Member>,
     remains: Remains,
 }
 
 impl StoppedNode {
     /// Opens the data of a node. The node must not run meanwhile.
-    pub async fn open(data_dir: &Path, node_id: NodeId) -> Result<StoppedNode, StartError> {
+    pub async fn open(data_dir: &Path) -> Result<StoppedNode, StartError> {
         let path = data_dir.to_owned();
-        let opened = tokio::task::spawn_blocking(move || data_dir::open(&path, Engines::default()));
+        let opened = tokio::task::spawn_blocking(move || {
+            let (log, store) = data_dir::open(&path, Engines::default())?;
+            store.reach_snapshot().map_err(data_dir::start_error)?;
+            Ok::<_, StartError>((log, store))
+        });
         let (mut log, store) = opened.await.map_err(core)??;
         let state = log.get_log_state().await.map_err(core)?;
         let applied = store.applied();
@@ -63,14 +70,13 @@ impl StoppedNode {
         let members = last_members(&mut log, &store, end).await?;
         let index = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index);
         Ok(StoppedNode {
-            node_id,
+            store,
             end,
             remains: Remains {
                 last: index(end),
                 committed: index(committed),
-                members: members.clone().into_iter().collect(),
+                members: members.into_iter().collect(),
             },
-            members,
             log,
         })
     }
@@ -80,46 +86,40 @@ impl StoppedNode {
         &self.remains
     }
 
-    /// Makes the node the only member of its cluster from the next start on. This is durable when
-    /// it returns, and can be repeated.
+    /// Makes the node the only member of a new cluster from the next start on. Node ids of the old
+    /// cluster are not used again. This is durable when it returns, and can be repeated.
     ///
     /// # Errors
     /// [`StartError::Options`] if the node never belonged to a cluster.
-    pub async fn force_new_cluster(mut self) -> Result<(), StartError> {
-        let empty = || {
+    pub async fn force_new_cluster(self, cluster: NewCluster) -> Result<(), StartError> {
+        let members = &self.remains.members;
+        let is_member = members.iter().any(|(id, _)| *id == cluster.node_id);
+        let end = self.end.filter(|_| is_member).ok_or_else(|| {
             StartError::Options("the node's log is empty, so there is nothing to recover".into())
-        };
-        let end = self.end.ok_or_else(empty)?;
-        let own = self.members.get(&self.node_id).ok_or_else(empty)?;
-        let own = Member {
-            voter_wanted: true,
-            ..own.clone()
-        };
-        let mut reader = self.log.get_log_reader().await;
-        let vote = reader.read_vote().await.map_err(core)?;
-        let seen = vote.map_or(0, |vote| vote.leader_id.term);
-        let leader_id = LeaderId {
-            term: seen.max(end.leader_id.term) + 1,
-            node_id: self.node_id,
-        };
-        let alone = Membership::new(
-            vec![BTreeSet::from([self.node_id])],
-            BTreeMap::from([(self.node_id, own)]),
-        );
-        let entry = LogEntry {
-            log_id: LogId {
-                leader_id,
-                index: end.index + 1,
-            },
-            payload: Payload::Membership(alone.map_err(core)?),
-        };
-        let vote = Vote {
-            leader_id,
-            committed: false,
-        };
-        self.log.save_vote(&vote).await.map_err(core)?;
-        self.log.blocking_append([entry]).await.map_err(core)
+        })?;
+        let entries = self.log.handle();
+        let apply = move |engine| apply_log(&entries, end.index, engine);
+        new_cluster::found(self.log, self.store, cluster, apply).await?;
+        Ok(())
     }
+}
+
+/// Applies the entries up to index `last` that the state in `engine` lacks. Blocks on the disk.
+fn apply_log(log: &LogHandle, last: LogIndex, engine: Arc<dyn Engine>) -> Result<(), StartError> {
+    let mut replay = Replay::new(engine, WallTimeUs::MAX)?;
+    while replay.next_index() <= last {
+        let next = replay.next_index();
+        let entries = log.entries(next, last + 1, APPLY_RUN_MAX_BYTES);
+        let entries = entries.map_err(core)?;
+        if entries.is_empty() {
+            let what = format!("neither the state nor the log has entry {next}");
+            return Err(storage::Error::Corrupt { what }.into());
+        }
+        replay
+            .apply_entries(entries.into_iter().map(Ok))
+            .map_err(core)?;
+    }
+    Ok(())
 }
 
 /// The members according to the last membership in the log, or in the state if the log has none.
@@ -145,8 +145,4 @@ async fn last_members(
     }
     let nodes = last.nodes();
     Ok(nodes.map(|(id, member)| (*id, member.clone())).collect())
-}
-
-fn core(error: impl std::fmt::Display) -> StartError {
-    Fatal::Core(error.to_string()).into()
 }

@@ -228,6 +228,19 @@ pub fn offset_at(
     partition: PartitionId,
     timestamp: WallTimeUs,
 ) -> storage::Result<Offset> {
+    offset_after(read, topic, partition, |message| {
+        message.wall_time < timestamp
+    })
+}
+
+/// Returns the offset of the first message that is not earlier, or the end of the partition if
+/// there is none. All earlier messages must come first, because this is a binary search.
+pub fn offset_after(
+    read: &dyn Read,
+    topic: TopicId,
+    partition: PartitionId,
+    is_earlier: impl Fn(&Message<'_>) -> bool,
+) -> storage::Result<Offset> {
     let Tail {
         earliest: mut low,
         next: mut high,
@@ -239,7 +252,7 @@ pub fn offset_at(
         let Some(stored) = read.get(&key)? else {
             return Err(missing(&KeyRange::prefix(&key), middle));
         };
-        if message::decode(&key, &stored)?.wall_time < timestamp {
+        if is_earlier(&message::decode(&key, &stored)?) {
             low = middle + 1;
         } else {
             high = middle;

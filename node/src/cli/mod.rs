@@ -11,6 +11,7 @@ mod connection;
 mod demo;
 pub mod error;
 mod local;
+mod new_cluster;
 pub mod output;
 mod sql;
 mod terminal;

@@ -5,13 +5,12 @@ use tokio::runtime::Handle;
 use types::command::APPLY_VERSION;
 
 use super::harness::{
-    Node, TEST_TIMEOUT, ask_to_join, ask_to_join_as, in_time, member, put, secret, three,
+    Node, TEST_TIMEOUT, ask_to_join, ask_to_join_as, in_time, member, secret, three,
 };
 use crate::announce;
 use crate::consensus;
 use crate::join::{JoinError, hello};
-use crate::recover::StoppedNode;
-use crate::{AddMember, Fatal, InitializeError, Member, MembershipError, StartError};
+use crate::{AddMember, Fatal, InitializeError, Member, MembershipError};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_join_request_gets_the_same_node_id() {
@@ -431,55 +430,6 @@ async fn a_node_that_needs_purged_entries_gets_a_snapshot() {
         Some((super::harness::CLUSTER.to_owned(), 2))
     );
     assert!(second.raft.read_index(TEST_TIMEOUT).await.unwrap() >= index);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_forces_a_new_cluster_keeps_its_whole_log() {
-    let [first, second, third] = three().await;
-    first.set("key", "1").await.unwrap();
-    second.kill();
-    third.kill();
-    // The entry is appended but never committed, so the write gets no response.
-    let raft = first.raft.clone();
-    let term = raft.leadership().term;
-    let unanswered = tokio::spawn(async move { raft.propose(put(term, "key", "2", vec![])).await });
-    let appended = consensus::wait_for(&first.raft.replica().core, |metrics| {
-        metrics
-            .last_log_index
-            .filter(|last| *last > consensus::committed_index(metrics))
-    });
-    let last = in_time(appended).await.unwrap();
-    let (id, address, dir) = first.kill();
-    drop(unanswered.await);
-
-    for _again in 0..2 {
-        let stopped = StoppedNode::open(dir.path(), id).await.unwrap();
-        assert!(stopped.remains().last >= last);
-        assert!(
-            stopped
-                .remains()
-                .members
-                .iter()
-                .any(|(member, _)| *member == id)
-        );
-        stopped.force_new_cluster().await.unwrap();
-    }
-    let alone = Node::restarted(id, address, dir).await;
-    alone.wait_ready().await;
-    assert_eq!(alone.read("key").unwrap().1, b"2");
-    assert_eq!(alone.raft.status().await.members.len(), 1);
-    alone.set("key", "3").await.unwrap();
-}
-
-#[tokio::test]
-async fn a_node_without_a_log_cannot_force_a_new_cluster() {
-    let dir = tempfile::tempdir().unwrap();
-    let stopped = StoppedNode::open(dir.path(), 1).await.unwrap();
-    let refused = stopped.force_new_cluster().await;
-    assert!(
-        matches!(refused, Err(StartError::Options(_))),
-        "{refused:?}"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

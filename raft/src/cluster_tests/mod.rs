@@ -4,6 +4,7 @@ mod harness;
 mod membership;
 mod monitor;
 mod reads;
+mod recover;
 mod refusals;
 mod restore;
 mod snapshots;

@@ -7,7 +7,8 @@ use types::ids::Version;
 
 use super::harness::{Node, in_time};
 use crate::Member;
-use crate::restore::{NewCluster, Restore};
+use crate::new_cluster::{NewCluster, foundings};
+use crate::restore::Restore;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_of_the_state_becomes_a_new_cluster_that_others_join() {
@@ -23,7 +24,6 @@ async fn a_copy_of_the_state_becomes_a_new_cluster_that_others_join() {
     parts::copy(&*copied.state, write).unwrap();
     let cluster = NewCluster {
         node_id: 7,
-        nonce: vec![7; 16],
         member: Member {
             voter_wanted: true,
             apply_version: APPLY_VERSION,
@@ -33,7 +33,7 @@ async fn a_copy_of_the_state_becomes_a_new_cluster_that_others_join() {
         skipped_indexes: SKIPPED,
         now: 0,
     };
-    let last = in_time(restore.finish(cluster)).await.unwrap();
+    let last = in_time(restore.finish(cluster, vec![7; 16])).await.unwrap();
     assert_eq!(last, copied.applied + SKIPPED);
     assert!(copied.applied >= before);
 
@@ -44,6 +44,7 @@ async fn a_copy_of_the_state_becomes_a_new_cluster_that_others_join() {
     let state = first.raft.snapshot().state;
     let record = state.get(&meta::cluster()).unwrap().unwrap();
     assert!(record.ends_with(b"the new cluster"));
+    assert_eq!(foundings(&*state).unwrap(), [last]);
     assert!(state.get(&catalog::node(1)).unwrap().is_none());
     let written = first.set("key", "new").await.unwrap().index;
     assert!(written > last);

@@ -130,6 +130,18 @@ impl Generation {
         Generation::open(dir, number, installed, open)
     }
 
+    /// Opens a copy of this state, which shares its table files. It is removed when it is dropped,
+    /// or else at the next start.
+    pub(super) fn copy(&self, dir: &Path, open: &OpenEngine) -> Result<Generation> {
+        let number = self.number + 1;
+        let path = directory(dir, number);
+        remove_dir(&path)?;
+        self.engine.checkpoint(&path)?;
+        let copy = Generation::open(dir, number, None, open)?;
+        copy.mark_replaced();
+        Ok(copy)
+    }
+
     /// Makes this the current state. The change is durable when this returns.
     pub(super) fn point_to(&self, dir: &Path) -> Result<()> {
         write_pointer(dir, &self.pointer())

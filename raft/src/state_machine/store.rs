@@ -50,6 +50,17 @@ pub(super) struct EarlyWrites<'a> {
     _exclusive: MutexGuard<'a, ()>,
 }
 
+/// A copy of the state that shares its table files. It does not outlive a crash, and is removed
+/// when it is dropped.
+pub(crate) struct StateCopy(Generation);
+
+impl StateCopy {
+    /// The engine of the copy. It must not be used after the copy was dropped.
+    pub(crate) fn engine(&self) -> Arc<dyn Engine> {
+        Arc::clone(&self.0.engine)
+    }
+}
+
 struct Current {
     generation: Arc<Generation>,
     applied: Arc<AppliedState>,
@@ -243,6 +254,34 @@ impl StateStore {
         let generation = self.read(|current| Arc::clone(&current.generation));
         self.snapshots
             .build_exclusively(generation.engine.as_ref(), &self.open)
+    }
+
+    /// Copies the state of a stopped node. Blocks on the disk.
+    pub(crate) fn copy(&self) -> Result<StateCopy> {
+        let generation = self.read(|current| Arc::clone(&current.generation));
+        generation.copy(&self.dir, &self.open).map(StateCopy)
+    }
+
+    /// Makes a copy the state and the snapshot of a stopped node. The copy must be at a later
+    /// entry than both. A crash leaves either the old or the new state. Blocks on the disk.
+    pub(crate) fn replace_with(&self, copy: StateCopy) -> Result<()> {
+        self.snapshots.build(copy.0.engine.as_ref(), &self.open)?;
+        // The new state gets the directory of the copy.
+        drop(copy);
+        self.reach_snapshot()
+    }
+
+    /// Installs the snapshot of a stopped node if it is ahead of the state, as the node's start
+    /// would. Blocks on the disk.
+    pub(crate) fn reach_snapshot(&self) -> Result<()> {
+        let Some(snapshot) = self.snapshots.current() else {
+            return Ok(());
+        };
+        let meta = snapshot.meta()?;
+        if meta.last_log_id > self.applied().last {
+            self.install(&meta, &snapshot)?;
+        }
+        Ok(())
     }
 
     /// Writes the changes of a run before its end. Readers do not see them, and a crash undoes

@@ -125,7 +125,7 @@ impl Subscriber {
         let cluster = service.consensus.checked(founding::cluster(&*view.state))?;
         let cluster = cluster.map(|record| record.cluster_id).unwrap_or_default();
         let ids = EventIds::of([&*cluster, user].into_iter().chain(self.select.texts()));
-        // A restore writes the record of the cluster anew.
+        // A restore or a recovery writes the record of the cluster anew.
         let founded = service.consensus.stored(view.state.get(&meta::cluster()))?;
         let founded = founded.as_deref().and_then(Version::split);
         let valid_from = self.valid_from(&view, &followed)?.unwrap_or_default();

@@ -173,13 +173,13 @@ mod tests {
     fn a_stream_resumes_after_the_last_event() {
         let start = |pairs: &[(&str, &str)], last| {
             let request = stream_query("demo.events".into(), &owned(pairs), last).expect("reads");
-            let after = request.last_event.map(|id| id.next(None));
-            (request.partition, after.unwrap_or(request.start))
+            let after = request.last_event.map(|id| id.offset);
+            (request.partition, request.start, after)
         };
-        assert_eq!(start(&[], None), (0, Start::Latest));
+        assert_eq!(start(&[], None), (0, Start::Latest, None));
         let began = [("partition", "3"), ("from", "EARLIEST")];
-        assert_eq!(start(&began, None), (3, Start::Earliest));
-        assert_eq!(start(&began, Some("3:41")), (3, Start::Offset(42)));
-        assert_eq!(start(&[], Some("3:41")), (3, Start::Offset(42)));
+        assert_eq!(start(&began, None), (3, Start::Earliest, None));
+        assert_eq!(start(&began, Some("3:41")), (3, Start::Earliest, Some(41)));
+        assert_eq!(start(&[], Some("3:41")), (3, Start::Latest, Some(41)));
     }
 }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use api::workers::{Delivery, PayloadFormat};
+use raft::new_cluster::foundings;
 use tokio::sync::watch;
 use topics::fetch;
 use types::ids::{LogIndex, Offset, PartitionId, TopicId};
@@ -14,7 +15,7 @@ use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
 
 use super::TopicService;
-use super::event_id::EventId;
+use super::event_id::{EventId, Resumption};
 use super::read::ReadRequest;
 use super::wire::Start;
 use crate::call::Call;
@@ -86,6 +87,8 @@ pub struct MessageStream {
     topic: TopicId,
     /// The topic's id in the ids of events.
     topic_in_ids: Option<TopicId>,
+    /// The cluster in the ids of events.
+    founding: Option<LogIndex>,
     next: Offset,
     opened_at: LogIndex,
     /// Messages that have been read and not returned yet.
@@ -112,11 +115,14 @@ impl TopicService {
             wait_until: Instant::now(),
             local: call.consistency == api::headers::Consistency::Local,
         };
+        let foundings = foundings(&*self.consensus.local_view().state);
+        let foundings = self.consensus.stored(foundings)?;
         let (reading, topic_in_ids) = loop {
             let topic = self.topic(&first.topic, call.deadline).await?;
             let in_ids = self.topic_in_ids(&topic)?;
             if let Some(last) = request.last_event {
-                first.start = last.next(in_ids);
+                let resumption = last.next(in_ids, &foundings);
+                first.start = self.start_of(resumption, topic.id, first.partition)?;
             }
             let reading = self.read(&first, &call).await?;
             // If the ids differ, the topic was dropped and created again in between.
@@ -129,12 +135,28 @@ impl TopicService {
             first,
             topic: reading.topic.id,
             topic_in_ids,
+            founding: foundings.last().copied(),
             next: reading.next_offset,
             opened_at: reading.view.index,
             ready: self.render(&reading, PayloadFormat::Base64)?.into(),
             call,
             changes: self.consensus.topic_watch(reading.topic.id, None),
             _place: place,
+        })
+    }
+
+    /// Returns the position at which a stream resumes.
+    fn start_of(&self, at: Resumption, topic: TopicId, partition: PartitionId) -> Result<Start> {
+        Ok(match at {
+            Resumption::Earliest => Start::Earliest,
+            Resumption::At(offset) => Start::Offset(offset),
+            Resumption::Inherited { offset, until } => {
+                let view = self.consensus.local_view();
+                let first_new = fetch::offset_after(&*view.state, topic, partition, |message| {
+                    message.version.index < until
+                });
+                Start::Offset(offset.min(self.consensus.stored(first_new)?))
+            }
         })
     }
 
@@ -173,6 +195,7 @@ impl MessageStream {
             partition: message.partition_id,
             offset: message.offset,
             topic: self.topic_in_ids,
+            founding: self.founding,
         };
         id.to_string()
     }

@@ -10,17 +10,12 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use chrono::Utc;
 use clap::Args;
-use raft::Member;
-use raft::restore::{NewCluster, Restore};
-use rand::RngExt;
+use raft::restore::Restore;
 use sql::recreate::{FullName, Selection};
 use sql::sequences::split_name;
 use storage::chunks::ChunkStore;
 use tokio::task::block_in_place;
-use types::command::APPLY_VERSION;
-use types::schema::ClusterRecord;
 
 use super::tables;
 use crate::backup::load::{choose, failed, load};
@@ -29,8 +24,9 @@ use crate::backup::replay::PointInTime;
 use crate::backup::target::Target;
 use crate::cli::connection::ConnectionArgs;
 use crate::cli::error::CliError;
+use crate::cli::new_cluster;
 use crate::cli::output::in_units;
-use crate::data_dir::{self, DataDir, Identity, Origin};
+use crate::data_dir::{self, DataDir};
 
 /// Id of the first node.
 const FIRST_NODE: u64 = 1;
@@ -188,31 +184,12 @@ async fn restore(
     let chunks = block_in_place(|| ChunkStore::open(directory)).map_err(failed)?;
     let log_index = load(target, manifest, at, &restore, &chunks).await?;
 
-    let cluster_id = ulid::Ulid::generate().to_string();
-    let now = Utc::now().timestamp_micros();
-    let record = ClusterRecord {
-        cluster_id: cluster_id.clone(),
-        token_key: rand::rng().random::<[u8; 32]>().to_vec(),
-        created_at: now,
-    };
-    let cluster = NewCluster {
-        node_id: FIRST_NODE,
-        nonce: cluster_id.clone().into_bytes(),
-        member: Member {
-            version: env!("CARGO_PKG_VERSION").into(),
-            voter_wanted: true,
-            apply_version: APPLY_VERSION,
-            ..Member::default()
-        },
-        record: serde_json::to_vec(&record).map_err(failed)?,
-        skipped_indexes: rand::rng().random_range(1 << 32..1 << 40),
-        now,
-    };
-    restore.finish(cluster).await.map_err(failed)?;
+    let (cluster, identity) = new_cluster::choose(FIRST_NODE)?;
+    let nonce = identity.cluster_id.clone().into_bytes();
+    restore.finish(cluster, nonce).await.map_err(failed)?;
     // Write this last. A node refuses to start without it, so it never starts with half a restore.
-    let identity = Identity::new(cluster_id.clone(), FIRST_NODE, Origin::Founder);
     data.set_identity(&identity).map_err(failed)?;
-    Ok((cluster_id, log_index))
+    Ok((identity.cluster_id, log_index))
 }
 
 /// Refuses a directory that has any data.

@@ -2,7 +2,8 @@
 //!
 //! This command changes the files of a stopped node and sends no requests. The new cluster has its
 //! own id, so members of the old cluster and of the new one refuse each other. If the old cluster
-//! regains its quorum, two independent clusters exist.
+//! regains its quorum, two independent clusters exist. As after a restore, the tokens, leases and
+//! event ids of the old cluster are not valid in the new one.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -12,6 +13,7 @@ use raft::recover::{Remains, StoppedNode};
 
 use crate::cli::ask::confirm;
 use crate::cli::error::CliError;
+use crate::cli::new_cluster;
 use crate::data_dir::{DataDir, DataDirError, Identity};
 
 #[derive(Args, Debug)]
@@ -43,20 +45,15 @@ pub async fn run(args: &RecoverArgs, yes: bool) -> Result<(), CliError> {
         ))
     })?;
     let unusable = |error: raft::StartError| CliError::Files(format!("{dir}: {error}"));
-    let node = StoppedNode::open(&data.raft(), identity.node_id)
-        .await
-        .map_err(unusable)?;
+    let node = StoppedNode::open(&data.raft()).await.map_err(unusable)?;
     eprintln!("{}", warning(&identity, node.remains()));
     confirm("Start a new cluster from this node?", yes)?;
 
     // Change the identity first. If the command is interrupted after that, the members of the old
     // cluster already refuse this node.
-    let new = Identity {
-        cluster_id: ulid::Ulid::generate().to_string(),
-        ..identity.clone()
-    };
+    let (cluster, new) = new_cluster::choose(identity.node_id)?;
     data.set_identity(&new).map_err(files)?;
-    node.force_new_cluster().await.map_err(unusable)?;
+    node.force_new_cluster(cluster).await.map_err(unusable)?;
     writeln!(
         std::io::stdout(),
         "node {} is the only member of the new cluster {}. Start it as before. Then start the \
@@ -80,6 +77,7 @@ fn warning(identity: &Identity, remains: &Remains) -> String {
          - Writes after that index are lost. Use the node with the longest log.\n\
          - The last {open} entries may not have been committed. They now take effect, even if \
          clients were told that the outcome is unknown.\n\
+         - All leases end, and clients have to log in again.\n\
          - Never start the other members {} again with their old data.\n\
          - If this is the last copy, back up the data directory first.",
         identity.node_id,

@@ -9,6 +9,8 @@
 //! answers.txt          the release's answers to read.txt with its data directory
 //! answers-restored.txt the same after a restore, which ends all leases
 //! interface.txt        its commands, flags, routes and metrics, see `interface`
+//! rust.txt             the public items of `api` and `client`, which `cargo xtask tidy` compares
+//! programs/            a program for each SDK
 //! ```
 
 mod interface;
@@ -77,8 +79,21 @@ impl Release {
         fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     }
 
-    /// Starts the tested binary on a copy of the data, and returns its answers to `read.txt`.
-    pub async fn answers(&self, form: Form) -> String {
+    /// Starts the tested binary on a copy of the data. Returns its answers to `read.txt`, and the
+    /// running cluster.
+    pub async fn answers(&self, form: Form) -> (String, Cluster) {
+        let mut cluster = self.unpack(form).await;
+        cluster.restart(&[0]).await;
+        (self.run(&cluster, "read.txt").await, cluster)
+    }
+
+    /// Runs one of its scripts, and returns the answers.
+    pub async fn run(&self, cluster: &Cluster, script: &str) -> String {
+        script::run(cluster, &self.text(script)).await
+    }
+
+    /// Returns a stopped node with a copy of the data. The tested binary restores a backup.
+    pub async fn unpack(&self, form: Form) -> Cluster {
         let mut cluster = Cluster::describe(1, &[]);
         let unpacked = cluster.directory().to_owned();
         run("tar", &[&"-xzf", &self.0.join(DATA), &"-C", &unpacked]);
@@ -107,8 +122,7 @@ impl Release {
             let restored = restored.expect("the tested binary starts");
             assert!(restored.status.success(), "{restored:?}");
         }
-        cluster.restart(&[0]).await;
-        script::run(&cluster, &self.text("read.txt")).await
+        cluster
     }
 
     /// Runs `write.txt` on a new cluster of the tested binary, and returns the names of its
@@ -124,7 +138,7 @@ impl Release {
             }
         }
         cluster.bootstrap().await;
-        script::run(&cluster, &self.text("write.txt")).await;
+        self.run(&cluster, "write.txt").await;
         interface::names(&cluster).await
     }
 }

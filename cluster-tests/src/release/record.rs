@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::{DATA, Form, INTERFACE, KEY, Release, WRITTEN_AT, now_seconds, run, script, text, url};
+use super::{DATA, Form, INTERFACE, KEY, Release, WRITTEN_AT, now_seconds, run, text, url};
 use crate::{Cluster, wait};
 
 /// Creates all files of a release from its two scripts.
@@ -18,7 +18,7 @@ pub async fn record(release: &Release) {
         .into_iter()
         .chain(has_backups.then_some(Form::Backup))
     {
-        let answers = release.answers(form).await;
+        let (answers, _) = release.answers(form).await;
         write(&release.0.join(form.answers()), &answers);
     }
 }
@@ -36,7 +36,7 @@ async fn write_data(release: &Release, has_backups: bool) {
         cluster.duet_ok(&encrypted).await;
     }
 
-    script::run(&cluster, &release.text("write.txt")).await;
+    release.run(&cluster, "write.txt").await;
     cluster.kill_all();
     let data_dir = cluster.nodes()[0].data_dir();
     run("cp", &[&"-R", &data_dir, &place(Form::Crashed)]);

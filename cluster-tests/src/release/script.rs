@@ -8,10 +8,15 @@
 //! USER upload BYTES: SQL     sends a file of this size, which is FILE('a')
 //! USER download TABLE: SQL   downloads the file that the query returns, and checks its bytes
 //! USER consume: JSON         consumes messages, and stores the lease in the table app.leases
+//! USER await COUNT: JSON     repeats a consume without a group until it returns COUNT messages
 //! USER lease GROUP: SQL      runs a statement, which may fail; $1 is the group's first lease
+//! USER key: OTHER            creates an API key for another user, and stores it in app.kept
+//! USER with OTHER: SQL       runs a statement with that key, which may fail
+//! USER follow TABLE: WHERE   subscribes until `ready`, after the event that app.kept has
 //! ```
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use reqwest::multipart::{Form, Part};
 use serde_json::{Value, json};
@@ -19,7 +24,10 @@ use tokio_postgres::{Config, NoTls, SimpleQueryMessage};
 
 use crate::http::client_trusting;
 use crate::user::{PASSWORD, payload_text};
-use crate::{Cluster, ROOT_PASSWORD, Reply, User};
+use crate::{Cluster, ROOT_PASSWORD, Reply, User, live, wait};
+
+/// Longest wait for messages that are due.
+const DUE_MAX: Duration = Duration::from_secs(60);
 
 /// Runs a script. Returns a paragraph for each step, with the step and its answer.
 pub async fn run(cluster: &Cluster, script: &str) -> String {
@@ -78,7 +86,51 @@ async fn answer(cluster: &Cluster, user: &User, action: &[&str], text: &str) -> 
             let lease = cells[0][0].as_str().expect("the group has had a lease");
             outcome(&user.sql(&text.replace("$1", &format!("'{lease}'"))).await)
         }
+        ["await", count] => {
+            let count: usize = count.parse().expect("a number of messages");
+            let arrived = async || Some(consume(user, text).await).filter(|it| it.len() >= count);
+            wait::until("the messages are due", DUE_MAX, arrived).await
+        }
+        ["key"] => {
+            let created = user.create_key(text).await;
+            let key = created.body["key"].as_str();
+            keep(user, text, key.expect("the user can have a key")).await;
+            Vec::new()
+        }
+        ["with", other] => {
+            let key = kept(user, other).await.expect("the user has had a key");
+            outcome(&user.with_token(other, &key).sql(text).await)
+        }
+        ["follow", table] => follow(user, table, text).await,
         _ => panic!("unknown action {action:?}"),
+    }
+}
+
+/// Stores a value for a later step, which may be in another script.
+async fn keep(user: &User, name: &str, value: &str) {
+    let upsert = "INSERT INTO app.kept VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = $2";
+    let stored = user.sql_params(upsert, json!([name, value])).await;
+    assert_eq!(stored.status, 200, "{stored:?}");
+}
+
+async fn kept(user: &User, name: &str) -> Option<String> {
+    let query = format!("SELECT value FROM app.kept WHERE name = '{name}'");
+    user.cells(&query).await[0][0].as_str().map(str::to_owned)
+}
+
+/// Returns the names and rows of the events before `ready`.
+async fn follow(user: &User, table: &str, condition: &str) -> Vec<Value> {
+    let last_id = kept(user, table).await.unwrap_or_default();
+    let path = live::path(table, &[("where", condition)]);
+    let mut events = user.follow(user.api().next_url(), &path, &last_id).await;
+    let mut lines = Vec::new();
+    loop {
+        let event = events.next().await.expect("the stream gets ready");
+        if event.name == "ready" {
+            keep(user, table, &event.id).await;
+            return lines;
+        }
+        lines.push(json!([event.name, event.data["row"]]));
     }
 }
 
@@ -165,7 +217,11 @@ async fn consume(user: &User, request: &str) -> Vec<Value> {
     }
     let describe = |message: &Value| {
         let fields = ["partition_id", "offset", "op", "key", "user", "deliveries"];
-        json!([fields.map(|field| &message[field]), payload_text(message)])
+        let fields = fields.map(|field| &message[field]);
+        match message.get("dead_letter") {
+            Some(origin) => json!([fields, payload_text(message), origin]),
+            None => json!([fields, payload_text(message)]),
+        }
     };
     reply.messages().iter().map(describe).collect()
 }

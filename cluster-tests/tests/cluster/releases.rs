@@ -1,12 +1,20 @@
 //! This build opens the data of every release, gives the same answers, and keeps its interface.
 
-use std::path::Path;
+mod dropped_group;
+mod programs;
+
+use std::path::{Path, PathBuf};
 
 use cluster_tests::release::{Form, INTERFACE, Release};
 
+/// Returns the directory with those of all releases.
+pub fn directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")
+}
+
 /// Returns the releases that have this file.
 fn releases_with(file: &str) -> Vec<Release> {
-    let all = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")).unwrap();
+    let all = std::fs::read_dir(directory()).unwrap();
     let all = all.map(|entry| Release(entry.unwrap().path()));
     let found: Vec<Release> = all
         .filter(|release| release.0.join(file).exists())
@@ -17,7 +25,8 @@ fn releases_with(file: &str) -> Vec<Release> {
 
 async fn assert_same_answers(form: Form) {
     for release in releases_with(form.answers()) {
-        let (then, now) = (release.text(form.answers()), release.answers(form).await);
+        let (then, (now, cluster)) = (release.text(form.answers()), release.answers(form).await);
+        cluster_tests::sound::assert_sound(&cluster).await;
         for (then, now) in then.split("\n\n").zip(now.split("\n\n")) {
             assert!(
                 then == now,

@@ -15,13 +15,18 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 
-fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-fn pytest(path: &str) -> Command {
+/// Returns a command for the Python that has the packages which the SDK needs.
+pub fn interpreter() -> Command {
     let python = std::env::var_os("DUET_TEST_PYTHON");
-    let mut pytest = Command::new(python.expect("run this test with `cargo xtask test`"));
+    Command::new(python.expect("run this test with `cargo xtask test`"))
+}
+
+fn pytest(path: &str) -> Command {
+    let mut pytest = interpreter();
     pytest.args(["-m", "pytest", path]).current_dir(root());
     pytest
 }
@@ -40,7 +45,7 @@ pub fn node(directory: &str) -> Command {
     node
 }
 
-async fn run_with_cluster(command: Command) {
+pub async fn run_with_cluster(command: Command) {
     run_with(Cluster::start(3).await, command).await;
 }
 

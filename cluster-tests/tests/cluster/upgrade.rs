@@ -9,20 +9,21 @@ use client::api::cluster::DigestQuery;
 use client::{Client, RequestOptions};
 use cluster_tests::digests::{assert_same_state, clients, same};
 use cluster_tests::load::{Load, Table};
-use cluster_tests::{Cluster, binary, wait};
+use cluster_tests::release::Release;
+use cluster_tests::{Cluster, binary};
 use serde_json::json;
 
 use crate::history::assert_history;
 
 /// Variable with the path of the older server. The full tier sets it to the latest release.
 const OLD: &str = "DUET_OLD_BIN";
+/// The latest release, whose scripts use everything that it can store.
+const LATEST: &str = "5024a059";
 const WRITERS: u32 = 6;
 /// Number of acknowledged writes between two steps. They need more than [`MARK`] log entries.
 const BETWEEN_STEPS: u64 = 600;
 /// Nodes remember their digest at every log index that is a multiple of this.
 const MARK: u64 = 256;
-/// Longest time until the leader knows the new versions of all members, on a busy machine.
-const KNOWN_MAX: std::time::Duration = std::time::Duration::from_secs(60);
 
 #[tokio::test]
 async fn a_rolling_upgrade_from_an_older_build_under_load() {
@@ -57,17 +58,28 @@ async fn a_rolling_upgrade_from_an_older_build_under_load() {
         assert_eq!(again, first, "the key of step {step} keeps its response");
     }
 
-    // Background jobs need the version of apply of this build, which all members have now.
-    let index = "CREATE INDEX IF NOT EXISTS by_writer ON shop.events (writer)";
-    wait::until("new commands can be used", KNOWN_MAX, async || {
-        (root.sql(index).await.status == 200).then_some(())
-    })
-    .await;
+    root.ok("CREATE INDEX by_writer ON shop.events (writer)")
+        .await;
     let jobs = root.rows("SELECT status FROM system.jobs").await;
     assert_eq!(jobs, [json!({"status": "done"})]);
     let ops = load.finish().await;
     assert_history(&cluster, &root, &table, ops).await;
     assert_same_state(&cluster).await;
+}
+
+/// Each build leads in turn, and the other one must compute the same state from its entries.
+#[tokio::test]
+async fn two_builds_agree_on_everything_that_the_older_one_stores() {
+    let mut cluster = Cluster::describe(2, &[]);
+    cluster.nodes_mut()[0].set_server(Some(binary::of_full_tier(OLD)));
+    cluster.bootstrap().await;
+    let release = Release(crate::releases::directory().join(LATEST));
+    let ids = cluster.ids().await;
+    for (leader, script) in [(ids[0], "write.txt"), (ids[1], "read.txt")] {
+        cluster.client().transfer_leader(leader).await.unwrap();
+        release.run(&cluster, script).await;
+        assert_same_state(&cluster).await;
+    }
 }
 
 /// Inserts a row with the idempotency key of a step. Returns the log index of the first insert with

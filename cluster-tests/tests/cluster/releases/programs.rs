@@ -1,0 +1,49 @@
+//! Programs that were written against the SDKs of a release run with this build's SDKs and nodes.
+
+// The Rust programs are part of this binary, so that they need no build of their own.
+#[path = "../../../releases/5024a059/programs/program.rs"]
+mod of_5024a059;
+
+use std::fs;
+
+use cluster_tests::{Cluster, ROOT_PASSWORD};
+use tokio::process::Command;
+
+use super::releases_with;
+use crate::sdk::{interpreter, root, run_with_cluster};
+
+#[tokio::test]
+async fn rust_of_5024a059() {
+    let cluster = Cluster::start(3).await;
+    let done = of_5024a059::run(&cluster.urls(), ROOT_PASSWORD).await;
+    done.unwrap();
+}
+
+#[tokio::test]
+async fn python() {
+    const PROGRAM: &str = "programs/program.py";
+    for release in releases_with(PROGRAM) {
+        let mut python = interpreter();
+        python.arg(release.0.join(PROGRAM));
+        python.env("PYTHONPATH", root().join("sdk/python/src"));
+        run_with_cluster(python).await;
+    }
+}
+
+#[tokio::test]
+async fn typescript() {
+    for release in releases_with("programs/program.ts") {
+        let compiled = tempfile::tempdir().unwrap();
+        let mut compile = Command::new(root().join("node_modules/.bin/tsc"));
+        compile.arg("--project").arg(release.0.join("programs"));
+        let status = compile.arg("--outDir").arg(compiled.path()).status().await;
+        assert!(status.unwrap().success(), "{release:?} has type errors");
+
+        // A file in the temporary directory would not find the package.
+        let program = fs::read_to_string(compiled.path().join("program.js")).unwrap();
+        let mut node = Command::new("node");
+        node.args(["--input-type=module", "--eval", &program]);
+        node.current_dir(root());
+        run_with_cluster(node).await;
+    }
+}

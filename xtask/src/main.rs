@@ -53,6 +53,7 @@ usage: cargo xtask COMMAND
                         existing binary, --target TRIPLE is its platform, --native PATH is the same
                         version for this machine
   record-release COMMIT write the data, backups and interface of a release to cluster-tests/releases
+  rust-items COMMIT     print the public items of `api` and `client` in a commit
   readme                run the commands of README.md and docs/walkthrough.md
   verify                check formatting, lints and house rules without changing files
   fix                   format, and apply the linters' suggestions
@@ -90,6 +91,14 @@ fn main() -> ExitCode {
     }
 }
 
+/// Returns the only argument of a command.
+fn commit<'a>(command: &str, args: &'a [String]) -> Result<&'a str> {
+    match args {
+        [commit] => Ok(commit),
+        _ => Err(Usage(format!("`{command}` takes the id of a commit")).into()),
+    }
+}
+
 fn run(command: &str, args: &[String]) -> Result<()> {
     let takes_args = matches!(
         command,
@@ -103,6 +112,7 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             | "bench"
             | "dist"
             | "record-release"
+            | "rust-items"
     );
     if !takes_args && !args.is_empty() {
         return Err(Usage(format!("`{command}` takes no arguments")).into());
@@ -163,12 +173,14 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             readme::run(&workspace)?;
         }
         "record-release" => {
-            let [commit] = args else {
-                return Err(Usage("`record-release` takes the id of a commit".into()).into());
-            };
+            let commit = commit(command, args)?;
             prepare(&workspace)?;
             setup::ensure_cluster_tests()?;
             releases::record(&workspace, commit)?;
+        }
+        "rust-items" => {
+            let items = releases::rust_items(&workspace, commit(command, args)?)?;
+            print!("{items}");
         }
         "verify" => Steps::timed(|steps| verify(&workspace, steps))?,
         "fix" => {

@@ -6,6 +6,7 @@
 mod cycles;
 mod docs;
 mod graph;
+pub mod interface;
 mod planted;
 mod text;
 
@@ -118,6 +119,7 @@ pub fn run(root: &Path) -> Result<()> {
     findings.extend(graph::check(&files));
     findings.extend(cycles::check(&files));
     findings.extend(docs::check(&files));
+    findings.extend(interface::check(&files));
     findings.extend(planted::check(&files));
     for finding in &findings {
         println!("{finding}");

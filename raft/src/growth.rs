@@ -8,11 +8,12 @@ use types::command::{Change, Command, CommandKind, Envelope, ExpectationKind, Wr
 
 /// Returns true if applying the envelope makes the state larger.
 ///
-/// Rows, index entries, staged parts, and new and redriven messages count as growth, and so do new
-/// namespaces, tables, indexes, sequences, topics, users and grants. These do not count, because
-/// they free space or keep the cluster running: deletes with their messages, range deletes, updates
-/// of catalog records, claims and acks, and the registration of a node.
-pub(crate) fn grows(envelope: &Envelope) -> bool {
+/// Rows, index entries, and new and redriven messages count as growth, and so do new namespaces,
+/// tables, indexes, sequences, topics, users and grants. These do not count, because they free
+/// space or keep the cluster running: deletes with their messages, range deletes, updates of
+/// catalog records, claims and acks, and the registration of a node. The pieces of a staged
+/// envelope do not count either; the code that stages it must ask about their contents.
+pub fn grows(envelope: &Envelope) -> bool {
     let kinds = || envelope.commands.iter().filter_map(kind);
     if kinds().any(|kind| matches!(kind, CommandKind::RegisterNode(_))) {
         return false;
@@ -39,7 +40,7 @@ fn write_grows(write: &Write, absent: &BTreeSet<&[u8]>) -> bool {
     let puts = write.changes.iter().filter(|change| change.after.is_some());
     puts.into_iter()
         .any(|Change { key, .. }| match Kind::of(key) {
-            Some(Kind::Row | Kind::Index | Kind::UniqueIndex | Kind::Staged) => true,
+            Some(Kind::Row | Kind::Index | Kind::UniqueIndex) => true,
             Some(
                 Kind::Namespace
                 | Kind::TableName

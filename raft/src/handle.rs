@@ -187,6 +187,12 @@ impl Raft {
     pub fn growth_refused(&self) -> bool {
         self.replica.findings.growth_refused()
     }
+
+    /// Returns the smallest free disk space among the voters that answer, in bytes. It is valid
+    /// while [`Raft::growth_refused`] is true.
+    pub fn least_free_bytes(&self) -> u64 {
+        self.replica.findings.least_free_bytes()
+    }
 }
 
 /// Reads.

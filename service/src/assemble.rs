@@ -97,13 +97,15 @@ pub fn assemble(
         planning.clone(),
         settings.files,
     );
+    let of_disk = consensus.clone();
+    let free_bytes = move || of_disk.raft().disk().free_bytes.unwrap_or(0);
     let sql = SqlService::new(
         consensus.clone(),
         accounts.clone(),
         catalog.clone(),
         planning.clone(),
         (topics.clone(), jobs),
-        Spills::new(settings.query_disk),
+        Spills::new(settings.query_disk, free_bytes),
         metrics.clone(),
     );
     let live = LiveService::new(

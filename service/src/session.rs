@@ -37,6 +37,9 @@ pub struct ClientSession {
     /// The numbers that the session has taken from sequences. Empty for HTTP, where `currval` knows
     /// only the numbers of the same request or open transaction.
     pub numbers: Vec<TakenNumber>,
+    /// True if the call belongs to the same statement of the client as the last one, as the pages
+    /// of COPY TO do. It then sees the same state of its transaction, even with READ COMMITTED.
+    pub continues_statement: bool,
 }
 
 impl ClientSession {

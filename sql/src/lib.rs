@@ -8,14 +8,15 @@
 //! This crate contains the planner, and exports what other layers need of the crates below it. It
 //! works on a snapshot for one caller, and knows nothing about the cluster, its leader or the log.
 
+pub mod check;
 pub mod plan;
 pub mod recreate;
 
 pub use plan::{
-    Ahead, CurrentGrants, DeferredReference, Description, DueMessages, DueSearch, ExpirySearch,
-    GivenType, JobPlan, Load, LoadedRows, Mark, NextExpiry, Plan, Planner, ReadAhead, Spill,
-    SpillSpace, StepInput, Transaction, after_rollback, attach_request, default_isolation,
-    job_answer, overlay, runs_query, steps_min,
+    Ahead, CheckedReferences, CurrentGrants, DeferredReference, Description, DueMessages,
+    DueSearch, ExpirySearch, GivenType, JobPlan, Load, LoadedRows, Mark, NextExpiry, Plan, Planner,
+    ReadAhead, Spill, SpillSpace, StepInput, Transaction, after_rollback, attach_request,
+    default_isolation, job_answer, overlay, runs_query, steps_min,
 };
 pub use sql_catalog::answer::{Answer, ResultColumn, Rows};
 pub use sql_catalog::catalog::{Catalog, Found};

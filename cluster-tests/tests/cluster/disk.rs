@@ -10,6 +10,8 @@ use base64::engine::general_purpose::STANDARD;
 use cluster_tests::{Cluster, Reply, User, logs, wait};
 use serde_json::json;
 
+use crate::open_transactions::Open;
+
 /// Longest time until the leader notices that a disk is full or has free space again.
 const NOTICE_MAX: Duration = Duration::from_secs(20);
 /// Longest time to fill a small disk.
@@ -151,6 +153,30 @@ async fn only_writes_that_grow_are_refused_on_full_disks() {
 
     restart_with_reserve(&mut cluster, 2, None).await;
     until_taken(&root, &insert(30)).await;
+}
+
+#[tokio::test]
+async fn a_delete_that_is_larger_than_a_log_entry_works_on_a_full_disk() {
+    let mut cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    tables(&root).await;
+    root.ok("UPDATE d.rows SET note = repeat('x', 4500000) WHERE id < 3")
+        .await;
+    restart_with_reserve(&mut cluster, 0, Some(HUGE)).await;
+    is_disk_full(&until_refused(&root, insert).await);
+    let delete = |id: u32| format!("DELETE FROM d.rows WHERE id = {id}");
+    // The transaction keeps its first statement on the leader's disk.
+    let with_insert = format!("BEGIN; {}; {}; COMMIT", delete(1), insert(4));
+    for grows in [&with_insert, "UPDATE d.rows SET note = note || 'x'"] {
+        is_disk_full(&root.sql(grows).await);
+    }
+    root.ok(&delete(1)).await;
+    let open = Open::begin(&root).await;
+    for sql in [&delete(2), "COMMIT"] {
+        let reply = open.sql(sql).await;
+        assert_eq!(reply.status, 200, "{reply:?}");
+    }
+    assert_eq!(count(&root, "d.rows WHERE id < 10").await, 1);
 }
 
 #[tokio::test]

@@ -53,6 +53,25 @@ impl Session<'_> {
         }
     }
 
+    /// Runs a statement that must violate a foreign key, and ends the transaction.
+    async fn violates(&self, sql: &str) {
+        match self {
+            Session::Http(open) => {
+                open.sql(sql).await.refused(400, "FOREIGN_KEY_VIOLATION");
+                open.sql("ROLLBACK").await;
+            }
+            Session::Postgres(client) => {
+                let error = client.batch_execute(sql).await.unwrap_err();
+                assert_eq!(error.code(), Some(&SqlState::FOREIGN_KEY_VIOLATION));
+                client.batch_execute("ROLLBACK").await.unwrap();
+            }
+        }
+    }
+
+    async fn ok(&self, sql: &str) {
+        assert!(self.run(sql).await.is_some(), "{sql} has a conflict");
+    }
+
     async fn is(&self, sql: &str, expected: &str) {
         assert_eq!(self.run(sql).await.as_deref(), Some(expected), "{sql}");
     }
@@ -65,21 +84,20 @@ async fn begin<'a>(own: &'a Own, level: &str, is_http: bool) -> [Session<'a>; 2]
         "INSERT INTO {ns}.t VALUES (1, 10), (2, 20)",
     ])
     .await;
-    let sessions = match is_http {
-        true => [
-            Session::Http(Open::begin(&own.root).await),
-            Session::Http(Open::begin(&own.root).await),
-        ],
-        false => [
-            Session::Postgres(root(&own.cluster, 0).await),
-            Session::Postgres(root(&own.cluster, 1).await),
-        ],
+    [
+        begin_on(own, 0, level, is_http).await,
+        begin_on(own, 1, level, is_http).await,
+    ]
+}
+
+/// Begins a transaction. A PostgreSQL client connects to this node.
+async fn begin_on<'a>(own: &'a Own, node: usize, level: &str, is_http: bool) -> Session<'a> {
+    let session = match is_http {
+        true => Session::Http(Open::begin(&own.root).await),
+        false => Session::Postgres(root(&own.cluster, node).await),
     };
-    for session in &sessions {
-        let begin = format!("BEGIN ISOLATION LEVEL {level}");
-        assert!(session.run(&begin).await.is_some());
-    }
-    sessions
+    session.ok(&format!("BEGIN ISOLATION LEVEL {level}")).await;
+    session
 }
 
 async fn check_anomalies(own: &Own, level: &str, is_http: bool) {
@@ -156,6 +174,102 @@ async fn each_level_prevents_its_anomalies_for_postgres_clients() {
     for level in LEVELS {
         check_anomalies(&own, level, false).await;
     }
+}
+
+#[tokio::test]
+async fn the_first_query_takes_the_snapshot() {
+    let own = Own::new().await;
+    own.given(&[
+        "CREATE TABLE {ns}.t AS SELECT 0 AS v",
+        "CREATE TABLE {ns}.other (id INT)",
+    ])
+    .await;
+    let (query, add) = (
+        own.sql("SELECT v FROM {ns}.t"),
+        "UPDATE {ns}.t SET v = v + 1",
+    );
+    let mut value = 0;
+    for (level, is_http, before) in [
+        ("REPEATABLE READ", true, "USE {ns}"),
+        ("SERIALIZABLE", true, "SET CONSTRAINTS ALL DEFERRED"),
+        ("REPEATABLE READ", false, "SET LOCAL lock_timeout = 100"),
+        ("SERIALIZABLE", false, "LOCK TABLE {ns}.other"),
+    ] {
+        let session = begin_on(&own, 2, level, is_http).await;
+        session.ok(&own.sql(before)).await;
+        session.ok("SAVEPOINT s").await;
+        own.given(&[add]).await;
+        session.is(&query, &(value + 1).to_string()).await;
+        own.given(&[add]).await;
+        session.ok("ROLLBACK TO s").await;
+        session.is(&query, &(value + 1).to_string()).await;
+        session.ok("COMMIT").await;
+        value += 2;
+    }
+}
+
+async fn with_deferred_key() -> Own {
+    let own = Own::new().await;
+    own.given(&[
+        "CREATE TABLE {ns}.parent (id INT PRIMARY KEY)",
+        "CREATE TABLE {ns}.child (id INT REFERENCES {ns}.parent DEFERRABLE INITIALLY DEFERRED)",
+    ])
+    .await;
+    own
+}
+
+#[tokio::test]
+async fn read_committed_refuses_a_child_whose_parent_came_and_went() {
+    let own = with_deferred_key().await;
+    for (is_http, between) in [(true, "SELECT 1"), (false, "SET CONSTRAINTS ALL IMMEDIATE")] {
+        let session = begin_on(&own, 0, "READ COMMITTED", is_http).await;
+        session
+            .ok(&own.sql("INSERT INTO {ns}.child VALUES (1)"))
+            .await;
+        own.given(&["INSERT INTO {ns}.parent VALUES (1)"]).await;
+        session.ok(between).await;
+        own.given(&["DELETE FROM {ns}.parent"]).await;
+        session.violates("COMMIT").await;
+    }
+    let children = own.sql("SELECT id FROM {ns}.child");
+    assert_eq!(own.root.cells(&children).await, json!([]));
+}
+
+#[tokio::test]
+async fn read_committed_checks_deferred_keys_in_the_latest_state() {
+    let own = with_deferred_key().await;
+    let begin = async || begin_on(&own, 1, "READ COMMITTED", false).await;
+    // The parent is committed after its child was inserted.
+    let session = begin().await;
+    session
+        .ok(&own.sql("INSERT INTO {ns}.child VALUES (1)"))
+        .await;
+    own.given(&["INSERT INTO {ns}.parent VALUES (1)"]).await;
+    session.ok("COMMIT").await;
+
+    // It is committed after the last statement that has read the state.
+    let session = begin().await;
+    session.ok("SET CONSTRAINTS ALL IMMEDIATE").await;
+    own.given(&["INSERT INTO {ns}.parent VALUES (2)"]).await;
+    session
+        .ok(&own.sql("INSERT INTO {ns}.child VALUES (2)"))
+        .await;
+    session.ok("COMMIT").await;
+
+    // Another client removes the children of a deleted parent.
+    let session = begin().await;
+    session
+        .ok(&own.sql("DELETE FROM {ns}.parent WHERE id = 1"))
+        .await;
+    own.given(&["DELETE FROM {ns}.child WHERE id = 1"]).await;
+    session.ok("COMMIT").await;
+
+    // Another client adds a child after the transaction has removed all that it sees.
+    let session = begin().await;
+    session.ok(&own.sql("DELETE FROM {ns}.parent")).await;
+    session.ok(&own.sql("DELETE FROM {ns}.child")).await;
+    own.given(&["INSERT INTO {ns}.child VALUES (2)"]).await;
+    assert_eq!(session.run("COMMIT").await, None);
 }
 
 #[tokio::test]

@@ -158,6 +158,21 @@ async fn a_statement_changes_each_of_many_rows_once_beside_other_writers() {
     assert_eq!(counts(&other).await, (many, 2 * many + count));
 }
 
+#[tokio::test]
+#[ignore = "slow: passes over 51,000 rows three times"]
+async fn many_rows_take_the_unique_keys_of_each_other() {
+    let cluster = Cluster::start(1).await;
+    let client = root(&cluster, 0).await;
+    let create = "CREATE USER TABLE t (id INT PRIMARY KEY, pos INT UNIQUE DEFERRABLE)";
+    run(&client, &[create]).await;
+    let rows: String = (0..MANY).map(|id| format!("{id}\t{id}\n")).collect();
+    copy_in(&client, "COPY t FROM STDIN", &rows).await.unwrap();
+    let updated = client.execute("UPDATE t SET pos = pos + 1", &[]).await;
+    assert_eq!(updated.unwrap(), MANY as u64);
+    let moved = "SELECT count(*) FROM t WHERE pos > 0 AND pos = id + 1";
+    assert_eq!(number(&client, moved).await, i64::from(MANY));
+}
+
 /// Copies rows with notes of this size into the table, in small pieces.
 async fn fill(client: &Client, rows: i64, bytes: usize) {
     let data = lines(0..rows as i32, bytes);

@@ -57,6 +57,35 @@ async fn copy_writes_and_reads_many_rows() {
 }
 
 #[tokio::test]
+async fn copy_reads_all_pages_in_one_state() {
+    let cluster = Cluster::shared().await;
+    let writer = root(&cluster, 0).await;
+    // The first page does not fit into the socket, so the second is read after the UPDATE.
+    let create = "CREATE NAMESPACE pg_copy_state; SET search_path TO pg_copy_state;
+        CREATE TABLE t (id INT PRIMARY KEY, words TEXT, n INT);
+        INSERT INTO t SELECT i, repeat('x', 1000000), 0 FROM generate_series(1, 16) i;
+        INSERT INTO t VALUES (17, '', 0)";
+    writer.batch_execute(create).await.unwrap();
+    let add = "UPDATE t SET n = n + 1 WHERE id = 17 RETURNING n";
+    for (node, before) in [
+        (0, "SET default_transaction_isolation = 'read committed'"),
+        (1, "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT 1"),
+    ] {
+        let client = root(&cluster, node).await;
+        client.batch_execute(before).await.unwrap();
+        let n: i32 = writer.query_one(add, &[]).await.unwrap().get(0);
+        let stream = client.copy_out("COPY pg_copy_state.t TO STDOUT").await;
+        writer.batch_execute(add).await.unwrap();
+        let rows: Vec<Bytes> = stream.unwrap().try_collect().await.unwrap();
+        assert_eq!(rows[16], format!("17\t\t{n}\n"), "{before}");
+        let later = "COPY pg_copy_state.t (n) TO STDOUT";
+        let later = copy_out(&client, later).await;
+        assert!(later.ends_with(&format!("\n{}\n", n + 1)), "{later}");
+    }
+    writer.batch_execute("DROP TABLE t").await.unwrap();
+}
+
+#[tokio::test]
 async fn copy_can_commit_its_rows_in_parts() {
     let cluster = Cluster::shared().await;
     let client = root(&cluster, 1).await;

@@ -135,9 +135,29 @@ impl Session {
         self.run_sent(&self.parse(text).await?, params).await
     }
 
+    /// Same as [`Session::run`], for a query that must see the same state of the open transaction
+    /// as the last one.
+    pub async fn run_continued(&self, text: &str, params: Vec<Param>) -> PgWireResult<Outcome> {
+        self.run_part(&self.parse(text).await?, params, true).await
+    }
+
     /// Runs one statement.
-    pub async fn run_sent(&self, sent: &Sent<'_>, params: Vec<Param>) -> PgWireResult<Outcome> {
+    pub fn run_sent(
+        &self,
+        sent: &Sent<'_>,
+        params: Vec<Param>,
+    ) -> impl Future<Output = PgWireResult<Outcome>> {
+        self.run_part(sent, params, false)
+    }
+
+    async fn run_part(
+        &self,
+        sent: &Sent<'_>,
+        params: Vec<Param>,
+        continues_statement: bool,
+    ) -> PgWireResult<Outcome> {
         let mut state = self.state.lock().await;
+        state.continues_statement = continues_statement;
         let open = state.transaction.as_ref();
         if open.is_some_and(|open| open.is_implicit) && matches!(sent.action, Action::Savepoint(_))
         {

@@ -63,6 +63,8 @@ pub struct SessionState {
     pub numbers: Vec<TakenNumber>,
     /// The last log index that the client has seen. Later statements see at least this state.
     pub seen: LogIndex,
+    /// The value of [`ClientSession::continues_statement`] for the latest statement.
+    pub continues_statement: bool,
 }
 
 /// The settings that can change when a transaction ends: ROLLBACK restores them, and SET LOCAL is
@@ -173,6 +175,7 @@ impl SessionState {
             tables: ClientTables::default(),
             numbers: Vec::new(),
             seen,
+            continues_statement: false,
         };
         state.reset_all()?;
         state.reported = (
@@ -195,6 +198,7 @@ impl SessionState {
             schemas: self.chosen.schemas.clone(),
             settings: Arc::new(self.changed_settings()),
             numbers: self.numbers.clone(),
+            continues_statement: self.continues_statement,
         }
     }
 

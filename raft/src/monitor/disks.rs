@@ -45,7 +45,9 @@ impl DiskCheck {
 
     /// Decides whether growth is refused, and transfers the leadership away from a full leader.
     pub async fn run(&mut self, survey: &Survey, transfers: &LeaderTransfers, findings: &Findings) {
-        let refuse = match self.free_space(survey, transfers).decide() {
+        let free_space = self.free_space(survey, transfers);
+        findings.set_least_free_bytes(free_space.least_free_bytes());
+        let refuse = match free_space.decide() {
             Decision::Allow => {
                 self.transfer_failed_at = None;
                 false
@@ -132,6 +134,12 @@ enum Decision {
 impl FreeSpace<'_> {
     fn is_full(&self, node_id: NodeId) -> bool {
         self.disks.get(&node_id).is_some_and(|disk| disk.full)
+    }
+
+    fn least_free_bytes(&self) -> u64 {
+        let free = |voter| self.disks.get(voter)?.free_bytes;
+        let least = self.answering.iter().filter_map(free).min();
+        least.unwrap_or(u64::MAX)
     }
 
     /// Decides about growth. As long as no voter is full, growth is allowed even if some voters do

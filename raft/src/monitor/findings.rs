@@ -9,6 +9,7 @@ use types::ids::LogIndex;
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     growth_refused: AtomicBool,
+    least_free_bytes: AtomicU64,
     differing_members: AtomicU64,
     compared_at: AtomicU64,
 }
@@ -22,6 +23,15 @@ impl Findings {
     /// Sets whether growth is refused, and returns the previous value.
     pub fn set_growth_refused(&self, refused: bool) -> bool {
         self.growth_refused.swap(refused, Ordering::AcqRel)
+    }
+
+    /// The smallest free disk space among the voters that answer, in bytes.
+    pub fn least_free_bytes(&self) -> u64 {
+        self.least_free_bytes.load(Ordering::Relaxed)
+    }
+
+    pub fn set_least_free_bytes(&self, bytes: u64) {
+        self.least_free_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Number of members whose state differed when this leader compared digests last.

@@ -14,10 +14,10 @@ use types::command::{
     Change, Command, CommandKind, DeleteRange, Envelope, RequireVersion, STAGES, Staged, Write,
 };
 use types::ids::Term;
-use types::limits::{ENVELOPE_MAX_BYTES, STAGED_PIECE_BYTES};
+use types::limits::{ENVELOPE_MAX_BYTES, LARGE_REMOVAL_SPACE_FACTOR, STAGED_PIECE_BYTES};
 use types::{Error, ErrorCode};
 
-use super::Consensus;
+use super::{Consensus, disk_full};
 use crate::call::CallFailure;
 
 /// Pause before the removal of parts is proposed again.
@@ -25,6 +25,36 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The parts of an envelope in the state, if it has any. Dropping this removes them.
 pub(super) struct Staging(Option<(Raft, Term, u64)>);
+
+/// What is known about an envelope while it is staged.
+struct Progress {
+    /// True if one of the parts that are known so far makes the state larger.
+    grows: bool,
+    /// Size of all parts, in bytes.
+    bytes: usize,
+    /// Size of the pieces that are staged, in bytes.
+    staged_bytes: usize,
+}
+
+impl Progress {
+    /// Returns DISK_FULL unless the next piece may be written to full disks with this free space.
+    fn check_on_full_disks(&self, free_bytes: u64) -> Result<(), Error> {
+        if self.grows {
+            return Err(disk_full());
+        }
+        // The log and the state have the staged pieces already.
+        let all = LARGE_REMOVAL_SPACE_FACTOR * self.bytes as u64;
+        let needed = all.saturating_sub(2 * self.staged_bytes as u64);
+        if needed <= free_bytes {
+            return Ok(());
+        }
+        let message = format!(
+            "the cluster's disks are nearly full: this transaction needs {needed} bytes, and a \
+             node has only {free_bytes}; delete fewer rows at a time"
+        );
+        Err(Error::new(ErrorCode::DiskFull, message))
+    }
+}
 
 impl Consensus {
     /// Moves the expectations and commands of a large envelope to the state, after those in
@@ -64,21 +94,32 @@ impl Consensus {
             commands: std::mem::take(&mut envelope.commands),
             ..Envelope::default()
         };
+        let mut progress = Progress {
+            grows: block_in_place(|| raft::grows(&last)),
+            bytes: last.encoded_len() + spill.as_ref().map_or(0, Spill::encoded_len),
+            staged_bytes: 0,
+        };
         let mut parts = spill.iter().flat_map(Spill::parts).chain([Ok(last)]);
         let (mut number, mut files, mut version) = (0, Write::default(), STAGES);
         while let Some(part) = block_in_place(|| parts.next()) {
             let mut part = self.stored(part)?;
             version = version.max(part.apply_version());
             let bytes = Bytes::from(block_in_place(|| {
+                progress.grows = progress.grows || raft::grows(&part);
                 take_files(&mut part, &mut files.changes);
                 part.encode_to_vec()
             }));
             drop(part);
             // An empty part has one piece too.
             for (piece, start) in (0..).zip((0..bytes.len().max(1)).step_by(STAGED_PIECE_BYTES)) {
+                if self.raft.growth_refused() {
+                    progress.check_on_full_disks(self.raft.least_free_bytes())?;
+                }
+                let end = bytes.len().min(start + STAGED_PIECE_BYTES);
+                progress.staged_bytes += end - start;
                 let change = Change {
                     key: keys::piece(id, number, piece).into(),
-                    after: Some(bytes.slice(start..bytes.len().min(start + STAGED_PIECE_BYTES))),
+                    after: Some(bytes.slice(start..end)),
                     event: None,
                 };
                 let write = Write {
@@ -156,5 +197,25 @@ impl Drop for Staging {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_takes_only_a_removal_that_fits() {
+        let fits = |grows, staged_bytes, free_bytes| {
+            let progress = Progress {
+                grows,
+                bytes: 100,
+                staged_bytes,
+            };
+            progress.check_on_full_disks(free_bytes).is_ok()
+        };
+        assert!(fits(false, 0, 400) && !fits(false, 0, 399));
+        assert!(fits(false, 50, 300), "its own pieces do not end it");
+        assert!(!fits(true, 0, u64::MAX));
     }
 }

@@ -104,6 +104,9 @@ pub struct ForwardedCall {
     /// The settings that the client's session has changed.
     #[prost(btree_map = "string, string", tag = "23")]
     pub settings: BTreeMap<String, String>,
+    /// See [`crate::session::ClientSession::continues_statement`].
+    #[prost(bool, tag = "24")]
+    pub continues_statement: bool,
 }
 
 /// A message from the leader, back to the node that the client is connected to.

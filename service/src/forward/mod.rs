@@ -109,6 +109,7 @@ impl Forwarder {
             time_zone: call.session.time_zone.clone().unwrap_or_default(),
             numbers: call.session.numbers.clone(),
             backend_pid: call.session.backend_pid,
+            continues_statement: call.session.continues_statement,
             schemas: call.session.schemas.clone(),
             settings: BTreeMap::clone(&call.session.settings),
             files: call.files.clone(),

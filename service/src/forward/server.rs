@@ -256,6 +256,7 @@ fn call_of(forwarded: ForwardedCall) -> Option<Call> {
             time_zone: Some(forwarded.time_zone).filter(|name| !name.is_empty()),
             numbers: forwarded.numbers,
             backend_pid: forwarded.backend_pid,
+            continues_statement: forwarded.continues_statement,
             schemas: forwarded.schemas,
             settings: Arc::new(forwarded.settings),
         },

@@ -2,7 +2,7 @@
 //! thread.
 //!
 //! A lock protects data only if its holder sees the writes of the holders before it. An open
-//! transaction therefore sees the state after it took its first locks, and not the state at BEGIN.
+//! transaction therefore sees the state after it took its first locks, and not the one before.
 //! If another client has held the lock since, and something that the transaction has read before
 //! has changed, the transaction fails and must be repeated.
 
@@ -68,6 +68,8 @@ impl StatementBatch<'_> {
     ) -> Result<Fragment, CallFailure> {
         let service = self.service;
         service.sessions.forget_before(open.term);
+        open.take_snapshot(&service.consensus, self.call.deadline)
+            .await?;
         let current = service.consensus.local_view();
         let session = self.session_in(open, &current)?;
         open.grants.update(current.state);
@@ -80,7 +82,7 @@ impl StatementBatch<'_> {
                 .taken
                 .iter()
                 .any(|(_, _, key)| service.locks.released_at(*key) > open.index);
-            if open.is_new() {
+            if !open.has_run {
                 open.renew(view);
             } else if was_held && !self.move_between_statements(open, view).await? {
                 for (owner, wanted, _) in &outcome.taken {

@@ -103,14 +103,16 @@ impl Handler for Describe {
             let Some(Some(open)) = held.as_deref_mut() else {
                 return Err(not_open().into());
             };
-            open.confirm(&service.consensus, call.deadline).await?;
-            let current = service.consensus.local_view();
-            open.grants.update(Arc::clone(&current.state));
-            let view = View {
-                index: open.index,
-                state: open.state(),
-            };
-            return Ok(service.describe(&view, &current, &request, call).await?);
+            // Without a snapshot, the transaction has no changes and will see the latest state.
+            if open.has_snapshot {
+                let current = service.consensus.local_view();
+                open.grants.update(Arc::clone(&current.state));
+                let view = View {
+                    index: open.index,
+                    state: open.state(),
+                };
+                return Ok(service.describe(&view, &current, &request, call).await?);
+            }
         }
         let consensus = &service.consensus;
         let view = consensus.view_at(call.min_index, call.deadline).await?;

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures::FutureExt;
-use sql::{Answer, DeferredReference, Param, Parsed, ParsedText, Plan, Rows, Statement};
+use sql::{
+    Answer, CheckedReferences, DeferredReference, Param, Parsed, ParsedText, Plan, Rows, Statement,
+};
 use storage::Snapshot;
 use types::limits::{RESULT_VALUES_MAX_BYTES, SQL_INLINE_MAX_BYTES, STATEMENT_INLINE_STEPS};
 use types::value::Value;
@@ -107,7 +109,7 @@ impl SqlService {
     }
 
     /// Checks references of a transaction that has produced `state`. There can be many, so they are
-    /// checked on their own thread.
+    /// checked on their own thread. Returns `None` if there are none.
     ///
     /// # Errors
     /// `FOREIGN_KEY_VIOLATION`, and those of [`super::threads::StatementThreads::run`].
@@ -117,14 +119,14 @@ impl SqlService {
         state: &Arc<dyn Snapshot>,
         references: Vec<DeferredReference>,
         deadline: Instant,
-    ) -> Result<()> {
+    ) -> Result<Option<CheckedReferences>> {
         if references.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let (user, session, state) = (&session.user.name, session.clone(), Arc::clone(state));
         let work = catch_panic(async move {
             let _zone = session.time_zone.enter();
-            session.check_references(state, &references)
+            session.check_references(state, &references).map(Some)
         });
         self.checked(self.threads.run(user, deadline, Box::pin(work)).await?)
     }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use sql::names::QualifiedName;
 use sql::{
-    Catalog, DeferredReference, Description, Found, Load, Param, Plan, Planner, Rounds, RowLocks,
-    RowStream, SequenceSession, Session, Statement, TimeZone, Uploads,
+    Catalog, CheckedReferences, DeferredReference, Description, Found, Load, Param, Plan, Planner,
+    Rounds, RowLocks, RowStream, SequenceSession, Session, Statement, TimeZone, Uploads,
 };
 use storage::{Read, Snapshot};
 use types::Result;
@@ -93,7 +93,10 @@ impl Planning {
             now: self.consensus.raft().now().wall_time,
             sequences: Arc::clone(&request.sequences),
             locking: None,
-            rounds: Rounds::Possible,
+            rounds: match self.consensus.raft().growth_refused() {
+                true => Rounds::OnFullDisks,
+                false => Rounds::Possible,
+            },
             uploads: request.uploads.clone(),
             ip: caller.ip.clone(),
             time_zone: call.session.zone()?,
@@ -208,12 +211,17 @@ impl StatementSession {
         self.planner.on_commit(state, &session)
     }
 
+    /// Plans the end of a transaction, see [`Planner::end_dropped_sources`].
+    pub fn end_dropped_sources(&self, state: &dyn Read) -> sql::Result<Option<Plan>> {
+        self.planner.end_dropped_sources(state)
+    }
+
     /// Checks references of a transaction, see [`Planner::check_references`].
     pub fn check_references(
         &self,
         state: Arc<dyn Snapshot>,
         references: &[DeferredReference],
-    ) -> sql::Result<()> {
+    ) -> sql::Result<CheckedReferences> {
         let session = self.for_planner(&*state)?;
         self.planner.check_references(state, &session, references)
     }

@@ -9,6 +9,8 @@ use sql::{QueryDisk, SpillSpace, Transaction};
 use storage::rocks::RocksEngine;
 use storage::{Durability, Engine, KeyRange, Op, Snapshot};
 use tokio::task::block_in_place;
+use types::command::Envelope;
+use types::limits::LARGE_REMOVAL_SPACE_FACTOR;
 use types::{Error, ErrorCode, Result, SqlState};
 
 /// The space of all transactions. Clones share it.
@@ -17,6 +19,8 @@ pub struct Spills(Arc<Shared>);
 
 struct Shared {
     disk: Option<QueryDisk>,
+    /// Returns the free space of the disk with its reserve, in bytes.
+    free_bytes: Box<dyn Fn() -> u64 + Send + Sync>,
     /// `None` before the first transaction, and after the database has failed.
     engine: Mutex<Option<Arc<RocksEngine>>>,
     last_number: AtomicU64,
@@ -33,10 +37,15 @@ struct Space {
 }
 
 impl Spills {
-    /// Uses the space of queries. Without one, transactions must fit into memory.
-    pub fn new(disk: Option<QueryDisk>) -> Spills {
+    /// Uses the space of queries. Without one, transactions must fit into memory. Plans that only
+    /// remove data can also use a part of `free_bytes`, which includes the reserve of the disk.
+    pub fn new(
+        disk: Option<QueryDisk>,
+        free_bytes: impl Fn() -> u64 + Send + Sync + 'static,
+    ) -> Spills {
         Spills(Arc::new(Shared {
             disk,
+            free_bytes: Box::new(free_bytes),
             engine: Mutex::default(),
             last_number: AtomicU64::new(0),
         }))
@@ -75,13 +84,17 @@ impl SpillSpace for Space {
         self.number.to_be_bytes().to_vec()
     }
 
-    fn write(&self, ops: Vec<Op>) -> Result<Arc<dyn Snapshot>> {
+    fn write(&self, ops: Vec<Op>, part: &Envelope) -> Result<Arc<dyn Snapshot>> {
         let sizes = ops.iter().map(|op| match op {
             Op::Put { key, value } => (key.len() + value.len()) as u64,
             Op::Delete { .. } | Op::DeleteRange { .. } => 0,
         });
         let bytes = sizes.sum();
-        if !self.disk.take_bytes(&self.user, bytes) {
+        let takes_reserve = || {
+            let most = (self.spills.0.free_bytes)() / LARGE_REMOVAL_SPACE_FACTOR;
+            !raft::grows(part) && self.disk.take_reserved_bytes(&self.user, bytes, most)
+        };
+        if !self.disk.take_bytes(&self.user, bytes) && !takes_reserve() {
             return Err(no_room());
         }
         self.bytes.fetch_add(bytes, Ordering::Relaxed);

@@ -50,6 +50,11 @@ impl Unit<'_> {
         self.first + self.statements.len().max(1) - 1
     }
 
+    /// Returns true if the unit is a transaction that may drop a source of a topic.
+    fn may_drop_sources(&self) -> bool {
+        self.transaction && self.statements.iter().any(Statement::may_define)
+    }
+
     /// Returns the transaction that collects the unit's plans. It records reads only if they can
     /// become expectations.
     fn begin(&self, base: Arc<dyn Snapshot>) -> sql::Transaction {
@@ -521,8 +526,8 @@ impl StatementBatch<'_> {
                 session.namespace = Some(namespace.clone());
             }
             let is_last = offset + 1 == unit.statements.len();
-            let has_temporary = self.call.session.temporary.is_some();
-            let is_needed = !is_last || has_temporary || changes.transaction.defers_with(&plan);
+            let has_end = || self.call.session.temporary.is_some() || unit.may_drop_sources();
+            let is_needed = !is_last || has_end() || changes.transaction.defers_with(&plan);
             let job = match plan.writes {
                 true => &mut planned.job,
                 false => &mut planned.waits_for,
@@ -560,7 +565,15 @@ impl StatementBatch<'_> {
             let checked = self
                 .service
                 .check_references(session, &state, due, self.call.deadline);
-            checked.await.map_err(at_last)?;
+            if let Some(checked) = checked.await.map_err(at_last)? {
+                let pushed = self.service.checked(transaction.push(checked.plan));
+                pushed.map_err(at_last)?;
+            }
+        }
+        if unit.may_drop_sources() {
+            let ended = session.end_dropped_sources(&*state);
+            let pushed = ended.and_then(|end| end.map_or(Ok(()), |plan| transaction.push(plan)));
+            self.service.checked(pushed).map_err(at_last)?;
         }
         let ended = self.service.checked(session.on_commit(state));
         if let Some(plan) = ended.map_err(at_last)? {

@@ -16,6 +16,25 @@ pub struct Round {
     pub rows: usize,
     /// Number of rows that the earlier rounds have changed.
     pub changed: u64,
+    /// What the round does with its rows.
+    pub pass: Pass,
+}
+
+/// A sequence of rounds over the rows of a statement.
+///
+/// An UPDATE such as `SET position = position + 1` can need a unique key that a row of a later
+/// round still has. From that round on, it passes over the rows twice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pass {
+    /// Changes the rows.
+    Change,
+    /// Removes the unique keys that the rows give up.
+    Release {
+        /// The key at which the next pass begins.
+        first: Vec<u8>,
+    },
+    /// Changes the rows whose keys were released.
+    Finish,
 }
 
 /// Says whether the caller of the planner can run a statement in rounds.
@@ -24,6 +43,8 @@ pub enum Rounds {
     /// It can. A plan may name the first round instead of changing anything.
     #[default]
     Possible,
+    /// It can, and should do so instead of a background job that copies rows.
+    OnFullDisks,
     /// It does, and wants the plan of this round.
     Running {
         /// The state before the statement, in which all rounds find their rows.
@@ -37,6 +58,7 @@ impl fmt::Debug for Rounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Rounds::Possible => f.write_str("Possible"),
+            Rounds::OnFullDisks => f.write_str("OnFullDisks"),
             Rounds::Running { round, .. } => round.fmt(f),
         }
     }

@@ -82,6 +82,13 @@ impl Assignments {
         check_written(row_bytes.saturating_mul(rows))
     }
 
+    /// Returns true if the column at this position may get another value each time that the
+    /// assignments are applied to the same row.
+    pub fn is_volatile(&self, column: usize) -> bool {
+        let mut sets = self.sets.iter().filter(|(at, _)| *at == column);
+        sets.any(|(_, expr)| expr.as_ref().is_none_or(CompiledExpr::is_volatile))
+    }
+
     /// Returns the rows with their new values. All expressions use the old values.
     pub fn apply(
         &self,

@@ -24,6 +24,11 @@ pub(super) enum RowChange {
         before: StoredRow,
         values: Vec<Value>,
     },
+    /// Adds a row under its new primary key, after an earlier plan has deleted `before`.
+    Arrive {
+        before: StoredRow,
+        values: Vec<Value>,
+    },
     /// Deletes a row.
     Delete { before: StoredRow },
     /// Removes a row that has expired. This sends no messages.
@@ -36,15 +41,24 @@ impl RowChange {
         match self {
             RowChange::Insert { values }
             | RowChange::Copy { values, .. }
-            | RowChange::Update { values, .. } => Some(values),
+            | RowChange::Update { values, .. }
+            | RowChange::Arrive { values, .. } => Some(values),
             RowChange::Delete { .. } | RowChange::Expire { .. } => None,
+        }
+    }
+
+    /// Same as [`RowChange::before`], but also if an earlier plan has deleted the row.
+    pub fn origin(&self) -> Option<&StoredRow> {
+        match self {
+            RowChange::Arrive { before, .. } => Some(before),
+            _ => self.before(),
         }
     }
 
     /// The row before the change. `None` if it is new.
     pub fn before(&self) -> Option<&StoredRow> {
         match self {
-            RowChange::Insert { .. } | RowChange::Copy { .. } => None,
+            RowChange::Insert { .. } | RowChange::Copy { .. } | RowChange::Arrive { .. } => None,
             RowChange::Update { before, .. }
             | RowChange::Delete { before }
             | RowChange::Expire { before } => Some(before),

@@ -1,7 +1,7 @@
 //! Gives an open transaction the current grants.
 //!
-//! All statements of a transaction see the state at BEGIN. However, a privilege that is revoked
-//! after BEGIN must not stay valid until COMMIT. [`CurrentGrants`] is therefore a snapshot in which
+//! All statements of a transaction see its snapshot. However, a privilege that is revoked
+//! after that must not stay valid until COMMIT. [`CurrentGrants`] is therefore a snapshot in which
 //! only the grants come from a later state. The transaction's own changes are applied on top of it.
 //! At COMMIT, apply checks that the grants on which the statements relied are unchanged.
 

@@ -121,8 +121,13 @@ async fn run_all(context: &Context<'_>, steps: &[DoStep]) -> Result<Plan> {
     if !context.in_transaction {
         // The block is a transaction of its own, which ends here.
         let (planner, session) = (context.planner, &context.session);
-        planner.check_references(changes.state(), session, &deferred)?;
+        let checked = planner.check_references(changes.state(), session, &deferred)?;
+        changes.add(checked.plan, None)?;
         deferred.clear();
+        let end = planner.end_dropped_sources(&*changes.state())?;
+        if let Some(plan) = end {
+            changes.add(plan, None)?;
+        }
     }
     let plan = changes.finish(done())?;
     Ok(Plan { deferred, ..plan })
@@ -135,7 +140,8 @@ async fn run(context: &Context<'_>, step: &DoStep) -> Result<Plan> {
             answer(context, statement).await.map(Plan::nothing)
         }
         DoStep::Run(statement) => {
-            let (planner, read) = (context.planner, Arc::clone(&context.read));
+            // The inner plan expects its own reads.
+            let (planner, read) = (context.planner, context.for_query());
             let (session, in_transaction) = (&context.session, context.in_transaction);
             let plan = planner.plan(read, statement, session, &[], in_transaction);
             let plan = Box::pin(plan).await?;
@@ -167,7 +173,7 @@ fn invalid(message: &str) -> Error {
 
 /// Runs a statement that only reads.
 async fn answer(context: &Context<'_>, statement: &Statement) -> Result<Answer> {
-    let (planner, read) = (context.planner, Arc::clone(&context.read));
+    let (planner, read) = (context.planner, context.for_query());
     Box::pin(planner.read(read, statement, &context.session, &[])).await
 }
 

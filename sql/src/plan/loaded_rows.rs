@@ -1,6 +1,6 @@
 //! Lets a transaction read the rows that it has written to the log before its commit.
 //!
-//! All other data comes from the state at BEGIN. [`super::loads`] explains why there are such rows.
+//! All other data comes from its snapshot. [`super::loads`] explains why there are such rows.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,7 @@ use types::ids::TableId;
 /// Number of pairs that a scan of loaded rows copies at once.
 const COPIED_PAIRS: usize = 1_000;
 
-/// The state at BEGIN, together with the rows of loads.
+/// The snapshot of a transaction, together with the rows of loads.
 pub struct LoadedRows {
     base: Arc<dyn Snapshot>,
     loaded: Mutex<Loaded>,

@@ -2,8 +2,8 @@
 //!
 //! A plan is made on a snapshot. Everything that needs a clock, randomness or a schema is evaluated
 //! here, once. The result consists of keys and bytes, and of expectations about the data that was
-//! read. If an expectation no longer holds when the plan is applied, nothing is changed and the
-//! caller plans again.
+//! read; `expected.rs` adds those about records. If an expectation no longer holds when the plan is
+//! applied, nothing is changed and the caller plans again.
 //!
 //! This file passes each statement to the file of its family. Files that several families use, such
 //! as `context.rs`, `draft.rs`, `rows.rs` and `jobs.rs`, do not depend on the files of the
@@ -30,11 +30,13 @@ mod describe;
 mod do_block;
 mod domains;
 mod draft;
+mod dropped_sources;
 mod due_messages;
 mod edits;
 mod enum_types;
 mod events;
 mod execute_as;
+mod expected;
 mod expiry;
 mod explain;
 mod expressions;
@@ -68,12 +70,14 @@ mod read_set;
 mod redrive;
 mod references;
 mod reindex;
+mod released_keys;
 mod reshaped;
 mod returning;
 mod retype;
 mod rewrite;
 mod rounds;
 mod routes;
+mod row_rules;
 mod rows;
 mod schedules;
 mod sequences;
@@ -120,6 +124,7 @@ pub use self::deferred::DeferredReference;
 pub use self::describe::{Description, GivenType};
 pub use self::draft::Plan;
 pub use self::due_messages::{DueMessages, DueSearch};
+use self::expected::Lookups;
 pub use self::expiry::{ExpirySearch, NextExpiry};
 pub use self::insert::steps_min;
 pub use self::isolation::default_isolation;
@@ -127,7 +132,9 @@ pub use self::job_steps::{JobPlan, ReadAhead, StepInput};
 pub use self::jobs::{attach_request, job_answer};
 pub use self::loaded_rows::LoadedRows;
 pub use self::loads::{Ahead, Load};
+pub use self::references::CheckedReferences;
 use self::returning::shows_query;
+pub(crate) use self::row_rules::RowRules;
 pub use self::transaction::{Mark, Spill, SpillSpace, Transaction, after_rollback, overlay};
 
 impl Planner {
@@ -157,9 +164,10 @@ impl Planner {
         let temporary = session.temporary_namespace();
         sequences.begin(&read, &self.sequences, true, temporary);
         let types = UserTypes::new(&read, self.engine.catalog());
+        let lookups = Lookups::new(read, statement.may_define());
         let context = Context {
             planner: self,
-            read,
+            read: lookups.state(),
             session: Session {
                 sequences: Some(sequences),
                 types: Some(&types),
@@ -175,7 +183,12 @@ impl Planner {
             return Err(failure.into());
         }
         let transaction = in_transaction.then_some(&context);
-        sequences::with_changes(planned?, sequences.finish(), transaction)
+        let plan = sequences::with_changes(planned?, sequences.finish(), transaction)?;
+        // The session's namespace can be newer than the snapshot of its transaction.
+        if let Some(own) = session.temporary {
+            lookups.forget(&own.key);
+        }
+        lookups.complete(plan)
     }
 
     async fn plan_in(&self, context: &Context<'_>, statement: &Statement) -> Result<Plan> {
@@ -184,14 +197,14 @@ impl Planner {
         }
         match statement {
             Statement::LeaderSelect(query) => {
-                let read = Arc::clone(&context.read);
+                let read = context.for_query();
                 let rows = self
                     .engine
                     .select(read, query, &context.session, context.params);
                 Ok(Plan::nothing(Answer::Rows(rows.await?)))
             }
             Statement::AdvisoryLocks(locks) => {
-                let read = Arc::clone(&context.read);
+                let read = context.for_query();
                 let query = &locks.arguments;
                 let arguments = self
                     .engine

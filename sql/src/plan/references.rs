@@ -10,6 +10,8 @@
 //! row exists, and a plan that removes a key expects that the rows which reference it are still the
 //! same. So the later one of two conflicting plans is rejected, and planned again.
 
+mod due;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -30,9 +32,10 @@ use types::schema::{ForeignKey, Index, ReferenceAction, Table};
 use types::value::Value;
 use types::{Error, ErrorCode};
 
+pub use self::due::CheckedReferences;
 use super::changes::{ChangedRows, RowChange, key_detail, too_many_rows};
-use super::context::{Context, Planner};
-use super::deferred::{self, DeferredReference};
+use super::context::Context;
+use super::deferred::DeferredReference;
 use super::draft::{Plan, check_size};
 use super::foreign_keys::referencing;
 use super::hidden_rows::{may_read, without_values};
@@ -165,7 +168,8 @@ impl<'a> Enforcer<'a> {
         let mut deferred = std::mem::take(&mut self.deferred);
         if !self.context.in_transaction {
             // The statement is a transaction of its own, which ends here.
-            self.check_deferred(&deferred)?;
+            let checked = self.check_deferred(&deferred)?;
+            self.expectations.extend(checked.plan.expectations);
             deferred.clear();
         }
         let checks = Plan {
@@ -214,8 +218,9 @@ impl<'a> Enforcer<'a> {
         let mut affected: BTreeMap<Option<String>, Vec<(StoredRow, &LostKey)>> = BTreeMap::new();
         for key in lost {
             work::step(1)?;
-            let rows = self.referencing_rows(reference, step.owner.as_deref(), &key.old)?;
+            let (rows, same) = self.referencing_rows(reference, step.owner.as_deref(), &key.old)?;
             if rows.is_empty() {
+                self.expectations.push(same);
                 continue;
             }
             let job = reference.key.checked_by.map(jobs::wait_for);
@@ -233,12 +238,13 @@ impl<'a> Enforcer<'a> {
                     return Err(reference.violation(self.context, owner, &key.old, true));
                 }
                 // The statement may have given the key to another row, so that the reference is
-                // still valid.
+                // still valid. Otherwise the later check expects the rows that it finds.
                 if self.state.get(&parent)?.is_none() {
                     self.defer(reference, step.owner.as_deref(), &key.old, true)?;
                 }
                 continue;
             }
+            self.expectations.push(same);
             for row in rows {
                 let (_, owner, _) =
                     keys::split_row(&row.key).map_err(|_| corrupt(&child.record, &row.key))?;
@@ -258,14 +264,13 @@ impl<'a> Enforcer<'a> {
         Ok(None)
     }
 
-    /// Returns the rows that reference a key. The plan expects them to be the same when it is
-    /// applied.
+    /// Returns the rows that reference a key, and the expectation that they stay the same.
     fn referencing_rows(
-        &mut self,
+        &self,
         reference: &Reference<'_>,
         owner: Option<&str>,
         values: &[Value],
-    ) -> Result<Vec<StoredRow>> {
+    ) -> Result<(Vec<StoredRow>, Expectation)> {
         let Reference { child, .. } = reference;
         let (prefix, index) = reference.child_prefix(owner, values);
         let expiry = Expiry::of(&*self.state, child)?;
@@ -299,9 +304,7 @@ impl<'a> Enforcer<'a> {
                 rows.push(StoredRow::decode(child, key, &stored)?);
             }
         }
-        self.expectations
-            .push(Expectation::prefix_unchanged(prefix, newest, count));
-        Ok(rows)
+        Ok((rows, Expectation::prefix_unchanged(prefix, newest, count)))
     }
 
     /// Deletes or updates the rows of one owner that reference a lost key.
@@ -403,7 +406,8 @@ impl<'a> Enforcer<'a> {
                 let is_checked = |before: &StoredRow| {
                     key.checked_by.is_none() || !has_moved(&step.table, &before.values, values)
                 };
-                if matches!(change, RowChange::Update { before, .. }
+                if matches!(change,
+                    RowChange::Update { before, .. } | RowChange::Arrive { before, .. }
                     if reference.has_same_key(&before.values, values) && is_checked(before))
                 {
                     continue;
@@ -490,72 +494,6 @@ impl Enforcer<'_> {
         });
         Ok(())
     }
-
-    /// Returns `FOREIGN_KEY_VIOLATION` if one of the references still has no parent row.
-    ///
-    /// The plan needs no expectations against concurrent writes here. If the parent row exists now,
-    /// this transaction has written it. If the referencing rows are gone, the statement that
-    /// removed the parent row expects that no others have appeared.
-    fn check_deferred(&mut self, references: &[DeferredReference]) -> Result<()> {
-        let context = self.context;
-        for references in references.chunk_by(|a, b| a.id == b.id) {
-            let Some((table, columns)) = references.first().map(|first| &first.id) else {
-                continue;
-            };
-            // The transaction may have dropped the table or the foreign key.
-            let Some(child) = context.catalog().table_by_id(context.snapshot(), *table)? else {
-                continue;
-            };
-            let child = child.record;
-            for key in deferred::foreign_keys(&child, columns) {
-                let parent = match key.parent == child.id {
-                    true => Arc::clone(&child),
-                    false => parent_table(context, &child, key)?.record,
-                };
-                let reference = Reference::new(&child, &parent, key);
-                for DeferredReference {
-                    owner,
-                    values,
-                    is_lost,
-                    ..
-                } in references
-                {
-                    work::step(1)?;
-                    let owner = owner.as_deref();
-                    let parent = self.state.get(&reference.parent_key(owner, values))?;
-                    if parent.is_none()
-                        && !self.referencing_rows(&reference, owner, values)?.is_empty()
-                    {
-                        return Err(reference.violation(context, owner, values, *is_lost));
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Planner {
-    /// Checks references that are due in a transaction. `read` is the state that the transaction
-    /// has produced so far.
-    ///
-    /// # Errors
-    /// `FOREIGN_KEY_VIOLATION` if one of them still has no parent row.
-    pub fn check_references(
-        &self,
-        read: Arc<dyn Snapshot>,
-        session: &Session<'_>,
-        references: &[DeferredReference],
-    ) -> Result<()> {
-        let context = Context {
-            planner: self,
-            read,
-            session: *session,
-            params: &[],
-            in_transaction: true,
-        };
-        Enforcer::new(&context).check_deferred(references)
-    }
 }
 
 impl<'a> Reference<'a> {
@@ -595,9 +533,10 @@ impl<'a> Reference<'a> {
         };
         let lost = changes.iter().filter_map(|change| {
             let (before, new) = match change {
-                RowChange::Insert { .. } | RowChange::Copy { .. } | RowChange::Expire { .. } => {
-                    return None;
-                }
+                RowChange::Insert { .. }
+                | RowChange::Copy { .. }
+                | RowChange::Arrive { .. }
+                | RowChange::Expire { .. } => return None,
                 RowChange::Update { before, values } => (before, Some(key(values))),
                 RowChange::Delete { before } => (before, None),
             };

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::{Found, PROVISIONAL_INDEX};
 use sql_catalog::failure::Result;
+use sql_catalog::rounds::Rounds;
 use sql_catalog::sequences::SequenceSession;
 use sql_catalog::session::{Param, Session};
 use sql_catalog::user_types::UserTypes;
@@ -141,6 +142,11 @@ impl Statement<'_> {
             Some("foreign keys of other tables may reference its rows")
         } else if !table.foreign_keys.is_empty() && self.set.is_some() {
             Some("the table has foreign keys")
+        } else if self.set.is_none()
+            && self.selection.is_some()
+            && matches!(context.session.rounds, Some(Rounds::OnFullDisks))
+        {
+            Some("the disks have no room for a copy of the other rows")
         } else {
             self.obstacle_to_parts().or(self.obstacle)
         }
@@ -197,7 +203,6 @@ fn start(
         return without_job("it is too long", error);
     }
     let mut draft = Draft::default();
-    draft.expect_unchanged(found);
     // The record of the job contains the parameters, whose types the table may not have.
     let values = context.params.iter().map(|param| &param.value);
     draft.require_values(values.clone());
@@ -461,10 +466,14 @@ pub(super) fn copy(
         let mut writer = RowWriter::unchecked(&as_owner, target)?;
         writer.copies_rows = true;
         let originals = sends.then(|| rows.clone());
+        // A transaction copies all rows, and may have dropped a source whose messages wait.
+        let keys = rows.iter().filter(|_| context.in_transaction);
+        let keys: Vec<Vec<u8>> = keys.map(|row| row.key.clone()).collect();
         let (changes, changed) = rewritten(&as_owner, &writer, table, rewrite, rows)?;
         let written = writer.write(&changes);
         *is_full |= writer.is_full;
         written?;
+        writer.follow_copies(table, &keys)?;
         if let Some(rows) = originals {
             conversions::add_messages(&mut writer, (table, target), &rows, &changes)?;
         }

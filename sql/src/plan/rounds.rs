@@ -1,14 +1,14 @@
 //! UPDATE and DELETE of more rows than one plan holds, if no background job can run them.
 //!
 //! The statement runs in rounds, like several statements of one transaction. All rounds find their
-//! rows in the state before the statement, so none is changed twice.
+//! rows in the state before the statement, so none is changed twice. `released_keys.rs` lets
+//! rows take the unique keys of those in later rounds.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
-use sql_catalog::rounds::{Round, Rounds};
+use sql_catalog::rounds::{Pass, Round, Rounds};
 use sql_query::{Chunk, ChunkSize, TargetRows, owner};
 use storage::keys::rows as keys;
 use types::Error;
@@ -38,6 +38,7 @@ pub(super) fn begin(
         from: Vec::new(),
         rows: ROUND_ROWS,
         changed: 0,
+        pass: Pass::Change,
     }))
 }
 
@@ -60,7 +61,7 @@ fn is_in_cycle(context: &Context<'_>, table: &Table) -> Result<bool> {
 pub(super) fn current<'a>(context: &Context<'a>) -> Option<&'a Round> {
     match context.session.rounds? {
         Rounds::Running { round, .. } => Some(round),
-        Rounds::Possible => None,
+        Rounds::Possible | Rounds::OnFullDisks => None,
     }
 }
 
@@ -68,7 +69,7 @@ pub(super) fn current<'a>(context: &Context<'a>) -> Option<&'a Round> {
 pub(super) async fn rows(context: &Context<'_>, target: TargetRows<'_>) -> Result<Chunk> {
     let (engine, session, params) = (&context.planner.engine, &context.session, context.params);
     let Some(Rounds::Running { before, round }) = session.rounds else {
-        let rows = engine.matching_rows(Arc::clone(&context.read), target, session, params);
+        let rows = engine.matching_rows(context.for_query(), target, session, params);
         let rows = rows.await?;
         return Ok(Chunk { rows, next: None });
     };
@@ -108,7 +109,8 @@ pub(super) fn smaller(round: &Round, error: Error) -> Result<Plan> {
     }
 }
 
-fn only(round: Round) -> Plan {
+/// Returns the plan that only asks for a round.
+pub(super) fn only(round: Round) -> Plan {
     Plan {
         next_round: Some(Box::new(round)),
         ..Plan::nothing(Answer::done(""))

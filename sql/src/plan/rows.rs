@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
-use sql_catalog::catalog::{Found, unchanged, versioned};
+use sql_catalog::catalog::{Found, PROVISIONAL_INDEX, unchanged, versioned};
 use sql_catalog::expiry::Expiry;
 use sql_catalog::failure::Result;
 use sql_catalog::work;
@@ -46,6 +46,10 @@ pub(super) struct RowWriter<'a> {
     /// True if the changes only copy existing rows to other keys. References to files are then not
     /// checked again.
     pub copies_rows: bool,
+    /// True if the transaction has changed the definition of the table.
+    pub is_redefined: bool,
+    /// True if earlier plans of the statement have removed unique index entries of its rows.
+    pub has_released: bool,
     pub expiry: Expiry,
     /// The DELIVER AT of the routes whose expressions depend on the time, by their positions. Each
     /// is compiled when it is first needed.
@@ -56,7 +60,7 @@ pub(super) struct RowWriter<'a> {
     defaults: OnceLock<Vec<Option<CompiledExpr>>>,
 }
 
-/// A row before the statement, with its index entries.
+/// A row before the statement, with the index entries that it has.
 struct OldRow<'c> {
     row: &'c StoredRow,
     entries: Vec<IndexEntry>,
@@ -109,6 +113,8 @@ impl<'a> RowWriter<'a> {
             draft,
             is_full: false,
             copies_rows: false,
+            has_released: false,
+            is_redefined: table.version.index == PROVISIONAL_INDEX,
             expiry: Expiry::of(context.snapshot(), &table.record)?,
             times: Mutex::default(),
             bytes: 0,
@@ -162,7 +168,7 @@ impl<'a> RowWriter<'a> {
             .collect())
     }
 
-    fn indexed<'r>(&'r self, values: &'r [Value], key: &'r [u8]) -> IndexedRow<'r> {
+    pub fn indexed<'r>(&'r self, values: &'r [Value], key: &'r [u8]) -> IndexedRow<'r> {
         let owner = self.owner;
         IndexedRow { owner, values, key }
     }
@@ -347,11 +353,14 @@ impl<'a> RowWriter<'a> {
         let new_rows = self.new_rows(&changes, &mut sets)?;
         let is_planned =
             |route: &Route| route.deliver_at.is_some() || route.backfilled_by.is_some();
-        if self.prepared.table.routes.iter().any(is_planned) {
+        if self.is_redefined || self.prepared.table.routes.iter().any(is_planned) {
+            self.check_for_backfills(&changes)?;
             let keys = new_rows
                 .iter()
                 .map(|new| new.as_ref().map(|new| &new.key[..]));
-            self.update_schedules(&changes.iter().copied().zip(keys).collect::<Vec<_>>())?;
+            let changes: Vec<_> = changes.iter().copied().zip(keys).collect();
+            self.follow_dropped_sources(&changes)?;
+            self.update_schedules(&changes)?;
         }
         self.remove_old(&changes, &old_rows, &new_rows, &sets)?;
         for ((change, old_row), new_row) in changes.iter().zip(&old_rows).zip(new_rows) {
@@ -378,13 +387,14 @@ impl<'a> RowWriter<'a> {
         let mut old = Vec::with_capacity(changes.len());
         for change in changes {
             let row = change.before().and_then(|_| rows.next());
-            let row = row.map(|(row, entries)| OldRow { row, entries });
-            if let Some(OldRow { row, entries }) = &row {
+            let mut row = row.map(|(row, entries)| OldRow { row, entries });
+            if let Some(OldRow { row, entries }) = &mut row {
                 self.check_untouched(&row.key)?;
                 self.draft.expect(unchanged(&row.key, row.version));
-                for entry in entries {
-                    if self.has_entry(entry, &row.key)? {
+                for entry in std::mem::take(entries) {
+                    if self.has_entry(&entry, &row.key)? {
                         sets.old.insert(entry.key.clone());
+                        entries.push(entry);
                     }
                 }
                 sets.old.insert(row.key.clone());
@@ -411,12 +421,12 @@ impl<'a> RowWriter<'a> {
     }
 
     /// Returns true if the row has this index entry. A row can lack its entry in a UNIQUE index if
-    /// a job is still building the index, or if the row had expired when the index was built.
-    /// Another row may then have an entry with the same key. The plan expects that this entry does
-    /// not change, or is still absent.
-    fn has_entry(&mut self, entry: &IndexEntry, row_key: &[u8]) -> Result<bool> {
-        let never_expires = self.prepared.table.ttl_seconds.is_none();
-        if !entry.is_unique || (never_expires && self.is_complete(entry)) {
+    /// a job is still building the index, if the row had expired when the index was built, or if
+    /// the statement has released it. Another row may then have an entry with the same key. The
+    /// plan expects that this entry does not change, or is still absent.
+    pub fn has_entry(&mut self, entry: &IndexEntry, row_key: &[u8]) -> Result<bool> {
+        let may_lack = self.has_released || self.prepared.table.ttl_seconds.is_some();
+        if !entry.is_unique || (!may_lack && self.is_complete(entry)) {
             return Ok(true);
         }
         let Some(stored) = self.context.snapshot().get(&entry.key)? else {
@@ -471,7 +481,7 @@ impl<'a> RowWriter<'a> {
         sets: &mut KeySets,
     ) -> Result<NewRow> {
         let values = change.after().unwrap_or_default();
-        if change.before().is_some_and(|before| before.key != key) {
+        if change.origin().is_some_and(|before| before.key != key) {
             self.check_moved(values)?;
         }
         let has_ttl = self.prepared.table.ttl_seconds.is_some();
@@ -567,7 +577,7 @@ impl<'a> RowWriter<'a> {
                 self.push(before.key.clone(), None, event)?;
             }
             for entry in &old_row.entries {
-                if sets.old.contains(&entry.key) && !sets.new.contains(&entry.key) {
+                if !sets.new.contains(&entry.key) {
                     self.push(entry.key.clone(), None, None)?;
                 }
             }
@@ -582,7 +592,7 @@ impl<'a> RowWriter<'a> {
         new_row: NewRow,
     ) -> types::Result<()> {
         let values = change.after().unwrap_or_default();
-        let before = old_row.map(|old| old.row);
+        let before = change.origin();
         let stayed = old_row.filter(|old| old.row.key == new_row.key);
         let event = match (before, stayed) {
             (_, Some(old)) if self.keeps_message_key(&old.row.values, values) => {
@@ -678,7 +688,7 @@ impl<'a> RowWriter<'a> {
         Ok(kept)
     }
 
-    fn is_unchanged(&self, before: &StoredRow, values: &[Value]) -> types::Result<bool> {
+    pub fn is_unchanged(&self, before: &StoredRow, values: &[Value]) -> types::Result<bool> {
         let written_at = row::written_at(&before.row).unwrap_or_default();
         Ok(Value::are_identical(&before.values, values)
             || before.row == self.encode(values, written_at)?)

@@ -6,6 +6,7 @@ use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::permissions;
+use sql_catalog::rounds::Pass;
 use sql_query::{Chunk, Keep, TargetRows, params};
 use sql_syntax::statement::{InsertValue, Update};
 use types::ErrorCode;
@@ -17,12 +18,13 @@ use super::assignments::{Assignments, check_kind};
 use super::changes::RowChange;
 use super::context::Context;
 use super::draft::Plan;
+use super::released_keys::{self, Updated};
 use super::returning::Returning;
 use super::rows::RowWriter;
 use super::{jobs, joined, references, rewrite, rounds, view_writes};
 
 pub(super) async fn plan(context: &Context<'_>, update: &Update) -> Result<Plan> {
-    let found = context.relation(&update.table)?;
+    let found = context.written(&update.table)?;
     if found.record.view.is_none() {
         return plan_for(context, found, update).await;
     }
@@ -76,28 +78,51 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -
         Some(returning) => Some(returning.rows(context, new.clone()).await?),
         None => None,
     };
-    let changes = stored
-        .into_iter()
-        .zip(new)
-        .map(|(before, values)| RowChange::Update { before, values })
-        .collect();
-    let changes = writer.without_unchanged(changes)?;
-    match writer.write(&changes) {
-        Err(Failure::Refused(error)) if writer.is_full => return too_large(error),
-        written => written?,
-    }
     let message = format!("Updated {row_count} row(s)");
     let answer = Answer::changed(message, row_count, returned);
-    let owner = writer.owner;
-    let mut plan = match changes.is_empty() {
-        true => writer.draft.into_checks(answer),
-        false => match writer.draft.into_plan(answer) {
-            Ok(plan) => references::enforce(context, &table.record, owner, changes, plan)?,
-            Err(error) => return too_large(error),
-        },
+    let rows = (stored.into_iter().zip(new).collect(), next.clone());
+    let (round, has_next) = (rounds::current(context), next.is_some());
+    let mut plan = match (write(&mut writer, &assignments, rows, answer), round) {
+        (Err(Failure::Refused(error)), _) if writer.is_full => return too_large(error),
+        (Err(Failure::Refused(error)), Some(round))
+            if has_next && error.code == ErrorCode::UniqueViolation =>
+        {
+            return released_keys::begin(&writer, round, update.selection.as_ref(), error);
+        }
+        (plan, _) => plan?,
     };
-    plan.next_round = rounds::following(context, next, row_count);
+    if plan.next_round.is_none() {
+        plan.next_round = rounds::following(context, next, row_count);
+    }
     Ok(plan)
+}
+
+/// Returns the plan that changes the rows. The rows of the next round begin at the key `next`.
+fn write(
+    writer: &mut RowWriter<'_>,
+    assignments: &Assignments,
+    (rows, next): (Vec<Updated>, Option<Vec<u8>>),
+    answer: Answer,
+) -> Result<Plan> {
+    let context = writer.context;
+    let changes = match rounds::current(context).map(|round| (round, &round.pass)) {
+        Some((round, Pass::Release { first })) => {
+            return released_keys::release(writer, (round, first, next), assignments, rows);
+        }
+        Some((_, Pass::Finish)) => released_keys::finish(writer, assignments, rows)?,
+        Some((_, Pass::Change)) | None => {
+            let change = |(before, values)| RowChange::Update { before, values };
+            writer.without_unchanged(rows.into_iter().map(change).collect())?
+        }
+    };
+    writer.write(&changes)?;
+    let draft = std::mem::take(&mut writer.draft);
+    if changes.is_empty() {
+        return Ok(draft.into_checks(answer));
+    }
+    let plan = draft.into_plan(answer);
+    let plan = plan.inspect_err(|_| writer.is_full = true)?;
+    references::enforce(context, &writer.prepared.table, writer.owner, changes, plan)
 }
 
 /// Removes the alias of the table from the statement, except from RETURNING.

@@ -60,7 +60,7 @@ async fn table(session: &Session, name: QualifiedName) -> PgWireResult<Table> {
             namespace: Some(own),
             name: name.name.clone(),
         });
-        if !texts(session, &table.columns_query()).await?.is_empty() {
+        if !columns(session, &table, Vec::new()).await?.is_empty() {
             return Ok(table);
         }
     }
@@ -75,14 +75,14 @@ async fn columns(
     named: Vec<String>,
 ) -> PgWireResult<Vec<String>> {
     match named.is_empty() {
-        true => texts(session, &table.columns_query()).await,
+        true => texts(session.run(&table.columns_query(), Vec::new()).await?),
         false => Ok(named),
     }
 }
 
-/// Runs a query that returns one column of texts.
-async fn texts(session: &Session, query: &str) -> PgWireResult<Vec<String>> {
-    match session.run(query, Vec::new()).await? {
+/// Returns the result of a query for one column of texts.
+fn texts(outcome: Outcome) -> PgWireResult<Vec<String>> {
+    match outcome {
         Outcome::Rows(result, _) => result.texts().map_err(|error| errors::of(&error)),
         Outcome::Done(_) | Outcome::Noticed(..) | Outcome::Deallocated(..) => Ok(Vec::new()),
     }

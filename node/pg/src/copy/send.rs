@@ -32,8 +32,10 @@ const PAGE_ROWS_MAX: usize = 50_000;
 
 /// The query or table that COPY TO reads.
 enum Source {
-    /// The result of a query, or a table without a primary key.
+    /// The result of a query.
     Query(String),
+    /// The query for a table without a primary key.
+    WholeTable(String),
     /// A table that is read in the order of its primary key, in pages.
     Table {
         table: Table,
@@ -68,7 +70,7 @@ where
     let mut page = source.page(session, &format, Vec::new()).await?;
     let fields = page.row_schema();
     let columns = match &source {
-        Source::Query(_) => fields.len(),
+        Source::Query(_) | Source::WholeTable(_) => fields.len(),
         Source::Table { copied, .. } => *copied,
     };
     let count = i16::try_from(columns).unwrap_or(i16::MAX);
@@ -131,15 +133,23 @@ where
     Ok(())
 }
 
+/// Runs a further query of COPY, which returns the names of columns.
+async fn column_names(session: &Session, query: &str) -> PgWireResult<Vec<String>> {
+    super::texts(session.run_continued(query, Vec::new()).await?)
+}
+
 impl Source {
     async fn new(session: &Session, subject: CopySubject) -> PgWireResult<Source> {
         let (name, named) = match subject {
             CopySubject::Query(text) => return Ok(Source::Query(text)),
             CopySubject::Table { name, columns } => (name, columns),
         };
+        // All queries must see the definition and the rows of one state, which the first one takes.
+        session.begin_implicitly().await?;
         let table = super::table(session, name).await?;
+        let key = super::texts(session.run(&table.key_query(), Vec::new()).await?)?;
         if !named.is_empty() {
-            let generated = super::texts(session, &table.generated_query()).await?;
+            let generated = column_names(session, &table.generated_query()).await?;
             if let Some(name) = generated.iter().find(|name| named.contains(name)) {
                 let message = format!(
                     "column \"{name}\" is a generated column; generated columns cannot be used in \
@@ -150,13 +160,13 @@ impl Source {
                 ));
             }
         }
-        let mut columns = super::columns(session, &table, named).await?;
-        let key = super::texts(session, &table.key_query()).await?;
+        let mut columns = match named.is_empty() {
+            true => column_names(session, &table.columns_query()).await?,
+            false => named,
+        };
         if key.is_empty() || columns.is_empty() {
-            return Ok(Source::Query(table.select(&columns)));
+            return Ok(Source::WholeTable(table.select(&columns)));
         }
-        // In a transaction, all pages show the same state.
-        session.begin_implicitly().await?;
         session.set_savepoint("copy_page").await?;
         let copied = columns.len();
         for name in &key {
@@ -183,6 +193,7 @@ impl Source {
     ) -> PgWireResult<QueryResponse> {
         let outcome = match self {
             Source::Query(text) => session.run(text, last).await?,
+            Source::WholeTable(text) => session.run_continued(text, last).await?,
             Source::Table {
                 table,
                 columns,
@@ -191,7 +202,7 @@ impl Source {
                 ..
             } => loop {
                 let query = table.page(columns, key, !last.is_empty(), *rows_max);
-                let result = session.run(&query, last.clone()).await;
+                let result = session.run_continued(&query, last.clone()).await;
                 match result {
                     // The rows may be much larger than those of the last page.
                     Err(error) if *rows_max > 1 && errors::is_too_large(&error) => {

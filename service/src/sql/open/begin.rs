@@ -54,11 +54,10 @@ impl Handler for BeginTransaction {
                 .stored(sql::default_isolation(&*view.state))?,
         };
         let now = service.consensus.raft().now().wall_time;
-        let (consensus, deadline, index) = (service.consensus.clone(), call.deadline, view.index);
-        let requested = tokio::spawn(async move { consensus.linearizable_view(deadline).await });
+        let index = view.index;
         let begun = service
             .open
-            .begin(call, (view, term), requested, now, isolation, delay);
+            .begin(call, (view, term), now, isolation, delay);
         let transaction_id = begun?;
         if let Some(in_session) = in_session {
             in_session.finish(&Ok(()));

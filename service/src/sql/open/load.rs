@@ -76,7 +76,8 @@ impl Handler for BeginLoad {
         // If this request is cancelled, its client does not know whether the load has begun. The
         // transaction therefore counts as failed until then.
         open.failed = true;
-        open.confirm(&service.consensus, call.deadline).await?;
+        open.take_snapshot(&service.consensus, call.deadline)
+            .await?;
         let load = service.begin_load(call, open, request).await?;
         open.failed = false;
         Ok(Reply::json(&load.is_some(), open.index)?)

@@ -1,9 +1,9 @@
 //! Transactions that stay open between requests.
 //!
 //! They live in the memory of the leader that began them, because only a leader plans writes, and
-//! they end with its term. Statements see the state at BEGIN, or a later one ([`moves`]), together
-//! with the changes of their own transaction. Only privileges are always read from the current
-//! state, so that a REVOKE takes effect at once.
+//! they end with its term. Statements see the state at the first of them, or a later one
+//! ([`moves`]), together with the changes of their own transaction. Only privileges are always read
+//! from the current state, so that a REVOKE takes effect at once.
 //!
 //! COMMIT proposes all changes as one envelope. Apply rejects it if another write has changed
 //! something that the transaction changed or relied on, so the first committer wins. For a
@@ -13,6 +13,7 @@ mod begin;
 mod idle;
 mod load;
 mod moves;
+mod references;
 mod run;
 
 use std::collections::HashMap;
@@ -63,6 +64,8 @@ pub struct OpenTransaction {
     pub failed: bool,
     /// True if a statement has read or changed the state. The isolation level is fixed then.
     pub has_run: bool,
+    /// True after [`OpenTransaction::take_snapshot`]. Until then, `state` may be outdated.
+    pub has_snapshot: bool,
     /// The text of the last request, for `system.activity`.
     last_query: String,
     /// The numbers that the transaction's statements took from sequences, for `currval` and
@@ -81,11 +84,6 @@ pub struct OpenTransaction {
     pub locks: OwnedLocks,
     /// The snapshot and the changes of the transaction.
     state: Arc<Batch>,
-    /// Waits until a quorum has confirmed the state at BEGIN. None if
-    /// [`OpenTransaction::confirm`] has taken it.
-    requested: Option<Task<Result<View>>>,
-    /// True if `state` includes everything that was acknowledged before BEGIN.
-    is_confirmed: bool,
     changes: sql::Transaction,
     next_ordinal: u32,
     /// Encoded size of the `changes` in memory, in bytes.
@@ -102,7 +100,7 @@ struct NamedSavepoint {
     name: String,
     /// The namespace that was selected when the savepoint was set.
     namespace: Option<String>,
-    /// `None` if changes have been moved to disk since.
+    /// `None` if the state has been replaced since.
     state: Option<Savepoint>,
     changes: Mark,
     locks: LockMark,
@@ -114,47 +112,37 @@ impl OpenTransaction {
         Arc::clone(&self.state) as Arc<dyn Snapshot>
     }
 
-    /// Returns true if no statement has read or changed the state yet.
-    pub fn is_new(&self) -> bool {
-        !self.has_run && self.savepoints.is_empty()
-    }
-
-    /// Waits for the state that the statements see. BEGIN does not wait for it, so that a quorum
-    /// can confirm it while the client sends its first statement.
+    /// Takes the snapshot of the transaction, unless an earlier statement has done that. It
+    /// includes every write that was acknowledged before this call.
     ///
     /// # Errors
     /// Those of [`Consensus::linearizable_view`]. A statement that gets one has failed, and so has
     /// its transaction: a later COMMIT must not commit the other statements without it.
-    pub async fn confirm(&mut self, consensus: &Consensus, deadline: Instant) -> Result<()> {
-        if self.is_confirmed {
-            return Ok(());
+    pub async fn take_snapshot(&mut self, consensus: &Consensus, deadline: Instant) -> Result<()> {
+        if !self.has_snapshot {
+            self.renew(consensus.linearizable_view(deadline).await?);
+            self.has_snapshot = true;
         }
-        let requested = match self.requested.take() {
-            Some(mut task) => tokio::time::timeout_at(deadline.into(), &mut task.0)
-                .await
-                .ok(),
-            None => None,
-        };
-        let view = match requested {
-            Some(Ok(Ok(view))) => view,
-            // There was no quorum. There may be one now.
-            _ => consensus.linearizable_view(deadline).await?,
-        };
-        self.renew(view);
-        self.is_confirmed = true;
         Ok(())
     }
 
-    /// Moves a transaction that has not read or changed anything to a later state. In PostgreSQL,
-    /// too, a transaction sees the state at its first query, and not at BEGIN.
+    /// Moves a transaction that has neither returned rows nor changed anything to a later state.
     pub fn renew(&mut self, view: View) {
         self.loaded = Arc::new(LoadedRows::new(view.state));
         let state = Arc::clone(&self.loaded) as Arc<dyn Snapshot>;
         self.grants = Arc::new(CurrentGrants::new(state));
         let base = Arc::clone(&self.grants) as Arc<dyn Snapshot>;
-        self.changes = sql::Transaction::recording(base, self.changes.isolation());
-        self.state = Arc::new(Batch::new(self.changes.state()));
+        self.changes.restart_on(base);
+        self.replace_state();
         self.index = view.index;
+    }
+
+    /// Replaces `state` with that of `changes`, which must have no changes in memory.
+    fn replace_state(&mut self) {
+        self.state = Arc::new(Batch::new(self.changes.state()));
+        for savepoint in &mut self.savepoints {
+            savepoint.state = None;
+        }
     }
 
     /// Puts the changes of the transaction on top of a later state, in which
@@ -184,7 +172,7 @@ impl OpenTransaction {
     /// # Errors
     /// INVALID_SQL for a stronger level if a statement has already run.
     pub fn set_isolation(&mut self, level: Isolation) -> Result<()> {
-        if !self.is_new() {
+        if self.has_run || !self.savepoints.is_empty() {
             if level <= self.changes.isolation() {
                 return Ok(());
             }
@@ -193,7 +181,7 @@ impl OpenTransaction {
         }
         let base = Arc::clone(&self.grants) as Arc<dyn Snapshot>;
         self.changes = sql::Transaction::recording(base, level);
-        self.state = Arc::new(Batch::new(self.changes.state()));
+        self.replace_state();
         Ok(())
     }
 
@@ -331,10 +319,8 @@ impl TakesRounds for OpenTransaction {
 
     fn frozen(&mut self) -> sql::Result<Arc<dyn Snapshot>> {
         self.spills.spill(&self.user, &mut self.changes)?;
-        (self.state, self.bytes) = (Arc::new(Batch::new(self.changes.state())), 0);
-        for savepoint in &mut self.savepoints {
-            savepoint.state = None;
-        }
+        self.replace_state();
+        self.bytes = 0;
         Ok(self.changes.state())
     }
 
@@ -408,16 +394,16 @@ struct Entry {
     term: Term,
     transaction: Slot,
     /// Rolls the transaction back after a timeout.
-    _expiry: Task<()>,
+    _expiry: Task,
     /// Makes a planned transfer of the leadership wait for the transaction.
     _delay: TransferDelay,
 }
 
 /// A task that ends when this is dropped. Otherwise a client that begins many transactions could
 /// fill the memory with waiting tasks.
-struct Task<T>(JoinHandle<T>);
+struct Task(JoinHandle<()>);
 
-impl<T> Drop for Task<T> {
+impl Drop for Task {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -440,8 +426,8 @@ impl OpenTransactions {
         self.by_id.lock().retain(|_, entry| entry.term >= term);
     }
 
-    /// Begins a transaction, and returns its id. `view` is the state of this node, and the task
-    /// `requested` returns the one that the statements see (see [`OpenTransaction::confirm`]).
+    /// Begins a transaction, and returns its id. `view` is the state of this node, which
+    /// [`OpenTransaction::take_snapshot`] replaces.
     ///
     /// # Errors
     /// RATE_LIMIT_EXCEEDED if the user has too many open transactions.
@@ -449,12 +435,10 @@ impl OpenTransactions {
         &self,
         call: &Call,
         (view, term): (View, Term),
-        requested: JoinHandle<Result<View>>,
         now: WallTimeUs,
         isolation: Isolation,
         delay: TransferDelay,
     ) -> Result<String> {
-        let requested = Task(requested);
         let Caller { user, ip, .. } = call.caller()?;
         self.forget_before(term);
         let slot = self.slots.take(user.to_owned()).map_err(|_| {
@@ -482,8 +466,7 @@ impl OpenTransactions {
             loads: Vec::new(),
             locks: self.locks.of_owner(&id),
             state: Arc::new(Batch::new(Arc::clone(&base))),
-            requested: Some(requested),
-            is_confirmed: false,
+            has_snapshot: false,
             changes: sql::Transaction::recording(base, isolation),
             has_run: false,
             next_ordinal: 0,
@@ -586,12 +569,11 @@ mod tests {
     #[tokio::test]
     async fn no_task_outlives_its_transaction() {
         let (_sender, applied) = watch::channel(0);
-        let transactions = OpenTransactions::new(Locks::new(applied), Spills::new(None));
+        let transactions = OpenTransactions::new(Locks::new(applied), Spills::new(None, || 0));
         let view = View {
             index: 1,
             state: MemoryEngine::new().snapshot(),
         };
-        let requested = tokio::spawn(std::future::pending());
         let (level, delay) = (
             Isolation::default(),
             raft::TransferDelays::default().take().await,
@@ -604,9 +586,9 @@ mod tests {
             expires_at: None,
             ip: None,
         });
-        let begun = transactions.begin(&call, (view, 1), requested, 0, level, delay);
+        let begun = transactions.begin(&call, (view, 1), 0, level, delay);
         let metrics = Handle::current().metrics();
-        assert_eq!(metrics.num_alive_tasks(), 2);
+        assert_eq!(metrics.num_alive_tasks(), 1);
         transactions.remove(&begun.expect("has room"));
         let ended = async {
             while metrics.num_alive_tasks() > 0 {

@@ -36,7 +36,7 @@ fn is_plain_insert(statement: &Statement) -> bool {
 
 impl StatementBatch<'_> {
     /// Evaluates a statement, and takes its locks. `is_first` is true if the transaction has done
-    /// nothing before.
+    /// nothing before, and `is_latest` if it has just taken its snapshot.
     ///
     /// # Errors
     /// Those of the statement. WRITE_CONFLICT if it locks rows or has READ COMMITTED, and the
@@ -46,13 +46,14 @@ impl StatementBatch<'_> {
         at: usize,
         open: &mut OpenTransaction,
         mut session: StatementSession,
-        is_first: bool,
+        (is_first, is_latest): (bool, bool),
     ) -> Result<Evaluated> {
         let (service, statement) = (self.service, &self.statements[at]);
         let client = self.client(Some(&*open));
         let (mut moves, deadline) = (0, writer_deadline(self.call));
         open.changes.end_statement();
-        let mut is_behind = open.changes.isolation() == Isolation::ReadCommitted;
+        let stays = is_latest || self.call.session.continues_statement;
+        let mut is_behind = open.changes.isolation() == Isolation::ReadCommitted && !stays;
         if is_behind && !is_plain_insert(statement) {
             self.see_committed(open).await?;
             is_behind = false;
@@ -75,7 +76,7 @@ impl StatementBatch<'_> {
                 room: self.room(),
                 as_values: self.takes_values(),
             };
-            let mut evaluated = match service.evaluate(evaluation, self.call.deadline).await {
+            let evaluated = match service.evaluate(evaluation, self.call.deadline).await {
                 Ok(evaluated) => evaluated,
                 Err(error) if !is_behind || error.retryable() => return Err(error),
                 Err(error) => {
@@ -92,10 +93,7 @@ impl StatementBatch<'_> {
             if !rows.is_empty() && !service.lock_rows(own, &rows, self.call).await? {
                 continue;
             }
-            let plan = &mut evaluated.plan;
-            if !plan.writes && statement.may_define() {
-                plan.expectations.extend(open.changes.definitions_read());
-            }
+            let plan = &evaluated.plan;
             let Some(latest) = self.lock_and_check(open, plan, &rows, deadline).await? else {
                 return Ok(evaluated);
             };
@@ -148,7 +146,7 @@ impl StatementBatch<'_> {
 
     /// Moves a transaction with READ COMMITTED to the latest state. Returns false if it is there
     /// already.
-    async fn see_committed(&self, open: &mut OpenTransaction) -> Result<bool> {
+    pub(super) async fn see_committed(&self, open: &mut OpenTransaction) -> Result<bool> {
         let latest = self
             .service
             .consensus

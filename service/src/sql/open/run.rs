@@ -111,10 +111,6 @@ impl StatementBatch<'_> {
         // If this request is cancelled, its client does not know which changes were made. The
         // transaction therefore counts as failed until the statement has ended.
         let has_failed = std::mem::replace(&mut open.failed, true);
-        if !has_failed && !matches!(statement, Statement::Commit | Statement::Rollback) {
-            let consensus = &self.service.consensus;
-            open.confirm(consensus, self.call.deadline).await?;
-        }
         let result = match statement {
             Statement::Commit => return self.commit_open(held, has_failed).await,
             Statement::Rollback => return self.roll_back_open(held).await,
@@ -190,7 +186,7 @@ impl StatementBatch<'_> {
     ) -> Result<Fragment, CallFailure> {
         let fragment = self.consume(at, consume).await?;
         let latest = self.service.consensus.local_view();
-        if open.is_new() {
+        if !open.has_run {
             open.renew(latest);
         } else {
             self.move_between_statements(open, latest).await?;
@@ -205,7 +201,15 @@ impl StatementBatch<'_> {
         open: &mut OpenTransaction,
     ) -> Result<Fragment, CallFailure> {
         let (service, statement) = (self.service, &self.statements[at]);
-        let is_first = open.is_new();
+        let (is_first, is_latest) = (!open.has_run, !open.has_snapshot);
+        open.take_snapshot(&service.consensus, self.call.deadline)
+            .await?;
+        // As in PostgreSQL, these statements leave the snapshot to the next one.
+        let prepares = matches!(
+            statement,
+            Statement::Use(_) | Statement::LockTable(_) | Statement::SetConstraints(_)
+        );
+        open.has_snapshot = !(is_latest && prepares);
         open.has_run |= !matches!(statement, Statement::Use(_));
         let current = service.consensus.local_view();
         let session = self.session_in(open, &current)?;
@@ -216,7 +220,8 @@ impl StatementBatch<'_> {
         // The result may show rows of another user, so the audit log records the statement even if
         // the transaction is rolled back.
         self.audit(audit.into_iter().collect(), open.term).await?;
-        let mut evaluated = self.evaluate_current(at, open, session, is_first).await?;
+        let evaluated = self.evaluate_current(at, open, session, (is_first, is_latest));
+        let mut evaluated = evaluated.await?;
         if let Some(first) = evaluated.plan.next_round.take() {
             evaluated = Box::pin(self.rounds_in(at, *first, open)).await?;
         }
@@ -271,30 +276,17 @@ impl StatementBatch<'_> {
         self.in_rounds((at, true), first, session, open).await
     }
 
-    /// Checks the deferrable foreign keys that are due. At the end of the transaction, all of them
-    /// are due.
-    ///
-    /// # Errors
-    /// FOREIGN_KEY_VIOLATION, and those of [`SqlService::check_references`].
-    async fn check_references(&self, open: &mut OpenTransaction, is_end: bool) -> Result<()> {
-        let due = open.changes.due(is_end);
-        if due.is_empty() {
-            return Ok(());
-        }
-        let (service, state) = (self.service, open.state());
-        let session = self.session_in(open, &service.consensus.local_view())?;
-        service
-            .check_references(&session, &state, due, self.call.deadline)
-            .await
-    }
-
-    /// Adds the effects of ON COMMIT to a transaction that is about to be committed.
+    /// Adds the effects of DROP SOURCE and ON COMMIT to a transaction before its commit.
     ///
     /// # Errors
     /// If the account or the temporary tables of the client were dropped since the last statement.
     fn before_commit(&self, open: &mut OpenTransaction) -> Result<()> {
         let service = self.service;
         let session = self.session_in(open, &service.consensus.local_view())?;
+        let ended = session.end_dropped_sources(&*open.state());
+        if let Some(plan) = service.checked(ended)? {
+            service.checked(open.add(plan))?;
+        }
         match service.checked(session.on_commit(open.state()))? {
             Some(plan) => service.checked(open.add(plan)),
             None => Ok(()),
@@ -310,12 +302,11 @@ impl StatementBatch<'_> {
         let id = self.transaction_id().to_owned();
         let service = self.service;
         let caller = self.caller()?;
-        if let Some(open) = held.as_mut() {
-            // Do this before the transaction is taken from its slot, because the client may cancel
-            // the request meanwhile.
-            let checked = self.check_references(open, true).await;
-            checked.inspect_err(|_| service.open.remove(&id))?;
-        }
+        // Do this before the transaction is taken from its slot, because the client may cancel the
+        // request meanwhile.
+        let open = held.as_mut().ok_or_else(not_open)?;
+        let checked = self.check_references(open, true).await;
+        let violations = checked.inspect_err(|_| service.open.remove(&id))?;
         let Some(mut open) = held.take() else {
             return Err(not_open().into());
         };
@@ -400,7 +391,10 @@ impl StatementBatch<'_> {
                 self.remove_ahead(loads, term).await;
                 Err(match rejection {
                     Rejection::Refused { error, .. } => error.into(),
-                    Rejection::Stale { key } => conflict(&key),
+                    Rejection::Stale { key } => match self.violation(violations, &key)? {
+                        Some(violation) => violation.into(),
+                        None => conflict(&key),
+                    },
                     Rejection::KeyReused => {
                         let message = "another transaction has the same id";
                         CallFailure::new(ErrorCode::InternalError, message)

@@ -111,6 +111,13 @@ impl QueryDisk {
         self.take(user, Space { files: 0, bytes }).is_ok()
     }
 
+    /// Same as [`QueryDisk::take_bytes`], but also if the disk is nearly full, as long as all users
+    /// together then have at most `all_max_bytes`.
+    pub fn take_reserved_bytes(&self, user: &str, bytes: u64, all_max_bytes: u64) -> bool {
+        let fits = self.taken().all.bytes.saturating_add(bytes) <= all_max_bytes;
+        fits && self.take_share(user, Space { files: 0, bytes }).is_ok()
+    }
+
     /// Returns the space of [`QueryDisk::take_bytes`].
     pub fn give_back_bytes(&self, user: &str, bytes: u64) {
         self.give_back(user, Space { files: 0, bytes });
@@ -127,6 +134,10 @@ impl QueryDisk {
                 "the query does not fit into memory, and the disk of this node is nearly full",
             ));
         }
+        self.take_share(user, more)
+    }
+
+    fn take_share(&self, user: &str, more: Space) -> types::Result<()> {
         let mut taken = self.taken();
         let own = taken.by_user.get(user).copied().unwrap_or_default();
         let (own, all) = (own.plus(more), taken.all.plus(more));
@@ -361,6 +372,14 @@ mod tests {
         disk.give_back("bob", bytes(half / 2));
         assert!(disk.taken().by_user.is_empty());
         assert_eq!(disk.taken().all, Space::default());
+    }
+
+    #[test]
+    fn all_users_share_the_reserved_space() {
+        let disk = disk(0);
+        assert!(disk.take_reserved_bytes("alice", 6, 10));
+        assert!(!disk.take_reserved_bytes("bob", 5, 10));
+        assert!(disk.take_reserved_bytes("bob", 4, 10));
     }
 
     #[test]

@@ -33,6 +33,9 @@ use crate::plan::{JobPlan, Plan, Planner, StepInput, Transaction, job_answer, ov
 
 pub const NOW: WallTimeUs = 1_776_513_600_000_000;
 
+/// The checker would slow down the few tests with more rows than this.
+const CHECKED_ROWS_MAX: usize = 10_000;
+
 struct Counting(AtomicU64);
 
 impl Entropy for Counting {
@@ -222,6 +225,7 @@ impl Database {
                 (Statement::Begin { .. }, None) => open = Some(Open::new(self.storage.snapshot())),
                 (Statement::Commit, Some(mut open)) => {
                     self.check_references(&mut open, who, true)?;
+                    self.end_dropped_sources(&mut open);
                     let state = Arc::clone(&open.state);
                     if let Some(plan) = self.on_commit(state, who) {
                         open.push(plan);
@@ -245,6 +249,13 @@ impl Database {
         Ok(answer)
     }
 
+    fn end_dropped_sources(&self, open: &mut Open) {
+        let end = self.planner.end_dropped_sources(&*open.state);
+        if let Some(plan) = end.expect("memory") {
+            open.push(plan);
+        }
+    }
+
     /// Checks the deferrable foreign keys of a transaction that are due.
     fn check_references(&self, open: &mut Open, who: &str, is_end: bool) -> Result<(), Error> {
         let due = open.transaction.due(is_end);
@@ -254,10 +265,14 @@ impl Database {
             self.session(who, temporary.as_ref()),
         );
         let checked = self.planner.check_references(state, &session, &due);
-        checked.map_err(|failure| match failure {
+        let checked = checked.map_err(|failure| match failure {
             Failure::Refused(error) => error,
             Failure::Storage(error) => panic!("{error}"),
-        })
+        })?;
+        if is_end {
+            open.push(checked.plan);
+        }
+        Ok(())
     }
 
     fn run_one(&self, who: &str, statement: &Statement, params: &[Param]) -> Result<Answer, Error> {
@@ -358,6 +373,8 @@ impl Database {
             let plan = self.plan_on(state, who, &statement, &[], true);
             open.push(plan.expect(text));
         }
+        self.end_dropped_sources(&mut open);
+        self.check_references(&mut open, who, true).expect(text);
         let reads = open.transaction.read_expectations().expect("reads little");
         let (mut expectations, commands) = open.transaction.into_parts();
         expectations.extend(reads);
@@ -606,6 +623,18 @@ impl Database {
             .iter()
             .flat_map(|kind| self.under(&kind.prefix()))
             .collect()
+    }
+}
+
+/// Every test ends with the checker.
+impl Drop for Database {
+    fn drop(&mut self) {
+        let state = self.storage.snapshot();
+        let rows = storage::check::under(&*state, &storage::keys::Kind::Row.prefix());
+        if !std::thread::panicking() && rows.count() <= CHECKED_ROWS_MAX {
+            let violations = crate::check::state(&self.planner, &state);
+            assert_eq!(violations.expect("memory"), [""; 0]);
+        }
     }
 }
 

@@ -26,15 +26,6 @@ impl Transaction {
         }
     }
 
-    /// Returns the expectations that the definitions which the current statement has looked up are
-    /// unchanged. A statement such as `CREATE TABLE IF NOT EXISTS` needs them if it does nothing.
-    pub fn definitions_read(&self) -> Vec<Expectation> {
-        self.reads
-            .as_deref()
-            .map(ReadSet::definitions)
-            .unwrap_or_default()
-    }
-
     /// Returns the storage ids of the tables to which nobody else may write before the commit.
     /// `next` is the plan of the current statement, if it has one and that is not pushed yet.
     ///
@@ -104,6 +95,14 @@ impl Transaction {
         let has_same_results = self.isolation != Isolation::ReadCommitted;
         if let Some(reads) = &mut self.reads {
             *reads = Arc::new(reads.moved_to(Arc::clone(&base), has_same_results));
+        }
+        self.base = base;
+    }
+
+    /// Replaces the state before a transaction that has no changes yet, and forgets its reads.
+    pub fn restart_on(&mut self, base: Arc<dyn Snapshot>) {
+        if let Some(reads) = &mut self.reads {
+            *reads = Arc::new(ReadSet::new(Arc::clone(&base)));
         }
         self.base = base;
     }

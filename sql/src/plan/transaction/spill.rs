@@ -27,11 +27,12 @@ pub trait SpillSpace: Send + Sync {
     /// Returns the prefix of these keys.
     fn prefix(&self) -> Vec<u8>;
 
-    /// Writes to the engine, and returns a snapshot of it. Blocks on the disk.
+    /// Writes to the engine, and returns a snapshot of it. `part` has the plans that `ops` store.
+    /// Blocks on the disk.
     ///
     /// # Errors
     /// If the disk has no room, or fails. That ends only the statement.
-    fn write(&self, ops: Vec<Op>) -> types::Result<Arc<dyn Snapshot>>;
+    fn write(&self, ops: Vec<Op>, part: &Envelope) -> types::Result<Arc<dyn Snapshot>>;
 }
 
 /// The plans of a transaction that are on disk.
@@ -122,7 +123,8 @@ impl Transaction {
             }
         }
         let range = KeyRange::prefix(&prefix(&*old.space, old.generation));
-        old.space.write(vec![Op::DeleteRange { range }])?;
+        let removal = vec![Op::DeleteRange { range }];
+        old.space.write(removal, &Envelope::default())?;
         self.spill = Some(Box::new(kept));
         self.expectations.splice(..0, expectations);
         self.commands.splice(..0, commands);
@@ -178,6 +180,11 @@ impl Spill {
         })
     }
 
+    /// Returns the size of the parts, in bytes.
+    pub fn encoded_len(&self) -> usize {
+        self.bytes
+    }
+
     /// Returns what [`after_rollback`] returns for the plans.
     pub fn after_rollback(&self) -> (Vec<Expectation>, Vec<Command>) {
         self.numbers.clone()
@@ -214,7 +221,7 @@ impl Spill {
         let key = self.part_key(self.parts);
         self.layer.add(changes.into_ops(), |mut ops| {
             ops.push(Op::Put { key, value });
-            let stored = self.space.write(ops)?;
+            let stored = self.space.write(ops, part)?;
             Ok::<_, Error>(Arc::clone(self.stored.insert(stored)))
         })?;
         let numbers = after_rollback(&part.expectations, &part.commands);

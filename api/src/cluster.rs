@@ -260,6 +260,30 @@ pub struct DigestResponse {
     pub digest: String,
 }
 
+/// Response of `GET /v1/api/cluster/check`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct StateCheck {
+    /// The node that checked its own state.
+    pub node_id: u64,
+    /// Log index of that state.
+    pub index: u64,
+    /// One text for each record that is damaged or disagrees with another one, at most 20 for each
+    /// kind of record. Empty if the state is sound.
+    pub violations: Vec<String>,
+}
+
+impl StateCheck {
+    /// Returns the response with these fields.
+    pub fn new(node_id: u64, index: u64, violations: Vec<String>) -> StateCheck {
+        StateCheck {
+            node_id,
+            index,
+            violations,
+        }
+    }
+}
+
 /// Response of `GET /v1/api/cluster/health`, in the form that KalamDB's tools read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterHealth {

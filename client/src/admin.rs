@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::backup::FinishedBackup;
 use api::cluster::{
     AddMemberRequest, ClusterHealth, ClusterStatus, DigestQuery, DigestResponse, DrainRequest,
-    HealthResponse, ReadyResponse, SnapshotResponse, TransferLeaderRequest,
+    HealthResponse, ReadyResponse, SnapshotResponse, StateCheck, TransferLeaderRequest,
 };
 use api::paths;
 use reqwest::Method;
@@ -98,6 +98,16 @@ impl Client {
     ) -> Result<Answer<FinishedBackup>, Error> {
         self.post(paths::CLUSTER_BACKUP, finished, &RequestOptions::read())
             .await
+    }
+
+    /// Checks the whole state of the node that receives the request. This reads every record, so
+    /// it has a timeout of ten minutes.
+    pub async fn check_state(&self) -> Result<Answer<StateCheck>, Error> {
+        let options = RequestOptions {
+            timeout: Some(Duration::from_millis(types::limits::DEADLINE_MAX_MS)),
+            ..RequestOptions::read()
+        };
+        self.get(paths::CLUSTER_CHECK, true, &options).await
     }
 
     /// Returns a digest of the node that receives the request.

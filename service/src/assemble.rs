@@ -84,6 +84,7 @@ pub fn assemble(
         metrics.clone(),
     );
     let planner = Arc::new(planner);
+    let digest = DigestService::new(consensus.clone(), catalog.clone(), Arc::clone(&planner));
     let jobs = JobService::new(consensus.clone(), catalog.clone(), Arc::clone(&planner));
     let planning = Planning::new(
         consensus.clone(),
@@ -124,7 +125,6 @@ pub fn assemble(
         settings.has_scram,
         settings.providers,
     );
-    let digest = DigestService::new(consensus.clone(), catalog.clone());
     let cluster = ClusterService::new(consensus.clone());
     let backup = BackupService::new(consensus.clone(), files.clone());
     let forwarder = Forwarder::new(consensus.raft().peers().clone());

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use api::cluster::{DigestQuery, DigestResponse};
 use api::paths;
-use sql::Catalog;
+use sql::{Catalog, Planner};
 use storage::keys::Kind;
-use storage::{Direction, KeyRange, Read, chain};
+use storage::{Direction, KeyRange, Read, Snapshot, chain};
 use tokio::sync::Semaphore;
-use types::ids::LogIndex;
+use types::ids::{LogIndex, NodeId};
 use types::limits::DIGEST_MARK_ENTRIES;
 use types::schema::Role;
 use types::{Error, ErrorCode, Result};
@@ -46,10 +46,11 @@ impl Handler for Digest {
     }
 }
 
-/// Computes digests of this node's state.
+/// Computes digests of this node's state, and reads it for [`crate::check`].
 pub struct DigestService {
     consensus: Consensus,
     catalog: Catalog,
+    pub(crate) planner: Arc<Planner>,
     /// Allows one scan of the whole state at a time.
     scanning: Arc<Semaphore>,
 }
@@ -63,10 +64,11 @@ struct Value {
 
 impl DigestService {
     /// Creates a service that reads this node's state.
-    pub fn new(consensus: Consensus, catalog: Catalog) -> DigestService {
+    pub fn new(consensus: Consensus, catalog: Catalog, planner: Arc<Planner>) -> DigestService {
         DigestService {
             consensus,
             catalog,
+            planner,
             scanning: Arc::new(Semaphore::new(1)),
         }
     }
@@ -90,7 +92,14 @@ impl DigestService {
             (None, _) if query.partition.is_some() || query.offset.is_some() => {
                 return Err(bad_input("partition and offset require a topic"));
             }
-            (None, None) if query.scan => self.scan(view, call).await?,
+            (None, None) if query.scan => {
+                let (index, digest) = self.scan(call, |state| hash_of(&*state)).await?;
+                Value {
+                    index,
+                    offset: None,
+                    digest,
+                }
+            }
             (None, Some(index)) if !query.scan => self.at(index)?,
             (None, None) => {
                 let (index, digest) = self.consensus.raft().digest();
@@ -103,7 +112,7 @@ impl DigestService {
             _ => return Err(bad_input("topic, index and scan cannot be combined")),
         };
         let body = DigestResponse {
-            node_id: self.consensus.raft().node_id(),
+            node_id: self.node_id(),
             index: value.index,
             offset: value.offset,
             digest: format!("{:016x}", value.digest),
@@ -149,9 +158,22 @@ impl DigestService {
         })
     }
 
-    /// Hashes the whole state in the order of its keys. This covers the content of the state, while
-    /// a hash chain covers its history.
-    async fn scan(&self, view: View, call: &Call) -> Result<Value> {
+    /// Returns the id of this node.
+    pub(crate) fn node_id(&self) -> NodeId {
+        self.consensus.raft().node_id()
+    }
+
+    /// Calls a function that reads the whole state, on a thread that may block. Returns the log
+    /// index of the state, and the result.
+    pub(crate) async fn scan<T: Send + 'static>(
+        &self,
+        call: &Call,
+        read: impl FnOnce(Arc<dyn Snapshot>) -> storage::Result<T> + Send + 'static,
+    ) -> Result<(LogIndex, T)> {
+        let view = self
+            .consensus
+            .view_at(call.min_index, call.deadline)
+            .await?;
         let permit = Arc::clone(&self.scanning).try_acquire_owned();
         let permit = permit.map_err(|_| {
             let message = "another scan of this node's state is running; try again later";
@@ -161,14 +183,10 @@ impl DigestService {
         let scanning = tokio::task::spawn_blocking(move || {
             // Keep the permit until the scan ends, even if the caller leaves.
             let _permit = permit;
-            hash_of(&*view.state)
+            read(view.state)
         });
         match tokio::time::timeout_at(call.deadline.into(), scanning).await {
-            Ok(Ok(hash)) => Ok(Value {
-                index,
-                offset: None,
-                digest: self.consensus.stored(hash)?,
-            }),
+            Ok(Ok(result)) => Ok((index, self.consensus.stored(result)?)),
             Ok(Err(error)) => Err(Error::new(
                 ErrorCode::InternalError,
                 format!("the scan failed: {error}"),
@@ -178,6 +196,8 @@ impl DigestService {
     }
 }
 
+/// Hashes the whole state in the order of its keys. This covers the content of the state, while a
+/// hash chain covers its history.
 fn hash_of(state: &dyn Read) -> storage::Result<u64> {
     let mut hash = 0;
     for kind in Kind::ALL {

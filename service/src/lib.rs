@@ -17,6 +17,7 @@ pub mod auth;
 pub mod background;
 pub mod backup;
 pub mod call;
+pub mod check;
 pub mod cluster;
 pub mod consensus;
 pub mod counters;
@@ -45,6 +46,8 @@ pub mod topics;
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod instructions;
+#[cfg(test)]
+mod pairs;
 
 pub use self::assemble::{Settings, assemble};
 

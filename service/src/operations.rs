@@ -8,6 +8,7 @@ use crate::auth::api_keys::{CreateKey, ListKeys, RevokeKey};
 use crate::auth::{AuthStatus, Login, Logout, Me, Refresh, Setup, Ticket};
 use crate::backup::RecordBackup;
 use crate::call::{Call, CallFailure, Reply};
+use crate::check::Check;
 use crate::cluster::{
     AddMember, ClusterHealth, ClusterStatus, Doctor, Drain, Promote, RemoveMember, Snapshot,
     TransferLeader,
@@ -57,6 +58,7 @@ pub static ALL: &[Entry] = &[
     entry::<TransferLeader>(),
     entry::<Snapshot>(),
     entry::<Digest>(),
+    entry::<Check>(),
     entry::<Drain>(),
     entry::<BeginTransaction>(),
     internal::<Describe>(),

@@ -5,6 +5,7 @@
 
 pub mod batch;
 pub mod chain;
+pub mod check;
 pub mod chunks;
 pub mod engine;
 pub mod error;

@@ -8,6 +8,7 @@
 //! period for all owners. The leader starts, renews and stops logs with ordinary writes
 //! ([`upkeep`]).
 
+pub(crate) mod check;
 mod log;
 pub mod upkeep;
 

@@ -12,7 +12,7 @@ use super::workloads::rows::Rows;
 use super::workloads::{Running, Verdict, Workload, files};
 use super::{Plan, Report, Setting, Step};
 use crate::cluster::Cluster;
-use crate::{User, wait};
+use crate::{User, sound, wait};
 
 const DISK_MIB: u32 = 2_048;
 /// Environment variables for frequent snapshots and a short log, so that a node that was down for a
@@ -120,6 +120,7 @@ pub async fn run(
     }
     let (counted, violations) = bounds.check(&cluster).await;
     report.add(counted, violations);
+    report.violations.extend(sound::violations(&cluster).await);
     let unexpected_lines = cluster.end(!report.is_good());
     let unexpected_lines = unexpected_lines
         .iter()

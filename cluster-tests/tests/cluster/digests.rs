@@ -80,6 +80,29 @@ async fn get(user: &User, url: &str, query: &str) -> cluster_tests::Reply {
 }
 
 #[tokio::test]
+async fn every_node_checks_its_own_state_for_administrators() {
+    let cluster = Cluster::shared().await;
+    let root = cluster.root().await;
+    let service = root.create("state_checker", "service").await;
+    let path = "/v1/api/cluster/check";
+    service.get(path).await.refused(403, "FORBIDDEN");
+    let mut nodes = BTreeSet::new();
+    for (client, url) in clients(&cluster).iter().zip(cluster.urls()) {
+        let anonymous = root.api().get_from(&url, path, &[]).await;
+        anonymous.refused(401, "MISSING_AUTHORIZATION");
+        let checked = client.check_state().await.unwrap().body;
+        assert_eq!(checked.violations, [""; 0]);
+        nodes.insert(checked.node_id);
+    }
+    assert_eq!(nodes.len(), cluster.nodes().len());
+    let printed = cluster.duet_ok(&["cluster", "check"]).await;
+    assert!(
+        printed.contains("checked its state at log index"),
+        "{printed}"
+    );
+}
+
+#[tokio::test]
 async fn digests_need_permission_and_valid_positions() {
     let cluster = Cluster::shared().await;
     let root = cluster.root().await;

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_tests::Cluster;
+use cluster_tests::sound::assert_sound;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio_postgres::error::SqlState;
@@ -248,6 +249,7 @@ async fn the_table_has_exactly_the_committed_writes() {
         }
         assert_eq!(Some(&read(&observer).await.unwrap()), history.last());
     }
+    assert_sound(&cluster).await;
     let counts = format!(
         "{} commits, {migrations} migrations, {conflicts} conflicts",
         history.len()

@@ -135,6 +135,16 @@ impl QueryEngine {
         }
     }
 
+    /// Returns an engine that shares nothing with this one that was read from a state.
+    #[must_use]
+    pub fn with_empty_caches(&self) -> QueryEngine {
+        QueryEngine {
+            catalog: Catalog::new(),
+            keys: Erased::default(),
+            ..self.clone()
+        }
+    }
+
     /// Returns the catalog in which the engine looks names up.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog

@@ -9,6 +9,7 @@ use types::limits::{CHANGES_KEPT_MAX_BYTES, CHANGES_KEPT_MS, CHANGES_UNUSED_MS};
 use types::value::Value;
 
 use super::*;
+use crate::check::Definitions;
 
 const TABLE: TableId = 7;
 const MINUTE_MS: u64 = 60_000;
@@ -96,6 +97,16 @@ impl World {
     fn keys(&self, kind: Kind) -> usize {
         let all = KeyRange::prefix(&kind.prefix());
         self.batch.scan(&all, Direction::Forward).count()
+    }
+}
+
+/// Every test ends with the checker.
+impl Drop for World {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            let violations = crate::check::state(&self.batch, Definitions::Stored);
+            assert_eq!(violations.unwrap(), [""; 0]);
+        }
     }
 }
 

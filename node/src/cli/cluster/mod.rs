@@ -88,6 +88,9 @@ enum ClusterCommand {
     Snapshot,
     /// Report problems and how to solve them; exit with 1 if there are any
     Doctor,
+    /// Read all data of the node that receives the request, and report records that disagree with
+    /// each other; exit with 1 if there are any
+    Check,
     /// Last resort after the loss of most voters: turn a stopped node into the first node of a new
     /// cluster, with its data
     Recover(RecoverArgs),
@@ -138,11 +141,27 @@ pub async fn run(args: ClusterArgs) -> Result<(), CliError> {
             let authorities = args.connection.authorities()?;
             doctor::run(&client, authorities).await
         }
+        ClusterCommand::Check => check(&client, json).await,
         ClusterCommand::Recover(args) => recover::run(&args, yes).await,
         ClusterCommand::Snapshot => show(&client.snapshot().await?.body, json, |out, snapshot| {
             let (node, index) = (snapshot.node_id, snapshot.snapshot_index);
             writeln!(out, "node {node} took a snapshot at log index {index}")
         }),
+    }
+}
+
+async fn check(client: &Client, json: bool) -> Result<(), CliError> {
+    let checked = client.check_state().await?.body;
+    show(&checked, json, |out, checked| {
+        for violation in &checked.violations {
+            writeln!(out, "{violation}")?;
+        }
+        let (node, index) = (checked.node_id, checked.index);
+        writeln!(out, "node {node} checked its state at log index {index}")
+    })?;
+    match checked.violations.len() {
+        0 => Ok(()),
+        count => Err(CliError::Unhealthy(count)),
     }
 }
 

@@ -20,6 +20,7 @@ use raft::type_config::{LogEntry, Member, Membership, Payload, StoredMembership}
 use storage::keys::meta;
 use storage::memory::MemoryEngine;
 use storage::{Batch, Durability, Engine, Pair};
+use topics::check::Definitions;
 use types::command::Entry;
 use types::outcome::{CommandResult, Outcome, Rejection};
 
@@ -84,6 +85,13 @@ fn history(plans: &[EntryPlan]) -> History {
         history.states.push(dump(&*state));
         let payload = made;
         history.log.push(LogEntry { log_id, payload });
+    }
+    // The definitions and rows of these logs are made up, so the checker of SQL does not apply.
+    let (state, partitions) = (engine.snapshot(), plan::PARTITIONS);
+    assert_eq!(raft::check::state(&*state).unwrap(), [""; 0]);
+    if !plans.iter().any(EntryPlan::may_retain_another_topic) {
+        let violations = topics::check::state(&*state, Definitions::Absent { partitions });
+        assert_eq!(violations.unwrap(), [""; 0]);
     }
     history
 }

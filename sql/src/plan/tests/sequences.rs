@@ -316,7 +316,7 @@ fn concurrent_statements_take_different_numbers_without_a_conflict() {
     // The next leader knows only the positions that were applied. No client has seen the numbers
     // that were taken after them.
     drop(lost);
-    database.planner = Database::new().planner;
+    database.planner = Database::new().planner.clone();
     database.ok("root", "INSERT INTO t (n) VALUES (0)");
     assert_eq!(database.texts("root", "SELECT id FROM t"), ["1", "2", "3"]);
 }

@@ -1,0 +1,216 @@
+//! Creates a small state with every kind of record, with the real planner and apply.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use raft::apply::apply_entry;
+use sql::{Planner, Session, Uploads};
+use storage::keys::staged;
+use storage::memory::MemoryEngine;
+use storage::{Batch, Durability, Engine, Snapshot};
+use topics::changes::upkeep;
+use types::command::{
+    APPLY_VERSION, Change, Claim, CommandKind, Entry, Envelope, Idempotency, Position,
+    RegisterNode, Write,
+};
+use types::file::{FileId, FileRecord};
+use types::ids::{LogIndex, WallTimeUs};
+use types::outcome::{CommandResult, Outcome};
+use types::schema::Role;
+
+use crate::check::PLANNER;
+
+const NOW: WallTimeUs = 1_776_513_600_000_000;
+
+const DEFINITIONS: &str = "
+    CREATE NAMESPACE demo;
+    CREATE USER ann;
+    CREATE TYPE size AS ENUM ('low', 'high');
+    CREATE DOMAIN positive AS INT CHECK (VALUE > 0);
+    CREATE TABLE parent (id SERIAL PRIMARY KEY, name TEXT UNIQUE, size size, amount positive);
+    CREATE TABLE child (id INT PRIMARY KEY, parent INT REFERENCES parent, other INT, due TIMESTAMP)
+        WITH (TTL_SECONDS = 3600);
+    CREATE TABLE notes (id INT PRIMARY KEY, photo FILE) WITH (TYPE = 'USER');
+    CREATE INDEX by_name ON parent (lower(name));
+    CREATE VIEW names AS SELECT name FROM parent;
+    GRANT INSERT ON parent TO ann;
+    CREATE TOPIC events;
+    CREATE TOPIC dead;
+    ALTER TOPIC events ADD SOURCE parent ON INSERT KEY (size);
+    ALTER TOPIC events ADD SOURCE child ON INSERT DELIVER AT (due);
+    ALTER TOPIC dead ADD SOURCE notes ON INSERT;
+    CREATE CONSUMER GROUP 'workers' ON events
+        WITH (dead_letter = 'dead', ordered_by_key = true, fair_by = 'key')";
+
+const ROWS: &str = "
+    INSERT INTO parent (name, size, amount) VALUES ('A', 'low', 1), ('B', 'high', 2),
+        ('C', NULL, 3), ('D', NULL, 4), ('E', NULL, 5), ('F', 'low', 6);
+    INSERT INTO child VALUES (1, 1, 99, '2100-01-01'), (2, 2, NULL, '2100-01-02');
+    EXECUTE AS USER 'ann' (INSERT INTO notes VALUES (1, FILE('photo')));
+    ALTER TABLE child ADD CHECK (id > 1) NOT VALID;
+    ALTER TABLE child ADD FOREIGN KEY (other) REFERENCES parent NOT VALID;
+    ALTER TABLE parent ADD added INT";
+
+struct Database {
+    engine: MemoryEngine,
+    planner: Planner,
+    index: LogIndex,
+}
+
+/// Returns the same state each time.
+pub fn rich_state() -> Arc<dyn Snapshot> {
+    let mut database = Database {
+        engine: MemoryEngine::new(),
+        planner: Planner::new(PLANNER.engine().with_empty_caches(), crate::check::inject()),
+        index: 0,
+    };
+    database.run(DEFINITIONS);
+    let follow = upkeep::follow(&*database.engine.snapshot(), 1, NOW);
+    database.apply(follow.unwrap().unwrap());
+    database.run(ROWS);
+
+    let [_, acknowledged, _] = [2, 1, 1].map(|limit| database.claim("readers", limit));
+    database.run(&format!(
+        "ACK events GROUP 'readers' LEASE '{acknowledged}'"
+    ));
+    let [redriven, rejected, delayed, _] = [1; 4].map(|limit| database.claim("workers", limit));
+    database.run(&format!(
+        "NACK events GROUP 'workers' LEASE '{redriven}' WITH (reject = true);
+         REDRIVE dead;
+         NACK events GROUP 'workers' LEASE '{rejected}' WITH (reject = true);
+         NACK events GROUP 'workers' LEASE '{delayed}' DELAY 60000"
+    ));
+    database.records_without_statements();
+    database.engine.snapshot()
+}
+
+impl Database {
+    fn run(&mut self, text: &str) {
+        let file = FileRecord {
+            size: 3,
+            sha256: vec![7; 32].into(),
+            chunks: vec![8; 32].into(),
+            ..FileRecord::default()
+        };
+        let (period, number) = (1, [1; 16]);
+        let files = BTreeMap::from([("photo".to_owned(), (FileId { period, number }, file))]);
+        let uploads = Arc::new(Uploads::new(files));
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
+        for statement in sql::parse(text).unwrap() {
+            let session = Session {
+                uploads: Some(&uploads),
+                ..session()
+            };
+            let state = self.engine.snapshot();
+            let plan = self.planner.plan(state, &statement, &session, &[], false);
+            let plan = runtime.block_on(plan);
+            let plan = plan.unwrap_or_else(|error| panic!("{}: {error}", statement.kind()));
+            self.apply(Envelope {
+                expectations: plan.expectations,
+                commands: plan.commands,
+                ..Envelope::default()
+            });
+        }
+    }
+
+    /// Leases messages of the first topic, and returns the id of the lease.
+    fn claim(&mut self, group: &str, limit: u32) -> String {
+        let claim = CommandKind::Claim(Claim {
+            topic_id: 1,
+            group: group.to_owned(),
+            partitions: 1,
+            start: Some(Position::Earliest(true).into()),
+            limit,
+            lease_ms: 30_000,
+            ..Claim::default()
+        });
+        let results = self.apply(Envelope {
+            commands: vec![claim.into()],
+            ..Envelope::default()
+        });
+        let [CommandResult::Granted(grant)] = &results[..] else {
+            panic!("{results:?}")
+        };
+        grant.lease_id.clone()
+    }
+
+    /// Adds a node, an idempotency key, a piece of a large transaction, a session with temporary
+    /// tables and a running job.
+    fn records_without_statements(&mut self) {
+        let register = RegisterNode {
+            nonce: vec![1; 16].into(),
+            requested_id: 1,
+        };
+        let piece = Write {
+            delete_ranges: Vec::new(),
+            changes: vec![Change {
+                key: staged::piece(1, 0, 0).into(),
+                after: Some(vec![1].into()),
+                event: None,
+            }],
+        };
+        let commands = [
+            CommandKind::RegisterNode(register),
+            CommandKind::Write(piece),
+        ];
+        self.apply(Envelope {
+            commands: commands.map(Into::into).into(),
+            idempotency: Some(Idempotency::default()),
+            ..Envelope::default()
+        });
+        self.run("CREATE TABLE loaded (id INT)");
+        let (state, planner) = (self.engine.snapshot(), &self.planner);
+        let temporary = planner.create_temporary_namespace(&*state, self.index, "ann", NOW);
+        let name = sql::names::QualifiedName {
+            namespace: None,
+            name: "loaded".to_owned(),
+        };
+        let load = planner.begin_load(&state, &state, &name, &session());
+        for plan in [temporary.unwrap().1, load.unwrap().unwrap().0] {
+            self.apply(Envelope {
+                commands: plan.commands,
+                ..Envelope::default()
+            });
+        }
+    }
+
+    fn apply(&mut self, envelope: Envelope) -> Vec<CommandResult> {
+        self.index += 1;
+        let entry = Entry {
+            apply_version: APPLY_VERSION,
+            lease_time: self.index,
+            wall_time: NOW,
+            envelopes: vec![envelope],
+        };
+        let mut batch = Batch::new(self.engine.snapshot());
+        let outcomes = apply_entry(&mut batch, self.index, &entry, &BTreeSet::new());
+        let ops = batch.into_ops();
+        self.engine.write(&ops, Durability::Flushed).unwrap();
+        match outcomes.unwrap().remove(0) {
+            Outcome::Applied(applied) => applied.results,
+            outcome => panic!("{outcome:?}"),
+        }
+    }
+}
+
+fn session() -> Session<'static> {
+    Session {
+        user: "root",
+        effective_user: "root",
+        role: Role::System,
+        now: NOW,
+        namespace: Some("demo"),
+        search_path: &[],
+        sequences: None,
+        temporary: None,
+        types: None,
+        locking: None,
+        rounds: None,
+        uploads: None,
+        backend_pid: 0,
+        settings: None,
+        ip: None,
+    }
+}

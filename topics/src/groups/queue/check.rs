@@ -1,0 +1,334 @@
+//! The rules of the options of groups and of their indexes ([`crate::check`]).
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use storage::check::{Fields, under, violation};
+use storage::keys::queues::{self as keys, Part};
+use storage::keys::topics as topic_keys;
+use storage::{Direction, KeyRange, Result, ensure};
+use types::ids::{LeaseTimeMs, Offset};
+
+use super::index::lane_and_chain;
+use super::options;
+use super::records::{Item, Lane, Links, List, Place, Status};
+use crate::check::state::State;
+use crate::groups::lease::Lease;
+use crate::groups::lease_id::LeaseId;
+use crate::groups::record::{self, Cursor, Group};
+use crate::{fetch, message};
+
+pub(crate) fn queue(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
+    let mut fields = Fields::of(key);
+    let (topic, name) = (fields.u32()?, fields.name()?);
+    state.partitions_with_queues(topic)?;
+    let options = options::options(state.read, topic, &name)?;
+    let options = options.ok_or_else(|| violation("the key is too long"))?;
+    let group: Option<Group> = record::load(state.read, &topic_keys::group(topic, &name))?;
+    ensure!(
+        group.is_some_and(|group| group.complete),
+        "group {name:?} of topic {topic} has options, but no positions"
+    );
+    let Some(dead) = options.dead_letter else {
+        return Ok(());
+    };
+    ensure!(
+        state.partitions_with_queues(dead.topic_id)? == dead.partitions,
+        "the dead-letter topic of group {name:?} has another number of partitions"
+    );
+    let (mut seen, mut pending) = (BTreeSet::new(), vec![dead.topic_id]);
+    while let Some(next) = pending.pop() {
+        ensure!(
+            next != topic,
+            "the dead letters of group {name:?} go in a loop"
+        );
+        if seen.insert(next) {
+            let queues = options::all(state.read, Some(next))?.into_iter();
+            pending.extend(queues.filter_map(|(_, _, of)| Some(of.dead_letter?.topic_id)));
+        }
+    }
+    Ok(())
+}
+
+/// The numbers of the items in a partition's index.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Counts {
+    open: u64,
+    leased: u64,
+    delayed: u64,
+    redriven: u64,
+    /// The items in lanes.
+    ready: u64,
+    /// The items in chains.
+    chained: u64,
+}
+
+/// The cursor counts the items, and its lanes and the chains lead to all that belong into one.
+pub(crate) fn summary(state: &State<'_>, place: Place<'_>, cursor: &Cursor) -> Result<()> {
+    let summary = cursor.queue.unwrap_or_default();
+    let (mut found, mut first) = (Counts::default(), None);
+    for pair in under(state.read, &prefix(place, Part::Item)) {
+        let (key, stored) = pair?;
+        let item: Item = record::decode(&key, &stored)?;
+        first = first.or(Some(number_in(&key)));
+        found.open += 1;
+        found.leased += u64::from(item.status() == Status::Leased);
+        found.delayed += u64::from(item.status() == Status::Delayed);
+        found.redriven += u64::from(item.is_redriven);
+        found.ready += u64::from(matches!(item.status(), Status::Fresh | Status::Retry));
+        found.chained += u64::from(item.chain.is_some());
+    }
+    let (committed, first) = (cursor.committed, first.unwrap_or(cursor.next));
+    ensure!(
+        committed == first,
+        "it is at {committed}, but {first} is the first open offset"
+    );
+    let counted = Counts {
+        open: cursor.open,
+        leased: summary.leased,
+        delayed: summary.delayed,
+        redriven: summary.redriven,
+        ready: in_lanes(state, place, summary.turns)?,
+        chained: in_chains(state, place)?,
+    };
+    ensure!(
+        found == counted,
+        "it has {counted:?}, but its items are {found:?}"
+    );
+    Ok(())
+}
+
+/// Returns the number of items in the lanes. Each lane must have a turn and items of its own.
+fn in_lanes(state: &State<'_>, place: Place<'_>, turns: List) -> Result<u64> {
+    let mut ready = 0;
+    let with_turn = walk(turns, |number| {
+        let mut lane: Lane = record::required(state.read, &key(place, Part::Lane, number))?;
+        ensure!(
+            lane.first().is_some(),
+            "the empty lane {number:x} has a turn"
+        );
+        for status in [Status::Retry, Status::Fresh] {
+            ready += walk(*lane.list(status), |offset| {
+                let item = item_at(state, place, offset)?;
+                let belongs = (item.status(), item.lane) == (status, number);
+                ensure!(belongs, "offset {offset} is in the wrong lane");
+                Ok(item.in_lane)
+            })?;
+        }
+        Ok(lane.in_turns)
+    })?;
+    let mut lanes = under(state.read, &prefix(place, Part::Lane));
+    let lanes = lanes.try_fold(0, |lanes, pair| pair.map(|_| lanes + 1))?;
+    ensure!(
+        lanes == with_turn,
+        "only {with_turn} of {lanes} lanes have a turn"
+    );
+    Ok(ready)
+}
+
+/// Returns the number of items in the chains. The first item of a chain is never blocked, and only
+/// the first can be ready.
+fn in_chains(state: &State<'_>, place: Place<'_>) -> Result<u64> {
+    let mut chained = 0;
+    for pair in under(state.read, &prefix(place, Part::Chain)) {
+        let (key, stored) = pair?;
+        let (number, chain): (_, List) = (number_in(&key), record::decode(&key, &stored)?);
+        ensure!(chain.first.is_some(), "the chain {number:x} is empty");
+        chained += walk(chain, |offset| {
+            let item = item_at(state, place, offset)?;
+            ensure!(
+                item.chain == Some(number),
+                "offset {offset} is in the wrong chain"
+            );
+            let (status, is_first) = (item.status(), chain.first == Some(offset));
+            let fits = match status {
+                Status::Blocked => !is_first,
+                Status::Fresh | Status::Retry => is_first,
+                Status::Leased | Status::Delayed => true,
+            };
+            ensure!(
+                fits,
+                "offset {offset} is {status:?} at the wrong place in its chain"
+            );
+            Ok(item.in_chain)
+        })?;
+    }
+    Ok(chained)
+}
+
+/// Follows a linked list, and returns its length. `visit` returns the links of a record.
+fn walk(list: List, mut visit: impl FnMut(u64) -> Result<Links>) -> Result<u64> {
+    let (mut previous, mut next, mut len) = (None, list.first, 0);
+    while let Some(number) = next {
+        let links = visit(number)?;
+        // This also ends the walk if the list has a cycle.
+        let is_linked = previous.is_none() || (links.previous == previous && next != list.first);
+        ensure!(is_linked, "a list of the index is broken at {number}");
+        (previous, next, len) = (next, links.next, len + 1);
+    }
+    ensure!(
+        previous == list.last,
+        "a list of the index does not reach its end"
+    );
+    Ok(len)
+}
+
+pub(crate) fn index_record(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
+    const ITEM: u8 = Part::Item as u8;
+    const CHAIN: u8 = Part::Chain as u8;
+    const LANE: u8 = Part::Lane as u8;
+    const DELAY: u8 = Part::Delay as u8;
+    let mut fields = Fields::of(key);
+    let (topic, group, partition) = (fields.u32()?, fields.name()?, fields.u32()?);
+    let place = (topic, group.as_str(), partition);
+    let cursor = cursor_at(state, place)?;
+    ensure!(cursor.queue.is_some(), "group {group:?} has no index");
+    match (fields.byte()?, fields.u64()?) {
+        (ITEM, offset) => item(state, place, &cursor, offset, &record::decode(key, stored)?),
+        (DELAY, at) => waits_until(state, place, fields.u64()?, Status::Delayed, at),
+        // `summary` follows these lists.
+        (CHAIN | LANE, _) => Ok(()),
+        (part, _) => Err(violation(format!("an index has no part {part}"))),
+    }
+}
+
+fn item(
+    state: &State<'_>,
+    place: Place<'_>,
+    cursor: &Cursor,
+    offset: Offset,
+    item: &Item,
+) -> Result<()> {
+    let ((topic, group, partition), summary) = (place, cursor.queue.unwrap_or_default());
+    let was_granted = item.until > 0 || item.is_redriven;
+    let end = if was_granted {
+        summary.granted_end
+    } else {
+        cursor.next
+    };
+    ensure!(
+        offset < end.min(cursor.next),
+        "offset {offset} is beyond the index"
+    );
+    let (status, until) = (item.status(), item.until);
+    let is_found = match status {
+        Status::Leased => {
+            let deadline = topic_keys::deadline(topic, group, partition, until, offset);
+            item.lease().is_some() && state.has(&deadline)?
+        }
+        Status::Delayed => {
+            (summary.first_delay..=summary.last_delay).contains(&until)
+                && state.has(&keys::delay(topic, group, partition, until, offset))?
+        }
+        Status::Blocked => item.chain.is_some(),
+        Status::Fresh | Status::Retry => true,
+    };
+    ensure!(is_found, "offset {offset} would stay {status:?} for ever");
+    if let Some(lease) = item.lease() {
+        let expires = (status == Status::Leased).then_some(until);
+        held_by(state, place, lease, offset..offset + 1, expires)?;
+    }
+    let has_copy =
+        !item.is_redriven || state.has(&keys::redriven(topic, group, partition, offset))?;
+    ensure!(
+        has_copy,
+        "the copy of the redriven offset {offset} is missing"
+    );
+    // Retention may have removed the message.
+    if let Some(fetched) = fetch::fetch_one(state.read, (topic, group), partition, offset)?
+        && let Some(options) = options::options(state.read, topic, group)?
+    {
+        let fits = (item.lane, item.chain) == lane_and_chain(&options, fetched.message()?.sender());
+        ensure!(fits, "offset {offset} was indexed for other options");
+    }
+    Ok(())
+}
+
+pub(crate) fn redriven(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
+    let mut fields = Fields::of(key);
+    let (topic, group, partition) = (fields.u32()?, fields.name()?, fields.u32()?);
+    let offset = fields.u64()?;
+    let item = item_at(state, (topic, &group, partition), offset)?;
+    ensure!(item.is_redriven, "offset {offset} was not redriven");
+    state.renderable(&message::decode(key, stored)?)
+}
+
+/// Requires an item that has this status until a lease time.
+pub(crate) fn waits_until(
+    state: &State<'_>,
+    place: Place<'_>,
+    offset: Offset,
+    status: Status,
+    at: LeaseTimeMs,
+) -> Result<()> {
+    let item = item_at(state, place, offset)?;
+    let waits = (item.status(), item.until) == (status, at);
+    ensure!(waits, "offset {offset} is not {status:?} until {at}");
+    Ok(())
+}
+
+/// Requires a lease that was granted these offsets and, if `expires` is given, ends then.
+pub(crate) fn held_by(
+    state: &State<'_>,
+    (topic, group, partition): Place<'_>,
+    id: LeaseId,
+    mut offsets: Range<Offset>,
+    expires: Option<LeaseTimeMs>,
+) -> Result<()> {
+    let text = id.text();
+    let record = record::load(state.read, &topic_keys::lease(topic, group, &text))?;
+    let record = record.ok_or_else(|| violation(format!("lease {text} does not exist")))?;
+    let lease = Lease { id, record };
+    ensure!(
+        lease.record.partition == partition && offsets.all(|offset| lease.was_granted(offset)),
+        "lease {text} holds an offset that it was never granted"
+    );
+    let ends_then = expires.is_none_or(|expires| expires == lease.record.expires);
+    ensure!(ends_then, "lease {text} expires at another time");
+    Ok(())
+}
+
+/// Returns the number of items in a range that a lease holds.
+pub(crate) fn count_held(
+    state: &State<'_>,
+    place: Place<'_>,
+    lease: LeaseId,
+    offsets: Range<Offset>,
+) -> Result<u64> {
+    let [start, end] = [offsets.start, offsets.end].map(|offset| key(place, Part::Item, offset));
+    let mut held = 0;
+    for pair in state
+        .read
+        .scan(&KeyRange::new(start, end), Direction::Forward)
+    {
+        let (key, stored) = pair?;
+        held += u64::from(record::decode::<Item>(&key, &stored)?.lease() == Some(lease));
+    }
+    Ok(held)
+}
+
+/// Returns the position of a group in a partition, which must exist.
+pub(crate) fn cursor_at(state: &State<'_>, (topic, group, partition): Place<'_>) -> Result<Cursor> {
+    let cursor = record::load(state.read, &topic_keys::cursor(topic, group, partition))?;
+    let missing = || format!("group {group:?} has no position in partition {partition}");
+    cursor.ok_or_else(|| violation(missing()))
+}
+
+fn item_at(state: &State<'_>, place: Place<'_>, offset: Offset) -> Result<Item> {
+    let item = record::load(state.read, &key(place, Part::Item, offset))?;
+    item.ok_or_else(|| violation(format!("offset {offset} is not in the index")))
+}
+
+fn prefix((topic, group, partition): Place<'_>, part: Part) -> Vec<u8> {
+    keys::part_prefix(topic, group, partition, part)
+}
+
+fn key(place: Place<'_>, part: Part, number: u64) -> Vec<u8> {
+    keys::numbered(&prefix(place, part), number)
+}
+
+/// Returns the number at the end of a [`key`].
+fn number_in(key: &[u8]) -> u64 {
+    key.last_chunk()
+        .map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}

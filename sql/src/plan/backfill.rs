@@ -244,10 +244,18 @@ fn send(writer: &mut RowWriter<'_>, at: usize, row: &StoredRow) -> Result<Option
     if !writer.matches(at, &row.values)? {
         return Ok(None);
     }
+    let table = Arc::clone(&writer.prepared.table);
+    let topic = table.routes[at].topic_id;
     if let Some(planned) = writer.planned(at, &row.values)? {
-        let topic = writer.prepared.table.routes[at].topic_id;
         writer.reschedule(topic, &row.key, Some(planned))?;
         return Ok(None);
+    }
+    // The row may still wait for the source that this one replaces.
+    if table.routes[at].deliver_at.is_some()
+        && let Some(pending) = writer.pending(keys_of(&table, topic), row_of(&row.key))?
+        && pending.op == RowOp::Insert
+    {
+        writer.reschedule(topic, &row.key, None)?;
     }
     Ok(Some(Published {
         event: writer.event_of(&[at], RowOp::Insert, (&row.values, None), &row.key)?,

@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::catalog::{corrupt, unchanged, versioned};
+use sql_catalog::catalog::{PROVISIONAL_INDEX, corrupt, unchanged, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::unexpected::Reason;
 use sql_query::StoredRow;
@@ -129,6 +129,9 @@ impl RowWriter<'_> {
                 arrivals.extend(new.map(|new| (new, false)));
                 continue;
             };
+            if before.version.index == PROVISIONAL_INDEX && change.after() != Some(&before.values) {
+                self.cancel_own_shares(&topics, before)?;
+            }
             match new {
                 Some((key, values))
                     if key == before.key && self.keeps_message_key(&before.values, values) =>
@@ -155,6 +158,22 @@ impl RowWriter<'_> {
                 }
                 let next = next.map(|at| self.planned(at, values)).transpose()?;
                 self.reschedule(*topic, key, next.flatten())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the keys with [`SHARED_BY_UPDATE`] that this transaction has written for a row, if
+    /// the shared messages were appended since. The next change of the row replaces them.
+    fn cancel_own_shares(&mut self, topics: &[TopicId], before: &StoredRow) -> Result<()> {
+        let (table, row) = (Arc::clone(&self.prepared.table), row_of(&before.key));
+        for topic in topics {
+            let keys = keys_of(&table, *topic);
+            if let Some(at) = scheduled_route(&table, *topic, RowOp::Update)
+                && self.pending(keys, row)?.is_none()
+                && let Ok(Some(due_at)) = self.due_at(at, &before.values)
+            {
+                self.push(keys.due(due_at, row), None, None)?;
             }
         }
         Ok(())
@@ -304,8 +323,9 @@ impl RowWriter<'_> {
         self.push(key, Some(Vec::new()), None)
     }
 
-    /// Sends a row that a backfill has not reached, as it is before an UPDATE. Its message thus
-    /// precedes that of the UPDATE, and a row that changes all the time cannot hold up the job.
+    /// Sends a row that the second pass of a backfill has not reached, as it is before an UPDATE.
+    /// Its message thus precedes that of the UPDATE, and a row that changes all the time cannot
+    /// hold up the job.
     /// Returns the topic and the scheduled message, if the row gets one instead.
     fn send_before_update(
         &mut self,

@@ -1,12 +1,14 @@
 //! Tests the messages of sources with DELIVER AT.
 
-use storage::Engine;
+use std::sync::Arc;
+
 use storage::keys::Kind;
+use storage::{Batch, Engine};
 use types::command::{CommandKind, Published};
 use types::schema::RowOp;
 
 use super::fixture::{Database, NOW};
-use crate::plan::{DueMessages, DueSearch};
+use crate::plan::{DueMessages, DueSearch, overlay};
 
 const ADD: &str = "ALTER TOPIC e ADD SOURCE t ON INSERT DELIVER AT (due)";
 const DROP: &str = "ALTER TOPIC e DROP SOURCE t ON INSERT";
@@ -78,6 +80,42 @@ fn an_update_that_commits_after_the_due_time_gets_its_own_message() {
         send(&database, 20);
         assert!(has_no_records(&database));
     }
+}
+
+#[test]
+fn a_transaction_moves_or_cancels_the_message_of_its_earlier_update() {
+    let replace = "DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (1, NULL, 1)";
+    let postpone = "UPDATE t SET due = due + interval '1 hour' WHERE id = 1";
+    for (changes, later) in [(postpone, &["update 1"][..]), (replace, &[])] {
+        let database = database(&format!(
+            "{TWO_ROWS}; {ADD_UPDATE}; UPDATE t SET n = 0 WHERE id = 1"
+        ));
+        let first = database.plan("root", "UPDATE t SET n = 7 WHERE id = 1");
+        let mut plans = vec![first.unwrap()];
+        assert_eq!(send(&database, 10), ["update 1"]);
+        // The transaction moves to the latest state, as with READ COMMITTED.
+        for statement in sql_syntax::parse(changes).unwrap() {
+            let (mut state, mut ordinal) = (Batch::new(database.storage.snapshot()), 0);
+            for plan in &plans {
+                overlay(&mut state, plan, &mut ordinal).unwrap();
+            }
+            let plan = database.plan_on(Arc::new(state), "root", &statement, &[], true);
+            plans.push(plan.unwrap());
+        }
+        let commands: Vec<_> = plans.into_iter().flat_map(|plan| plan.commands).collect();
+        database.apply(&[], &commands).unwrap();
+        assert!(send(&database, 11).is_empty(), "{changes}");
+        assert_eq!(send(&database, 4_000), later);
+    }
+}
+
+#[test]
+fn a_backfill_replaces_the_messages_of_the_source_before_it() {
+    let database = database(&format!("{ADD}; {TWO_ROWS}"));
+    let earlier = "ALTER TOPIC e ADD SOURCE t ON INSERT DELIVER AT (due - interval '15 s')";
+    let migration = format!("BEGIN; {DROP}; {earlier} WITH (backfill = true); COMMIT");
+    database.ok("root", &migration);
+    assert_eq!(send(&database, 30), ["insert 1", "insert 2"]);
 }
 
 #[test]

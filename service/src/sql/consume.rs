@@ -351,8 +351,8 @@ impl TooLarge {
         let TooLarge { partition, offset } = self;
         SqlState::LimitExceeded.failed(format!(
             "the message at offset {offset} of partition {partition} takes more than \
-             {SQL_MESSAGE_MAX_BYTES} bytes in the result of CONSUME; use payload_format = 'json', \
-             which is shorter, or the topic routes of the HTTP interface"
+             {SQL_MESSAGE_MAX_BYTES} bytes in the result of CONSUME; the topic routes of the HTTP \
+             interface return it, and payload_format = 'json' needs less space than 'bytes'"
         ))
     }
 }

@@ -64,7 +64,7 @@ impl GroupPosition {
     pub fn dropped(&self, read: &dyn Read, tail: Tail) -> storage::Result<u64> {
         let place = (self.topic_id, self.group.as_str(), self.partition);
         let window = self.committed..self.next;
-        Ok(self.report.dropped + missed::uncounted(read, place, window, tail.earliest)?)
+        Ok(self.report.dropped + missed::uncounted(read, place, window, tail.earliest, false)?)
     }
 
     /// Returns the age at `now` of the oldest message that is not done, in ms.

@@ -17,12 +17,14 @@ use crate::{ApplyContext, Tail};
 pub const COUNTED_SINCE: u32 = 12;
 
 /// Returns the number of messages below the floor that are neither done nor in the index of a
-/// queue. `window` has the cursor's `committed` and `next`.
+/// queue. `window` has the cursor's `committed` and `next`. Readers do not count leased messages,
+/// because their workers can still acknowledge them.
 pub fn uncounted(
     read: &dyn Read,
     (topic, group, partition): Place<'_>,
     window: Range<Offset>,
     floor: Offset,
+    counts_leased: bool,
 ) -> storage::Result<u64> {
     let mut count = floor.saturating_sub(window.end);
     let end = window.end.min(floor);
@@ -32,7 +34,9 @@ pub fn uncounted(
         for pair in read.scan(&segments, Direction::Forward) {
             let (key, stored) = pair?;
             let segment = Segment::decode(&key, &stored)?;
-            count += segment.open().min(end - segment.start);
+            if counts_leased || segment.state.lease().is_none() {
+                count += segment.open().min(end - segment.start);
+            }
         }
     }
     Ok(count)
@@ -50,7 +54,7 @@ pub fn count_before_reset(
         && let Some(mut cursor) = record::load::<Cursor>(batch, &key)?
     {
         let floor = Tail::load(batch, topic, partition)?.earliest;
-        cursor.dropped += uncounted(batch, place, cursor.committed..cursor.next, floor)?;
+        cursor.dropped += uncounted(batch, place, cursor.committed..cursor.next, floor, true)?;
         record::store(batch, key, &cursor);
     }
     Ok(())

@@ -213,7 +213,7 @@ impl<'b> GroupPartition<'b> {
         if self.apply_version >= missed::COUNTED_SINCE {
             let place = (self.topic, self.group, self.partition);
             let window = self.cursor.committed..self.cursor.next;
-            self.cursor.dropped += missed::uncounted(self.batch, place, window, floor)?;
+            self.cursor.dropped += missed::uncounted(self.batch, place, window, floor, true)?;
         }
         let removed = self.cursor.committed..floor.min(self.cursor.next);
         if !removed.is_empty() {

@@ -153,7 +153,6 @@ fn each_removed_message_that_was_not_done_is_counted_once() {
         queue.nack(later(&delayed, 1_000)).unwrap();
         queue.now += LEASE_MS;
         queue.retain(6);
-        assert_eq!(queue.dropped(), 4);
         let next = queue.claim(1).unwrap();
         queue.ack(of(&next)).unwrap();
         assert_eq!(queue.dropped(), 4);
@@ -169,6 +168,17 @@ fn each_removed_message_that_was_not_done_is_counted_once() {
         };
         queue.run(|batch, at| retention::clear(batch, at.apply_version, &clear));
         assert_eq!(queue.dropped(), 8);
+    }
+}
+
+#[test]
+fn a_removed_message_is_not_counted_if_its_worker_answers_it() {
+    for mut queue in both_kinds(3) {
+        let leased = queue.claim(1).unwrap();
+        queue.retain(2);
+        assert_eq!(queue.dropped(), 1);
+        queue.ack(of(&leased)).unwrap();
+        assert_eq!(queue.dropped(), 1);
     }
 }
 

@@ -36,6 +36,8 @@ use crate::sql::Planning;
 pub use self::download::{DOWNLOAD, Download, DownloadQuery, DownloadRequest};
 pub use self::repair::{chunks_of, chunks_of_tables, needed_chunks};
 pub use self::server::{FileServer, service};
+#[cfg(test)]
+pub(crate) use self::sweep::first_sweep;
 pub use self::threads::NODE;
 pub use self::upload::{Submitted, Upload};
 pub use self::wire::uploaded;

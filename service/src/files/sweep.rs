@@ -319,6 +319,20 @@ impl Search {
     }
 }
 
+/// Returns the first write of a sweep.
+#[cfg(test)]
+pub(crate) fn first_sweep(
+    catalog: &Catalog,
+    state: Arc<dyn Snapshot>,
+) -> storage::Result<(Vec<Expectation>, Vec<Change>)> {
+    let mut search = Search::begin(catalog, state)?;
+    while search.has_more() {
+        search = search.step()?;
+    }
+    let first = search.changes(0)?;
+    Ok((first.expectations, first.changes))
+}
+
 /// Adds the files that a row refers to in its columns with these ids.
 fn in_row(
     stored: &[u8],

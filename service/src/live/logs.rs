@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use sql::Permissions;
+use sql::{Catalog, Permissions};
+use storage::Read;
 use topics::changes::upkeep;
 use types::ErrorCode;
 use types::command::Envelope;
 use types::grant::Privilege;
-use types::ids::TableId;
+use types::ids::{TableId, WallTimeUs};
 use types::limits::{CHANGES_INTERVAL_MS, DEADLINE_DEFAULT_MS};
 use types::outcome::Outcome;
 
@@ -113,17 +114,7 @@ impl LiveService {
         let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
         let (view, term) = self.consensus.planning_view(deadline).await?;
         let (catalog, now) = (self.catalog.clone(), self.consensus.raft().now().wall_time);
-        let plan = move || -> storage::Result<Vec<Envelope>> {
-            let state = &*view.state;
-            let logs = upkeep::tables(state)?;
-            if logs.is_empty() {
-                return Ok(Vec::new());
-            }
-            let tables = catalog.all_tables(state)?;
-            let ids: BTreeSet<_> = tables.iter().map(|t| t.record.storage_id()).collect();
-            let due = |id| upkeep::tend(state, id, ids.contains(&id), now).transpose();
-            logs.into_iter().filter_map(due).collect()
-        };
+        let plan = move || due_writes(&catalog, &*view.state, now);
         let planned = tokio::task::spawn_blocking(plan).await;
         for write in self.consensus.stored(planned.map_err(|_| stopping())?)? {
             // If the write is stale, the next round plans it again.
@@ -132,4 +123,20 @@ impl LiveService {
         }
         Ok(())
     }
+}
+
+/// Returns the writes that shorten or stop change logs.
+pub(crate) fn due_writes(
+    catalog: &Catalog,
+    state: &dyn Read,
+    now: WallTimeUs,
+) -> storage::Result<Vec<Envelope>> {
+    let logs = upkeep::tables(state)?;
+    if logs.is_empty() {
+        return Ok(Vec::new());
+    }
+    let tables = catalog.all_tables(state)?;
+    let ids: BTreeSet<_> = tables.iter().map(|t| t.record.storage_id()).collect();
+    let due = |id| upkeep::tend(state, id, ids.contains(&id), now).transpose();
+    logs.into_iter().filter_map(due).collect()
 }

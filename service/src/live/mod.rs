@@ -20,6 +20,8 @@ pub use sql::LiveSelect;
 pub use self::begin::Start;
 pub use self::events::{Column, Event, Events, Row};
 pub use self::logs::Follow;
+#[cfg(test)]
+pub(crate) use self::logs::due_writes;
 pub use self::position::{EventId, EventIds};
 pub use self::service::LiveService;
 pub use self::subscription::{FOLLOW_ROWS, FollowQuery, SubscribeRequest, Subscription};

@@ -12,7 +12,7 @@ use sql::{Catalog, Found};
 use storage::Snapshot;
 use topics::retention::{self, RetentionLimits};
 use types::command::{Command, CommandKind, Envelope, Retain};
-use types::ids::{PartitionId, Term, TopicId, WallTimeUs};
+use types::ids::{PartitionId, TopicId, WallTimeUs};
 use types::limits::{RETENTION_INTERVAL_MS, RETENTION_PAUSE_MS, RETENTION_SCAN_MAX};
 use types::schema::Topic;
 
@@ -71,8 +71,9 @@ impl TopicService {
             seen_all,
             last,
         } = self.consensus.stored(looked)?;
-        for (topic, cuts) in due {
-            self.cut(&topic, cuts, term, deadline).await?;
+        for write in due.into_iter().map(cut) {
+            let envelope = Envelope { term, ..write };
+            self.consensus.propose(envelope, deadline).await?;
         }
         *progress = last.filter(|_| !seen_all);
         Ok(match seen_all {
@@ -80,26 +81,31 @@ impl TopicService {
             false => ControlFlow::Continue(()),
         })
     }
+}
 
-    /// Deletes messages. The proposal is rejected if the settings of the topic have changed since
-    /// they were read.
-    async fn cut(
-        &self,
-        topic: &Found<Topic>,
-        cuts: Vec<Retain>,
-        term: Term,
-        deadline: Instant,
-    ) -> Result<(), CallFailure> {
-        let cuts = cuts.into_iter().map(CommandKind::Retain);
-        let envelope = Envelope {
-            term,
-            expectations: topic.unchanged().into_iter().collect(),
-            commands: cuts.map(Command::from).collect(),
-            ..Envelope::default()
-        };
-        self.consensus.propose(envelope, deadline).await?;
-        Ok(())
+/// Returns the write that deletes messages. It is rejected if the settings of the topic have
+/// changed since they were read.
+fn cut((topic, cuts): (Found<Topic>, Vec<Retain>)) -> Envelope {
+    let cuts = cuts.into_iter().map(CommandKind::Retain);
+    Envelope {
+        expectations: topic.unchanged().into_iter().collect(),
+        commands: cuts.map(Command::from).collect(),
+        ..Envelope::default()
     }
+}
+
+/// Returns the first write of a round.
+#[cfg(test)]
+pub(crate) fn first_cut(
+    catalog: &Catalog,
+    state: &Arc<dyn Snapshot>,
+    now: WallTimeUs,
+) -> storage::Result<Option<Envelope>> {
+    Ok(look(catalog, state, now, None)?
+        .due
+        .into_iter()
+        .map(cut)
+        .next())
 }
 
 /// Returns true if retention must pause because the clock has jumped.

@@ -1,0 +1,463 @@
+//! The planner, apply and a state in memory, without a log and without threads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures::executor::block_on;
+use prost::Message;
+use raft::apply::{all_hold, apply_entry};
+use sql::statement::{Consume, Isolation};
+use sql::{
+    Catalog, Entropy, Failure, Inject, PasswordHasher, Planner, QueryEngine, SequenceSession,
+    Session, Statement, Transaction, Uploads,
+};
+use storage::keys::{Kind, meta, topics as topic_keys};
+use storage::memory::MemoryEngine;
+use storage::{Batch, Direction, Durability, Engine, KeyRange, Op, Snapshot};
+use types::ErrorCode;
+use types::command::{
+    APPLY_VERSION, Ack, Claim, CommandKind, Entry, Envelope, Expectation, Position,
+};
+use types::file::{FileId, FileRecord};
+use types::ids::{JobId, LeaseTimeMs, LogIndex, WallTimeUs};
+use types::outcome::{CommandResult, Outcome, Rejection};
+use types::schema::{Role, ScramVerifier, Topic};
+use types::state_time::StateTime;
+
+use super::script::{Action, Case};
+use super::steps::{envelope, job_step};
+use super::summary::content;
+use crate::inject::{ClusterFacts, Ids};
+
+const BEGAN: WallTimeUs = 1_776_513_600_000_000;
+
+/// The last log index of any database. Caches need a new version for each new value of a key.
+static LAST_INDEX: AtomicU64 = AtomicU64::new(0);
+
+/// The result that a client gets.
+pub type Reply = Result<String, ErrorCode>;
+
+/// A plan, or the error that a client gets instead.
+pub type Attempt = Result<Planned, ErrorCode>;
+
+/// The error is a fault that would stop a node.
+type Checked<T> = Result<T, String>;
+
+#[derive(Default, PartialEq)]
+pub struct Planned {
+    envelope: Envelope,
+    answer: String,
+    job: Option<JobId>,
+    /// True if the case must be planned again after the job.
+    continues: bool,
+}
+
+impl Planned {
+    pub fn writes(&self) -> bool {
+        !self.envelope.commands.is_empty()
+    }
+}
+
+pub struct Database {
+    storage: MemoryEngine,
+    planner: Planner,
+    inject: Inject,
+    index: LogIndex,
+    lease_time: LeaseTimeMs,
+    /// The lease that was granted last before this database was copied.
+    lease: String,
+    granted: String,
+    /// A planted bug: plans expect nothing of this kind of record.
+    pub forgets: Option<Kind>,
+}
+
+/// Real hashes are slow, and differ each time.
+struct Plain;
+
+impl PasswordHasher for Plain {
+    fn hash(&self, password: &str) -> types::Result<String> {
+        Ok(password.to_owned())
+    }
+
+    fn verify(&self, password: &str, hash: &str) -> types::Result<bool> {
+        Ok(password == hash)
+    }
+
+    fn scram(&self, _: &str) -> types::Result<Option<ScramVerifier>> {
+        Ok(None)
+    }
+}
+
+impl Database {
+    pub fn new() -> Database {
+        let entropy: Arc<dyn Entropy> = Arc::new(Ids::new(1));
+        let facts = Arc::new(ClusterFacts::new(Catalog::new()));
+        let engine = QueryEngine::new(facts, Arc::clone(&entropy));
+        let passwords = Arc::new(Plain);
+        let inject = Inject { entropy, passwords };
+        Database {
+            storage: MemoryEngine::new(),
+            planner: Planner::new(engine, inject.clone()),
+            inject,
+            index: 0,
+            lease_time: 0,
+            lease: String::new(),
+            granted: String::new(),
+            forgets: None,
+        }
+    }
+
+    /// Returns a database with the same state, which shares the planner and its caches.
+    pub fn copy(&self) -> Database {
+        let (state, storage) = (self.state(), MemoryEngine::new());
+        let of_kind =
+            |kind: Kind| state.scan(&KeyRange::prefix(&kind.prefix()), Direction::Forward);
+        let pairs = Kind::ALL.into_iter().flat_map(of_kind).map(Result::unwrap);
+        let ops: Vec<Op> = pairs.map(|(key, value)| Op::Put { key, value }).collect();
+        storage.write(&ops, Durability::Flushed).unwrap();
+        Database {
+            storage,
+            planner: self.planner.clone(),
+            inject: self.inject.clone(),
+            lease: self.granted.clone(),
+            granted: self.granted.clone(),
+            ..*self
+        }
+    }
+
+    pub fn replace_planner(&mut self) {
+        self.planner = Planner::new(self.planner.engine().clone(), self.inject.clone());
+    }
+
+    pub fn state(&self) -> Arc<dyn Snapshot> {
+        self.storage.snapshot()
+    }
+
+    pub fn planner(&self) -> &Planner {
+        &self.planner
+    }
+
+    pub fn catalog(&self) -> &Catalog {
+        self.planner.engine().catalog()
+    }
+
+    pub fn index(&self) -> LogIndex {
+        self.index
+    }
+
+    pub fn lease_time(&self) -> LeaseTimeMs {
+        self.lease_time
+    }
+
+    pub fn now(&self) -> WallTimeUs {
+        BEGAN + i64::try_from(self.lease_time).unwrap() * 1_000
+    }
+
+    /// Returns the value of `$lease`.
+    pub fn lease(&self) -> &str {
+        match self.lease.is_empty() {
+            true => &self.granted,
+            false => &self.lease,
+        }
+    }
+
+    pub fn check(&self) -> Checked<()> {
+        let violations = crate::check::state(self.state()).map_err(|error| error.to_string())?;
+        match violations.is_empty() {
+            true => Ok(()),
+            false => Err(violations.join("; ")),
+        }
+    }
+
+    // ---- Planning -----------------------------------------------------------------------------
+
+    pub fn plan(&self, case: &Case) -> Checked<Attempt> {
+        let planned = match case.action(self.lease()) {
+            Action::Sql(statements) => match &statements[..] {
+                [Statement::Consume(consume)] => self.plan_consume(consume),
+                [Statement::Begin(_), inner @ .., Statement::Commit] => {
+                    self.plan_sql(&case.user, inner, true)
+                }
+                statements => self.plan_sql(&case.user, statements, false),
+            },
+            Action::Step(step) => step.plan(self).map(|envelope| Planned {
+                envelope: envelope.unwrap_or_default(),
+                ..Planned::default()
+            }),
+            Action::Wait(_) | Action::Drain(_) => panic!("{case} has no plan"),
+        };
+        match planned {
+            Ok(planned) => Ok(Ok(planned)),
+            Err(Failure::Refused(error)) if error.code != ErrorCode::InternalError => {
+                Ok(Err(error.code))
+            }
+            Err(fault) => Err(format!("{case}: {fault}")),
+        }
+    }
+
+    /// Returns true if committing an earlier plan is the same as running its case now.
+    pub fn is_current(&self, case: &Case, earlier: &Attempt) -> Checked<bool> {
+        let Ok(earlier) = earlier else {
+            return Ok(false);
+        };
+        let holds = all_hold(&*self.state(), &earlier.envelope.expectations).unwrap();
+        if earlier.writes() && !holds {
+            return Ok(true);
+        }
+        let (commands, answer) = (&earlier.envelope.commands, &earlier.answer);
+        let is_same = |now: Planned| (&now.envelope.commands, &now.answer) == (commands, answer);
+        Ok(self.plan(case)?.is_ok_and(is_same))
+    }
+
+    fn plan_sql(&self, user: &str, all: &[Statement], is_open: bool) -> sql::Result<Planned> {
+        let account = self.catalog().user(&*self.state(), user)?;
+        let Some(role) = account
+            .map(|found| found.record.role)
+            .or((user == "root").then_some(Role::System))
+        else {
+            return Err(types::Error::new(ErrorCode::PermissionDenied, "no such user").into());
+        };
+        let (sequences, uploads) = (Arc::<SequenceSession>::default(), uploads());
+        let session = Session {
+            user,
+            effective_user: user,
+            role,
+            now: self.now(),
+            namespace: Some("s"),
+            search_path: &[],
+            sequences: Some(&sequences),
+            temporary: None,
+            types: None,
+            locking: None,
+            rounds: None,
+            uploads: Some(&uploads),
+            backend_pid: 0,
+            settings: None,
+            ip: None,
+        };
+        let mut transaction = match is_open || matches!(all, [Statement::Do(_)]) {
+            true => Transaction::recording(self.state(), Isolation::RepeatableRead),
+            false => Transaction::new(self.state()),
+        };
+        let (mut state, mut ordinal, mut planned) = (transaction.state(), 0, Planned::default());
+        for statement in all {
+            let plan = self
+                .planner
+                .plan(Arc::clone(&state), statement, &session, &[], is_open);
+            let plan = block_on(plan)?;
+            planned.answer += &format!("{:?}", plan.answer);
+            planned.job = planned.job.or(plan.job);
+            planned.continues |= plan.continues || (plan.job.is_some() && !plan.writes);
+            let mut after = Batch::new(state);
+            sql::overlay(&mut after, &plan, &mut ordinal)?;
+            state = Arc::new(after);
+            transaction.push(plan)?;
+        }
+        let due = transaction.due(true);
+        let ended = self.planner.end_dropped_sources(&*state)?;
+        let checked = self.planner.check_references(state, &session, &due)?;
+        for plan in [checked.plan].into_iter().chain(ended) {
+            transaction.push(plan)?;
+        }
+        let reads = transaction.read_expectations()?;
+        let envelope = &mut planned.envelope;
+        (envelope.expectations, envelope.commands) = transaction.into_parts();
+        envelope.expectations.extend(reads);
+        let is_kept = |expected: &Expectation| Kind::of(&expected.key) != self.forgets;
+        envelope.expectations.retain(is_kept);
+        Ok(planned)
+    }
+
+    fn topic(&self, name: &str) -> sql::Result<Arc<Topic>> {
+        let found = self.catalog().topic(&*self.state(), "s", name)?;
+        let missing = || types::Error::new(ErrorCode::TableNotFound, "no such topic");
+        Ok(found.ok_or_else(missing)?.record)
+    }
+
+    fn plan_consume(&self, consume: &Consume) -> sql::Result<Planned> {
+        let group = consume.group.as_ref().unwrap().get(&[], "")?;
+        let seconds = consume
+            .options
+            .as_ref()
+            .and_then(|of| of.lease_seconds.as_ref());
+        let seconds = seconds.map_or(Ok(60), |seconds| seconds.get(&[], ""))?;
+        let topic = self.topic(&consume.topic.name)?;
+        Ok(Planned {
+            envelope: claim(&topic, &group, consume.limit.get(&[], "")?, seconds),
+            ..Planned::default()
+        })
+    }
+
+    // ---- Applying -----------------------------------------------------------------------------
+
+    pub fn run(&mut self, case: &Case) -> Checked<Reply> {
+        match case.action(self.lease()) {
+            Action::Wait(seconds) => {
+                self.lease_time += seconds * 1_000;
+                self.apply(Envelope::default())?;
+                Ok(Ok(String::new()))
+            }
+            Action::Drain(group) => self.drain(&group),
+            Action::Sql(_) | Action::Step(_) => self.commit(case, self.plan(case)?),
+        }
+    }
+
+    /// Applies a plan and waits for its job. Plans the case again if the leader would.
+    pub fn commit(&mut self, case: &Case, attempt: Attempt) -> Checked<Reply> {
+        let mut planned = match attempt {
+            Ok(planned) => planned,
+            Err(code) => return Ok(Err(code)),
+        };
+        if planned.writes() {
+            let was_current = all_hold(&*self.state(), &planned.envelope.expectations).unwrap();
+            let expectations = planned.envelope.expectations.clone();
+            match self.apply(planned.envelope)? {
+                Outcome::Applied(applied) => {
+                    planned.answer += &self.granted(&applied.results).join(", ");
+                }
+                Outcome::Rejected(Rejection::Refused { error, .. }) => return Ok(Err(error.code)),
+                Outcome::Rejected(Rejection::Stale { .. }) if !was_current => {
+                    return match self.plan(case)? {
+                        Ok(again) if again.envelope.expectations == expectations => {
+                            Err(format!("{case} expects something that never holds"))
+                        }
+                        again => self.commit(case, again),
+                    };
+                }
+                other => return Err(format!("{case}: {other:?}")),
+            }
+        }
+        let Some(job) = planned.job.filter(|_| !case.leaves_job) else {
+            return Ok(Ok(planned.answer));
+        };
+        self.finish_job(job)?;
+        match planned.continues {
+            true => self.run(case),
+            false => Ok(Ok(planned.answer)),
+        }
+    }
+
+    pub fn running_jobs(&self) -> storage::Result<Vec<JobId>> {
+        let all = self.catalog().all_jobs(&*self.state())?.into_iter();
+        let running = all.filter(|found| found.record.is_running());
+        Ok(running.map(|found| found.record.id).collect())
+    }
+
+    pub fn finish_jobs(&mut self) -> Checked<()> {
+        let jobs = self.running_jobs().unwrap();
+        jobs.into_iter().try_for_each(|job| self.finish_job(job))
+    }
+
+    fn finish_job(&mut self, job: JobId) -> Checked<()> {
+        while let Some(step) = job_step(self, job).map_err(|failure| failure.to_string())? {
+            if let Outcome::Rejected(rejection) = self.apply(step)? {
+                return Err(format!("job {job}: {rejection:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn drain(&mut self, group: &str) -> Checked<Reply> {
+        let Ok(topic) = self.topic("e") else {
+            return Ok(Err(ErrorCode::TableNotFound));
+        };
+        let mut delivered = Vec::new();
+        while let Outcome::Applied(applied) = self.apply(claim(&topic, group, 100, 60))?
+            && let [CommandResult::Granted(_)] = &applied.results[..]
+        {
+            delivered.extend(self.granted(&applied.results));
+            let ack = Ack {
+                topic_id: topic.id,
+                group: group.to_owned(),
+                lease_id: self.granted.clone(),
+                strict: true,
+                ..Ack::default()
+            };
+            if let Outcome::Rejected(no) =
+                self.apply(envelope(Vec::new(), [CommandKind::Ack(ack)]))?
+            {
+                return Err(format!("group {group} refuses an ACK: {no:?}"));
+            }
+        }
+        delivered.sort();
+        Ok(Ok(delivered.join(", ")))
+    }
+
+    /// Remembers the lease in the results of a claim, and returns its messages.
+    fn granted(&mut self, results: &[CommandResult]) -> Vec<String> {
+        let [CommandResult::Granted(grant)] = results else {
+            return Vec::new();
+        };
+        self.granted.clone_from(&grant.lease_id);
+        let (state, topic) = (self.state(), self.topic("e").unwrap().id);
+        let mut messages = Vec::new();
+        for range in &grant.ranges {
+            for offset in range.start..range.end {
+                let key = topic_keys::message(topic, grant.partition, offset);
+                // A message that REDRIVE has returned may exist only as a copy.
+                let stored = state.get(&key).unwrap();
+                let message = stored.map_or("a copy".to_owned(), |stored| content(&key, &stored));
+                messages.push(format!("{message} #{}", range.deliveries));
+            }
+        }
+        messages
+    }
+
+    fn apply(&mut self, envelope: Envelope) -> Checked<Outcome> {
+        self.index = LAST_INDEX.fetch_add(1, Ordering::Relaxed) + 1;
+        let entry = Entry {
+            apply_version: APPLY_VERSION,
+            lease_time: self.lease_time,
+            wall_time: self.now(),
+            envelopes: vec![envelope],
+        };
+        let mut batch = Batch::new(self.state());
+        let outcomes = apply_entry(&mut batch, self.index, &entry, &BTreeSet::new());
+        let outcome = outcomes
+            .map_err(|fault| format!("apply stops: {fault}"))?
+            .remove(0);
+        let time = StateTime {
+            wall_time: entry.wall_time,
+            apply_version: entry.apply_version,
+        };
+        batch.put(meta::applied(), time.encode_to_vec());
+        self.storage
+            .write(&batch.into_ops(), Durability::Flushed)
+            .unwrap();
+        Ok(outcome)
+    }
+}
+
+fn claim(topic: &Topic, group: &str, limit: u32, seconds: u64) -> Envelope {
+    let claim = Claim {
+        topic_id: topic.id,
+        group: group.to_owned(),
+        partitions: topic.partitions,
+        start: Some(Position::Earliest(true).into()),
+        limit,
+        lease_ms: seconds * 1_000,
+        ..Claim::default()
+    };
+    crate::topics::claim_envelope(&claim, 0, "")
+}
+
+/// Returns the files `a` and `b`, which every request contains.
+fn uploads() -> Arc<Uploads> {
+    let file = |name: &str| {
+        let id = FileId {
+            period: 0,
+            number: [name.as_bytes()[0]; 16],
+        };
+        let record = FileRecord {
+            name: name.to_owned(),
+            mime: "text/plain".to_owned(),
+            size: 3,
+            sha256: vec![7; 32].into(),
+            chunks: vec![8; 32].into(),
+            ..FileRecord::default()
+        };
+        (name.to_owned(), (id, record))
+    };
+    Arc::new(Uploads::new(BTreeMap::from(["a", "b"].map(file))))
+}

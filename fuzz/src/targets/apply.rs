@@ -150,8 +150,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         topic_id: 1,
         group: group(),
         lease_id,
-        from_offset: 0,
-        undeliverable: None,
+        ..Release::default()
     };
     let reset = ResetGroup {
         topic_id: 1,

@@ -15,6 +15,7 @@ pub mod sequences;
 pub mod session;
 pub mod shares;
 pub mod temporary;
+pub mod unexpected;
 pub mod uploads;
 pub mod user_types;
 pub mod work;

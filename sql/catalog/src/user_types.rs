@@ -8,11 +8,12 @@ use types::ids::TypeId;
 use types::user_type::{Composite, UserType};
 
 use crate::catalog::Catalog;
+use crate::unexpected::{Reason, Unexpected, unexpected};
 
 /// The enum types, domains and composite types in a snapshot.
 #[derive(Clone)]
 pub struct UserTypes {
-    read: Arc<dyn Snapshot>,
+    read: Unexpected<Arc<dyn Snapshot>>,
     catalog: Catalog,
 }
 
@@ -20,14 +21,14 @@ impl UserTypes {
     /// Returns the types in a snapshot.
     pub fn new(read: &Arc<dyn Snapshot>, catalog: &Catalog) -> UserTypes {
         UserTypes {
-            read: Arc::clone(read),
+            read: Unexpected(Reason::Query, Arc::clone(read)),
             catalog: catalog.clone(),
         }
     }
 
     /// Returns the snapshot and its catalog.
     pub fn source(&self) -> (&dyn Read, &Catalog) {
-        (self.read.as_ref(), &self.catalog)
+        (&self.read, &self.catalog)
     }
 
     /// Returns the type with this name, or `None` if it does not exist.
@@ -35,9 +36,7 @@ impl UserTypes {
     /// # Errors
     /// If the storage fails.
     pub fn find(&self, namespace: &str, name: &str) -> storage::Result<Option<UserType>> {
-        let found = self
-            .catalog
-            .user_type(self.read.as_ref(), namespace, name)?;
+        let found = self.catalog.user_type(&self.read, namespace, name)?;
         Ok(found.map(|found| found.record.definition.clone()))
     }
 }
@@ -55,7 +54,7 @@ pub fn used_types(
     if of.used_types().is_empty() {
         return Ok(BTreeMap::new());
     }
-    let all = catalog.all_user_types(read)?.into_iter();
+    let all = unexpected(Reason::Query, || catalog.all_user_types(read))?.into_iter();
     let all = all.map(|found| found.record.definition.clone());
     Ok(all.map(|of| (of.id(), of)).collect())
 }

@@ -173,7 +173,6 @@ fn plan_part(context: &Context<'_>, alter: &AlterTable, progress: &mut Progress)
         adds_key: progress.adds_key,
         replaces_key: progress.replaces_key,
     };
-    edit.draft.expect_unchanged(&found);
     while let Some((step, rest)) = progress.steps.split_first()
         && edit.waits_for.is_none()
         && !edit.has_new_rows

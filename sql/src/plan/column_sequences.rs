@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use sql_catalog::catalog::{Found, sequence_position, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::sequences::split_name;
+use sql_catalog::unexpected::Reason;
 use sql_syntax::names::{QualifiedName, check_new, full_name, generated};
 use sql_syntax::parse::{default_sequences, rename_sequences};
 use sql_syntax::statement::{CreateTable, SequenceKind, SequenceOptions};
@@ -182,7 +183,6 @@ pub(super) fn changed(
     found: &Found<Sequence>,
     options: &SequenceOptions,
 ) -> Result<Sequence> {
-    draft.expect_unchanged(found);
     if options.restart.is_some() && context.in_transaction {
         expect_position(context, draft, &found.record)?;
     }
@@ -305,7 +305,7 @@ pub(super) fn follow_names(
     renamed: &[Renamed],
     mut altered: Option<&mut Table>,
 ) -> Result<Option<JobId>> {
-    for found in context.catalog().all_tables(context.snapshot())? {
+    for found in context.search_tables()? {
         if let Some(altered) = &mut altered
             && altered.id == found.record.id
         {
@@ -321,7 +321,6 @@ pub(super) fn follow_names(
         if let Some(rewrite) = found.record.rewrite {
             return Ok(Some(rewrite.job));
         }
-        draft.expect_unchanged(&found);
         draft.put(found.key, json(&table));
     }
     Ok(None)
@@ -329,7 +328,6 @@ pub(super) fn follow_names(
 
 /// Removes a sequence with its position.
 pub(super) fn remove(draft: &mut Draft, found: &Found<Sequence>) {
-    draft.expect_unchanged(found);
     draft.delete(found.key.clone());
     draft.delete(position_key(&found.record));
 }
@@ -470,7 +468,6 @@ fn resolve_name(
         let message = "cannot use a temporary sequence in a table that is not temporary";
         return Err(invalid(message).into());
     }
-    draft.expect_unchanged(&found);
     // The statement may have changed the sequence already, together with the type of its column.
     if !draft.changes(&found.key) {
         keep_position(context, draft, &found)?;
@@ -486,7 +483,8 @@ pub(super) fn owned(
     column: Option<ColumnId>,
 ) -> Result<Vec<Found<Sequence>>> {
     let catalog = context.catalog();
-    let mut found = catalog.sequences_in(context.snapshot(), table.namespace_id)?;
+    let mut found =
+        catalog.sequences_in(&context.unexpected(Reason::Search), table.namespace_id)?;
     found.retain(|found| {
         found.record.owner.is_some_and(|owner| {
             owner.table_id == table.id && column.is_none_or(|column| column == owner.column_id)
@@ -520,7 +518,6 @@ pub(super) fn restart(context: &Context<'_>, draft: &mut Draft, table: &Table) -
     for found in sequences {
         let mut sequence = Sequence::clone(&found.record);
         set_options(&mut sequence, &options, false)?;
-        draft.expect_unchanged(&found);
         if context.in_transaction {
             expect_position(context, draft, &sequence)?;
         }
@@ -566,7 +563,6 @@ pub(super) fn follow_types(
                 table_id: table.id,
                 column_id: column.id,
             });
-            draft.expect_unchanged(&found);
             draft.put(found.key, json(&sequence));
         }
     }

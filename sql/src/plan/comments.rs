@@ -99,7 +99,6 @@ impl Edit<'_> {
             ..Namespace::clone(&found.record)
         };
         let mut draft = Draft::default();
-        draft.expect_unchanged(&found);
         draft.put(found.key, json(&namespace));
         self.finish(draft, namespace.id, name)
     }
@@ -119,7 +118,6 @@ impl Edit<'_> {
         field(&mut table)?.clone_from(&self.text);
         check_size(&*found.record, &table)?;
         let mut draft = Draft::default();
-        draft.expect_unchanged(&found);
         draft.put(found.key, json(&table));
         self.finish(draft, table.namespace_id, &table.qualified_name())
     }
@@ -147,7 +145,6 @@ impl Edit<'_> {
             });
         };
         let mut draft = Draft::default();
-        draft.expect_unchanged(&found);
         let mut sequence = column_sequences::continued(context, &mut draft, &found)?;
         sequence.comment.clone_from(&self.text);
         draft.put(found.key, json(&sequence));
@@ -169,7 +166,6 @@ impl Edit<'_> {
         field(&mut record)?.clone_from(&self.text);
         check_size(&*found.record, &record)?;
         let mut draft = Draft::default();
-        draft.expect_unchanged(&found);
         draft.put(found.key, json(&record));
         let target = record.definition.qualified_name();
         self.finish(draft, record.namespace_id, &target)

@@ -140,7 +140,7 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterComposite) -> Result<Pla
         return Err(failed(format!("\"{}\" is not a composite type", alter.name.name)).into());
     };
     let mut draft = Draft::default();
-    check_unused(context, &mut draft, &found.record)?;
+    check_unused(context, &found.record)?;
     let mut after = Composite::clone(before);
     for change in &alter.changes {
         match change {
@@ -167,15 +167,13 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterComposite) -> Result<Pla
 
 /// Refuses to change the fields of a type that a view or another type uses. The columns of the view
 /// would change, and the other type could become too large or contain itself.
-fn check_unused(context: &Context<'_>, draft: &mut Draft, record: &TypeRecord) -> Result<()> {
+fn check_unused(context: &Context<'_>, record: &TypeRecord) -> Result<()> {
     let of = &record.definition;
     let mut user = type_users::containing_type(context, of, |_| true)?;
     for id in &record.used_by {
         if let Some(found) = context.catalog().table_by_id(context.snapshot(), *id)?
             && user.is_none()
         {
-            // A view can start to use the type again without a change of the type's record.
-            draft.expect_unchanged(&found);
             user = part_with(&found.record, of)?.map(|_| described(&found.record));
         }
     }

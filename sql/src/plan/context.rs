@@ -9,6 +9,7 @@ use sql_catalog::failure::{Failure, Result};
 use sql_catalog::permissions::{NO_GROUPS, Permissions};
 use sql_catalog::sequences::SequenceCounters;
 use sql_catalog::session::{Inject, Param, Session};
+use sql_catalog::unexpected::{Reason, Unexpected, unexpected};
 use sql_query::{QueryEngine, WithTables, is_pg_schema, is_pg_table};
 use sql_syntax::erased::Erased;
 use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE, check_new};
@@ -126,6 +127,21 @@ impl Context<'_> {
         }
     }
 
+    /// Returns the state for a query. The plan does not expect the definitions that it reads.
+    pub fn for_query(&self) -> Arc<dyn Snapshot> {
+        Arc::new(Unexpected(Reason::Query, Arc::clone(&self.read)))
+    }
+
+    /// Returns [`Context::snapshot`] for reads that the plan does not expect.
+    pub fn unexpected(&self, reason: Reason) -> Unexpected<&dyn Read> {
+        Unexpected(reason, self.snapshot())
+    }
+
+    /// Returns all tables and views, for a [search](Reason::Search).
+    pub fn search_tables(&self) -> storage::Result<Vec<Found<Table>>> {
+        self.catalog().all_tables(&self.unexpected(Reason::Search))
+    }
+
     /// Checks that the caller has at least this role. `what` names the action in the error.
     pub fn require(&self, role: Role, what: &str) -> Result<()> {
         if self.session.role >= role {
@@ -175,6 +191,12 @@ impl Context<'_> {
             name.name
         );
         Err(SqlState::WrongState.failed(message).into())
+    }
+
+    /// Returns the table or view that INSERT, UPDATE or DELETE names. A view is only a part of the
+    /// statement's query. A table is expected by the `RowWriter` that changes it.
+    pub fn written(&self, name: &QualifiedName) -> Result<Found<Table>> {
+        unexpected(Reason::Query, || self.relation(name))
     }
 
     /// Returns a table or view. System tables are refused.
@@ -272,7 +294,8 @@ pub(super) fn may_act_as(
     if target == session.user {
         return Ok(());
     }
-    let account = planner.engine.catalog().user(read, target)?;
+    let read = Unexpected(Reason::Rights, read);
+    let account = planner.engine.catalog().user(&read, target)?;
     let target_role = account.map_or(Role::User, |user| user.record.role);
     if session.role.may_act_as(target_role) {
         return Ok(());

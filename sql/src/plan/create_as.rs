@@ -32,7 +32,7 @@ pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Resul
         };
     }
     let engine = &context.planner.engine;
-    let (read, query) = (Arc::clone(&context.read), &create.query);
+    let (read, query) = (context.for_query(), &create.query);
     let rows = engine.rows_for_table(
         read,
         query,

@@ -20,7 +20,7 @@ use super::rows::RowWriter;
 use super::{jobs, joined, references, rewrite, rounds, view_writes};
 
 pub(super) async fn plan(context: &Context<'_>, delete: &Delete) -> Result<Plan> {
-    let found = context.relation(&delete.table)?;
+    let found = context.written(&delete.table)?;
     if found.record.view.is_none() {
         return plan_for(context, found, delete).await;
     }

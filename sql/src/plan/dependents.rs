@@ -111,7 +111,7 @@ fn depended_on(what: &str, source: &str, view: &Table) -> Error {
 /// Returns the views that read one of these tables, directly or through other views. Adds their ids
 /// to `ids`.
 fn dependents(context: &Context<'_>, ids: &mut BTreeSet<TableId>) -> Result<Vec<Found<Table>>> {
-    let mut views = context.catalog().all_tables(context.snapshot())?;
+    let mut views = context.search_tables()?;
     views.retain(|found| found.record.view.is_some() && !ids.contains(&found.record.id));
     let mut found = Vec::new();
     loop {
@@ -130,7 +130,7 @@ fn dependents(context: &Context<'_>, ids: &mut BTreeSet<TableId>) -> Result<Vec<
 /// Returns the number of levels of views above a table: 0 if no view reads it, 1 if no other views
 /// read these views, and so on. Stops counting above [`VIEW_DEPTH_MAX`].
 pub(super) fn levels_above(context: &Context<'_>, id: TableId) -> Result<usize> {
-    let tables = context.catalog().all_tables(context.snapshot())?;
+    let tables = context.search_tables()?;
     let mut level = BTreeSet::from([id]);
     let mut levels = 0;
     while levels <= VIEW_DEPTH_MAX {
@@ -152,10 +152,10 @@ pub(super) fn levels_above(context: &Context<'_>, id: TableId) -> Result<usize> 
 pub(super) fn grouping_by_key(context: &Context<'_>, id: TableId) -> Result<Option<Found<Table>>> {
     work::long()?;
     let engine = &context.planner.engine;
-    for found in context.catalog().all_tables(context.snapshot())? {
+    for found in context.search_tables()? {
         work::step(1)?;
         if reads(&found.record, id)
-            && engine.needs_key(&context.read, &found.record, id, &context.session)?
+            && engine.needs_key(&context.for_query(), &found.record, id, &context.session)?
         {
             return Ok(Some(found));
         }
@@ -200,7 +200,7 @@ pub(super) fn readers_of_column(
     table: &Table,
     column: &Column,
 ) -> Result<Vec<Found<Table>>> {
-    let mut views = context.catalog().all_tables(context.snapshot())?;
+    let mut views = context.search_tables()?;
     views.retain(|found| {
         let mut sources = found.record.view.iter().flat_map(|view| &view.sources);
         sources.any(|source| source.table_id == table.id && source.columns.contains(&column.id))

@@ -264,7 +264,7 @@ fn check_not_named(context: &Context<'_>, of: &UserType, change: &DomainChange) 
         DomainChange::Rename(_) => true,
         _ => false,
     };
-    for found in context.catalog().all_tables(context.snapshot())? {
+    for found in context.search_tables()? {
         let table = &found.record;
         if (in_views || table.view.is_none()) && part_with(table, of)?.is_some() {
             return Err(failed(format!(
@@ -332,8 +332,6 @@ fn change_table(
         Some(at)
     });
     let columns: Vec<usize> = columns.collect();
-    // Without such a column, the table still must not start to name the domain in an expression.
-    draft.expect_unchanged(&found);
     if columns.is_empty() {
         return Ok(());
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use serde::Serialize;
 use sql_catalog::answer::Answer;
-use sql_catalog::catalog::{Found, unchanged, versioned};
+use sql_catalog::catalog::{Found, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::rounds::Round;
 use sql_catalog::session::Session;
@@ -91,7 +91,8 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Expects the record to be unchanged when the plan is applied.
+    /// Expects a record to be unchanged that `expected.rs` does not cover: one from another state,
+    /// or from a read with a reason.
     pub fn expect_unchanged<T>(&mut self, found: &Found<T>) {
         self.expect(found.unchanged());
     }
@@ -167,13 +168,9 @@ impl Draft {
     pub fn next_ids(&mut self, read: &dyn Read, counter: &str, count: u32) -> Result<u32> {
         let key = keys::counter(counter);
         let last = match read.get(&key)? {
-            None => {
-                self.expectations.push(Expectation::absent(key.clone()));
-                0
-            }
+            None => 0,
             Some(stored) => {
-                let (version, last) = versioned(&key, &stored)?;
-                self.expect(unchanged(&key, version));
+                let (_, last) = versioned(&key, &stored)?;
                 let last = last
                     .first_chunk::<8>()
                     .ok_or_else(|| storage::Error::Corrupt {
@@ -347,6 +344,7 @@ pub(super) fn json<T: Serialize>(record: &T) -> Vec<u8> {
 /// Writes the namespace's record again without changes. A concurrent DROP NAMESPACE then fails to
 /// apply and is planned again.
 pub(super) fn touch(draft: &mut Draft, namespace: Found<Namespace>) {
+    // A temporary namespace can come from a later state.
     draft.expect_unchanged(&namespace);
     draft.put(namespace.key, json(&*namespace.record));
 }

@@ -196,7 +196,7 @@ fn check_new_name(
         name: to.to_owned(),
     };
     check_new_type(context, &new)?;
-    for found in context.catalog().all_tables(context.snapshot())? {
+    for found in context.search_tables()? {
         if part_with(&found.record, of)?.is_some() {
             return Err(failed(format!(
                 "cannot rename type \"{}\": the definition of {} contains a cast to it; drop the \
@@ -246,7 +246,6 @@ pub(super) fn put(
     found: Found<TypeRecord>,
     mut record: TypeRecord,
 ) -> Result<()> {
-    draft.expect_unchanged(&found);
     if record.definition.namespace() != found.record.definition.namespace() {
         let namespace = context.writable_namespace(record.definition.namespace())?;
         record.namespace_id = namespace.record.id;
@@ -286,8 +285,6 @@ fn change_table(
         }
         column.enum_type = Some(Arc::clone(after));
     }
-    // Without such a column, the table still must not start to name the type in an expression.
-    draft.expect_unchanged(&found);
     if !is_used {
         return Ok(());
     }
@@ -341,7 +338,6 @@ pub(super) fn remove(
     draft: &mut Draft,
     found: Found<TypeRecord>,
 ) -> Result<()> {
-    draft.expect_unchanged(&found);
     // These tables can use the type again without a change of its record.
     for id in &found.record.used_by {
         if let Some(table) = context.catalog().table_by_id(context.snapshot(), *id)? {
@@ -362,7 +358,7 @@ pub(super) fn check_unused(
     counts: impl Fn(&Table) -> bool,
 ) -> Result<()> {
     let (id, name) = (record.definition.id(), record.definition.name());
-    for found in context.catalog().all_tables(context.snapshot())? {
+    for found in context.search_tables()? {
         let table = &found.record;
         if !counts(table) {
             continue;
@@ -421,7 +417,7 @@ pub(super) fn described(table: &Table) -> String {
 /// Refuses to rename a label that the definition of a table or view may contain in its SQL text,
 /// because this text would still have the old label.
 fn check_not_named(context: &Context<'_>, record: &TypeRecord, label: &str) -> Result<()> {
-    for found in context.catalog().all_tables(context.snapshot())? {
+    for found in context.search_tables()? {
         let table = &found.record;
         let mut sources = table.view.iter().flat_map(|view| &view.sources);
         let is_user = record.used_by.contains(&table.id)

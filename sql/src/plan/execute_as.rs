@@ -46,12 +46,7 @@ pub(super) async fn plan(context: &Context<'_>, execute: &ExecuteAs) -> Result<P
         Statement::Select(query) => {
             let engine = &context.planner.engine;
             let rows = engine
-                .select(
-                    std::sync::Arc::clone(&inner.read),
-                    query,
-                    &inner.session,
-                    inner.params,
-                )
+                .select(inner.for_query(), query, &inner.session, inner.params)
                 .await?;
             Plan::nothing(Answer::Rows(rows))
         }
@@ -122,7 +117,7 @@ pub(super) fn audit(session: &Session<'_>, execute: &ExecuteAs, user: &str) -> R
 
 /// Checks that each row of the table belongs to a user.
 fn check_table(context: &Context<'_>, name: &QualifiedName) -> Result<()> {
-    let table = context.relation(name)?;
+    let table = context.written(name)?;
     if table.record.kind.has_owner() {
         return Ok(());
     }

@@ -29,6 +29,7 @@ use types::schema::Table;
 use super::changes::RowChange;
 use super::context::{Context, Planner};
 use super::draft::{Draft, Plan};
+use super::expected::Lookups;
 use super::rows::RowWriter;
 
 /// Longest time between the planning and the commit of a row: a transaction can be open for
@@ -162,6 +163,8 @@ impl Planner {
         due: &[Due],
         now: WallTimeUs,
     ) -> Result<Plan> {
+        let lookups = Lookups::new(Arc::clone(read), false);
+        let read = &lookups.state();
         let mut draft = Draft::default();
         draft.expect_unchanged(table);
         // Group the rows by owner, because a `RowWriter` writes only rows of one owner.
@@ -192,7 +195,7 @@ impl Planner {
             writer.write(&changes)?;
             draft.append(writer.draft);
         }
-        Ok(draft.into_plan(Answer::done(""))?)
+        lookups.complete(draft.into_plan(Answer::done(""))?)
     }
 }
 

@@ -9,10 +9,11 @@
 use std::sync::Arc;
 
 use prost::Message;
-use sql_catalog::catalog::{corrupt, unchanged, versioned};
+use sql_catalog::catalog::{corrupt, versioned};
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::permissions::Permissions;
 use sql_catalog::session::Session;
+use sql_catalog::unexpected::Reason;
 use sql_catalog::uploads;
 use sql_query::owner;
 use storage::keys::catalog as keys;
@@ -108,7 +109,6 @@ fn refer_to(
         if !is_usable {
             return Err(no_file(&reference).into());
         }
-        draft.expect(unchanged(&key, version));
         if !belongs {
             if record.copied_to.len() >= FILE_COPIES_MAX {
                 let message = format!(
@@ -143,7 +143,9 @@ fn refer_to(
 fn may_read(context: &Context<'_>, file: &FileRecord) -> Result<bool> {
     let permissions = context.permissions();
     for id in file.tables() {
-        if let Some(table) = context.catalog().table_by_id(context.snapshot(), id)?
+        if let Some(table) = context
+            .catalog()
+            .table_by_id(&context.unexpected(Reason::Rights), id)?
             && permissions.has_on_tables(&table.record, &[Privilege::Select])?
         {
             return Ok(true);

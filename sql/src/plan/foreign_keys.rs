@@ -6,6 +6,7 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
 use sql_catalog::temporary::search_path;
+use sql_catalog::unexpected::Reason;
 use sql_functions::values::enums;
 use sql_query::StoredRow;
 use sql_syntax::names::{QualifiedName, full_name, quoted};
@@ -353,11 +354,12 @@ fn add_reference(
     Ok(())
 }
 
-/// Returns the tables that have a foreign key to this one.
+/// Returns the tables that have a foreign key to this one, after a [search](Reason::Search).
 pub(super) fn referencing(context: &Context<'_>, table: &Table) -> Result<Vec<Found<Table>>> {
     let mut children = Vec::with_capacity(table.referenced_by.len());
+    let read = context.unexpected(Reason::Search);
     for id in &table.referenced_by {
-        let child = context.catalog().table_by_id(context.snapshot(), *id)?;
+        let child = context.catalog().table_by_id(&read, *id)?;
         let references = |child: &Found<Table>| {
             let mut keys = child.record.foreign_keys.iter();
             keys.any(|key| key.parent == table.id)
@@ -388,7 +390,6 @@ pub(super) fn follow_types(
         }
         if after != *child.record {
             is_used = true;
-            draft.expect_unchanged(&child);
             draft.put(child.key, json(&after));
         }
     }

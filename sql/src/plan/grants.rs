@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_syntax::statement::{ChangeGrants, GrantTargets};
 use storage::keys::catalog as keys;
@@ -66,8 +67,12 @@ pub(super) fn change(context: &Context<'_>, change: &ChangeGrants) -> Result<Pla
         expect_grantee(context, &mut draft, grantee)?;
     }
     let mut is_changed = false;
-    let mut room =
-        GRANTS_MAX.saturating_sub(context.catalog().all_grants(context.snapshot())?.len());
+    let mut room = GRANTS_MAX.saturating_sub(
+        context
+            .catalog()
+            .all_grants(&context.unexpected(Reason::Limit))?
+            .len(),
+    );
     // Explains why a grantee keeps a privilege after REVOKE.
     let mut remaining = None;
     for (object, Target { name, table }) in &objects {
@@ -134,7 +139,7 @@ fn is_granted_on_namespace(
     let namespace = GrantObject::Namespace(table.namespace_id);
     let found = context
         .catalog()
-        .grant(context.snapshot(), namespace, grantee)?;
+        .grant(&context.unexpected(Reason::Rights), namespace, grantee)?;
     Ok(found.is_some_and(|found| !found.record.privileges.is_disjoint(privileges)))
 }
 
@@ -154,7 +159,7 @@ fn make_private(context: &Context<'_>, draft: &mut Draft, found: &Found<Table>) 
     draft.audit(&context.session, entry);
 }
 
-/// Returns the objects of a statement. The plan expects that they still exist.
+/// Returns the objects of a statement.
 fn objects(
     context: &Context<'_>,
     draft: &mut Draft,
@@ -165,6 +170,7 @@ fn objects(
         GrantTargets::Namespaces(names) => {
             for name in names {
                 let found = context.writable_namespace(name)?;
+                // A later namespace with this name would have another id.
                 draft.expect_unchanged(&found);
                 objects.insert(
                     GrantObject::Namespace(found.record.id),
@@ -176,8 +182,8 @@ fn objects(
             for name in names {
                 let namespace = context.writable_namespace(name)?;
                 draft.expect_unchanged(&namespace);
-                let id = namespace.record.id;
-                for found in context.catalog().tables_in(context.snapshot(), id)? {
+                let read = context.unexpected(Reason::Search);
+                for found in context.catalog().tables_in(&read, namespace.record.id)? {
                     work::step(1)?;
                     if obstacle(&found.record).is_none() {
                         draft.expect_unchanged(&found);
@@ -196,14 +202,12 @@ fn objects(
                 }
                 let found = context.relation(name)?;
                 obstacle(&found.record).map_or(Ok(()), Err)?;
-                draft.expect_unchanged(&found);
                 objects.insert(GrantObject::Table(found.record.id), Target::of_table(found));
             }
         }
         GrantTargets::Topics(names) => {
             for name in names {
                 let found = context.topic(name)?;
-                draft.expect_unchanged(&found);
                 let name = found.record.qualified_name();
                 objects.insert(GrantObject::Topic(found.record.id), Target::named(name));
             }
@@ -257,7 +261,6 @@ fn expect_grantee(context: &Context<'_>, draft: &mut Draft, grantee: &Grantee) -
         }
         error
     })?;
-    draft.expect_unchanged(&found);
     draft.put(found.key, json(&*found.record));
     Ok(())
 }
@@ -307,9 +310,6 @@ fn change_one(
         return Ok(false);
     }
     if privileges.is_empty() {
-        // Expect an unchanged record, so that a privilege that is granted at the same time is not
-        // lost.
-        found.iter().for_each(|found| draft.expect_unchanged(found));
         draft.delete(keys::grant(object, grantee));
         return Ok(true);
     }
@@ -321,7 +321,6 @@ fn change_one(
         granted_at: context.session.now,
     });
     if let Some(found) = found {
-        draft.expect_unchanged(&found);
         draft.put(found.key, grant);
         return Ok(true);
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::versioned;
 use sql_catalog::failure::{Failure, Result};
+use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_functions::values::enums;
 use sql_query::{StoredRow, is_internal_index};
@@ -73,7 +74,6 @@ fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
         }
         return Err(SqlState::DuplicateTable.failed(message).into());
     }
-    draft.expect_unchanged(&found);
     add_standalone(context, &mut draft, &mut table, (&name, create))?;
     draft.require_support(&table);
     type_users::register(context, &mut draft, &table)?;
@@ -486,7 +486,6 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
         draft.delete(name_key);
         table.indexes[at].name = hidden;
         put_name(&mut draft, &table, &table.indexes[at]);
-        draft.expect_unchanged(&found);
         draft.put(found.key, json(&table));
         audit(context, &mut draft, "DROP INDEX", (&table, name));
         return Ok(draft.into_plan(Answer::done(format!("Index {name} dropped")))?);
@@ -497,7 +496,6 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     if index.is_constraint() {
         return Err(needed_by_constraint(name, &table.name).into());
     }
-    draft.expect_unchanged(&found);
     draft.put(found.key, json(&table));
     remove(&mut draft, &table, &index);
     if is_replaced {
@@ -549,7 +547,9 @@ pub(super) fn table_of(
             break;
         }
         if let Some(namespace) = catalog.namespace(read, namespace)? {
-            let mut tables = catalog.tables_in(read, namespace.record.id)?.into_iter();
+            let mut tables = catalog
+                .tables_in(&context.unexpected(Reason::Search), namespace.record.id)?
+                .into_iter();
             found = tables.find(|table| {
                 table.record.has_primary_key() && table.record.key_name() == name.name
             });

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
@@ -32,7 +31,7 @@ use super::upsert::{self, Upsert};
 use super::{jobs, references, view_writes};
 
 pub(super) async fn plan(context: &Context<'_>, insert: &Insert) -> Result<Plan> {
-    let found = context.relation(&insert.table)?;
+    let found = context.written(&insert.table)?;
     if found.record.view.is_none() {
         return plan_for(context, found, insert, false).await;
     }
@@ -109,7 +108,7 @@ async fn source_rows(
         InsertSource::DefaultValues => vec![full_row(writer, &[], Vec::new())?],
         InsertSource::Query(query) => {
             let engine = &context.planner.engine;
-            let read = Arc::clone(&context.read);
+            let read = context.for_query();
             let selected = engine
                 .select(read, query, &context.session, context.params)
                 .await?;
@@ -254,7 +253,7 @@ pub(super) async fn subquery_values(
         select.projection = items;
     }
     let params = &context.params[..params::highest(&*query)?];
-    let (read, engine) = (Arc::clone(&context.read), &context.planner.engine);
+    let (read, engine) = (context.for_query(), &context.planner.engine);
     let selected = engine.select(read, &query, &context.session, params);
     let values = selected.await?.rows.pop().unwrap_or_default();
     // The other values and the defaults are evaluated later, even if their columns come first.

@@ -193,7 +193,7 @@ impl TargetRows<'_> {
         };
         let query = joined.query()?;
         let engine = &context.planner.engine;
-        let (read, session) = (&context.read, &context.session);
+        let (read, session) = (&context.for_query(), &context.session);
         let found = engine.joined_rows(read, &joined, &query, session, context.params);
         let (columns, rows) = found.await?;
         let returning = self.returning.map(|items| {

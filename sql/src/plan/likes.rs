@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use sql_catalog::failure::Result;
 use sql_catalog::sequences::split_name;
+use sql_catalog::unexpected::Reason;
 use sql_query::definitions::names::FullName;
 use sql_query::definitions::texts;
 use sql_query::definitions::texts::TypeNames;
@@ -22,18 +23,13 @@ use types::{Error, ErrorCode, SqlState};
 
 use super::column_sequences::find;
 use super::context::{Context, not_found};
-use super::draft::Draft;
 
 /// Replaces the LIKE clauses of a statement by the columns and constraints that they copy. Returns
 /// the copied indexes that do not belong to a constraint.
 ///
 /// # Errors
 /// `INVALID_SQL` if two columns have the same name, or if there are two primary keys.
-pub(super) fn expand(
-    context: &Context<'_>,
-    draft: &mut Draft,
-    create: &mut CreateTable,
-) -> Result<Vec<CreateIndex>> {
+pub(super) fn expand(context: &Context<'_>, create: &mut CreateTable) -> Result<Vec<CreateIndex>> {
     let mut indexes = Vec::new();
     let names = create.columns.iter().map(|column| column.name.clone());
     let mut names: BTreeSet<String> = names.collect();
@@ -46,7 +42,6 @@ pub(super) fn expand(
         let found = context.relation(&like.source)?;
         let table = &found.record;
         context.permissions().require(table, &[Privilege::Select])?;
-        draft.expect_unchanged(&found);
         let expressions = Expressions::of(context, table)?;
         for column in &table.columns {
             if !names.insert(column.name.clone()) {
@@ -289,7 +284,8 @@ struct Expressions<'a> {
 impl<'a> Expressions<'a> {
     fn of(context: &Context<'_>, table: &'a Table) -> Result<Expressions<'a>> {
         let catalog = context.catalog();
-        let found = catalog.user_types_in(context.snapshot(), table.namespace_id)?;
+        let found =
+            catalog.user_types_in(&context.unexpected(Reason::Search), table.namespace_id)?;
         let names = found.iter().map(|found| {
             let name = FullName::new(&table.namespace, found.record.definition.name());
             (name.clone(), name)

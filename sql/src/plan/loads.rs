@@ -15,6 +15,7 @@ use sql_catalog::answer::Answer;
 use sql_catalog::catalog::{Found, PROVISIONAL_INDEX};
 use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
+use sql_catalog::unexpected::Reason;
 use sql_syntax::names::QualifiedName;
 use storage::keys::{Kind, catalog as keys, rows};
 use storage::{Direction, KeyRange, Snapshot};
@@ -27,6 +28,7 @@ use types::schema::{ENUM_VERSION, Table, TableKind};
 
 use super::context::{Context, Planner, failed};
 use super::draft::{Draft, Plan, json};
+use super::expected::Lookups;
 use super::job_steps::JobPlan;
 use super::jobs;
 
@@ -153,12 +155,15 @@ impl Planner {
         if !is_empty_and_alone(&seen, &table)? {
             return Ok(None);
         }
-        let context = self.load_context(current, session);
+        let lookups = Lookups::new(Arc::clone(current), false);
+        let context = self.load_context(&lookups.state(), session);
         let max_us = i64::try_from(TRANSACTION_MAX_MS * 1_000).unwrap_or(i64::MAX);
         let work = JobWork::Load {
             deadline: session.now.saturating_add(max_us),
         };
-        let others = context.catalog().all_jobs(context.snapshot())?;
+        let others = context
+            .catalog()
+            .all_jobs(&context.unexpected(Reason::Limit))?;
         if !jobs::has_room(&others, &work, session.user) {
             return Ok(None);
         }
@@ -166,7 +171,7 @@ impl Planner {
         let mut draft = Draft::default();
         draft.require_version(ENUM_VERSION);
         let job = jobs::start(&context, &mut draft, &table, statement, work)?;
-        let plan = draft.into_plan(Answer::done(""))?;
+        let plan = lookups.complete(draft.into_plan(Answer::done(""))?)?;
         Ok(Some((plan, Load { job })))
     }
 
@@ -183,13 +188,13 @@ impl Planner {
         session: &Session<'_>,
         load: Load,
     ) -> Result<Plan> {
-        let context = self.load_context(read, session);
+        let lookups = Lookups::new(Arc::clone(read), false);
+        let context = self.load_context(&lookups.state(), session);
         let table = context.table(name)?;
         let job = context.catalog().job(&**current, load.job)?;
         let job =
             job.ok_or_else(|| failed("the background job of COPY does not exist any more"))?;
         let mut draft = Draft::default();
-        draft.expect_unchanged(&table);
         draft.expect_unchanged(&job);
         // The table must still be empty when the transaction commits, because other clients can
         // insert rows until then.
@@ -201,7 +206,7 @@ impl Planner {
             ..Table::clone(&table.record)
         };
         draft.put(table.key, json(&loaded));
-        Ok(draft.into_plan(Answer::done(""))?)
+        lookups.complete(draft.into_plan(Answer::done(""))?)
     }
 
     fn load_context<'a>(

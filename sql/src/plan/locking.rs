@@ -55,7 +55,7 @@ pub(super) async fn plan_part(context: &Context<'_>, statement: &Statement) -> R
                 return Err(nested().into());
             }
             params::check_count(params::highest(&**query)?, context.params)?;
-            let (read, engine) = (&context.read, &context.planner.engine);
+            let (read, engine) = (&context.for_query(), &context.planner.engine);
             let session = &context.session;
             let locked = engine.select_locking(read, query, session, context.params, locks);
             Ok(Plan::nothing(Answer::Rows(locked.await?.rows)))
@@ -100,7 +100,7 @@ async fn plan_with_subqueries(
     for (query, outer) in search.found {
         let alone = with_outer_queries(&query, &outer)?;
         let engine = &context.planner.engine;
-        let (read, session) = (&context.read, &context.session);
+        let (read, session) = (&context.for_query(), &context.session);
         let locked = engine.select_locking(read, &alone, session, context.params, locks);
         let tables = locked.await.map_err(with_outer_column_hint)?.tables;
         replaced.push(restricted(query, &tables, &mut params)?);

@@ -44,7 +44,7 @@ pub(super) async fn plan(context: &Context<'_>, merge: &Merge) -> Result<Plan> {
     };
     let query = joined.outer_query(&merge.source, &merge.condition)?;
     let engine = &context.planner.engine;
-    let (read, session) = (&context.read, &context.session);
+    let (read, session) = (&context.for_query(), &context.session);
     let rows = engine.joined_rows(read, &joined, &query, session, context.params);
     let (columns, rows) = rows.await?;
     let (clauses, subqueries) = compile(context, &writer, merge, &columns)?;

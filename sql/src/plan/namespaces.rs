@@ -144,7 +144,6 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropNamespace) -> Result<Plan> 
         return Err(SqlState::DependentObjects.failed(message).into());
     }
     let mut draft = Draft::default();
-    draft.expect_unchanged(&namespace);
     let mut edits = Edits::default();
     edits.drop_grants(context, GrantObject::Namespace(namespace.record.id))?;
     for sequence in sequences {

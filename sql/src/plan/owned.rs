@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::catalog::{Found, unchanged, versioned};
+use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
 use sql_query::{Keep, TargetRows};
@@ -20,7 +20,7 @@ use super::changes::RowChange;
 use super::context::Context;
 use super::draft::Draft;
 use super::rows::RowWriter;
-use super::unchanged::rows_unchanged;
+use super::unchanged::{key_unchanged, rows_unchanged};
 
 /// Deletes all rows of `owner`. The draft must expect the owner's account to be unchanged.
 ///
@@ -28,8 +28,10 @@ use super::unchanged::rows_unchanged;
 /// `VALUE_TOO_LARGE` if a table with a route ON DELETE, or with a foreign key to a SHARED table,
 /// has more of these rows than one statement can delete.
 pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str) -> Result<()> {
-    expect_no_new_table(context, draft)?;
-    for table in context.catalog().all_tables(context.snapshot())? {
+    // The plan would miss the rows of a table that is created in the meantime.
+    let tables = catalog::counter(catalog::COUNTER_TABLE);
+    draft.expect([key_unchanged(context.snapshot(), tables.into())?]);
+    for table in context.search_tables()? {
         if !table.record.kind.has_owner() || table.record.view.is_some() {
             continue;
         }
@@ -104,15 +106,5 @@ pub(super) async fn delete_each(
         .collect();
     writer.write(&changes)?;
     draft.append(writer.draft);
-    Ok(())
-}
-
-/// Expects that no table is created in the meantime, because the plan would miss its rows.
-fn expect_no_new_table(context: &Context<'_>, draft: &mut Draft) -> Result<()> {
-    let key = catalog::counter(catalog::COUNTER_TABLE);
-    match context.snapshot().get(&key)? {
-        Some(stored) => draft.expect(unchanged(&key, versioned(&key, &stored)?.0)),
-        None => draft.expect([Expectation::absent(key)]),
-    }
     Ok(())
 }

@@ -1,7 +1,5 @@
 //! Plans PUBLISH, which appends messages that belong to no row.
 
-use std::sync::Arc;
-
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
 use sql_catalog::work;
@@ -72,7 +70,7 @@ async fn rows(context: &Context<'_>, source: &InsertSource) -> Result<Vec<Vec<Va
         InsertSource::Values(rows) => rows,
         InsertSource::DefaultValues => return Err(no_default().into()),
         InsertSource::Query(query) => {
-            let selected = engine.select(Arc::clone(&context.read), query, session, context.params);
+            let selected = engine.select(context.for_query(), query, session, context.params);
             return Ok(selected.await?.rows);
         }
     };

@@ -9,6 +9,7 @@ use prost::Message;
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::{Found, group_options, queues};
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use sql_functions::values::cast;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{DefineGroup, Given, GroupChanges, Pause};
@@ -35,11 +36,12 @@ pub(super) fn define(context: &Context<'_>, define: &DefineGroup) -> Result<Plan
     let (id, target) = (topic.record.id, topic.record.qualified_name());
     let group = name(context, "group name", &define.group)?;
     let before = group_options(read, &topic.record, &group)?.map(|found| found.record);
-    let exists = before.is_some() || read.get(&topic_keys::group(id, &group))?.is_some();
+    let key = topic_keys::group(id, &group);
+    let exists = || Ok::<_, storage::Error>(before.is_some() || read.get(&key)?.is_some());
     let taken = format!("consumer group \"{group}\" of topic \"{target}\" already exists");
     match define.creation {
-        None if !exists => return Err(no_group(&group, &topic.record).into()),
-        Some(creation) if exists && !creation.if_not_exists => {
+        None if !exists()? => return Err(no_group(&group, &topic.record).into()),
+        Some(creation) if !creation.if_not_exists && exists()? => {
             return Err(SqlState::DuplicateObject
                 .failed(format!("{taken}; use ALTER CONSUMER GROUP"))
                 .into());
@@ -48,7 +50,8 @@ pub(super) fn define(context: &Context<'_>, define: &DefineGroup) -> Result<Plan
         // A group that a consumer has created still needs the options of IF NOT EXISTS.
         _ => {}
     }
-    if before.is_none() && queues(read, Some(id))?.len() >= QUEUES_MAX {
+    if before.is_none() && queues(&context.unexpected(Reason::Limit), Some(id))?.len() >= QUEUES_MAX
+    {
         let message = format!("a topic can have at most {QUEUES_MAX} consumer groups with options");
         return Err(invalid(message).into());
     }
@@ -134,7 +137,6 @@ fn pause_end(context: &Context<'_>, pause: &Pause) -> types::Result<Option<WallT
 
 /// Writes the record of a topic again, and notes in it that the topic may have the keys of queues.
 fn mark(draft: &mut Draft, topic: &Found<Topic>) {
-    draft.expect_unchanged(topic);
     let marked = Topic {
         has_queue_keys: true,
         ..Topic::clone(&topic.record)
@@ -170,8 +172,7 @@ fn dead_letter_topic(
             let message = format!("dead letters would go in a loop ({path}); use another topic");
             return Err(invalid(message).into());
         }
-        draft.expect_unchanged(&found);
-        for queue in queues(read, Some(id))? {
+        for queue in queues(&context.unexpected(Reason::Search), Some(id))? {
             let next = queue.options.dead_letter;
             pending.extend(next.map(|next| (next.topic_id, path.clone())));
         }

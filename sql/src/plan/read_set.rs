@@ -116,19 +116,6 @@ impl ReadSet {
         of(&self.earlier).or_else(|| of(&self.current).filter(|_| with_current))
     }
 
-    /// Returns the expectations that the definitions which the current statement has looked up are
-    /// unchanged. An existing namespace does not count, because every new table changes it.
-    pub fn definitions(&self) -> Vec<Expectation> {
-        let current = lock(&self.current);
-        let keys = current.data.keys.iter().chain(&current.others.keys);
-        let keys = keys.filter(|(key, _)| Kind::of(key).is_some_and(Kind::is_definition));
-        keys.map(|(key, (version, _))| match (Kind::of(key), version) {
-            (Some(Kind::Namespace), Some(_)) => Expectation::exists(key.clone()),
-            _ => expect_key(key, *version),
-        })
-        .collect()
-    }
-
     /// Returns the conditions under which the earlier statements would have the same results in
     /// another state. Returns `None` if these are not known.
     pub fn same_results(&self) -> Option<Vec<Expectation>> {

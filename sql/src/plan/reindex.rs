@@ -63,7 +63,6 @@ fn rebuilt(
     is_meant: impl Fn(&Index) -> bool,
 ) -> Result<Plan> {
     let (table, mut draft) = (&found.record, Draft::default());
-    draft.expect_unchanged(found);
     let rows = whole::rows_at_once(context, &mut draft, table)?;
     let mut names = Vec::new();
     for (number, index) in table.indexes.iter().enumerate() {

@@ -89,7 +89,8 @@ pub(super) fn create(context: &Context<'_>, create: &CreateSequence) -> Result<P
     Ok(draft.into_plan(Answer::done(format!("Sequence {qualified} created")))?)
 }
 
-/// Returns the column after OWNED BY. The plan expects that its table is unchanged.
+/// Returns the column after OWNED BY. Writes its table again, so that a concurrent statement which
+/// drops or replaces the column sees the sequence.
 fn owner_of(
     context: &Context<'_>,
     draft: &mut Draft,
@@ -103,7 +104,7 @@ fn owner_of(
     }
     let known = found.record.column_named(column);
     let known = known.ok_or_else(|| no_column(&found.record, column))?;
-    draft.expect_unchanged(&found);
+    draft.put(found.key.clone(), json(&*found.record));
     Ok(SequenceOwner {
         table_id: found.record.id,
         column_id: known.id,
@@ -222,7 +223,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
     let record = &found.record;
     let text = full_name(&record.namespace, &record.name);
     let mut draft = Draft::default();
-    for table in context.catalog().all_tables(context.snapshot())? {
+    for table in context.search_tables()? {
         let mut after = Table::clone(&table.record);
         for column in &mut after.columns {
             match &column.default {
@@ -253,7 +254,6 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<Plan> {
             if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
                 return Ok(plan);
             }
-            draft.expect_unchanged(&table);
             draft.put(table.key, json(&after));
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::SetConstraints;
@@ -42,7 +43,7 @@ fn named(
     name: &QualifiedName,
     time: CheckTime,
 ) -> Result<Vec<ForeignKeyId>> {
-    let (catalog, read) = (context.catalog(), context.snapshot());
+    let (catalog, read) = (context.catalog(), &context.unexpected(Reason::Search));
     for namespace in context.session.path_of(name)? {
         let Some(namespace) = catalog.namespace(read, namespace)? else {
             continue;

@@ -66,7 +66,7 @@ impl Subqueries {
         if self.is_empty() {
             return Ok(Vec::new());
         }
-        let (read, session, params) = (&context.read, &context.session, context.params);
+        let (read, session, params) = (&context.for_query(), &context.session, context.params);
         let engine = &context.planner.engine;
         let selected =
             engine.select_over(read, &self.relations, rows, &self.exprs, session, params);

@@ -48,7 +48,7 @@ pub(super) fn create_in(
     }
     let like_clauses = &create.likes;
     let (mut draft, mut create) = (Draft::default(), create.clone());
-    let copied = likes::expand(context, &mut draft, &mut create)?;
+    let copied = likes::expand(context, &mut create)?;
     let id = temporary::table_id(context, &mut draft, namespace.record.id)?;
     column_sequences::set_defaults(context, &mut draft, &mut create, id, &namespace.record)?;
     let mut table = definition(context, &create, id, &namespace)?;

@@ -14,6 +14,7 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
 use sql_catalog::temporary::{PG_TEMP, PREFIX};
+use sql_catalog::unexpected::Reason;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::DropRelations;
 use storage::keys::{catalog as keys, rows};
@@ -30,6 +31,7 @@ use super::context::{Context, Planner};
 use super::dependents::drop_with_dependents;
 use super::draft::{Draft, Plan, json};
 use super::edits::{Edits, remove_storage};
+use super::expected::Lookups;
 
 // ---- Statements of the session ----------------------------------------------------------------
 
@@ -122,7 +124,8 @@ fn check_room(context: &Context<'_>, namespace: NamespaceId) -> Result<()> {
         keys::sequence_prefix(namespace),
     ] {
         let range = KeyRange::prefix(&prefix);
-        let all = context.snapshot().scan(&range, Direction::Forward);
+        let read = context.unexpected(Reason::Limit);
+        let all = read.scan(&range, Direction::Forward);
         if all.take(TEMPORARY_TABLES_MAX).count() == TEMPORARY_TABLES_MAX {
             let message = format!(
                 "a session can have at most {TEMPORARY_TABLES_MAX} temporary tables and as many \
@@ -178,6 +181,8 @@ impl Planner {
         let Some(own) = session.temporary else {
             return Ok(None);
         };
+        let lookups = Lookups::new(read, false);
+        let read = lookups.state();
         let mut tables = self.engine.catalog().tables_in(&*read, own.record.id)?;
         tables.retain(|found| found.record.on_commit.is_some());
         let is_dropped = |found: &Found<Table>| found.record.on_commit == Some(OnCommit::Drop);
@@ -189,7 +194,6 @@ impl Planner {
             let range = KeyRange::prefix(&rows::table_prefix(table.storage_id()));
             let first = read.scan(&range, Direction::Forward).next();
             if first.transpose()?.is_some() {
-                draft.expect_unchanged(&found);
                 remove_storage(&mut draft, table, table.storage_id());
                 has_effect = true;
             }
@@ -207,7 +211,7 @@ impl Planner {
             edits.write(&mut draft);
         }
         match has_effect {
-            true => Ok(Some(draft.into_plan(Answer::done(""))?)),
+            true => Ok(Some(lookups.complete(draft.into_plan(Answer::done(""))?)?)),
             false => Ok(None),
         }
     }
@@ -268,7 +272,8 @@ impl Planner {
         name: &str,
         now: WallTimeUs,
     ) -> Result<Option<Plan>> {
-        let catalog = self.engine.catalog();
+        let lookups = Lookups::new(Arc::clone(read), false);
+        let (read, catalog) = (&lookups.state(), self.engine.catalog());
         let found = catalog.namespace(&**read, name)?;
         let Some(namespace) = found.filter(|found| found.record.session.is_some()) else {
             return Ok(None);
@@ -304,8 +309,7 @@ impl Planner {
         let tables = catalog.tables_in(&**read, namespace.record.id)?;
         drop_with_dependents(&context, &mut edits, tables, true)?;
         edits.write(&mut draft);
-        draft.expect_unchanged(&namespace);
         remove_namespace(&mut draft, namespace);
-        Ok(Some(draft.into_plan(Answer::done(""))?))
+        Ok(Some(lookups.complete(draft.into_plan(Answer::done(""))?)?))
     }
 }

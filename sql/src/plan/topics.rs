@@ -109,7 +109,6 @@ pub(super) fn set_retention(context: &Context<'_>, set: &SetRetention) -> Result
     topic.updated_at = context.session.now;
     let qualified = topic.qualified_name();
     let mut draft = Draft::default();
-    draft.expect_unchanged(&found);
     draft.put(found.key, json(&topic));
     audit(context, &mut draft, "ALTER TOPIC", &qualified);
     Ok(draft.into_plan(Answer::done(format!("Topic {qualified} altered")))?)

@@ -59,6 +59,8 @@ pub(super) async fn plan(context: &Context<'_>, truncate: &Truncate) -> Result<P
     for found in tables {
         let table = &found.record;
         let owner = owner(table, &context.session);
+        // CASCADE has searched for some of the tables.
+        draft.expect_unchanged(&found);
         let has_rows = has_rows(context, table, owner)?;
         // Other clients can write between this statement and the commit of its transaction.
         let is_exposed = context.in_transaction && !table.is_temporary();
@@ -71,7 +73,6 @@ pub(super) async fn plan(context: &Context<'_>, truncate: &Truncate) -> Result<P
         // could reference a row that this statement deletes from another table.
         if !has_rows && table.foreign_keys.is_empty() {
             if is_exposed {
-                draft.expect_unchanged(&found);
                 expect_same_rows(&mut draft)?;
             }
             continue;
@@ -87,13 +88,11 @@ pub(super) async fn plan(context: &Context<'_>, truncate: &Truncate) -> Result<P
                 expect_same_rows(&mut draft)?;
             }
         } else if let Some(owner) = owner {
-            draft.expect_unchanged(&found);
             owned::remove_ranges(&mut draft, table, owner);
             if is_exposed {
                 expect_same_rows(&mut draft)?;
             }
         } else {
-            draft.expect_unchanged(&found);
             remove_storage(&mut draft, table, table.storage_id());
             // Do not use new keys if a job is running, because it uses the current ones. Do not use
             // them for temporary tables either: their transactions would conflict, because all of

@@ -3,6 +3,7 @@
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{
@@ -72,12 +73,13 @@ fn after_dependents(
     }
     work::long()?;
     let mut parts = Enforcer::new(context);
-    let mut tables = context.catalog().all_tables(context.snapshot())?;
+    let mut tables = context.search_tables()?;
     tables.retain(|found| Some(found.record.namespace.as_str()) != skipped);
     for id in tables.iter().map(|found| found.record.id) {
         loop {
             let after = on_state(context, &parts);
-            let Some(found) = after.catalog().table_by_id(after.snapshot(), id)? else {
+            let read = after.unexpected(Reason::Search);
+            let Some(found) = after.catalog().table_by_id(&read, id)? else {
                 break;
             };
             let Some(plan) = drop_next(&after, &found.record, types)? else {

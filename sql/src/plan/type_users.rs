@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
+use sql_catalog::unexpected::Reason;
 use sql_functions::postgres::quote_ident;
 use sql_query::definitions::names::FullName;
 use sql_query::definitions::texts::TypeNames;
@@ -214,7 +215,6 @@ fn is_table(context: &Context<'_>, name: &QualifiedName) -> storage::Result<bool
 /// or changes the type at the same time then sees this use.
 pub(super) fn touch_type(draft: &mut Draft, found: Found<TypeRecord>) {
     if !draft.changes(&found.key) {
-        draft.expect_unchanged(&found);
         draft.put(found.key, json(&*found.record));
     }
 }
@@ -226,7 +226,9 @@ pub(super) fn containing_type(
     of: &UserType,
     counts: impl Fn(&TypeRecord) -> bool,
 ) -> Result<Option<String>> {
-    let all = context.catalog().all_user_types(context.snapshot())?;
+    let all = context
+        .catalog()
+        .all_user_types(&context.unexpected(Reason::Search))?;
     let mut all = all.iter().map(|found| &*found.record);
     let user = all.find(|user| counts(user) && user.definition.used_types().contains(&of.id()));
     Ok(user.map(|user| format!("type {}", user.definition.qualified_name())))
@@ -339,9 +341,6 @@ fn add_user(
     if draft.changes(&found.key) {
         return Ok(());
     }
-    // Expect the type to be unchanged. A change of the type that was planned at the same time does
-    // not consider this table.
-    draft.expect_unchanged(&found);
     if found.record.used_by.contains(&user) {
         return Ok(());
     }
@@ -349,7 +348,9 @@ fn add_user(
     // Remove dropped tables from the list, so that it does not grow without a limit.
     let mut used_by = Vec::with_capacity(record.used_by.len() + 1);
     for id in record.used_by {
-        let table = context.catalog().table_by_id(context.snapshot(), id)?;
+        let table = context
+            .catalog()
+            .table_by_id(&context.unexpected(Reason::Limit), id)?;
         if table.is_some() {
             used_by.push(id);
         }

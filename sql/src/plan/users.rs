@@ -7,7 +7,7 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_syntax::names::check_new;
 use sql_syntax::statement::{AlterUser, CreateUser, DropUsers, UserChange};
-use storage::keys::{Kind, catalog as keys};
+use storage::keys::catalog as keys;
 use types::grant::Grantee;
 use types::ids::WallTimeUs;
 use types::limits::{NAME_MAX_BYTES, PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
@@ -16,7 +16,6 @@ use types::{Error, ErrorCode, SqlState};
 
 use super::context::{Context, failed, invalid};
 use super::draft::{AuditEntry, Draft, Plan, json};
-use super::unchanged::prefix_unchanged;
 use super::{jobs, owned};
 
 /// The account that every cluster has. It cannot be dropped, so that an administrator always
@@ -117,7 +116,6 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterUser) -> Result<Plan> {
     };
     user.updated_at = now;
     let mut draft = Draft::default();
-    draft.expect_unchanged(&found);
     draft.put(found.key, json(&user));
     audit(context, &mut draft, "ALTER USER", &user.name, what);
     Ok(draft.into_plan(Answer::done(format!("User {} altered", user.name)))?)
@@ -128,7 +126,7 @@ pub(super) fn alter(context: &Context<'_>, alter: &AlterUser) -> Result<Plan> {
 pub(super) async fn drop(context: &Context<'_>, drop: &DropUsers) -> Result<Plan> {
     context.require(Role::Dba, "DROP USER")?;
     // A job that rewrites a table would bring back the rows that it has already copied.
-    for table in context.catalog().all_tables(context.snapshot())? {
+    for table in context.search_tables()? {
         if table.record.kind.has_owner()
             && let Some(plan) = jobs::wait_for_rewrite(&table.record)
         {
@@ -159,14 +157,11 @@ async fn drop_one(context: &Context<'_>, draft: &mut Draft, name: &str) -> Resul
     if name == ROOT {
         return Err(failed("user root cannot be dropped").into());
     }
-    draft.expect_unchanged(&found);
     draft.delete(found.key);
     draft.put(
         keys::dropped_user(name),
         found.record.created_at.to_be_bytes().to_vec(),
     );
-    // A privilege that is granted meanwhile would remain.
-    draft.expect([prefix_unchanged(context.snapshot(), &Kind::Grant.prefix())?]);
     for grant in context.catalog().all_grants(context.snapshot())? {
         if matches!(&grant.record.grantee, Grantee::User(grantee) if grantee == name) {
             draft.delete(grant.key);

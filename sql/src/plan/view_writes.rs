@@ -13,6 +13,7 @@ use std::borrow::Cow;
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::{Reason, unexpected};
 use sql_query::scope::merges_columns;
 use sql_syntax::column_names::of_expr as result_name;
 use sql_syntax::names::QualifiedName;
@@ -127,7 +128,7 @@ pub(super) fn insert(
     view: Found<Table>,
     insert: &Insert,
 ) -> Result<Rewritten<Box<Insert>>> {
-    let base = Base::of(context, view, "insert into")?;
+    let base = unexpected(Reason::Query, || Base::of(context, view, "insert into"))?;
     let mut new = Box::new(insert.clone());
     let names = (&mut new.table, &mut new.alias);
     let original = (&insert.table, insert.alias.as_deref());
@@ -173,7 +174,7 @@ pub(super) fn update(
     view: Found<Table>,
     update: &Update,
 ) -> Result<Rewritten<Box<Update>>> {
-    let base = Base::of(context, view, "update")?;
+    let base = unexpected(Reason::Query, || Base::of(context, view, "update"))?;
     let mut new = Box::new(update.clone());
     let names = (&mut new.table, &mut new.alias);
     let original = (&update.table, update.alias.as_deref());
@@ -214,7 +215,7 @@ pub(super) fn delete(
     view: Found<Table>,
     delete: &Delete,
 ) -> Result<Rewritten<Box<Delete>>> {
-    let base = Base::of(context, view, "delete from")?;
+    let base = unexpected(Reason::Query, || Base::of(context, view, "delete from"))?;
     let mut new = Box::new(delete.clone());
     let names = (&mut new.table, &mut new.alias);
     let original = (&delete.table, delete.alias.as_deref());

@@ -71,7 +71,7 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result
     }
     check_query(context, create)?;
     let engine = &context.planner.engine;
-    let read = std::sync::Arc::clone(&context.read);
+    let read = context.for_query();
     time_zone::begin_definition();
     let result = engine.columns_for_view(read, &create.query, &context.session);
     let columns = columns(create, result.await?)?;
@@ -81,7 +81,6 @@ pub(super) async fn create(context: &Context<'_>, create: &CreateView) -> Result
         if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
             return Ok(plan);
         }
-        draft.expect_unchanged(table);
         // Do not write the record of a permanent table for a temporary view. Every user can create
         // such views, and each time all concurrent writes to the table would have to be planned
         // again.
@@ -232,7 +231,6 @@ fn replace(
         view: Some(view),
         ..Table::clone(&found.record)
     };
-    draft.expect_unchanged(&found);
     if is_longer {
         let key = keys::table_version(table.id, table.schema_version);
         draft.put_new(key, json(&table));

@@ -9,7 +9,7 @@ use sql_catalog::permissions;
 use sql_query::{Chunk, Keep, TargetRows, params};
 use sql_syntax::statement::Delete;
 use types::ErrorCode;
-use types::schema::{RowOp, Table};
+use types::schema::{Route, RowOp, Table};
 
 use super::alias::Alias;
 use super::changes::RowChange;
@@ -90,10 +90,13 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -
 /// Returns the parts of each row that the plan needs. The whole row is needed for index entries,
 /// messages, RETURNING and expiry. Otherwise its key is enough.
 fn needed(table: &Table, returning: Option<&Returning>) -> Keep {
-    let sends_messages = table.routes.iter().any(|route| route.op == RowOp::Delete);
+    // The time in the row finds the message that an UPDATE of this transaction has scheduled.
+    let is_scheduled = |route: &Route| route.op == RowOp::Update && route.deliver_at.is_some();
+    let reads_row = |route: &Route| route.op == RowOp::Delete || is_scheduled(route);
+    let has_messages = table.routes.iter().any(reads_row);
     let has_keys =
         !table.indexes.is_empty() || !table.referenced_by.is_empty() || table.ttl_seconds.is_some();
-    match sends_messages || has_keys || returning.is_some() {
+    match has_messages || has_keys || returning.is_some() {
         true => Keep::Rows,
         false => Keep::Keys,
     }

@@ -3,8 +3,8 @@
 mod commits;
 mod dead_letters;
 mod definitions;
-mod schedules;
 mod losses;
+mod schedules;
 mod sources;
 
 use std::time::Duration;

@@ -26,7 +26,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The parts of an envelope in the state, if it has any. Dropping this removes them.
 pub(super) struct Staging(Option<(Raft, Term, u64)>);
 
-/// What is known about an envelope while it is staged.
+/// The progress of an envelope that is being staged.
 struct Progress {
     /// True if one of the parts that are known so far makes the state larger.
     grows: bool,

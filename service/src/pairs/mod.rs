@@ -23,7 +23,7 @@ use self::summary::Summary;
 /// Number of tests among which the pairs of a tier are divided.
 const PARTS: usize = 4;
 
-/// What clients can know after a pair of writes.
+/// The outcome of a pair of writes, as far as clients can observe it.
 #[derive(Debug, PartialEq)]
 struct Outcome {
     replies: [Reply; 2],

@@ -16,7 +16,7 @@ pub struct Round {
     pub rows: usize,
     /// Number of rows that the earlier rounds have changed.
     pub changed: u64,
-    /// What the round does with its rows.
+    /// The pass to which the round belongs. It decides what the round does with its rows.
     pub pass: Pass,
 }
 

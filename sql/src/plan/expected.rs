@@ -19,7 +19,7 @@ use types::command::{CommandKind, Expectation, ExpectationKind};
 use super::draft::Plan;
 use super::unchanged::{key_unchanged, prefix_unchanged};
 
-/// What a plan expects of a key that it has read.
+/// The expectation that a plan has for a key that it has read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rule {
     /// The same version, or still no value.

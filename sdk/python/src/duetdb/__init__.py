@@ -3,7 +3,7 @@
 `Client` blocks, and `AsyncClient` is the same for asyncio.
 """
 
-from ._client import AsyncClient, AsyncTransaction
+from ._client import AsyncClient
 from ._errors import (
     AuthenticationError,
     ConstraintViolation,
@@ -21,6 +21,7 @@ from ._job import AsyncJob
 from ._live import Change
 from ._sql import Result
 from ._sync import Client, Job, Transaction, Worker
+from ._transaction import AsyncTransaction
 from ._values import File, Json, Row, Upload
 from ._worker import AsyncWorker
 

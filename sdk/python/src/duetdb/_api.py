@@ -1,20 +1,19 @@
 """The routes for SQL and files, which clients, workers and streams share."""
 
-import mimetypes
 import time
 import uuid
-from collections.abc import Iterable, Mapping
-from contextlib import ExitStack
-from json import dumps
-from os import PathLike
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from ._credentials import Bearer
 from ._errors import NotFound, PermissionDenied
-from ._sql import Statement, qualified
+from ._json import dumps
+from ._sql import Result, Statement, qualified, statement
 from ._transport import Request, Transport
-from ._values import Decoder, File, Upload, decoder
+from ._values import Decoder, File, Upload, Vectors, decoder, labelled
 
 _SQL = "/v1/api/sql"
 # For this long, a worker does not notice that a column has another type.
@@ -29,8 +28,9 @@ def new_key() -> dict[str, str]:
 class Api:
     """A transport with a default namespace."""
 
-    def __init__(self, transport: Transport, namespace: str | None) -> None:
+    def __init__(self, transport: Transport, namespace: str | None, vectors: Vectors) -> None:
         self.transport = transport
+        self.vectors = vectors
         self._namespace = namespace
         self._columns: dict[str, tuple[float, dict[str, Decoder]]] = {}
 
@@ -38,46 +38,58 @@ class Api:
         """Returns the name of a table or topic with its namespace."""
         return name if "." in name else f"{self._namespace or 'public'}.{name}"
 
-    async def sql(
-        self, body: Statement, headers: dict[str, str], **options: Any
-    ) -> list[dict[str, Any]]:
-        """Runs `sql` or `statements`. `options` are fields of `Request`."""
-        return list((await self.response(body, headers, **options))["results"])
-
-    async def response(
-        self, body: Statement, headers: dict[str, str], **options: Any
-    ) -> dict[str, Any]:
-        """Same as `sql`, but returns the whole response."""
+    def request(
+        self,
+        body: Statement | list[Statement],
+        headers: dict[str, str],
+        fields: Mapping[str, object] | None = None,
+        **options: Any,
+    ) -> Request:
+        """Returns the request for `sql` or `statements`. `options` are fields of `Request`."""
+        if isinstance(body, Statement):
+            members = [body.members()]
+        else:
+            members = [b'"statements":[{%b}]' % b"},{".join(each.members() for each in body)]
         if self._namespace:
-            body = {**body, "namespace_id": self._namespace}
-        request = Request("POST", _SQL, {"json": body}, headers, **options)
-        return dict(await self.transport.json(request))
+            fields = {**(fields or {}), "namespace_id": self._namespace}
+        if fields:
+            members.append(dumps(fields)[1:-1].encode())
+        return Request("POST", _SQL, {"content": b"{%b}" % b",".join(members)}, headers, **options)
 
-    async def upload(
-        self, statement: Statement, files: Mapping[str, Upload], headers: dict[str, str]
-    ) -> list[dict[str, Any]]:
-        """Runs a statement with files."""
-        form = {"sql": statement["sql"]}
-        if "params" in statement:
-            form["params"] = dumps(statement["params"])
+    @contextmanager
+    def form(
+        self, body: Statement, files: Mapping[str, Upload], headers: dict[str, str], **options: Any
+    ) -> Iterator[Request]:
+        """Yields the request for a statement with files, and keeps these open."""
+        form: dict[str, str | bytes] = {"sql": body.sql}
+        if body.params:
+            form["params"] = body.params
+        if any(body.types):
+            form["param_types"] = dumps(body.types)
         if self._namespace:
             form["namespace_id"] = self._namespace
         with ExitStack() as opened:
             parts = {f"file:{name}": _part(name, file, opened) for name, file in files.items()}
-            request = Request("POST", _SQL, {"data": form, "files": parts}, headers)
-            return list((await self.transport.json(request))["results"])
+            yield Request("POST", _SQL, {"data": form, "files": parts}, headers, **options)
 
-    async def download(self, table: str, file: File, user: str | None) -> bytes:
+    async def result(self, request: Request) -> Result:
+        """Returns the result of the last statement of a request."""
+        return Result((await self.transport.json(request))["results"][-1], self.vectors)
+
+    async def download(self, table: str, file: File, user: str | None, **options: Any) -> bytes:
         parts = [*self.name(table).split(".", 1), file.sub, file.id]
         path = "/v1/files/" + "/".join(quote(part, safe="") for part in parts)
         query = {"params": {"user_id": user}} if user else {}
-        return (await self.transport.send(Request("GET", path, query))).content
+        return (await self.transport.send(Request("GET", path, query, **options))).content
 
-    async def columns(self, table: str, *, in_payload: bool = False) -> dict[str, Decoder]:
-        """Returns the decoder of each column of a table."""
-        results = await self.sql({"sql": f"SELECT * FROM {qualified(table)} LIMIT 0"}, {})
-        schema = results[0]["schema"]
-        return {column["name"]: decoder(column, in_payload=in_payload) for column in schema}
+    async def columns(
+        self, table: str, *, in_payload: bool = False, bearer: Bearer | None = None
+    ) -> dict[str, Decoder]:
+        """Returns the decoder of each column of a table, for a stream or a worker."""
+        query = statement(f"SELECT * FROM {qualified(table)} LIMIT 0")
+        request = self.request(query, {}, is_background=True, bearer=bearer)
+        schema = (await self.transport.json(request))["results"][0]["schema"]
+        return {each["name"]: decoder(each, self.vectors, in_payload=in_payload) for each in schema}
 
     async def payload_columns(self, table: str, names: Iterable[str]) -> dict[str, Decoder]:
         """Returns the decoders for a message with these columns, or none if the table is hidden."""
@@ -91,12 +103,9 @@ class Api:
         return known
 
 
-def _part(part: str, file: Upload, opened: ExitStack) -> tuple[str, Any, str]:
-    if not isinstance(file, Upload):
-        raise TypeError(f"the file {part!r} must be an Upload, not {type(file).__name__}")
-    source = Path(file.content) if isinstance(file.content, str | PathLike) else file.content
-    name = file.name or (source.name if isinstance(source, Path) else part)
-    mime = file.mime or mimetypes.guess_type(name)[0] or "application/octet-stream"
+def _part(part: str, file: Upload, opened: ExitStack) -> tuple[str | None, Any, str | None]:
+    file = labelled(part, file)
+    source = file.content
     # httpx reads an open file from its start in each attempt.
     content = opened.enter_context(source.open("rb")) if isinstance(source, Path) else source
-    return name, content, mime
+    return file.name, content, file.mime

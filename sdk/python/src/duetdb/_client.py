@@ -2,19 +2,19 @@
 
 import os
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from ssl import SSLContext
 from typing import Self, TypedDict, Unpack
 
 from . import _live
 from ._api import Api, new_key
-from ._errors import Error, WriteConflict
+from ._credentials import Token
 from ._job import AsyncJob
 from ._live import Change, Query
-from ._options import check_options
+from ._options import check_options, check_values, or_default
 from ._sql import Params, Result, statement
-from ._transport import Request, Token, Transport
-from ._values import File, Row, Upload
+from ._transaction import AsyncTransaction
+from ._transport import Transport
+from ._values import File, Row, Upload, Vectors
 from ._worker import AsyncWorker, WorkerOptions
 
 
@@ -33,6 +33,8 @@ class ClientOptions(TypedDict, total=False):
     retry_for: float
     #: The certificates for `https`.
     ssl: SSLContext
+    #: With "numbers", a VECTOR arrives as a list of floats. Default: "strings".
+    vectors: Vectors
 
 
 class SqlOptions(TypedDict, total=False):
@@ -80,10 +82,13 @@ class AsyncClient:
         self, url: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]
     ) -> None:
         check_options(options, ClientOptions)
-        timeout, retry_for = options.get("timeout", 30), options.get("retry_for", 30)
+        timeout, retry_for = options.get("timeout") or 30, or_default(options.get("retry_for"), 30)
+        vectors: Vectors = or_default(options.get("vectors"), "strings")
+        if vectors not in ("strings", "numbers"):
+            raise ValueError(f'vectors must be "strings" or "numbers", not {vectors!r}')
         credentials = _credentials(options)
         transport = Transport(_urls(url), credentials, timeout, retry_for, options.get("ssl"))
-        self._api = Api(transport, options.get("namespace"))
+        self._api = Api(transport, options.get("namespace"), vectors)
 
     async def __aenter__(self) -> Self:
         return self
@@ -95,6 +100,13 @@ class AsyncClient:
         """Closes the connections."""
         await self._api.transport.close()
 
+    def forget_token(self) -> None:
+        """Lets the next call ask for a new token, for example after another user has signed in.
+
+        Calls and transactions that have begun keep their user. Another user ends the subscriptions.
+        """
+        self._api.transport.credentials.forget()
+
     async def sql(self, sql: str, params: Params = (), **options: Unpack[SqlOptions]) -> Result:
         """Runs a statement with the values of `$1`, `$2` and so on. A write takes effect once.
 
@@ -104,24 +116,30 @@ class AsyncClient:
         body = statement(sql, params, options.get("as_user"))
         key = _key(options.get("idempotency_key"))
         if files := options.get("files"):
-            return Result((await self._api.upload(body, files, key))[-1])
-        return Result((await self._api.sql(body, key, timeout=options.get("timeout")))[-1])
+            # Older nodes refuse a form with types.
+            with self._api.form(body._replace(types=()), files, key) as request:
+                return await self._api.result(request)
+        request = self._api.request(body, key, timeout=options.get("timeout"))
+        return await self._api.result(request)
 
     async def batch(
         self, statements: Iterable[tuple[str, Params]], *, idempotency_key: str | None = None
     ) -> list[Result]:
         """Commits statements together in one request, which survives a change of leader."""
-        body = {"statements": [statement(sql, params) for sql, params in statements]}
-        if not body["statements"]:
+        check_values(idempotency_key=idempotency_key)
+        body = [statement(sql, params) for sql, params in statements]
+        if not body:
             return []
-        return [Result(each) for each in await self._api.sql(body, _key(idempotency_key))]
+        response = await self._api.transport.json(self._api.request(body, _key(idempotency_key)))
+        return [Result(each, self._api.vectors) for each in response["results"]]
 
-    def transaction(self) -> "AsyncTransaction":
+    def transaction(self) -> AsyncTransaction:
         """Returns a transaction for `async with`, which commits unless the block raises."""
         return AsyncTransaction(self._api)
 
     async def download(self, table: str, file: File, *, as_user: str | None = None) -> bytes:
         """Returns the content of a file in a row of this table."""
+        check_values(as_user=as_user)
         return await self._api.download(table, file, as_user)
 
     def follow(
@@ -129,10 +147,11 @@ class AsyncClient:
     ) -> AsyncGenerator[Change, None]:
         """Yields the rows of a table and then every change. It resumes by itself."""
         check_options(query, Query)
+        check_values(after=after)
         return _live.follow(self._api, table, query, after)
 
     def live(self, table: str, **query: Unpack[Query]) -> AsyncGenerator[list[Row], None]:
-        """Yields all rows of a table, at first and after each change. It resumes by itself."""
+        """Yields all rows of a table, at first and after each commit. It resumes by itself."""
         check_options(query, Query)
         return _live.live(self._api, table, query)
 
@@ -145,48 +164,3 @@ class AsyncClient:
     ) -> AsyncWorker:
         """Returns a worker that calls `handler` for each message once it runs."""
         return AsyncWorker(self._api, topic, group, handler, **options)
-
-
-class AsyncTransaction:
-    """A transaction that stays open between statements. Repeat it after WriteConflict."""
-
-    def __init__(self, api: Api) -> None:
-        self._api = api
-        self._headers: dict[str, str] = {}
-        # A statement without a response may have run, so the transaction must not commit.
-        self._is_in_doubt = False
-
-    async def __aenter__(self) -> Self:
-        opened = await self._api.transport.json(Request("POST", "/v1/api/transactions"))
-        self._headers = {"Duet-Transaction": opened["transaction_id"]}
-        self._is_in_doubt = False
-        return self
-
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        headers, self._headers = self._headers, {}
-        if kind is None and not self._is_in_doubt:
-            results = await self._api.sql({"sql": "COMMIT"}, headers, repeat="unless_conflict")
-            if results[0].get("message") != "ROLLBACK":
-                return
-        else:
-            # If this fails, the transaction expires.
-            with suppress(Error):
-                await self._api.sql({"sql": "ROLLBACK"}, headers, repeat="if_not_sent", timeout=3)
-        if kind is None:
-            message = "the transaction was rolled back, because one of its statements has failed"
-            raise Error(message, "ROLLED_BACK")
-
-    async def sql(self, sql: str, params: Params = (), *, as_user: str | None = None) -> Result:
-        """Runs a statement in the transaction."""
-        if not self._headers:
-            raise RuntimeError("the transaction is not open; use it inside its `with` block")
-        body = statement(sql, params, as_user)
-        try:
-            results = await self._api.sql(body, self._headers, repeat="if_not_sent")
-        except BaseException as error:
-            self._is_in_doubt |= not isinstance(error, Error) or error.maybe_applied
-            if isinstance(error, Error) and error.maybe_applied:
-                message = f"the transaction was rolled back, and can be repeated: {error}"
-                raise WriteConflict(message, "WRITE_CONFLICT", retryable=True) from error
-            raise
-        return Result(results[-1])

@@ -1,8 +1,13 @@
 """Errors of requests, and exceptions with which a handler returns its message."""
 
+from contextlib import suppress
 from typing import Any
 
 import httpx
+
+# The server keeps this much of an error.
+_DESCRIPTION_BYTES = 4096
+_CAUSES_MAX = 8
 
 
 class Error(Exception):
@@ -71,7 +76,10 @@ class Reject(Exception):
 
 
 class RetryLater(Exception):
-    """Raised by a handler: the message returns after `seconds`, and this attempt does not count."""
+    """Raised by a handler: the message returns after `seconds`, and this attempt does not count.
+
+    The delay is at most 12 hours.
+    """
 
     def __init__(self, seconds: float) -> None:
         if not seconds >= 0:
@@ -95,6 +103,38 @@ _CLASSES: dict[str, type[Error]] = {
     "WRITE_CONFLICT": WriteConflict,
     "LEASE_LOST": LeaseLost,
 }
+
+
+def is_transient(error: BaseException) -> bool:
+    """Returns true if a request has failed in a way that a repetition may cure."""
+    if not isinstance(error, Error) or isinstance(error, AuthenticationError | PermissionDenied):
+        return False
+    return error.retryable or error.maybe_applied
+
+
+def describe(error: BaseException) -> str:
+    """Returns a text that the server accepts, with any exception and its causes."""
+    chain = [error]
+    for each in chain:
+        members = each.exceptions if isinstance(each, BaseExceptionGroup) else ()
+        for cause in (*members, each.__cause__):
+            is_new = all(cause is not known for known in chain)
+            if cause is not None and is_new and len(chain) < _CAUSES_MAX:
+                chain.append(cause)
+    texts = [f"{type(each).__name__}: {_text(each)}".replace("\0", "\ufffd") for each in chain]
+    parts = [text.encode(errors="replace") for text in texts]
+    separator = b"; caused by "
+    if len(separator.join(parts)) > _DESCRIPTION_BYTES:
+        # A long text must leave room for its causes.
+        parts = [part[: _DESCRIPTION_BYTES // len(parts) - len(separator)] for part in parts]
+    return separator.join(parts).decode(errors="ignore")
+
+
+def _text(error: BaseException) -> str:
+    for convert in (str, repr):
+        with suppress(BaseException):
+            return convert(error)
+    return "<its text cannot be printed>"
 
 
 def from_body(body: dict[str, Any]) -> Error:

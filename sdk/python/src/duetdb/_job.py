@@ -2,15 +2,17 @@
 
 import itertools
 import re
-from collections.abc import AsyncIterable
+from collections.abc import AsyncIterable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Literal
 
 from ._lease import Lease
-from ._sql import Params, Result, Statement, statement
+from ._options import check_values
+from ._sql import Params, Result, statement
 from ._tokens import TokenWriter
-from ._values import File, Row, decode_row
+from ._values import File, Row, Upload, decode_row
 
 _WRITE = re.compile(r"\s*(insert|update|delete|merge|publish)\b", re.IGNORECASE)
 
@@ -45,7 +47,7 @@ async def decode(lease: Lease) -> Message:
         is_diff = row.keys() == {"before", "after"}
         row.pop("_deleted", None)
         names = (row["after"] or row["before"] or {}) if is_diff else row
-        columns = await lease.api.payload_columns(table, names)
+        columns = await lease.during_handler(lambda: lease.api.payload_columns(table, names))
         if is_diff:
             row = {side: cells and decode_row(cells, columns) for side, cells in row.items()}
         else:
@@ -65,35 +67,52 @@ async def decode(lease: Lease) -> Message:
 class AsyncJob(Message):
     """A message that a handler is working on."""
 
-    def __init__(self, message: Message, lease: Lease, writes: list[Statement]) -> None:
+    def __init__(self, message: Message, lease: Lease) -> None:
         super().__init__(**vars(message))
         self._message = message
         self._lease = lease
-        self._writes = writes
         self._token_numbers = itertools.count()
 
-    def write(self, sql: str, params: Params = (), *, as_user: bool = True) -> None:
-        """Adds a statement to the transaction that acknowledges the message.
+    def write(
+        self,
+        sql: str,
+        params: Params = (),
+        *,
+        as_user: bool | str = True,
+        files: Mapping[str, Upload] | None = None,
+    ) -> None:
+        """Adds a statement, with its values and files as they are now, to the job's commit.
 
-        It runs as the message's user. SHARED tables need `as_user=False`.
+        It runs as the message's user, or as the one named. SHARED tables need `as_user=False`.
         """
         self._lease.check()
-        self._writes.append(statement(sql, params, self.user if as_user else None))
+        check_values(files=files)
+        self._lease.writes.add(statement(sql, params, self._user_for(as_user)), files or {})
+
+    def _user_for(self, as_user: object) -> str | None:
+        if isinstance(as_user, str):
+            check_values(as_user=as_user)
+            return as_user
+        if as_user not in (True, False, None):
+            kind = type(as_user).__name__
+            raise TypeError(f"as_user must be True, False or the name of a user, not {kind}")
+        return self.user if as_user else None
 
     async def query(self, sql: str, params: Params = ()) -> Result:
         """Runs a query now, as the message's user. It does not see the job's writes."""
         if _WRITE.match(sql):
             raise ValueError("use job.write, so that the write commits with the acknowledgement")
-        self._lease.check()
-        results = await self._lease.api.sql(statement(sql, params, self.user), {})
-        return Result(results[-1])
+        api = self._lease.api
+        request = api.request(statement(sql, params, self.user), {}, is_background=True)
+        return await self._lease.during_handler(lambda: api.result(request))
 
     async def download(self, file: File, table: str | None = None) -> bytes:
         """Returns the content of a file of the message's user, by default in its table."""
         table = table or self.table
         if table is None:
             raise ValueError("the message has no table; pass the table of the file")
-        return await self._lease.api.download(table, file, self.user)
+        download = partial(self._lease.api.download, table, file, self.user, is_background=True)
+        return await self._lease.during_handler(download)
 
     async def stream(
         self, tokens: AsyncIterable[str], into: str, *, question: object = None
@@ -108,6 +127,9 @@ class AsyncJob(Message):
             return await writer.finish()
 
     def _writer(self, table: str, question: object) -> TokenWriter:
+        self._lease.check()
+        if not isinstance(table, str):
+            raise TypeError(f"into must be the name of a table, not {type(table).__name__}")
         question = self.row.get("id") if question is None else question
         if question is None:
             raise ValueError("the message has no column `id`; pass `question`")

@@ -1,17 +1,34 @@
-"""The requests that concern one leased message."""
+"""The requests that concern one leased message. They are repeated as long as an outage lasts."""
 
 import asyncio
+import logging
 import time
-from typing import Any
+import uuid
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from itertools import count, islice
+from typing import Any, TypeVar
 
 from ._api import Api, new_key
-from ._errors import Error, LeaseLost, Reject, RetryLater
-from ._sql import Result, Statement, literal, qualified, statement
-from ._transport import Request
+from ._errors import Error, LeaseLost, Reject, RetryLater, describe, is_transient
+from ._sql import Statement, literal, qualified, statement
+from ._transaction import AsyncTransaction
+from ._transport import Request, backoff
+from ._values import Row
+from ._writes import Writes
 
-# The server keeps 4 KiB of an error.
-_ERROR_CHARACTERS = 4096
+T = TypeVar("T")
+
+log = logging.getLogger("duetdb")
+
+LOST = "the worker no longer holds the message"
+
 _BACKOFF_MAX_SECONDS = 300
+# The longest delay that the server takes.
+_DELAY_MAX_SECONDS = 12 * 3600
+# A request is given up when it has failed this often and this long although the cluster works.
+_HOPELESS_FAILURES = 3
+_HOPELESS_SECONDS = 60
 
 
 class Lease:
@@ -21,82 +38,167 @@ class Lease:
         self.api = api
         self.id: str = delivery["lease_id"]
         self.message: dict[str, Any] = delivery["messages"][0]
-        #: True once the work can no longer be committed.
-        self.is_lost = False
+        self.writes = Writes()
         self._group = group
         self._seconds = seconds
-        self._expires_at = time.monotonic() + seconds
+        self._extended_at = time.monotonic()
         # A node that hangs must not use up the lease, so leave time to try another one.
         self._timeout = min(max(seconds / 6, 1), 10)
+        self._handler_requests: set[asyncio.Timeout] = set()
 
     def check(self) -> None:
-        """Raises LeaseLost if the lease is known to be lost."""
-        if self.is_lost:
-            raise LeaseLost("the worker no longer holds the message", "LEASE_LOST")
+        """Raises LeaseLost if the handler can no longer use its job."""
+        self.writes.check()
+
+    def end_handler(self, reason: str) -> None:
+        """Lets the handler's requests raise LeaseLost with this text, also those in flight."""
+        self.writes.close(reason)
+        while self._handler_requests:
+            self._handler_requests.pop().reschedule(0)
+
+    async def during_handler(self, send: Callable[[], Awaitable[T]]) -> T:
+        """Sends a request of the handler until it ends, or the handler has to."""
+        self.check()
+        scope = asyncio.timeout(None)
+        try:
+            async with scope:
+                self._handler_requests.add(scope)
+                return await self._outlast(send)
+        except TimeoutError:
+            self.check()
+            raise
+        finally:
+            self._handler_requests.discard(scope)
 
     async def keep(self) -> None:
-        """Extends the lease. Returns when it is lost, or has expired without a response."""
-        while True:
-            await asyncio.sleep(max(0, self._expires_at - time.monotonic() - self._seconds * 2 / 3))
-            sent_at = time.monotonic()
-            try:
-                # After a stall of this process the lease may still hold, so ask at least once.
-                async with asyncio.timeout(max(self._expires_at - sent_at, self._timeout)):
-                    body = {"lease_seconds": self._seconds}
-                    await self._post("extend", body, {}, retry_for=self._seconds)
-            except (Error, TimeoutError):
-                self.is_lost = True
-                return
-            self._expires_at = sent_at + self._seconds
+        """Extends the lease. Returns when the cluster refuses that for good."""
+        with suppress(Error):
+            while True:
+                await asyncio.sleep(self._extended_at + self._seconds / 3 - time.monotonic())
+                await self._extend()
 
     async def write(self, write: Statement) -> None:
         """Commits a statement that may be repeated, if the lease still lasts."""
-        await self.api.sql({"statements": [self._own("FENCE"), write]}, {}, timeout=self._timeout)
+        body = [self._own("FENCE"), write]
+        request = self.api.request(body, {}, timeout=self._timeout, is_background=True)
+        try:
+            await self.during_handler(lambda: self.api.transport.send(request))
+        except LeaseLost:
+            self.end_handler(LOST)
+            raise
 
-    async def commit(self, writes: list[Statement], *, wants_next: bool) -> "Lease | None":
+    async def commit(self, wants_next: bool, abandon: Callable[[str], None]) -> "Lease | None":
         """Commits the writes together with the acknowledgement.
 
-        With `wants_next`, the same commit leases the next message, if one is ready.
+        With `wants_next`, a commit of one request leases the next message, if one is ready.
+        `abandon` gets the id of its claim if a lost response may have had that message.
         """
-        body: Statement = {"statements": [*writes, self._own("ACK")]}
-        if wants_next:
-            body["next"] = {"lease_seconds": self._seconds, "payload_format": "json"}
-        delivery = (await self.api.response(body, new_key())).get("next")
-        if not delivery or not delivery["messages"]:
+        chunks = list(islice(self.writes.chunks([], [self._own("ACK")]), 2))
+        if len(chunks) > 1:
+            await self._outlast(self._commit_in_transaction)
             return None
-        return Lease(self.api, self._group, self._seconds, delivery)
+        claim_id = uuid.uuid4().hex
+        claim = {"lease_seconds": self._seconds, "payload_format": "json"}
+        fields = {"next": claim, "claim_id": claim_id} if wants_next else {}
+        request = self.api.request(chunks[0].statements, new_key(), fields, is_background=True)
+        try:
+            delivery = (await self._outlast(lambda: self.api.transport.json(request))).get("next")
+            if delivery and delivery["messages"]:
+                wants_next = False
+                return Lease(self.api, self._group, self._seconds, delivery)
+            return None
+        except asyncio.CancelledError:
+            request.is_in_doubt = True
+            raise
+        finally:
+            if wants_next and request.is_in_doubt:
+                abandon(claim_id)
+
+    async def _commit_in_transaction(self) -> None:
+        async with AsyncTransaction(self.api, is_background=True) as transaction:
+            # The server takes an ACK only in the first 64 MiB of a transaction.
+            for chunk in self.writes.chunks([self._own("ACK")], []):
+                await transaction._write(*chunk)
 
     async def release(self, reason: BaseException) -> None:
         """Returns the message to its group."""
-        text = f"{type(reason).__name__}: {reason}"[:_ERROR_CHARACTERS]
-        body: dict[str, Any] = {"error": text.encode(errors="replace").decode()}
+        plain: dict[str, Any] = {"count_attempt": False} if isinstance(reason, RetryLater) else {}
+        try:
+            await self._nack(plain | await self._details(reason))
+        except LeaseLost:
+            raise
+        except Exception as error:
+            log.warning("returning a message without its details: %s", describe(error))
+            await self._nack(plain | {"delay_ms": 1000})
+
+    async def _details(self, reason: BaseException) -> dict[str, Any]:
         if isinstance(reason, RetryLater):
-            body = {"delay_ms": round(reason.seconds * 1000), "count_attempt": False}
-        elif isinstance(reason, Reject):
-            body["reject"] = True
+            return {"delay_ms": round(min(reason.seconds, _DELAY_MAX_SECONDS) * 1000)}
+        details: dict[str, Any] = {"error": describe(reason)}
+        if isinstance(reason, Reject):
+            details["reject"] = True
         elif await self._retries_without_end():
             seconds = 2 ** min(self.message["deliveries"] - 1, 9)
-            body["delay_ms"] = min(seconds, _BACKOFF_MAX_SECONDS) * 1000
-        await self._post("nack", body, new_key(), retry_for=self._seconds)
+            details["delay_ms"] = min(seconds, _BACKOFF_MAX_SECONDS) * 1000
+        return details
+
+    async def _nack(self, fields: dict[str, Any]) -> None:
+        request = self._request("nack", fields, new_key())
+        await self._outlast(lambda: self.api.transport.send(request))
 
     async def _retries_without_end(self) -> bool:
         """Returns true if the group has neither a backoff nor a limit on attempts."""
         sql = """SELECT options::jsonb AS options FROM system.consumer_groups
                  WHERE topic_id = $1 AND group_id = $2 LIMIT 1"""
         query = statement(sql, [self.message["topic_id"], self._group])
-        groups = Result((await self.api.sql(query, {}))[0])
+        request = self.api.request(query, {}, is_background=True)
+        groups: list[Row] = []
+        with suppress(Error):
+            groups = await self._outlast(lambda: self.api.result(request))
         options = (groups[0]["options"] if groups else None) or {}
         return not options.get("backoff_ms") and not options.get("max_deliveries")
+
+    async def _outlast(self, send: Callable[[], Awaitable[T]]) -> T:
+        """Repeats a request through outages, but not for ever if the cluster extends the lease."""
+        failures, since = 0, time.monotonic()
+        while True:
+            try:
+                return await send()
+            except Error as error:
+                if not is_transient(error):
+                    raise
+                failures += 1
+                # The lease may have ended by this very request, so let its repetition tell.
+                with suppress(Error):
+                    if await self._extend():
+                        failures, since = 0, time.monotonic()
+                is_slow = error.code == "DEADLINE_EXCEEDED" and failures > 1
+                is_late = time.monotonic() - since >= _HOPELESS_SECONDS
+                if is_slow or (is_late and failures >= _HOPELESS_FAILURES):
+                    raise
+            await asyncio.sleep(backoff(failures))
+
+    async def _extend(self) -> bool:
+        """Extends the lease, however long that takes. Returns true if an attempt has failed."""
+        for failures in count():
+            request = self._request("extend", {"lease_seconds": self._seconds}, {})
+            request.retry_for, sent_at = 0, time.monotonic()
+            try:
+                await self.api.transport.send(request)
+                break
+            except Error as error:
+                if not is_transient(error):
+                    raise
+            # The rest of the lease runs as soon as the cluster is back, so pause only briefly.
+            await asyncio.sleep(backoff(min(failures, 3)))
+        self._extended_at = max(self._extended_at, sent_at)
+        return failures > 0
 
     def _own(self, verb: str) -> Statement:
         topic, group = qualified(self.message["topic_id"]), literal(self._group)
         return statement(f"{verb} {topic} GROUP {group} LEASE $1", [self.id])
 
-    async def _post(
-        self, route: str, fields: dict[str, Any], headers: dict[str, str], retry_for: float
-    ) -> None:
+    def _request(self, route: str, fields: dict[str, Any], headers: dict[str, str]) -> Request:
         names = {"topic_id": self.message["topic_id"], "group_id": self._group, "lease_id": self.id}
-        content = {"json": names | fields}
-        request = Request("POST", f"/v1/api/topics/{route}", content, headers)
-        request.timeout, request.retry_for = self._timeout, retry_for
-        await self.api.transport.send(request)
+        path, content = f"/v1/api/topics/{route}", {"json": names | fields}
+        return Request("POST", path, content, headers, timeout=self._timeout, is_background=True)

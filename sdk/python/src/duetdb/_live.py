@@ -12,13 +12,14 @@ from httpx_sse import EventSource
 
 from ._api import Api
 from ._errors import Error, from_body
+from ._json import loads
 from ._sql import equalities
 from ._transport import Request, backoff
 from ._values import Row, decode_row
 
 Kind = Literal["row", "ready", "insert", "update", "delete", "reset"]
 
-# A node sends a comment every 10 s.
+# A node sends a comment at least every 10 s.
 _SILENCE_SECONDS = 25.0
 
 
@@ -42,6 +43,8 @@ class Change:
     key: str = ""
     #: The opaque `after` with which a later `follow` continues behind this event, if it can.
     position: str | None = None
+    #: True if further changes of the same commit follow.
+    more: bool = False
 
 
 async def follow(
@@ -49,18 +52,25 @@ async def follow(
 ) -> AsyncGenerator[Change, None]:
     """Yields the events of a table until an error occurs that no retry can cure."""
     table = api.name(table)
-    parameters = _parameters(query)
+    path = f"/v1/api/tables/{quote(table, safe='')}/stream"
+    # All connections use one request, so that they have the same user.
+    request = Request("GET", path, {"params": _parameters(query)}, is_background=True)
+    request.timeout, request.stream_silence = 10, _SILENCE_SECONDS
     failures, has_begun, has_first_rows = 0, False, False
     while True:
+        api.transport.check_user(request.bearer)
+        request.headers = {"Last-Event-ID": after} if after else {}
         try:
-            async with aclosing(_connection(api, table, parameters, after)) as changes:
+            async with aclosing(_connection(api, table, request)) as changes:
                 async for change in changes:
+                    api.transport.check_user(request.bearer)
                     if has_first_rows:
                         # The earlier connection broke before `ready`, so its rows come again.
                         has_first_rows = False
                         yield Change("reset")
                     failures, has_begun, after = 0, True, change.position
                     yield change
+                    api.transport.check_user(request.bearer)
         except httpx.TransportError:
             pass
         except Error as error:
@@ -73,7 +83,7 @@ async def follow(
 
 
 async def live(api: Api, table: str, query: Query) -> AsyncGenerator[list[Row], None]:
-    """Yields all rows, at first and after each change."""
+    """Yields all rows, at first and after each commit that changes them."""
     rows: dict[str, Row] = {}
     is_stale = True
     async with aclosing(follow(api, table, query, None)) as changes:
@@ -85,7 +95,7 @@ async def live(api: Api, table: str, query: Query) -> AsyncGenerator[list[Row], 
             elif change.kind != "ready":
                 rows[change.key] = change.row
             is_stale |= change.kind != "ready"
-            if is_stale and change.position:
+            if is_stale and change.position and not change.more:
                 is_stale = False
                 yield list(rows.values())
 
@@ -101,20 +111,10 @@ def _parameters(query: Query) -> dict[str, str]:
     return parameters
 
 
-async def _connection(
-    api: Api, table: str, parameters: dict[str, str], after: str | None
-) -> AsyncGenerator[Change, None]:
+async def _connection(api: Api, table: str, request: Request) -> AsyncGenerator[Change, None]:
     """Yields the events of one connection."""
-    request = Request(
-        "GET",
-        f"/v1/api/tables/{quote(table, safe='')}/stream",
-        {"params": parameters},
-        {"Last-Event-ID": after} if after else {},
-        timeout=10,
-        stream_silence=_SILENCE_SECONDS,
-    )
     async with aclosing(await api.transport.send(request)) as response:
-        columns = await api.columns(table)
+        columns = await api.columns(table, bearer=request.bearer)
         async for event in EventSource(response).aiter_sse():
             if event.event == "error":
                 error = from_body(event.json())
@@ -122,11 +122,11 @@ async def _connection(
                     return
                 raise error
             if event.event == "reset":
-                columns = await api.columns(table)
+                columns = await api.columns(table, bearer=request.bearer)
                 yield Change("reset")
             elif event.event == "ready":
                 yield Change("ready", position=event.id)
             elif event.event in ("row", "insert", "update", "delete"):
-                data, position = event.json(), None if event.event == "row" else event.id
-                row = decode_row(data["row"], columns)
-                yield Change(cast(Kind, event.event), row, data["key"], position)
+                data, position = loads(event.data), None if event.event == "row" else event.id
+                row, more = decode_row(data["row"], columns), data.get("more", False)
+                yield Change(cast(Kind, event.event), row, data["key"], position, more)

@@ -1,6 +1,7 @@
 """The event loop in which blocking clients send their requests."""
 
 import asyncio
+import concurrent.futures
 import os
 import threading
 from collections.abc import Awaitable, Callable
@@ -8,6 +9,8 @@ from contextlib import suppress
 from typing import TypeVar
 
 T = TypeVar("T")
+
+_SIGNAL_CHECK_SECONDS = 0.2
 
 
 class _Background:
@@ -34,7 +37,7 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=background.forget)
 
 
-def wait(work: Awaitable[T]) -> T:
+def wait(work: Awaitable[T], *, for_signals: bool = False) -> T:
     """Blocks until the work has ended. KeyboardInterrupt cancels it."""
 
     async def run() -> T:
@@ -42,31 +45,38 @@ def wait(work: Awaitable[T]) -> T:
 
     future = asyncio.run_coroutine_threadsafe(run(), background.loop())
     try:
+        # A signal that another thread receives does not wake this one, which has to handle it.
+        while for_signals and not future.done():
+            concurrent.futures.wait([future], _SIGNAL_CHECK_SECONDS)
         return future.result()
     finally:
         future.cancel()
 
 
-async def in_thread(function: Callable[[], None]) -> None:
+async def in_thread(function: Callable[[], T], name: str, *, outlasts_cancel: bool = False) -> T:
     """Runs a function in a thread that does not keep the process alive.
 
-    A thread cannot be interrupted, so the first cancellation still waits for it.
+    A thread cannot be interrupted. With `outlasts_cancel`, a cancelled task still waits for it.
     """
     loop = asyncio.get_running_loop()
     ended = asyncio.Event()
+    results: list[T] = []
     failures: list[BaseException] = []
 
     def run() -> None:
         try:
-            function()
+            results.append(function())
         except BaseException as failure:
             failures.append(failure)
-        loop.call_soon_threadsafe(ended.set)
+        # The loop may have been closed meanwhile.
+        with suppress(RuntimeError):
+            loop.call_soon_threadsafe(ended.set)
 
-    threading.Thread(target=run, name="duetdb handler", daemon=True).start()
-    with suppress(asyncio.CancelledError):
-        await ended.wait()
+    threading.Thread(target=run, name=name, daemon=True).start()
+    if outlasts_cancel:
+        with suppress(asyncio.CancelledError):
+            await ended.wait()
     await ended.wait()
-    for failure in failures:
-        # SystemExit would end the loop, and with it every client of the process.
-        raise failure if isinstance(failure, Exception) else RuntimeError(repr(failure))
+    if failures:
+        raise failures[0]
+    return results[0]

@@ -1,6 +1,37 @@
-"""Checks keyword arguments that a TypedDict describes."""
+"""Checks keyword arguments."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
+from numbers import Integral, Real
+from ssl import SSLContext
+from typing import Any, TypeVar
+from uuid import UUID
+
+T = TypeVar("T")
+
+# The types of each option, and their name in an error.
+_TEXT: tuple[Any, str] = (str, "a str")
+_NUMBER: tuple[Any, str] = (Real, "a number")
+_TYPES: dict[str, tuple[Any, str]] = {
+    "after": _TEXT,
+    "as_user": ((str, UUID), "the name of a user"),
+    "columns": (Iterable, "a list of names"),
+    "concurrency": (Integral, "an int"),
+    "files": (Mapping, "a dict of Upload"),
+    "grace_seconds": _NUMBER,
+    "idempotency_key": ((str, bytes), "a str"),
+    "last": ((Integral, str), "an int"),
+    "lease_seconds": _NUMBER,
+    "namespace": _TEXT,
+    "password": _TEXT,
+    "retry_for": _NUMBER,
+    "ssl": ((SSLContext, str, bool), "an SSLContext"),
+    "timeout": _NUMBER,
+    "timeout_seconds": _NUMBER,
+    "token": ((str, Callable), "a str or a function"),
+    "user": _TEXT,
+    "vectors": _TEXT,
+    "where": ((Mapping, str), "a dict or a str"),
+}
 
 
 def check_options(given: Mapping[str, object], known: type) -> None:
@@ -8,3 +39,25 @@ def check_options(given: Mapping[str, object], known: type) -> None:
     if unknown := given.keys() - known.__annotations__.keys():
         names = ", ".join(known.__annotations__)
         raise TypeError(f"unknown argument {min(unknown)!r}; the options are {names}")
+    check_values(**given)
+
+
+def check_values(**given: Any) -> None:
+    """Raises TypeError or ValueError for an option that has no meaning. None is the default."""
+    for name, value in given.items():
+        if value is None:
+            continue
+        types, expected = _TYPES[name]
+        if not isinstance(value, types) or (isinstance(value, bool) and name != "ssl"):
+            raise TypeError(f"{name} must be {expected}, not {type(value).__name__}")
+        if isinstance(value, Real) and value != value:
+            raise ValueError(f"{name} must not be NaN")
+        if name == "timeout" and value < 0:
+            raise ValueError(f"timeout must not be negative, but is {value}")
+        if name == "as_user" and value == "":
+            raise ValueError("as_user must not be empty")
+
+
+def or_default(value: T | None, default: T) -> T:
+    """Returns the value of an option, which may be 0."""
+    return default if value is None else value

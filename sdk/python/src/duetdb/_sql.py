@@ -2,23 +2,38 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from ._errors import Error
-from ._values import Row, decoder, encode
+from ._json import dumps, loads, utf8
+from ._values import Row, Vectors, decoder, encode
 
 Params: TypeAlias = Sequence[object]
-#: A statement as the server takes it: `sql`, `params` and `param_types`.
-Statement: TypeAlias = dict[str, Any]
 
-_TOO_LARGE_TO_REPEAT = "Already done; the result was too large to be stored"
+
+class Statement(NamedTuple):
+    """A statement that can be sent. Later changes of the program's values do not affect it."""
+
+    #: The text in UTF-8.
+    sql: bytes
+    #: The parameters as a JSON array, if there are any.
+    params: bytes = b""
+    types: tuple[str | None, ...] = ()
+
+    def members(self) -> bytes:
+        """Returns the statement as a JSON object without its braces."""
+        sql = b'"sql":' + dumps(self.sql.decode()).encode()
+        if not self.params:
+            return sql
+        return b'%b,"params":%b,"param_types":%b' % (sql, self.params, dumps(self.types).encode())
 
 
 class Result(list[Row]):
     """The rows of a statement, each a dict by the names of the columns."""
 
-    def __init__(self, body: Mapping[str, Any]) -> None:
-        if body.get("message") == _TOO_LARGE_TO_REPEAT:
+    def __init__(self, body: Mapping[str, Any], vectors: Vectors = "strings") -> None:
+        # Older nodes have only the tag.
+        if body.get("result_lost") or body.get("tag") == "DONE":
             message = "the write was committed, but its result was lost; do not repeat it"
             raise Error(message, "RESULT_LOST", maybe_applied=True)
         schema = body.get("schema", [])
@@ -26,7 +41,7 @@ class Result(list[Row]):
         self.columns: list[str] = [column["name"] for column in schema]
         #: The number of returned or affected rows.
         self.row_count: int = body["row_count"]
-        decoders = [decoder(column) for column in schema]
+        decoders = [decoder(column, vectors) for column in schema]
         for cells in body.get("rows") or []:
             named = zip(self.columns, decoders, cells, strict=True)
             self.append({name: decode(cell) for name, decode, cell in named})
@@ -34,8 +49,11 @@ class Result(list[Row]):
 
 def statement(sql: str, params: Params = (), as_user: str | None = None) -> Statement:
     """Returns a statement with its parameters, which runs on the rows of `as_user` if given."""
+    if not isinstance(sql, str):
+        raise TypeError(f"the statement must be a str, not {type(sql).__name__}")
     if isinstance(params, str | bytes | Mapping):
         raise TypeError("params must be a list with the values of $1, $2 and so on")
+    params = [] if params is None else list(params)
     if as_user is not None:
         user = f"${len(params) + 1}"
         if re.search(rf"\{user}\b", sql):
@@ -45,10 +63,12 @@ def statement(sql: str, params: Params = (), as_user: str | None = None) -> Stat
             params = [*params, as_user]
         # The line break ends a comment.
         sql = f"EXECUTE AS USER {user} ({sql.rstrip().rstrip(';')}\n)"
+    text = utf8(sql, "the statement")
     if not params:
-        return {"sql": sql}
+        return Statement(text)
     values, types = zip(*map(encode, params), strict=True)
-    return {"sql": sql, "params": values, "param_types": types}
+    encoded = (utf8(value, f"the parameter ${at + 1}") for at, value in enumerate(values))
+    return Statement(text, b"[%b]" % b",".join(encoded), types)
 
 
 def literal(text: str) -> str:
@@ -70,10 +90,12 @@ def equalities(values: Mapping[str, object]) -> str:
     """Returns the condition that each of these columns has its value."""
 
     def test(value: object) -> str:
-        cell, _ = encode(value)
+        text = utf8(encode(value)[0], "the condition").decode()
+        cell = loads(text)
         if isinstance(cell, list):
             raise TypeError("a condition cannot compare a column with a list")
-        return "IS NULL" if cell is None else f"= {literal(str(cell))}"
+        text = str(cell) if isinstance(cell, str | bool) else text
+        return "IS NULL" if cell is None else f"= {literal(text)}"
 
     tests = (f"{identifier(name)} {test(value)}" for name, value in values.items())
     return " AND ".join(tests) or "true"

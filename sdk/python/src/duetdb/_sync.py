@@ -3,16 +3,26 @@
 import inspect
 import os
 import sys
-from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Generator,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from typing import Self, TypeVar, Unpack
 
-from ._client import AsyncClient, AsyncTransaction, ClientOptions, SqlOptions
+from ._client import AsyncClient, ClientOptions, SqlOptions
+from ._handlers import HANDLER_RETURNED, check_handler, check_result
 from ._job import AsyncJob, Message
 from ._live import Change, Query
 from ._loop import background, in_thread, wait
 from ._signals import stop_at_signals
 from ._sql import Params, Result
-from ._values import File, Row
+from ._transaction import AsyncTransaction
+from ._values import File, Row, Upload
 from ._worker import AsyncWorker, WorkerOptions
 
 T = TypeVar("T")
@@ -59,15 +69,22 @@ class Job(Message):
 
     @property
     def cancelled(self) -> bool:
-        """True if the lease is lost or the worker has run out of time. The handler should end."""
-        return self._job._lease.is_lost
+        """True after a lost lease, a timeout or the grace time. The handler should end."""
+        return self._job._lease.writes.is_closed
 
-    def write(self, sql: str, params: Params = (), *, as_user: bool = True) -> None:
-        """Adds a statement to the transaction that acknowledges the message.
+    def write(
+        self,
+        sql: str,
+        params: Params = (),
+        *,
+        as_user: bool | str = True,
+        files: Mapping[str, Upload] | None = None,
+    ) -> None:
+        """Adds a statement, with its values and files as they are now, to the job's commit.
 
-        It runs as the message's user. SHARED tables need `as_user=False`.
+        It runs as the message's user, or as the one named. SHARED tables need `as_user=False`.
         """
-        self._job.write(sql, params, as_user=as_user)
+        self._job.write(sql, params, as_user=as_user, files=files)
 
     def query(self, sql: str, params: Params = ()) -> Result:
         """Runs a query now, as the message's user. It does not see the job's writes."""
@@ -102,6 +119,13 @@ class Worker:
 
         Raises an error that no retry can cure, such as an unknown topic.
         """
+        self._wait(self._worker.run, signals)
+
+    def run_until_idle(self, *, signals: bool = True) -> None:
+        """Same as `run`, but also returns when no message is ready and no handler runs."""
+        self._wait(self._worker.run_until_idle, signals)
+
+    def _wait(self, run: Callable[..., Awaitable[None]], signals: bool) -> None:
         loop = background.loop()
 
         # `self.stop` takes a lock, which a signal handler must not do.
@@ -109,7 +133,7 @@ class Worker:
             loop.call_soon_threadsafe(self._worker.stop)
 
         with stop_at_signals(stop, signals):
-            wait(self._worker.run(signals=False))
+            wait(run(signals=False), for_signals=signals)
 
     def stop(self) -> None:
         """Takes no more messages, and lets the handlers finish. A second call cancels them."""
@@ -143,6 +167,14 @@ class Client:
         """Closes the connections."""
         wait(self._client.close())
 
+    def forget_token(self) -> None:
+        """Lets the next call ask for a new token, for example after another user has signed in.
+
+        Calls and transactions that have begun keep their user. Another user ends the subscriptions.
+        """
+        # The loop runs this before any later call.
+        background.loop().call_soon_threadsafe(self._client.forget_token)
+
     def sql(self, sql: str, params: Params = (), **options: Unpack[SqlOptions]) -> Result:
         """Runs a statement with the values of `$1`, `$2` and so on. A write takes effect once.
 
@@ -171,7 +203,7 @@ class Client:
         return _blocking(self._client.follow(table, after=after, **query))
 
     def live(self, table: str, **query: Unpack[Query]) -> Generator[list[Row], None, None]:
-        """Yields all rows of a table, at first and after each change. It resumes by itself."""
+        """Yields all rows of a table, at first and after each commit. It resumes by itself."""
         return _blocking(self._client.live(table, **query))
 
     def worker(
@@ -184,16 +216,18 @@ class Client:
         """Returns a worker that calls `handler` for each message, each time in a new thread."""
 
         def call(job: AsyncJob) -> None:
-            result: object = handler(Job(job))  # type: ignore[func-returns-value]
-            if inspect.isawaitable(result) or inspect.isgenerator(result):
-                # Its body has not run, so the message must not be acknowledged.
+            try:
+                result: object = handler(Job(job))  # type: ignore[func-returns-value]
+            finally:
+                job._lease.writes.close(HANDLER_RETURNED)
+            check_result(result, "it must be a plain function; see AsyncClient")
+            if inspect.isawaitable(result):
                 raise TypeError("the handler must be a plain function; see AsyncClient")
 
-        if inspect.isgeneratorfunction(handler):
-            raise TypeError("the handler is a generator; pass its tokens to job.stream")
+        def in_its_thread(job: AsyncJob) -> Awaitable[None]:
+            return in_thread(lambda: call(job), "duetdb handler", outlasts_cancel=True)
+
+        check_handler(handler)
         if inspect.iscoroutinefunction(handler):
             raise TypeError("the handler is async; use AsyncClient")
-        worker = self._client.worker(
-            topic, group, lambda job: in_thread(lambda: call(job)), **options
-        )
-        return Worker(worker)
+        return Worker(self._client.worker(topic, group, in_its_thread, **options))

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Iterator
 
-from ._errors import LeaseLost
+from ._json import join_surrogates
 from ._lease import Lease
 from ._sql import qualified, statement
 
@@ -26,6 +26,8 @@ class TokenWriter:
                         VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING"""
         self._tokens: list[str] = []
         self._unsent = ""
+        # The first half of a surrogate pair, which waits for the next token.
+        self._half = ""
         self._next_write_at = 0.0
         self._writing: asyncio.Task[None] | None = None
 
@@ -33,7 +35,14 @@ class TokenWriter:
         """Adds a token without waiting. Raises the error of an earlier write."""
         if not isinstance(token, str):
             raise TypeError(f"a token must be a str, not {type(token).__name__}")
+        token, self._half = self._half + token, ""
+        if "\ud800" <= token[-1:] <= "\udbff":
+            token, self._half = token[:-1], token[-1]
+        self._append(token)
+
+    def _append(self, token: str) -> None:
         self._lease.check()
+        token = join_surrogates(token)
         self._tokens.append(token)
         self._unsent += token
         if self._writing and self._writing.done():
@@ -43,6 +52,8 @@ class TokenWriter:
 
     async def finish(self) -> str:
         """Waits for the last write, and returns the whole text."""
+        if self._half:
+            self._append(self._half)
         if self._writing:
             await self._writing
         return "".join(self._tokens)
@@ -60,8 +71,4 @@ class TokenWriter:
             self._next_write_at = time.monotonic() + _PAUSE_SECONDS
             text, self._unsent = self._unsent[:_ROW_CHARACTERS], self._unsent[_ROW_CHARACTERS:]
             params = [self._question, lease.id, next(self._numbers), text]
-            try:
-                await lease.write(statement(self._sql, params, lease.message.get("user")))
-            except LeaseLost:
-                lease.is_lost = True
-                raise
+            await lease.write(statement(self._sql, params, lease.message.get("user")))

@@ -1,16 +1,17 @@
 """Sends requests: chooses a node, keeps a valid token, and retries."""
 
 import asyncio
-import inspect
+import logging
 import random
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from ssl import SSLContext
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal, cast
 
 import httpx
 
+from ._credentials import ISSUER, Bearer, Credentials, Token, TokenFailure, User, another_user
 from ._errors import (
     AuthenticationError,
     Error,
@@ -19,12 +20,19 @@ from ._errors import (
     WriteConflict,
     from_response,
 )
+from ._json import loads
+from ._nodes import Interrupted, Node, Nodes, WatchedStream
 
-Token: TypeAlias = str | Callable[[], str] | Callable[[], Awaitable[str]]
+log = logging.getLogger("duetdb")
 
 _CONNECT_SECONDS = 3.0
 # The client waits this much longer than the deadline, so that the server's own error arrives.
 _GRACE_SECONDS = 2.0
+# The longest deadline that the server takes.
+_DEADLINE_MAX_SECONDS = 600
+# A call of the program waits at least this long for the token function, and others at most.
+_TOKEN_CALL_SECONDS = 30
+_TOKEN_BACKGROUND_SECONDS = 10
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout)
 
 
@@ -45,6 +53,12 @@ class Request:
     #: If set, the body is left unread, and may be silent for this many seconds.
     stream_silence: float | None = None
     needs_token: bool = True
+    #: True for workers and streams, to which a failure of the token function is an outage.
+    is_background: bool = False
+    #: The token that it was last sent with. If it begins with one, it keeps that token's user.
+    bearer: Bearer | None = None
+    #: Becomes true when an attempt fails that may have taken effect.
+    is_in_doubt: bool = False
 
 
 def backoff(failures: int) -> float:
@@ -63,127 +77,184 @@ class Transport:
         retry_for: float,
         ssl: SSLContext | None,
     ) -> None:
-        self._urls = urls
-        self._node = 0
         #: True once any node has responded.
         self.has_connected = False
         self._timeout = timeout
         self._retry_for = retry_for
-        self._credentials = credentials
-        self._token: str | None = None
-        self._renewal: asyncio.Task[str] | None = None
+        self.credentials = Credentials(credentials, self._log_in)
+        self._user: User | None = None
+        self._has_reported_token = False
         # Streams and polls keep their connections, so a limit would let them block other requests.
         limits = httpx.Limits(max_connections=None, max_keepalive_connections=32)
         self._http = httpx.AsyncClient(limits=limits, verify=ssl or True)
+        self._nodes = Nodes(urls, self._http)
 
     async def close(self) -> None:
-        if self._renewal:
-            self._renewal.cancel()
+        self.credentials.close()
+        self._nodes.close()
         await self._http.aclose()
+
+    def check_user(self, bearer: Bearer | None) -> None:
+        """Raises AuthenticationError if the client has since got the token of another user."""
+        if bearer and bearer.user and self._user and bearer.user != self._user:
+            raise another_user(False)
 
     async def json(self, request: Request) -> Any:
         """Returns the body of a successful response."""
-        response = await self.send(request)
-        try:
-            return response.json()
-        except ValueError:
-            raise Error(f"{response.url} did not respond with JSON; is it a Duet node?") from None
+        return _body(await self.send(request))
 
     async def send(self, request: Request) -> httpx.Response:
         """Returns the first successful response, or raises the last error."""
         retry_for = self._retry_for if request.retry_for is None else request.retry_for
+        count = len(self._nodes.all)
         give_up_at: float | None = None
-        failures, maybe_applied, has_renewed = 0, False, False
+        failures, has_renewed, is_refused = 0, False, False
+        keeps_user = request.bearer is not None
+        # The nodes that the request has left because they seemed to hang.
+        left: list[Node] = []
         while True:
-            try:
-                token = await self._valid_token() if request.needs_token else None
-            except Error as error:
-                error.maybe_applied = maybe_applied
-                raise
-            node = self._node
-            outcome = await self._attempt(self._urls[node], request, token)
+            bearer = await self._bearer(request, keeps_user and not is_refused)
+            node = self._nodes.preferred
+            if not (failure := await self._identify(node, bearer, request.timeout, left)):
+                if keeps_user and bearer and request.bearer and bearer.user != request.bearer.user:
+                    raise another_user(request.is_in_doubt)
+                request.bearer = bearer
+            outcome = failure or await self._attempt(node, request, left)
             if isinstance(outcome, httpx.Response):
                 return outcome
-            maybe_applied |= outcome.maybe_applied
-            if token and isinstance(outcome, AuthenticationError) and not has_renewed:
+            request.is_in_doubt |= outcome.maybe_applied
+            is_refused = isinstance(outcome, AuthenticationError) and not has_renewed
+            # Only a call whose very first attempt is refused can go on as another user.
+            keeps_user |= not is_refused or bool(bearer and bearer.is_forgotten)
+            if bearer and is_refused:
                 has_renewed = True
-                if self._token == token:
-                    self._token = None
+                self.credentials.refuse(bearer)
                 continue
-            if isinstance(outcome, Unavailable) and self._node == node:
-                self._node = (node + 1) % len(self._urls)
+            if isinstance(outcome, Unavailable):
+                # The token may expire again during a long outage.
+                has_renewed = False
+                self._nodes.leave(node)
             failures += 1
             give_up_at = give_up_at or time.monotonic() + retry_for
-            ends_pass = failures % len(self._urls) == 0
+            ends_pass = failures % count == 0
             # If no node has ever responded, the URLs are probably wrong.
             is_late = time.monotonic() >= give_up_at or (ends_pass and not self.has_connected)
             if is_late or not _may_repeat(request, outcome):
                 # These errors arise before the server looks for an earlier attempt.
                 if isinstance(outcome, Unavailable | AuthenticationError | PermissionDenied):
-                    outcome.maybe_applied = maybe_applied
+                    outcome.maybe_applied = request.is_in_doubt
                 raise outcome
             if ends_pass:
-                await asyncio.sleep(backoff(failures // len(self._urls) - 1))
+                await asyncio.sleep(backoff(failures // count - 1))
+
+    async def _bearer(self, request: Request, may_keep: bool) -> Bearer | None:
+        """Returns the token for the next attempt, which can be one that the client has dropped."""
+        if not request.needs_token:
+            return None
+        if may_keep and (own := request.bearer):
+            current = self.credentials.current
+            return current if current and current.user == own.user else own
+        patience = max(self._timeout, _TOKEN_CALL_SECONDS)
+        if request.is_background:
+            patience = min(self._timeout, _TOKEN_BACKGROUND_SECONDS)
+        try:
+            bearer = await self.credentials.valid(patience)
+        except Error as error:
+            failure = error
+        else:
+            self._has_reported_token = False
+            return bearer
+        if isinstance(failure, TokenFailure) and not request.is_background:
+            if not request.is_in_doubt:
+                raise failure.reason
+        elif isinstance(failure, TokenFailure) and not self._has_reported_token:
+            self._has_reported_token = True
+            log.warning("%s; trying again", failure)
+        failure.maybe_applied = request.is_in_doubt
+        raise failure
+
+    async def _identify(
+        self, node: Node, bearer: Bearer | None, timeout: float | None, left: list[Node]
+    ) -> Error | None:
+        """Finds the user of a token. A new user interrupts the open streams."""
+        if bearer is None:
+            return None
+        if bearer.user is None:
+            me = Request("GET", "/v1/api/auth/me", timeout=timeout, bearer=bearer)
+            outcome = await self._attempt(node, me, left)
+            if isinstance(outcome, Error):
+                outcome.maybe_applied = False
+                return outcome
+            bearer.user = (ISSUER, _body(outcome)["user"]["id"])
+        if bearer.user != self._user and bearer is self.credentials.current:
+            self._user = bearer.user
+            for each in self._nodes.all:
+                each.interrupt(only_streams=True)
+        return None
 
     async def _attempt(
-        self, url: str, request: Request, token: str | None
+        self, node: Node, request: Request, left: list[Node]
     ) -> httpx.Response | Error:
-        timeout = request.timeout or self._timeout
-        headers = {"Duet-Timeout-Ms": str(max(1, round(timeout * 1000))), **request.headers}
-        if "files" in request.content:
-            # Without this header, the deadline begins after the upload.
-            del headers["Duet-Timeout-Ms"]
-            timeout = max(timeout, 30)
-        if token:
-            headers["Authorization"] = f"Bearer {token}"
-        silence = request.stream_silence or timeout + _GRACE_SECONDS
-        limits = httpx.Timeout(silence, connect=min(timeout, _CONNECT_SECONDS))
-        bound = self._http.build_request(
-            request.method, url + request.path, headers=headers, timeout=limits, **request.content
-        )
+        exchange = self._exchange(node, self._bind(node, request), request)
         try:
-            response = await self._http.send(bound, stream=request.stream_silence is not None)
-            self.has_connected = True
-            if response.is_success:
-                return response
-            await response.aread()
-            return from_response(response)
+            # If the verdict was wrong, a second one must not keep the request from ending.
+            return await (exchange if node in left else self._nodes.wait(node, exchange))
         except httpx.LocalProtocolError:
             # Its text would show the header, which may be the token.
             raise ValueError("the token or the idempotency key has invalid characters") from None
         except httpx.TransportError as cause:
+            if isinstance(cause, Interrupted):
+                left.append(node)
             return Unavailable(
-                f"no response from {url}: {str(cause) or type(cause).__name__}",
+                f"no response from {node.url}: {str(cause) or type(cause).__name__}",
                 "NO_RESPONSE",
                 retryable=True,
                 maybe_applied=not isinstance(cause, _NOT_SENT),
             )
 
-    async def _valid_token(self) -> str:
-        """Returns the current token. Concurrent requests share one login and its result."""
-        if self._token is not None:
-            return self._token
-        if self._renewal is None or self._renewal.done():
-            self._renewal = asyncio.create_task(self._renew())
-            # Do not log its error as unhandled if all requests were cancelled.
-            self._renewal.add_done_callback(lambda task: task.cancelled() or task.exception())
-        return await asyncio.shield(self._renewal)
+    def _bind(self, node: Node, request: Request) -> httpx.Request:
+        timeout = min(request.timeout or self._timeout, _DEADLINE_MAX_SECONDS)
+        headers = {"Duet-Timeout-Ms": str(max(1, round(timeout * 1000))), **request.headers}
+        if "files" in request.content:
+            # Without this header, the deadline begins after the upload.
+            del headers["Duet-Timeout-Ms"]
+            timeout = max(timeout, 30)
+        if "content" in request.content:
+            headers["Content-Type"] = "application/json"
+        if request.bearer:
+            headers["Authorization"] = f"Bearer {request.bearer.text}"
+        silence = request.stream_silence or timeout + _GRACE_SECONDS
+        limits = httpx.Timeout(silence, connect=min(timeout, _CONNECT_SECONDS))
+        url = node.url + request.path
+        return self._http.build_request(
+            request.method, url, headers=headers, timeout=limits, **request.content
+        )
 
-    async def _renew(self) -> str:
-        source = self._credentials
-        if isinstance(source, tuple):
-            login = {"json": {"user": source[0], "password": source[1]}}
-            request = Request("POST", "/v1/api/auth/login", login, needs_token=False)
-            token = (await self.json(request))["access_token"]
-        elif isinstance(source, str):
-            token = source
-        else:
-            # A plain function may block while it asks an identity provider.
-            token = await asyncio.to_thread(source)
-            if inspect.isawaitable(token):
-                token = await token
-        self._token = str(token)
-        return self._token
+    async def _exchange(
+        self, node: Node, bound: httpx.Request, request: Request
+    ) -> httpx.Response | Error:
+        is_stream = request.stream_silence is not None
+        response = await self._http.send(bound, stream=is_stream)
+        self.has_connected = True
+        if not response.is_success:
+            await response.aread()
+            return from_response(response)
+        if is_stream:
+            body = cast(httpx.AsyncByteStream, response.stream)
+            response.stream = WatchedStream(body, self._nodes, node)
+        return response
+
+    async def _log_in(self, user: str, password: str) -> str:
+        login = {"json": {"user": user, "password": password}}
+        request = Request("POST", "/v1/api/auth/login", login, needs_token=False)
+        return str((await self.json(request))["access_token"])
+
+
+def _body(response: httpx.Response) -> Any:
+    try:
+        return loads(response.content.decode())
+    except ValueError:
+        raise Error(f"{response.url} did not respond with JSON; is it a Duet node?") from None
 
 
 def _may_repeat(request: Request, error: Error) -> bool:

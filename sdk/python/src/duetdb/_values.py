@@ -2,22 +2,27 @@
 
 import json
 import math
+import mimetypes
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, fields
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from os import PathLike
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, Literal, TypeAlias
 from uuid import UUID
+
+from ._json import dumps, from_numpy, loads
 
 Row: TypeAlias = dict[str, Any]
 Decoder: TypeAlias = Callable[[Any], Any]
+Vectors: TypeAlias = Literal["strings", "numbers"]
 
 
 @dataclass(frozen=True)
 class Json:
-    """A parameter that is sent as JSON. A dict is JSON anyway, but a list is an SQL array."""
+    """A parameter that is sent as JSON. A dict is JSON anyway, but a list can be an SQL array."""
 
     value: Any
 
@@ -43,11 +48,41 @@ class Upload:
     mime: str | None = None
 
 
-def encode(value: object) -> tuple[Any, str | None]:
-    """Returns a parameter as JSON, and its SQL type if the JSON does not show it."""
+def labelled(part: str, file: Upload) -> Upload:
+    """Returns the file for `FILE('part')` with its name and type, and with a path as a Path."""
+    if not isinstance(file, Upload):
+        raise TypeError(f"the file {part!r} must be an Upload, not {type(file).__name__}")
+    source = Path(file.content) if isinstance(file.content, str | PathLike) else file.content
+    name = file.name or (source.name if isinstance(source, Path) else part)
+    mime = file.mime or mimetypes.guess_type(name)[0] or "application/octet-stream"
+    return Upload(source, name, mime)
+
+
+def encode(value: object) -> tuple[str, str | None]:
+    """Returns a parameter as JSON text, and its SQL type if the JSON does not show it."""
+    if isinstance(value, Enum):
+        return encode(value.value)
+    if isinstance(value, list | tuple):
+        return "[" + ",".join(map(_element, value)) + "]", None
+    if scalar := _scalar(value):
+        return dumps(scalar[0]), scalar[1]
+    return encode(from_numpy(value))
+
+
+def _element(value: object) -> str:
     match value:
-        case Enum():
-            return encode(value.value)
+        case float() if math.isfinite(value):
+            return float.__repr__(value)
+        case Mapping():
+            return dumps(dict(value))
+        case Json(dict() | int() | float()):
+            # These mean the same in a JSON array and in an SQL array. Other values need a text.
+            return dumps(value.value)
+    return encode(value)[0]
+
+
+def _scalar(value: object) -> tuple[object, str | None] | None:
+    match value:
         case float() if not math.isfinite(value):
             return json.dumps(value), "DOUBLE"
         case float():
@@ -73,12 +108,10 @@ def encode(value: object) -> tuple[Any, str | None]:
         case File():
             return json.dumps(asdict(value)), None
         case Json():
-            return json.dumps(value.value, allow_nan=False, ensure_ascii=False), None
+            return dumps(value.value), None
         case Mapping():
-            return encode(Json(dict(value)))
-        case list() | tuple():
-            return [encode(element)[0] for element in value], None
-    raise TypeError(f"a parameter cannot have the type {type(value).__name__}")
+            return dumps(dict(value)), None
+    return None
 
 
 def _file(text: str) -> File:
@@ -97,8 +130,9 @@ _DECODERS: dict[str, Decoder] = {
     "Time": time.fromisoformat,
     "Uuid": UUID,
     "Bytes": bytes,
-    "Json": json.loads,
+    "Json": loads,
     "File": _file,
+    "Vector": lambda text: [float(number) for number in text[1:-1].split(",")],
 }
 # The type of the elements, by PostgreSQL's object id of the array type.
 _ELEMENTS = {
@@ -115,6 +149,8 @@ _ELEMENTS = {
     2951: "Uuid",
     3807: "Json",
 }
+# The object ids of VECTOR and of its arrays.
+_VECTORS = (14000, 14001)
 
 
 def _decode(name: str, cell: Any) -> Any:
@@ -134,16 +170,20 @@ def _decode(name: str, cell: Any) -> Any:
         return cell
 
 
-def decoder(column: Mapping[str, Any], *, in_payload: bool = False) -> Decoder:
+def decoder(column: Mapping[str, Any], vectors: Vectors, *, in_payload: bool = False) -> Decoder:
     """Returns the function that converts the cells of a column. Payloads have JSON inline."""
     name = column["data_type"] if isinstance(column["data_type"], str) else "Numeric"
-    if name == "Array":
-        element = _ELEMENTS.get(column.get("pg_type", 0), "Text")
-        return lambda cell: (
-            [_decode(element, each) for each in cell] if isinstance(cell, list) else cell
-        )
+    is_array = name == "Array"
+    if vectors == "numbers" and column.get("pg_type") in _VECTORS:
+        name = "Vector"
+    elif is_array:
+        name = _ELEMENTS.get(column.get("pg_type", 0), "Text")
     if name == "Json" and in_payload:
         name = "Text"
+    if is_array:
+        return lambda cell: (
+            [_decode(name, each) for each in cell] if isinstance(cell, list) else cell
+        )
     return lambda cell: _decode(name, cell)
 
 

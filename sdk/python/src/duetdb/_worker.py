@@ -1,27 +1,31 @@
 """Runs a handler for each message of a consumer group."""
 
 import asyncio
+import inspect
 import logging
-from collections.abc import Awaitable, Callable
+import math
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
-from typing import Any, TypedDict, Unpack
+from typing import Any, TypedDict, TypeVar, Unpack
 
 from ._api import Api
-from ._errors import Error, LeaseLost, RetryLater
+from ._errors import LeaseLost, RetryLater, describe, is_transient
+from ._handlers import HANDLER_RETURNED, check_handler, check_result
 from ._job import AsyncJob, decode
-from ._lease import Lease
-from ._options import check_options
+from ._lease import LOST, Lease
+from ._options import check_options, or_default
+from ._polls import Polls
 from ._signals import stop_at_signals
-from ._sql import Statement
-from ._transport import Request, backoff
+from ._transport import backoff
+
+T = TypeVar("T")
 
 log = logging.getLogger("duetdb")
 
-# A stopping worker waits for its polls, because an abandoned one may have leased a message.
-_POLL_SECONDS = 2
-_POLLS_MAX = 4
 # The loss of one node is not worth a warning.
 _QUIET_FAILURES = 2
+# A worker that is out of time waits this long for its requests, and again to release messages.
+_LAST_SECONDS = 0.9
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -31,8 +35,10 @@ class WorkerOptions(TypedDict, total=False):
     concurrency: int
     #: The time after which another worker gets the messages of a dead one. Default: 15.
     lease_seconds: int
-    #: The time in which handlers can finish after `stop`. Default: 25.
+    #: The time in which handlers can finish after `stop`. It can be `math.inf`. Default: 25.
     grace_seconds: float
+    #: The time after which a handler is cancelled, and its attempt fails. Default: none.
+    timeout_seconds: float | None
 
 
 class AsyncWorker:
@@ -47,20 +53,28 @@ class AsyncWorker:
         **options: Unpack[WorkerOptions],
     ) -> None:
         check_options(options, WorkerOptions)
+        check_handler(handler)
         self._api = api
         self._topic = api.name(topic)
         self._group = group
         self._handler = handler
-        self._concurrency = options.get("concurrency", 8)
-        self._lease_seconds = options.get("lease_seconds", 15)
-        self._grace_seconds = options.get("grace_seconds", 25)
-        if self._concurrency < 1 or not 1 <= self._lease_seconds <= 3600:
-            raise ValueError("concurrency must be at least 1, and lease_seconds from 1 to 3600")
-        self._polls = asyncio.Semaphore(_POLLS_MAX)
+        self._concurrency = or_default(options.get("concurrency"), 8)
+        lease_seconds = or_default(options.get("lease_seconds"), 15)
+        if self._concurrency < 1 or lease_seconds not in range(1, 3601):
+            raise ValueError(
+                "concurrency must be at least 1, and lease_seconds a whole number from 1 to 3600"
+            )
+        self._lease_seconds = int(lease_seconds)
+        self._grace_seconds = or_default(options.get("grace_seconds"), 25)
+        self._timeout_seconds = or_default(options.get("timeout_seconds"), math.inf)
+        if self._timeout_seconds <= 0:
+            raise ValueError(f"timeout_seconds must be positive, but is {self._timeout_seconds}")
         self._stopping = asyncio.Event()
         self._out_of_time = asyncio.Event()
         self._has_reported_outage = False
         self._error: Exception | None = None
+        # A handler that ignores its cancellation outlives its job.
+        self._tasks: set[asyncio.Task[Any]] = set()
 
     def stop(self) -> None:
         """Takes no more messages, and lets the handlers finish. A second call cancels them."""
@@ -71,123 +85,175 @@ class AsyncWorker:
 
         Raises an error that no retry can cure, such as an unknown topic.
         """
+        await self._run(signals, until_idle=False)
+
+    async def run_until_idle(self, *, signals: bool = True) -> None:
+        """Same as `run`, but also returns when no message is ready and no handler runs."""
+        await self._run(signals, until_idle=True)
+
+    async def _run(self, signals: bool, *, until_idle: bool) -> None:
         loop = asyncio.get_running_loop()
 
         def stop() -> None:
             loop.call_soon_threadsafe(self.stop)
 
+        if not isinstance(signals, int | None):
+            raise TypeError(f"signals must be True or False, not {type(signals).__name__}")
+        names = (self._topic, self._group)
+        polls = Polls(self._api, *names, self._lease_seconds, until_idle=until_idle)
         with stop_at_signals(stop, signals):
-            async with asyncio.TaskGroup() as tasks:
-                timer = tasks.create_task(self._end_grace())
-                places = [tasks.create_task(self._work()) for _ in range(self._concurrency)]
-                await asyncio.wait(places)
-                timer.cancel()
+            out_of_time = self._start(self._out_of_time.wait())
+            places = [self._start(self._work(polls, out_of_time)) for _ in range(self._concurrency)]
+            working = self._start(asyncio.wait(places))
+            tasks: list[asyncio.Task[Any]] = [out_of_time, self._start(self._end_grace()), *places]
+            try:
+                await asyncio.wait([working, out_of_time], return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait([working], timeout=_LAST_SECONDS)
+            finally:
+                for task in tasks:
+                    task.cancel()
+                # Cancelled polls and commits note their claims, and transactions roll back.
+                await asyncio.wait([working], timeout=_LAST_SECONDS / 3)
+                for task in places:
+                    task.cancel()
+            giving_back = self._start(polls.give_back())
+            try:
+                await asyncio.wait([giving_back], timeout=_LAST_SECONDS)
+            finally:
+                giving_back.cancel()
         if self._error:
             raise self._error
+
+    def _start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
 
     async def _end_grace(self) -> None:
         await self._stopping.wait()
         await asyncio.sleep(self._grace_seconds)
         self._out_of_time.set()
 
-    async def _work(self) -> None:
+    async def _work(self, polls: Polls, out_of_time: asyncio.Task[Any]) -> None:
         """Handles one message after the other."""
+        try:
+            while not self._stopping.is_set() and not polls.is_idle:
+                lease = await self._poll(polls)
+                while lease:
+                    following = await self._process(lease, polls, out_of_time)
+                    polls.replace(lease, following)
+                    lease = following
+        except Exception as error:
+            self._error = self._error or error
+            self._stopping.set()
+
+    async def _poll(self, polls: Polls) -> Lease | None:
         failures = 0
-        while not self._stopping.is_set():
+        while True:
             try:
-                lease = await self._poll()
+                lease = await polls.next(self._stopping)
+                self._has_reported_outage = False
+                return lease
             except Exception as error:
-                if not (isinstance(error, Error) and (error.retryable or error.maybe_applied)):
-                    self._error = self._error or error
-                    self._stopping.set()
-                    return
+                if not is_transient(error):
+                    raise
                 if failures >= _QUIET_FAILURES and not self._has_reported_outage:
                     self._has_reported_outage = True
                     log.warning("cannot consume %s, trying again: %s", self._topic, error)
-                await asyncio.sleep(backoff(failures))
-                failures += 1
-                continue
-            failures, self._has_reported_outage = 0, False
-            while lease and not self._stopping.is_set():
-                lease = await self._process(lease)
-            if lease:
-                await self._release(lease, RetryLater(0))
+            await asyncio.sleep(backoff(failures))
+            failures += 1
 
-    async def _poll(self) -> Lease | None:
-        body = {
-            "topic_id": self._topic,
-            "group_id": self._group,
-            "start": "Earliest",
-            "limit": 1,
-            "timeout_seconds": _POLL_SECONDS,
-            "lease_seconds": self._lease_seconds,
-            "payload_format": "json",
-        }
-        request = Request("POST", "/v1/api/topics/consume", {"json": body})
-        request.timeout, request.retry_for = _POLL_SECONDS + 3, 0
-        async with self._polls:
-            if self._stopping.is_set():
-                return None
-            delivery = await self._api.transport.json(request)
-        if not delivery["messages"]:
-            return None
-        return Lease(self._api, self._group, self._lease_seconds, delivery)
-
-    async def _process(self, lease: Lease) -> Lease | None:
+    async def _process(
+        self, lease: Lease, polls: Polls, out_of_time: asyncio.Task[Any]
+    ) -> Lease | None:
         """Runs the handler while the lease lasts, and commits or releases the message.
 
         Returns the next message if the commit has leased it.
         """
-        writes: list[Statement] = []
-        handling = asyncio.create_task(self._handle(lease, writes))
-        keeping = asyncio.create_task(lease.keep())
-        out_of_time = asyncio.create_task(self._out_of_time.wait())
-        tasks: list[asyncio.Task[Any]] = [handling, keeping, out_of_time]
+        if self._stopping.is_set():
+            await self._release(lease, RetryLater(0))
+            return None
+        overdue: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        handling = self._start(self._handle(lease, overdue))
+        keeping = self._start(lease.keep())
+        ends: list[asyncio.Future[Any]] = [handling, overdue, out_of_time]
+        reason = LOST
         try:
-            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            if handling.done():
-                return await self._finish(lease, handling, writes)
-            lease.is_lost = True
-            handling.cancel()
-            if out_of_time.done():
+            try:
+                await asyncio.wait([*ends, keeping], return_when=asyncio.FIRST_COMPLETED)
+                if overdue.done():
+                    reason = f"the handler did not end within {self._timeout_seconds} s"
+            finally:
+                lease.end_handler(reason)
+                is_cancelled = handling.cancel()
+            if overdue.done():
+                await self._fail(lease, TimeoutError(f"{reason} (timeout_seconds)"))
+            elif not is_cancelled:
+                return await self._finish(lease, handling, polls)
+            elif out_of_time.done():
                 await self._release(lease, RetryLater(0))
             else:
                 log.warning("cancelled the handler of %s: its lease is lost", self._name(lease))
                 # The handler keeps its place until it has ended.
-                await asyncio.wait([handling, out_of_time], return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             return None
         finally:
-            lease.is_lost = True
-            for task in tasks:
-                task.cancel()
-                task.add_done_callback(lambda task: task.cancelled() or task.exception())
+            keeping.cancel()
+            lease.writes.discard()
 
-    async def _handle(self, lease: Lease, writes: list[Statement]) -> None:
-        await self._handler(AsyncJob(await decode(lease), lease, writes))
+    async def _handle(self, lease: Lease, overdue: asyncio.Future[None]) -> BaseException | None:
+        """Returns what the handler raises. A task that raised SystemExit would end the loop."""
+        timer = None
+        try:
+            job = AsyncJob(await decode(lease), lease)
+            if self._timeout_seconds < math.inf:
+                loop = asyncio.get_running_loop()
+                timer = loop.call_later(self._timeout_seconds, overdue.set_result, None)
+            work: object = self._handler(job)
+            if not inspect.isawaitable(work):
+                raise TypeError("the handler must be an async function; see Client")
+            check_result(await work, "await it")
+            return None
+        except BaseException as failure:
+            return failure
+        finally:
+            lease.end_handler(HANDLER_RETURNED)
+            if timer:
+                timer.cancel()
 
     async def _finish(
-        self, lease: Lease, handling: asyncio.Task[None], writes: list[Statement]
+        self, lease: Lease, handling: asyncio.Task[BaseException | None], polls: Polls
     ) -> Lease | None:
-        try:
-            if handling.cancelled():
-                raise RuntimeError("the handler raised CancelledError")
-            handling.result()
-            return await lease.commit(writes, wants_next=not self._stopping.is_set())
-        except LeaseLost:
-            log.warning("discarded the work on %s: its lease is lost", self._name(lease))
-        except RetryLater as reason:
-            await self._release(lease, reason)
-        except Exception as error:
-            log.exception("the work on %s has failed", self._name(lease))
-            await self._release(lease, error)
+        failure = asyncio.CancelledError() if handling.cancelled() else handling.result()
+        if failure is None:
+            try:
+                return await lease.commit(not self._stopping.is_set(), polls.abandon)
+            except LeaseLost:
+                log.warning("discarded the work on %s: its lease is lost", self._name(lease))
+                return None
+            except Exception as error:
+                failure = error
+        await self._fail(lease, failure)
         return None
 
-    async def _release(self, lease: Lease, reason: Exception) -> None:
+    async def _fail(self, lease: Lease, failure: BaseException) -> None:
+        if isinstance(failure, LeaseLost):
+            log.warning("discarded the work on %s: %s", self._name(lease), describe(failure))
+        elif not isinstance(failure, RetryLater):
+            # Printing a traceback runs code of the exception, which can fail.
+            with suppress(Exception):
+                details = (type(failure), failure, failure.__traceback__)
+                log.error("the work on %s has failed", self._name(lease), exc_info=details)
+        await self._release(lease, failure)
+
+    async def _release(self, lease: Lease, reason: BaseException) -> None:
         try:
             with suppress(LeaseLost):
                 await lease.release(reason)
-        except Error as error:
-            log.warning("%s returns only when its lease ends: %s", self._name(lease), error)
+        except Exception as error:
+            name = self._name(lease)
+            log.warning("%s returns only when its lease ends: %s", name, describe(error))
 
     def _name(self, lease: Lease) -> str:
         return f"message {lease.message['partition_id']}:{lease.message['offset']} of {self._topic}"

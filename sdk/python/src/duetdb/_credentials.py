@@ -1,0 +1,145 @@
+"""Keeps the token of a client, and knows whose it is."""
+
+import asyncio
+import base64
+import contextvars
+import inspect
+import json
+import math
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from ._errors import AuthenticationError, Unavailable, describe
+from ._loop import in_thread
+
+Token: TypeAlias = str | Callable[[], str] | Callable[[], Awaitable[str]]
+#: The issuer of a token, and its name for the user.
+User: TypeAlias = tuple[str, str]
+
+#: The issuer of the cluster's own tokens.
+ISSUER = "duet"
+
+
+@dataclass(eq=False)
+class Bearer:
+    """A token for the header `Authorization`."""
+
+    text: str
+    #: None until a node has told.
+    user: User | None
+    is_forgotten: bool = False
+
+
+class TokenFailure(Unavailable):
+    """The token function has failed. `reason` is what a call of the program raises."""
+
+    def __init__(self, reason: BaseException) -> None:
+        message = f"the token function has failed: {describe(reason)}"
+        super().__init__(message, retryable=True)
+        self.reason = reason if isinstance(reason, Exception) else self
+
+
+def another_user(maybe_applied: bool) -> AuthenticationError:
+    """Returns the error of something that began with the token of an earlier user."""
+    message = "the client's token now belongs to another user"
+    return AuthenticationError(message, "TOKEN_EXPIRED", maybe_applied=maybe_applied)
+
+
+class Credentials:
+    """The source of a client's tokens. Concurrent requests share one renewal and its result."""
+
+    def __init__(
+        self, source: tuple[str, str] | Token, log_in: Callable[[str, str], Awaitable[str]]
+    ) -> None:
+        self._source = source
+        self._log_in = log_in
+        self.current: Bearer | None = None
+        self._renewal: asyncio.Future[Bearer | Exception] | None = None
+        self._asked_at = -math.inf
+        self._calls: set[asyncio.Task[None]] = set()
+
+    def close(self) -> None:
+        for call in self._calls:
+            call.cancel()
+        if self._renewal and not self._renewal.done():
+            self._renewal.set_result(RuntimeError("the client has been closed"))
+
+    def forget(self) -> None:
+        """Lets the next request ask for a token, and not share a renewal that began earlier."""
+        if self.current:
+            self.current.is_forgotten = True
+        self.current = self._renewal = None
+
+    def refuse(self, bearer: Bearer) -> None:
+        """Notes that a node has refused a token."""
+        if self.current is bearer:
+            self.current = None
+
+    async def valid(self, patience: float) -> Bearer:
+        """Returns the current token, or a new one.
+
+        A function that takes more than `patience` seconds has failed, and is called again.
+        """
+        if self.current:
+            return self.current
+        if self._renewal is None or self._renewal.done():
+            self._renewal, self._asked_at = asyncio.get_running_loop().create_future(), -math.inf
+        renewal, now = self._renewal, time.monotonic()
+        patience = patience if callable(self._source) else math.inf
+        if now - self._asked_at >= patience:
+            self._asked_at = now
+            call = asyncio.create_task(self._renew(renewal))
+            self._calls.add(call)
+            call.add_done_callback(self._calls.discard)
+        await asyncio.wait([renewal], timeout=self._asked_at + patience - now)
+        if not renewal.done():
+            raise TokenFailure(Unavailable(f"no token after {patience} s", retryable=True))
+        if isinstance(outcome := renewal.result(), Exception):
+            raise outcome
+        return outcome
+
+    async def _renew(self, renewal: asyncio.Future[Bearer | Exception]) -> None:
+        outcome: Bearer | Exception
+        try:
+            outcome = await self._ask()
+        except Exception as error:
+            outcome = TokenFailure(error) if callable(self._source) else error
+        except BaseException as error:
+            # SystemExit would end the event loop.
+            outcome = TokenFailure(error)
+        if renewal.done():
+            return
+        if isinstance(outcome, Bearer):
+            outcome.is_forgotten = renewal is not self._renewal
+            self.current = self.current if outcome.is_forgotten else outcome
+        renewal.set_result(outcome)
+
+    async def _ask(self) -> Bearer:
+        source = self._source
+        if not callable(source):
+            # Only a function can change the user.
+            text = source if isinstance(source, str) else await self._log_in(*source)
+            return Bearer(text, ("", ""))
+        # A plain function may block while it asks an identity provider.
+        context = contextvars.copy_context()
+        token: object = await in_thread(lambda: context.run(source), "duetdb token")
+        if inspect.isawaitable(token):
+            token = await token
+        if token is None or not (text := str(token)):
+            message = "the token function returned no token"
+            raise AuthenticationError(message, "MISSING_AUTHORIZATION")
+        if not (text.isascii() and text.isprintable() and text == text.rstrip()):
+            raise ValueError("the token has invalid characters")
+        return Bearer(text, _claimed_user(text))
+
+
+def _claimed_user(token: str) -> User | None:
+    """Returns the user of a JWT. The nodes check its signature."""
+    try:
+        _, payload, _ = token.split(".")
+        claims = json.loads(base64.urlsafe_b64decode(payload + "=="))
+        return claims["iss"], claims["sub"]
+    except (ValueError, KeyError, TypeError):
+        return None

@@ -11,7 +11,10 @@ CREATE USER TABLE chat.messages (
   stopped BOOLEAN NOT NULL DEFAULT false,
   error TEXT
 );
+-- These find the rows of a chat, the answer to a question, and the turns before or after one.
 CREATE INDEX ON chat.messages (chat_id);
+CREATE INDEX ON chat.messages (reply_to, chat_id);
+CREATE INDEX ON chat.messages (chat_id, coalesce(reply_to, id), reply_to NULLS FIRST);
 
 -- The parts of the answers that are being written.
 CREATE STREAM TABLE chat.tokens (

@@ -56,13 +56,32 @@ def test_python_from_a_git_url(tmp_path):
     install_python(tmp_path, f"git+file://{ROOT.resolve()}#subdirectory=sdk/python")
 
 
-def test_typescript_from_a_tarball(tmp_path):
+def install_typescript(directory, *others):
     # The package is built already, and other tests are importing its files.
-    pack = ["npm", "pack", "--ignore-scripts", "-w", "duetdb", "--pack-destination", tmp_path]
+    pack = ["npm", "pack", "--ignore-scripts", "-w", "duetdb", "--pack-destination", directory]
     check_output(pack, cwd=ROOT)
-    [tarball] = tmp_path.glob("duetdb-*.tgz")
-    (tmp_path / "package.json").write_text('{"type": "module"}')
-    check_output(["npm", "install", "--no-audit", "--no-fund", tarball], cwd=tmp_path)
+    [tarball] = directory.glob("duetdb-*.tgz")
+    (directory / "package.json").write_text('{"type": "module"}')
+    check_output(["npm", "install", "--no-audit", "--no-fund", *others, tarball], cwd=directory)
+
+
+@pytest.mark.parametrize(("version", "works"), [("6", False), ("7.0.69", False), ("7.0.70", True)])
+def test_typescript_beside_a_version_of_ai(tmp_path, version, works):
+    install_typescript(tmp_path, f"ai@{version}")
+    (tmp_path / "chat.js").write_text("""import { Client } from "duetdb";
+        import { DuetChatTransport } from "duetdb/ai";
+        const tables = { messages: "chat.messages", tokens: "chat.tokens" };
+        await new DuetChatTransport(new Client(), tables).history("none")
+          .then(() => console.log("works"), (error) => console.log(error.message));""")
+    bundle = [ROOT / "node_modules/.bin/esbuild", "--bundle", "--minify", "--format=esm"]
+    check_output([*bundle, "--outfile=bundle.js", "chat.js"], cwd=tmp_path)
+    for program in ["chat.js", "bundle.js"]:
+        printed = check_output(["node", program], cwd=tmp_path, text=True, timeout=WAIT)
+        assert ("works" if works else "needs version 7.0.70") in printed
+
+
+def test_typescript_from_a_tarball(tmp_path):
+    install_typescript(tmp_path)
     run_guide("node", "js", "js", tmp_path)
     (tmp_path / "typed.ts").write_text("""import { Client } from "duetdb";
         const { rows } = await new Client().sql<{ n: bigint }>("SELECT 1::bigint AS n");

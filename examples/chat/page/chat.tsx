@@ -1,6 +1,6 @@
 // The list of chats and the open one. Everything that they show is a live row.
 
-import { AuthenticationError, currentAnswer, type Client, type TokenRow } from "duetdb";
+import { AuthenticationError, type Client } from "duetdb";
 import { useLiveRows } from "duetdb/react";
 import { useEffect, useSyncExternalStore, type ReactNode } from "react";
 
@@ -30,8 +30,7 @@ function onHashChange(listener: () => void): () => void {
 export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
   const chatId = useSyncExternalStore(onHashChange, () => location.hash.slice(1) || "first");
   const messages = useLiveRows<Message>(db, "chat.messages", { last: 2000 });
-  const tokens = useLiveRows<TokenRow>(db, "chat.tokens");
-  const error = messages.error ?? tokens.error;
+  const { error } = messages;
   useEffect(() => {
     if (error instanceof AuthenticationError) onLogOut();
   }, [error, onLogOut]);
@@ -89,8 +88,7 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
             )}
             {questions.map((question) => {
               const answer = answers.get(question.id);
-              const text = answer?.body ?? currentAnswer(tokens.rows, question.id);
-              return <Exchange key={question.id} {...{ db, question, answer, text }} />;
+              return <Exchange key={question.id} {...{ db, question, answer }} />;
             })}
             {error && <p role="alert">{error.message}</p>}
           </div>

@@ -1,6 +1,7 @@
 // A question and its answer.
 
-import type { Client, FileCell } from "duetdb";
+import { currentAnswer, type Client, type FileCell, type TokenRow } from "duetdb";
+import { useLiveRows } from "duetdb/react";
 import { useEffect, useState, type ReactNode } from "react";
 
 import type { Message } from "../src/shared.js";
@@ -9,13 +10,11 @@ interface Props {
   db: Client;
   question: Message;
   answer: Message | undefined;
-  /** The answer, or as much of it as the worker has streamed. */
-  text: string;
 }
 
 const PREVIEW_MAX_BYTES = 10_000_000;
 
-export function Exchange({ db, question, answer, text }: Props): ReactNode {
+export function Exchange({ db, question, answer }: Props): ReactNode {
   return (
     <>
       <article className="question">
@@ -23,10 +22,21 @@ export function Exchange({ db, question, answer, text }: Props): ReactNode {
         {question.body && <p>{question.body}</p>}
       </article>
       <article className="answer" aria-busy={!answer}>
-        <p>{text}</p>
+        {answer ? <p>{answer.body}</p> : <Streamed db={db} question={question.id} />}
         {answer?.stopped && <small>Stopped</small>}
         {answer?.error && <small role="alert">No answer: {answer.error}</small>}
       </article>
+    </>
+  );
+}
+
+/** Shows as much of an answer as the worker has streamed. */
+function Streamed({ db, question }: { db: Client; question: string }): ReactNode {
+  const { rows, error } = useLiveRows<TokenRow>(db, "chat.tokens", { where: { question } });
+  return (
+    <>
+      <p>{currentAnswer(rows, question)}</p>
+      {error && <small role="alert">{error.message}</small>}
     </>
   );
 }

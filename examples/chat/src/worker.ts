@@ -7,8 +7,14 @@ import { Client, type Job } from "duetdb";
 import { answer, type Part, type Turn } from "./model.js";
 import type { Message } from "./shared.js";
 
-const REPLY = `INSERT INTO chat.messages (chat_id, author, reply_to, body, stopped, error)
-               SELECT chat_id, 'agent', id, $2, $3, $4 FROM chat.messages WHERE id = $1`;
+// The id of an answer follows from its question, so there is only one. After a redrive the answer
+// replaces the apology, and an apology that comes late changes nothing.
+const REPLY = `
+  INSERT INTO chat.messages AS stored (id, chat_id, author, reply_to, body, stopped, error)
+  SELECT id || '-answer', chat_id, 'agent', id, $2, $3, $4 FROM chat.messages WHERE id = $1
+  ON CONFLICT (id) DO UPDATE
+  SET body = excluded.body, stopped = excluded.stopped, error = excluded.error
+  WHERE stored.error IS NOT NULL`;
 /** The largest attachments that the model gets, in bytes. */
 const [TEXT_MAX, IMAGE_MAX] = [20_000, 5_000_000];
 

@@ -113,7 +113,7 @@ describe("with a model", () => {
     answer.say("One ");
     await shows(page, "One", { busy: true });
 
-    const stream = page.waitForResponse(/chat\.tokens\/stream/);
+    const stream = page.waitForResponse(/\/tables\/.*stream/);
     await page.reload();
     await shows(page, "One", { busy: true });
     answer.say("two ");

@@ -2,210 +2,170 @@
 
 import type { ChatTransport, UIMessage, UIMessageChunk } from "ai";
 
-import { currentAnswer, type TokenRow } from "./answers.js";
+import type { TokenRow } from "./answers.js";
+import { answerId, completeAnswers, fileOf, message } from "./chat/messages.js";
+import { writeAnswer } from "./chat/stream.js";
+import { ChatTable } from "./chat/table.js";
+import { requireSupportedAi } from "./chat/version.js";
+import { ChatWatch, QuestionDeleted } from "./chat/watch.js";
 import type { Client } from "./client.js";
-import { literal, qualified } from "./sql.js";
-import type { FileCell } from "./values.js";
-
-interface MessageRow {
-  id: string;
-  body: string;
-  reply_to: string | null;
-  attachment: FileCell | null;
-  error: string | null;
-}
+import { checked, TEXT } from "./options.js";
+import { abortable } from "./waiting.js";
 
 type Transport = ChatTransport<UIMessage>;
 type Chunks = ReadableStream<UIMessageChunk>;
+
+/** A question whose whole answer a chat has not got. */
+interface Unfinished {
+  question: string;
+  /** The messages of that chat. */
+  messages: UIMessage[];
+}
+
+const TIMEOUT_SECONDS = 120;
+/** The server looks up at most this many values in an index. */
+const LAST_QUESTIONS_MAX = 1000;
 
 /** Stores each question as a row, and streams the answer that a worker writes. */
 export class DuetChatTransport implements Transport {
   /** Each answer is replayed from its start. */
   readonly resumeStreamIsReplay = true;
-  readonly #table: string;
+  readonly #timeoutSeconds: number;
   /** The ids of the rows of this page's questions, by the ids that `useChat` gave them. */
   readonly #rowIds = new Map<string, string>();
-  /** The question in each chat whose answer was missing in `history`, and may have come since. */
-  readonly #unanswered = new Map<string, string>();
+  /** By the id of the chat. The answer may have been stored since. */
+  readonly #unfinished = new Map<string, Unfinished>();
 
+  /**
+   * An answer fails after `timeoutSeconds` without a new token, by default 120. That ends the chat
+   * of a question which has become a dead letter. `Infinity` waits for ever.
+   */
   constructor(
     private readonly client: Client,
     private readonly tables: { messages: string; tokens: string },
+    options: { timeoutSeconds?: number } = {},
   ) {
-    this.#table = qualified(tables.messages);
+    checked(options, { timeoutSeconds: TEXT });
+    const { timeoutSeconds = TIMEOUT_SECONDS } = options;
+    if (typeof timeoutSeconds !== "number" || !(timeoutSeconds > 0)) {
+      throw new TypeError(`timeoutSeconds must be a positive number, not ${timeoutSeconds}`);
+    }
+    this.#timeoutSeconds = timeoutSeconds;
   }
 
-  /** Returns the stored messages of a chat, for the option `messages` of `useChat`. */
-  async history(chatId: string): Promise<UIMessage[]> {
-    const sql = `SELECT * FROM ${this.#table} WHERE chat_id = $1 ORDER BY id`;
-    const { rows } = await this.client.sql<MessageRow>(sql, [chatId]);
-    const answers = new Map(rows.map((row) => [row.reply_to, row]));
-    const questions = rows.filter((row) => row.reply_to === null);
-    const last = questions.at(-1);
-    if (last && !answers.has(last.id)) this.#unanswered.set(chatId, last.id);
-    else this.#unanswered.delete(chatId);
-    return questions.flatMap((question) => {
+  /**
+   * Returns the stored messages of a chat, for the option `messages` of `useChat`. With `last`, it
+   * returns only so many of the latest questions, at most 1,000, with their answers.
+   */
+  async history(chatId: string, options: { last?: number } = {}): Promise<UIMessage[]> {
+    checkNames(options, "last");
+    const { last } = options;
+    if (last !== undefined && !(Number.isInteger(last) && last > 0 && last <= LAST_QUESTIONS_MAX)) {
+      throw new TypeError(`last must be an integer from 1 to ${LAST_QUESTIONS_MAX}, not ${last}`);
+    }
+    await requireSupportedAi();
+    const [questions, answers] = await this.#table(chatId).exchanges(last);
+    const messages = questions.flatMap((question) => {
       const answer = answers.get(question.id);
       const asked = message(question.id, "user", question);
       return answer ? [asked, message(answerId(question.id), "assistant", answer)] : [asked];
     });
+    const question = questions.at(-1)?.id;
+    if (question !== undefined && !answers.has(question)) {
+      this.#unfinished.set(chatId, { question, messages });
+    } else if (this.#unfinished.get(chatId)?.question !== question) {
+      this.#unfinished.delete(chatId);
+    }
+    return messages;
   }
 
   async sendMessages(options: Parameters<Transport["sendMessages"]>[0]): Promise<Chunks> {
     const { chatId, messages, abortSignal, trigger } = options;
-    const question = messages.at(-1);
-    if (question?.role !== "user") throw new TypeError("the last message must be the user's");
-    const body = question.parts.map((part) => (part.type === "text" ? part.text : "")).join("");
-    // If the message is stored already, the user has edited it or wants another answer.
-    const stored = await this.client.sql<MessageRow>(
-      `SELECT id, attachment FROM ${this.#table} WHERE chat_id = $1 AND id = $2`,
-      [chatId, this.#rowIds.get(question.id) ?? question.id],
-    );
-    const [earlier] = stored.rows;
-    const file = earlier && trigger === "regenerate-message" ? undefined : await fileOf(question);
-    const id = await this.#ask(chatId, body, file, earlier);
-    this.#rowIds.set(question.id, id);
-    this.#unanswered.delete(chatId);
-    return this.#answer(id, abortSignal);
+    const asked = messages.at(-1);
+    if (asked?.role !== "user") throw new TypeError("the last message must be the user's");
+    await requireSupportedAi();
+    const body = asked.parts.map((part) => (part.type === "text" ? part.text : "")).join("");
+    const table = this.#table(chatId);
+    // The watch begins before the question exists, so nothing has to search for its answer.
+    const watch = new ChatWatch(table);
+    try {
+      // If the message is stored already, the user has edited it or wants another answer.
+      const earlier = await table.find(this.#rowIds.get(asked.id) ?? asked.id);
+      const stored = earlier?.attachment ?? null;
+      const isUnchanged = earlier && trigger === "regenerate-message";
+      const file = isUnchanged ? stored : await fileOf(asked, stored);
+      // A chat that disconnects now has still asked.
+      await abortable(watch.ready, abortSignal).catch((error: unknown) => {
+        if (!abortSignal?.aborted) throw error;
+      });
+      const question = await table.ask(body, file, earlier);
+      this.#rowIds.set(asked.id, question);
+      return this.#answer(chatId, { question, messages }, watch, abortSignal);
+    } catch (error) {
+      watch.close();
+      throw error;
+    }
   }
 
   async reconnectToStream(
     options: Parameters<Transport["reconnectToStream"]>[0],
   ): Promise<Chunks | null> {
     const { chatId, abortSignal } = options;
-    const sql = `SELECT id, reply_to FROM ${this.#table} WHERE chat_id = $1
-                 ORDER BY coalesce(reply_to, id) DESC, reply_to NULLS LAST LIMIT 1`;
-    const [last] = (await this.client.sql<MessageRow>(sql, [chatId])).rows;
-    const question = this.#unanswered.get(chatId) ?? (last?.reply_to === null ? last.id : null);
-    return question === null ? null : this.#answer(question, abortSignal);
+    await requireSupportedAi();
+    const unfinished = this.#unfinished.get(chatId);
+    if (unfinished) return this.#answer(chatId, { ...unfinished }, undefined, abortSignal);
+    const table = this.#table(chatId);
+    const [last] = await table.lastQuestions(1);
+    if (!last || (await table.answers([last.id], 1)).size > 0) return null;
+    return this.#answer(chatId, { question: last.id, messages: [] }, undefined, abortSignal);
   }
 
   /** Asks the worker to stop. The `stop` of `useChat` only disconnects, as a reload does. */
   async stop(chatId: string): Promise<void> {
-    await this.client.sql(
-      `UPDATE ${this.#table} SET stopped = true WHERE chat_id = $1 AND reply_to IS NULL AND id NOT IN
-         (SELECT reply_to FROM ${this.#table} WHERE chat_id = $1 AND reply_to IS NOT NULL)`,
-      [chatId],
-    );
+    await this.#table(chatId).stop();
   }
 
-  /** Inserts a question, which replaces `earlier` and the messages after it. Returns its id. */
-  async #ask(chatId: string, body: string, file?: File, earlier?: MessageRow): Promise<string> {
-    const insert = (attachment: string): string =>
-      `INSERT INTO ${this.#table} (chat_id, author, body, attachment)
-       VALUES ($1, 'user', $2, ${attachment}) RETURNING id`;
-    const remove = `DELETE FROM ${this.#table} WHERE chat_id = $1 AND coalesce(reply_to, id) >= $2`;
-    if (!file) {
-      const results = await this.client.batch([
-        ...(earlier ? [[remove, [chatId, earlier.id]] as const] : []),
-        [insert("$3"), [chatId, body, earlier?.attachment ?? null]],
-      ]);
-      return results.at(-1)?.rows[0]?.id as string;
-    }
-    // A request with a file can have only one statement.
-    const { rows } = await this.client.sql(insert("FILE('file')"), [chatId, body], {
-      files: { file },
-    });
-    const id = rows[0]?.id as string;
-    if (earlier) {
-      await this.client.sql(`${remove} AND coalesce(reply_to, id) < $3`, [chatId, earlier.id, id]);
-    }
-    return id;
+  #table(chatId: string): ChatTable {
+    return new ChatTable(this.client, this.tables.messages, chatId);
   }
 
-  /** Streams the answer to a question from its start. */
-  #answer(question: string, signal?: AbortSignal): Chunks {
-    const where = `id = ${literal(question)} OR reply_to = ${literal(question)}`;
-    const messages = this.client.live<MessageRow>(this.tables.messages, { where });
-    const tokens = this.client.live<TokenRow>(this.tables.tokens, { where: { question } });
-    let leave = (): void => undefined;
+  /** Streams an answer from its start. `opened` is a watch that is older than the question. */
+  #answer(chatId: string, own: Unfinished, opened?: ChatWatch, signal?: AbortSignal): Chunks {
+    const { question, messages } = own;
+    const table = this.#table(chatId);
+    const watch = opened ?? new ChatWatch(table);
+    const source = {
+      question,
+      answer: watch.answer(question, opened !== undefined),
+      tokens: this.client.live<TokenRow>(this.tables.tokens, { where: { question } }),
+      timeoutSeconds: this.#timeoutSeconds,
+      // A failure here must not cost this answer, and the next question tries again.
+      prepare: () => completeAnswers(messages, table, this.#rowIds).catch(() => undefined),
+    };
+    const ended = new AbortController();
+    // The chat can also disconnect after the last chunk was written, and before it has read that.
+    const disconnect = (): void => {
+      if (ended.signal.aborted) return;
+      const latest = this.#unfinished.get(chatId)?.question ?? question;
+      if (latest === question) this.#unfinished.set(chatId, { ...own });
+      ended.abort(signal?.reason);
+    };
+    const finish = (): void => {
+      if (this.#unfinished.get(chatId) === own) this.#unfinished.delete(chatId);
+    };
+    this.#unfinished.set(chatId, own);
+    signal?.addEventListener("abort", disconnect, { once: true });
+    if (signal?.aborted) disconnect();
     return new ReadableStream({
       start(output) {
-        const text = new TextChunks(output, answerId(question));
-        const fail = (error: unknown): void => {
-          leave();
-          output.error(error);
-        };
-        let hasEnded = false;
-        const update = (): void => {
-          if (hasEnded) return;
-          const [stored, streamed] = [messages.getSnapshot(), tokens.getSnapshot()];
-          const error = stored.error ?? streamed.error;
-          if (error) return fail(error);
-          if (stored.status === "live" && stored.rows.length === 0) {
-            return fail(new Error("the question was deleted"));
-          }
-          const answer = stored.rows.find((row) => row.reply_to === question);
-          text.show(answer ? answer.body : currentAnswer(streamed.rows, question));
-          if (!answer) return;
-          leave();
-          text.finish(answer.error);
-        };
-        const abort = (): void => fail(signal?.reason);
-        const subscriptions = [messages.subscribe(update), tokens.subscribe(update)];
-        leave = () => {
-          hasEnded = true;
-          signal?.removeEventListener("abort", abort);
-          for (const unsubscribe of subscriptions) unsubscribe();
-        };
-        signal?.addEventListener("abort", abort);
-        if (signal?.aborted) abort();
+        void writeAnswer(output, source, ended.signal)
+          .then(finish, (error: unknown) => {
+            if (error instanceof QuestionDeleted) finish();
+            output.error(error);
+          })
+          .finally(() => watch.close());
       },
-      cancel: () => leave(),
+      cancel: disconnect,
     });
   }
-}
-
-/** Turns the successive texts of an answer into chunks. */
-class TextChunks {
-  #shown: string | undefined;
-
-  constructor(
-    private readonly output: ReadableStreamDefaultController<UIMessageChunk>,
-    private readonly messageId: string,
-  ) {}
-
-  show(text: string): void {
-    const { output, messageId } = this;
-    if (text === (this.#shown ?? "")) return;
-    if (this.#shown === undefined || !text.startsWith(this.#shown)) {
-      // Another attempt has begun, so take back the text of the earlier one.
-      output.enqueue(
-        this.#shown === undefined ? { type: "start", messageId } : { type: "reset-step" },
-      );
-      output.enqueue({ type: "text-start", id: "text" });
-      this.#shown = "";
-    }
-    output.enqueue({ type: "text-delta", id: "text", delta: text.slice(this.#shown.length) });
-    this.#shown = text;
-  }
-
-  finish(error: string | null): void {
-    const { output, messageId } = this;
-    output.enqueue(
-      this.#shown === undefined ? { type: "start", messageId } : { type: "text-end", id: "text" },
-    );
-    output.enqueue(error ? { type: "error", errorText: error } : { type: "finish" });
-    output.close();
-  }
-}
-
-/** The id is the same in every replay, so that `useChat` replaces the message. */
-function answerId(question: string): string {
-  return `${question}-answer`;
-}
-
-function message(id: string, role: UIMessage["role"], row: MessageRow): UIMessage {
-  const { body: text, attachment, error } = row;
-  return { id, role, parts: [{ type: "text", text }], metadata: { attachment, error } };
-}
-
-async function fileOf({ parts }: UIMessage): Promise<File | undefined> {
-  const [file, another] = parts.filter((part) => part.type === "file");
-  if (!file) return undefined;
-  if (another || !/^(data|blob):/.test(file.url)) {
-    throw new TypeError("a message can have one file, with a data: or blob: URL");
-  }
-  const content = await (await fetch(file.url)).blob();
-  return new File([content], file.filename ?? "attachment", { type: file.mediaType });
 }

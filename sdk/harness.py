@@ -3,12 +3,16 @@
 import os
 import socket
 import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 ROOT = Path(__file__).parent.parent
 URLS = os.environ["DUET_URL"].split(",")
 PASSWORD = "correct horse"
 WAIT = 60
+ASK = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $1)"
+REPLY = "INSERT INTO messages (chat_id, author, body) VALUES ('', 'agent', $1) -- a comment"
 
 
 def fault(line):
@@ -29,3 +33,24 @@ def until(ask):
         assert time.monotonic() < deadline, "timed out"
         time.sleep(0.02)
     return result
+
+
+def answers(db, **options):
+    sql = "SELECT body FROM messages WHERE author = 'agent' ORDER BY body"
+    return [row["body"] for row in db.sql(sql, **options)]
+
+
+def group(root, ns, name="agent"):
+    sql = "SELECT * FROM system.consumer_groups WHERE topic_id = $1 AND group_id = $2"
+    return root.sql(sql, [f"{ns}.questions", name])[0]
+
+
+@contextmanager
+def running(worker):
+    with ThreadPoolExecutor(1) as thread:
+        run = thread.submit(worker.run)
+        try:
+            yield
+        finally:
+            worker.stop()
+            run.result(WAIT)

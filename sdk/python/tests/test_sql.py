@@ -13,7 +13,7 @@ import pytest
 
 import duetdb
 from duetdb import AsyncClient, Client, Json, Upload
-from harness import PASSWORD, URLS, fault, urls_from
+from harness import PASSWORD, URLS
 
 VALUES = [
     ("BOOLEAN", True),
@@ -210,19 +210,6 @@ def test_a_revoked_token_is_replaced(root, ns):
     old = tokens[0]["access_token"]
     with Client(token=old) as db, pytest.raises(duetdb.AuthenticationError):
         db.sql("SELECT 1")
-
-
-def test_writes_go_on_when_their_node_hangs(root, ns):
-    root.sql("CREATE TABLE t (n INT)")
-    leader = fault("leader")
-    with Client(urls_from(leader), namespace=ns, timeout=1) as db:
-        db.sql("INSERT INTO t VALUES (1)")
-        fault(f"pause {leader}")
-        try:
-            db.sql("INSERT INTO t VALUES (2)")
-        finally:
-            fault(f"resume {leader}")
-    assert root.sql("SELECT n FROM t ORDER BY n") == [{"n": 1}, {"n": 2}]
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")

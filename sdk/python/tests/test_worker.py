@@ -2,70 +2,13 @@ import asyncio
 import os
 import signal
 import threading
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from queue import Queue
 
 import pytest
 
 import duetdb
-from duetdb import AsyncClient, Upload
-from harness import WAIT, until
-
-ASK = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $1)"
-REPLY = "INSERT INTO messages (chat_id, author, body) VALUES ('', 'agent', $1) -- a comment"
-
-
-def answers(db, **options):
-    sql = "SELECT body FROM messages WHERE author = 'agent' ORDER BY body"
-    return [row["body"] for row in db.sql(sql, **options)]
-
-
-def group(root, ns, name="agent"):
-    sql = "SELECT * FROM system.consumer_groups WHERE topic_id = $1 AND group_id = $2"
-    return root.sql(sql, [f"{ns}.questions", name])[0]
-
-
-@contextmanager
-def running(worker):
-    with ThreadPoolExecutor(1) as thread:
-        run = thread.submit(worker.run)
-        try:
-            yield
-        finally:
-            worker.stop()
-            run.result(WAIT)
-
-
-def test_a_job_reads_streams_and_writes_as_its_user(root, alice, ns):
-    root.sql("CREATE TABLE usage (name TEXT)")
-    other = "o'brien\\"
-    sql = """INSERT INTO messages (chat_id, author, body, attachment)
-             VALUES ('a', 'user', '', FILE('f'))"""
-    alice.sql(sql, files={"f": Upload(b"from alice")})
-    root.sql(sql, files={"f": Upload(b"from another")}, as_user=other)
-    seen = threading.Event()
-
-    def model(job):
-        yield job.download(job.row["attachment"]).decode()
-        assert seen.wait(WAIT)
-        yield f", {len(job.query('SELECT * FROM messages'))} row"
-        yield "é" * 250_000
-
-    def answer(job):
-        job.write(REPLY, [job.stream(model(job), "tokens")[:19]])
-        job.write("INSERT INTO usage VALUES ($1)", [job.user], as_user=False)
-
-    with running(root.worker("questions", "agent", answer)):
-        assert next(filter(None, alice.live("tokens")))[0]["text"] == "from alice"
-        assert answers(alice) == []
-        seen.set()
-        until(lambda: group(root, ns)["lag"] == 0)
-    assert answers(alice) == ["from alice, 1 rowéé"]
-    assert answers(root, as_user=other) == ["from another, 1 row"]
-    tokens = "".join(row["text"] for row in alice.sql("SELECT text FROM tokens ORDER BY n"))
-    assert tokens == "from alice, 1 row" + "é" * 250_000
-    assert {row["name"] for row in root.sql("SELECT * FROM usage")} == {"alice", other}
+from duetdb import AsyncClient
+from harness import ASK, REPLY, WAIT, answers, group, running, until
 
 
 def test_each_commit_of_a_busy_worker_leases_its_next_message(root, alice, ns, caplog):

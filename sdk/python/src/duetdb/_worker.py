@@ -97,8 +97,6 @@ class AsyncWorker:
         def stop() -> None:
             loop.call_soon_threadsafe(self.stop)
 
-        if not isinstance(signals, int | None):
-            raise TypeError(f"signals must be True or False, not {type(signals).__name__}")
         names = (self._topic, self._group)
         polls = Polls(self._api, *names, self._lease_seconds, until_idle=until_idle)
         with stop_at_signals(stop, signals):

@@ -1,0 +1,97 @@
+import json
+import math
+
+import numpy as np
+import pytest
+from helpers import job_rows, proxy, with_topic
+
+import duetdb
+from duetdb import Client, Json
+from harness import ASK, REPLY, answers
+
+
+def test_a_list_of_objects_is_json(root):
+    root.sql("CREATE TABLE t (doc JSONB, docs JSONB[], nested JSONB)")
+    turns = [{"role": "user", "parts": [{"n": 2**70}]}, {}]
+    nested = [[{"a": None}], "text", 1, Json({"b": 2})]
+    root.sql("INSERT INTO t VALUES ($1, $2, $3)", [turns, turns, nested])
+    [row] = root.sql("SELECT *, cardinality(docs) AS n FROM t")
+    assert row == {"doc": turns, "docs": turns, "nested": [*nested[:3], {"b": 2}], "n": 2}
+    assert root.sql("SELECT $1::jsonb AS doc", [turns]) == [{"doc": turns}]
+
+
+@pytest.mark.parametrize("payload", ["full", "diff"])
+def test_a_job_gets_json_elements_unchanged(root, ns, payload):
+    with_topic(root, ns, "docs JSONB[], grid JSONB[]", payload)
+    docs, grid = ["10115", 10115, "null", ["1"], {"a": "2"}], [["1", 2], ["true", "{}"]]
+    params = [[*map(Json, docs)], [[*map(Json, line)] for line in grid]]
+    root.sql("INSERT INTO t VALUES ($1, $2)", params)
+    [row] = job_rows(root)
+    assert [row.get("after", row)] == root.sql("SELECT * FROM t") == [{"docs": docs, "grid": grid}]
+
+
+def test_numeric_arrays_are_vectors(root, ns):
+    with_topic(root, ns, "v VECTOR(3), vs VECTOR(3)[], exact DOUBLE[], doc JSONB")
+    vector = np.array([0.1, -2, 3e-7], dtype=np.float32)
+    params = [vector, ["[1,2,3]", None], vector, {"v": vector, "n": np.int64(7)}]
+    root.sql("INSERT INTO t VALUES ($1, $2, $3, $4)", params)
+    numbers = [0.1, -2.0, 3e-7]
+    row = {"v": "[0.1,-2,3e-07]", "vs": ["[1,2,3]", None], "exact": numbers}
+    row["doc"] = {"v": numbers, "n": 7}
+    assert root.sql("SELECT * FROM t") == job_rows(root) == [row]
+    row |= {"v": numbers, "vs": [[1.0, 2.0, 3.0], None]}
+    with Client(namespace=ns, vectors="numbers") as db:
+        assert db.sql("SELECT * FROM t") == next(db.live("t")) == job_rows(db, "other") == [row]
+        for same in [vector, vector.astype(">f8"), list(vector)]:
+            assert db.sql("SELECT v <-> $1 AS distance FROM t", [same]) == [{"distance": 0}]
+        params = [np.arange(6)[::2], np.float32(0.1), np.bool_(True), np.float16([0.5])]
+        [row] = db.sql("SELECT $1::vector AS a, $2 AS b, $3 AS c, $4::vector AS d", params)
+        assert row == {"a": [0, 2, 4], "b": 0.1, "c": True, "d": [0.5]}
+    with pytest.raises(TypeError, match="datetime64"):
+        root.sql("SELECT $1", [np.datetime64(1, "ns")])
+
+
+def test_half_a_character_is_explained(root, alice):
+    half = "cut \ud83d"
+
+    def answer(job):
+        with pytest.raises(ValueError, match=r"\$1 contains half of a surrogate pair"):
+            job.write(REPLY, [half])
+        with pytest.raises(ValueError, match="JSON"):
+            job.write(REPLY, [{"n": math.nan}])
+        job.write(REPLY, [half + "\ude00"])
+
+    for value in [half, [half], {half: 1}, [{"a": half}], Json(half)]:
+        with pytest.raises(ValueError, match=r"\$2 contains half of a surrogate pair"):
+            root.sql("SELECT $1, $2", [1, value])
+    alice.sql(ASK, ["a"])
+    root.worker("questions", "agent", answer).run_until_idle()
+    assert answers(alice) == ["cut 😀"]
+
+
+@pytest.mark.parametrize("without", [["tag"], ["rolled_back", "result_lost"]], ids=["new", "old"])
+def test_outcomes_do_not_depend_on_texts(root, ns, without):
+    root.sql("CREATE TABLE t (id INT PRIMARY KEY)")
+
+    def translates(path, body, forward):
+        response = forward()
+        reply = response.json()
+        for result in reply.get("results", []):
+            result["message"] = "erledigt"
+            for field in without:
+                result.pop(field, None)
+        response.lines = [json.dumps(reply).encode()]
+        return response
+
+    def ignores_an_error(db):
+        with db.transaction() as tx, pytest.raises(duetdb.UniqueViolation):
+            tx.sql("INSERT INTO t VALUES (1)")
+
+    with proxy(translates) as url, Client(url, namespace=ns) as db:
+        large = "INSERT INTO t VALUES (1) RETURNING repeat('x', 100000)"
+        assert len(db.sql(large, idempotency_key=ns)) == 1
+        with pytest.raises(duetdb.Error) as lost:
+            db.sql(large, idempotency_key=ns)
+        with pytest.raises(duetdb.Error) as rolled_back:
+            ignores_an_error(db)
+    assert (lost.value.code, rolled_back.value.code) == ("RESULT_LOST", "ROLLED_BACK")

@@ -59,28 +59,33 @@ export function resume(onEnd: () => void): Session | undefined {
   if (text === null) return undefined;
   const stored = JSON.parse(text) as Stored;
   let isRefused = false;
+  let refreshing: Promise<void> | undefined;
 
-  /** The client asks again only if a node has refused the token. */
-  async function token(): Promise<string> {
+  async function refresh(): Promise<void> {
     try {
-      if (isRefused) {
-        const headers = { Authorization: `Bearer ${stored.refresh_token}` };
-        const refresh = { body: {}, headers, anonymous: true };
-        const tokens = await db.request<Stored>("/v1/api/auth/refresh", refresh);
-        // The user may have logged out meanwhile.
-        const isCurrent = sessionStorage.getItem(KEY) === JSON.stringify(stored);
-        Object.assign(stored, tokens);
-        if (isCurrent) sessionStorage.setItem(KEY, JSON.stringify(stored));
-      }
-      isRefused = true;
-      return stored.access_token;
+      const headers = { Authorization: `Bearer ${stored.refresh_token}` };
+      const request = { body: {}, headers, anonymous: true };
+      const tokens = await db.request<Stored>("/v1/api/auth/refresh", request);
+      // The user may have logged out meanwhile.
+      const isCurrent = sessionStorage.getItem(KEY) === JSON.stringify(stored);
+      Object.assign(stored, tokens);
+      if (isCurrent) sessionStorage.setItem(KEY, JSON.stringify(stored));
+      isRefused = false;
     } catch (error) {
       if (error instanceof AuthenticationError) onEnd();
       throw error;
     }
   }
 
-  const db = new Client(stored.nodes, { token, timeoutSeconds: 5, retrySeconds: 4 });
+  /** The client asks before each call. */
+  async function token(): Promise<string> {
+    if (isRefused) await (refreshing ??= refresh().finally(() => (refreshing = undefined)));
+    return stored.access_token;
+  }
+
+  const onTokenRefused = (): void => void (isRefused = true);
+  const times = { timeoutSeconds: 5, retrySeconds: 4 };
+  const db = new Client(stored.nodes, { token, onTokenRefused, ...times });
   const { id: user, role } = stored.user;
   return { db, user, role, reachesMembers: stored.nodes.length > 1 };
 }

@@ -1,15 +1,33 @@
 // The client.
 
 import { Api, once } from "./api.js";
-import { batches, type Change, type FollowOptions } from "./follow.js";
+import { follow, type Change, type FollowOptions } from "./follow.js";
+import type { Handler } from "./handler.js";
 import { LiveRows, type LiveOptions } from "./live.js";
-import { checkNames } from "./options.js";
+import type { Credentials } from "./login.js";
+import {
+  checked,
+  checkNoOptions,
+  COUNT,
+  either,
+  FILES,
+  FLAG,
+  FUNCTION,
+  NUMBER,
+  OBJECT,
+  RECORD,
+  SIGNAL,
+  TEXT,
+  TEXTS,
+  USER,
+  VECTORS,
+} from "./options.js";
 import { variable } from "./platform.js";
-import { result, statement, type Params, type Result } from "./sql.js";
+import { statement, type Params, type Result } from "./sql.js";
 import { transact, type Transaction } from "./transaction.js";
-import { Transport, type Credentials } from "./transport.js";
-import type { FileCell, Row } from "./values.js";
-import { Worker, type Handler, type WorkerOptions } from "./worker.js";
+import { Transport } from "./transport.js";
+import type { FileCell, Row, Vectors } from "./values.js";
+import { Worker, type WorkerOptions } from "./worker.js";
 
 /** A client's settings. Credentials default to DUET_TOKEN, or DUET_USER and DUET_PASSWORD. */
 export interface ClientOptions extends Credentials {
@@ -19,6 +37,8 @@ export interface ClientOptions extends Credentials {
   timeoutSeconds?: number;
   /** The time after a request's first failure in which it is repeated. Default: 30. */
   retrySeconds?: number;
+  /** With `"numbers"`, a VECTOR arrives as an array of numbers. Default: `"strings"`. */
+  vectors?: Vectors;
 }
 
 export interface SqlOptions {
@@ -44,7 +64,20 @@ export interface RequestOptions {
   signal?: AbortSignal;
 }
 
-const LOGIN = ["user", "password", "token", "refreshToken"] as const;
+const TIMES = { timeoutSeconds: NUMBER, retrySeconds: NUMBER };
+const CLIENT = {
+  user: TEXT,
+  password: TEXT,
+  token: either(TEXT, FUNCTION),
+  onTokenRefused: FUNCTION,
+  refreshToken: TEXT,
+  namespace: TEXT,
+  ...TIMES,
+  vectors: VECTORS,
+};
+const BATCH = { idempotencyKey: TEXT, timeoutSeconds: NUMBER, signal: SIGNAL };
+const REQUEST = { body: OBJECT, headers: RECORD, anonymous: FLAG, ...TIMES, signal: SIGNAL };
+const QUERY = { where: either(TEXT, RECORD), columns: TEXTS, last: COUNT };
 
 function urls(url: string | readonly string[]): string[] {
   const all = typeof url === "string" ? url.split(",") : Array.from(url);
@@ -54,12 +87,13 @@ function urls(url: string | readonly string[]): string[] {
   return all.map((each) => each.trim().replace(/\/$/, ""));
 }
 
-function credentials({ user, password, token, refreshToken }: Credentials): Credentials {
+function credentials({ user, password, token, ...rest }: Credentials): Credentials {
+  const { refreshToken, onTokenRefused } = rest;
   if (!(user || password || token || refreshToken)) token = variable("DUET_TOKEN");
-  if (token || refreshToken) return { token, refreshToken };
+  if (token || refreshToken) return { token, refreshToken, onTokenRefused };
   user ??= variable("DUET_USER");
   password ??= variable("DUET_PASSWORD");
-  if (user && password) return { user, password };
+  if (user && password) return { user, password, onTokenRefused };
   throw new TypeError(
     "no credentials: pass user and password, or token, " +
       "or set DUET_USER and DUET_PASSWORD, or DUET_TOKEN",
@@ -73,17 +107,23 @@ export class Client {
 
   /** `url` names any nodes, by default DUET_URL. */
   constructor(url?: string | readonly string[], options: ClientOptions = {}) {
-    checkNames(options, ...LOGIN, "namespace", "timeoutSeconds", "retrySeconds");
-    const { timeoutSeconds = 30, retrySeconds = 30, namespace } = options;
+    const settings = checked(options, CLIENT);
+    const { timeoutSeconds = 30, retrySeconds = 30, namespace, vectors = "strings" } = settings;
     const nodes = urls(url ?? variable("DUET_URL") ?? "http://127.0.0.1:8080");
-    const transport = new Transport(nodes, credentials(options), { timeoutSeconds, retrySeconds });
-    this.#api = new Api(transport, namespace);
+    const transport = new Transport(nodes, credentials(settings), { timeoutSeconds, retrySeconds });
+    this.#api = new Api(transport, { namespace, vectors });
     this.#retrySeconds = retrySeconds;
   }
 
   /** Logs in now instead of with the first request. Returns a `refreshToken`, if there is one. */
-  login(): Promise<string | undefined> {
-    return this.#api.transport.login();
+  async login(): Promise<string | undefined> {
+    await this.#call();
+    return this.#api.transport.login.refreshToken;
+  }
+
+  /** Makes the next call ask for a token. If that is another user's, open subscriptions end. */
+  forgetToken(): void {
+    this.#api.transport.login.forget();
   }
 
   /**
@@ -91,12 +131,13 @@ export class Client {
    * parameters, `sql` can have several statements. The result is that of the last.
    */
   async sql<R = Row>(sql: string, params?: Params, options: SqlOptions = {}): Promise<Result<R>> {
-    checkNames(options, "files", "asUser", "idempotencyKey", "timeoutSeconds", "signal");
-    const { files, asUser, idempotencyKey, timeoutSeconds, signal } = options;
+    const kinds = { files: FILES, asUser: USER, ...BATCH };
+    const { files, asUser, idempotencyKey, timeoutSeconds, signal } = checked(options, kinds);
     const body = statement(sql, params, asUser);
-    const request = { headers: once(idempotencyKey), timeoutSeconds, signal };
-    const running = files ? this.#api.upload(body, files, request) : this.#api.sql(body, request);
-    return result((await running).at(-1));
+    const request = { headers: once(idempotencyKey), timeoutSeconds };
+    const api = await this.#call(signal);
+    const running = files ? api.upload(body, files, request) : api.sql(body, request);
+    return api.result((await running).at(-1));
   }
 
   /** Commits statements together in one request. */
@@ -104,20 +145,27 @@ export class Client {
     statements: readonly (readonly [sql: string, params?: Params])[],
     settings: Omit<SqlOptions, "files" | "asUser"> = {},
   ): Promise<Result[]> {
-    checkNames(settings, "idempotencyKey", "timeoutSeconds", "signal");
-    const { idempotencyKey, ...options } = settings;
+    const { idempotencyKey, timeoutSeconds, signal } = checked(settings, BATCH);
     if (statements.length === 0) return [];
-    const body = statements.map(([sql, params]) => statement(sql, params));
-    const results = await this.#api.sql(body, { ...options, headers: once(idempotencyKey) });
-    return results.map(result<Row>);
+    const body = statements.map(([sql, params, ...none]) => {
+      checkNoOptions(none);
+      return statement(sql, params);
+    });
+    const api = await this.#call(signal);
+    const results = await api.sql(body, { timeoutSeconds, headers: once(idempotencyKey) });
+    return results.map((each) => api.result<Row>(each));
   }
 
   /**
    * Runs `work` in a transaction, which commits unless it throws. After a conflict or a change of
    * leader, `work` runs again.
    */
-  transaction<T>(work: (transaction: Transaction) => Promise<T>): Promise<T> {
-    return transact(this.#api, work, this.#retrySeconds);
+  async transaction<T>(
+    work: (transaction: Transaction) => Promise<T>,
+    ...none: never[]
+  ): Promise<T> {
+    checkNoOptions(none);
+    return transact(await this.#call(), work, this.#retrySeconds);
   }
 
   /** Returns the content of a file in a row of this table. */
@@ -126,28 +174,28 @@ export class Client {
     file: FileCell,
     options: Pick<SqlOptions, "asUser" | "signal"> = {},
   ): Promise<Blob> {
-    checkNames(options, "asUser", "signal");
-    return this.#api.download(table, file, options.asUser, options.signal);
+    const { asUser, signal } = checked(options, { asUser: USER, signal: SIGNAL });
+    return (await this.#call(signal)).download(table, file, asUser);
   }
 
   /** Calls any route of docs/http.md with this client's token and retries. Returns its JSON. */
-  async request<T>(path: string, { anonymous, ...options }: RequestOptions = {}): Promise<T> {
+  async request<T>(path: string, settings: RequestOptions = {}): Promise<T> {
+    const { anonymous, ...options } = checked(settings, REQUEST);
     // Any other text could change the host to which the token is sent.
     if (!path.startsWith("/")) throw new TypeError("the path must begin with a slash");
     const headers = { ...(options.body && once()), ...options.headers };
-    return this.#api.transport.json<T>({ ...options, path, headers, isLogin: anonymous });
+    const api = anonymous ? this.#api : await this.#call(options.signal);
+    return api.json<T>({ ...options, path, headers, isLogin: anonymous });
   }
 
   /** Yields the rows of a table and then every change. It resumes by itself. */
   async *follow<R = Row>(table: string, options: FollowOptions = {}): AsyncGenerator<Change<R>> {
-    checkNames(options, "where", "columns", "last", "after", "signal");
-    for await (const changes of batches<R>(this.#api, table, options)) yield* changes;
+    yield* follow<R>(this.#api, table, checked(options, { ...QUERY, after: TEXT, signal: SIGNAL }));
   }
 
   /** Returns a copy of the rows of a table, which stays up to date. */
   live<R = Row>(table: string, options: LiveOptions = {}): LiveRows<R> {
-    checkNames(options, "where", "columns", "last", "whileHidden");
-    return new LiveRows(this.#api, table, options);
+    return new LiveRows(this.#api, table, checked(options, { ...QUERY, whileHidden: FLAG }));
   }
 
   /** Returns a worker that calls `handler` for each message once it runs. */
@@ -157,7 +205,11 @@ export class Client {
     handler: Handler<R>,
     options: WorkerOptions = {},
   ): Worker<R> {
-    checkNames(options, "concurrency", "leaseSeconds", "graceSeconds", "onError");
     return new Worker(this.#api, this.#api.name(topic), group, handler, options);
+  }
+
+  /** Returns the routes for one call of the program, whose requests all have the same user. */
+  async #call(signal?: AbortSignal): Promise<Api> {
+    return this.#api.with({ signal, user: await this.#api.transport.userOfCall({ signal }) });
   }
 }

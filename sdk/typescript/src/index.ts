@@ -16,10 +16,10 @@ export {
   WriteConflict,
 } from "./errors.js";
 export type { Change, FollowOptions, Query } from "./follow.js";
-export type { Job } from "./job.js";
+export type { Job, WriteOptions } from "./job.js";
 export type { LiveOptions, LiveRows, LiveState } from "./live.js";
 export type { DeadLetter } from "./lease.js";
 export type { Params, Result } from "./sql.js";
 export type { Transaction } from "./transaction.js";
 export { json, type FileCell, type Row } from "./values.js";
-export type { Worker, WorkerOptions } from "./worker.js";
+export type { RunOptions, Worker, WorkerOptions } from "./worker.js";

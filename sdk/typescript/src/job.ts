@@ -1,9 +1,19 @@
 // What a handler gets: one message, and the means to answer it.
 
+import { LeaseLost } from "./errors.js";
 import type { DeadLetter, Lease } from "./lease.js";
-import { qualified, result, statement, type Params, type Result, type Statement } from "./sql.js";
+import { ANY, checked, checkNoOptions, either, FILES, FLAG, USER } from "./options.js";
+import { qualified, statement, type Params, type Result } from "./sql.js";
 import { streamTokens } from "./tokens.js";
 import { decodeRow, type FileCell, type Row } from "./values.js";
+import type { Writes } from "./writes.js";
+
+export interface WriteOptions {
+  /** The user whose rows it writes: by default the message's, and with `false` the worker. */
+  asUser?: boolean | string;
+  /** The content of each `FILE('name')` in the statement. */
+  files?: Record<string, Blob>;
+}
 
 const WRITE = /^\s*(insert|update|delete|merge|publish)\b/i;
 
@@ -18,10 +28,10 @@ export class Job<R = Row> {
   /** The payload as plain JSON. */
   readonly payload: unknown;
   readonly deadLetter: DeadLetter | undefined;
-  /** Aborted when the lease is lost or the worker has run out of time. Pass it to `fetch`. */
+  /** Aborted at a timeout, the loss of the lease, or the end of the grace time. For `fetch`. */
   readonly signal: AbortSignal;
   readonly #lease: Lease;
-  readonly #writes: Statement[];
+  readonly #writes: Writes;
   #tokenRows = 0;
 
   private constructor(
@@ -30,7 +40,7 @@ export class Job<R = Row> {
     /** The table of the row, or undefined for a published message. */
     readonly table: string | undefined,
     lease: Lease,
-    writes: Statement[],
+    writes: Writes,
   ) {
     const { message } = lease;
     this.user = message.user;
@@ -45,7 +55,7 @@ export class Job<R = Row> {
   }
 
   /** Converts the cells of a message by the types that its table has. */
-  static async decode<R>(lease: Lease, writes: Statement[]): Promise<Job<R>> {
+  static async decode<R>(lease: Lease, writes: Writes): Promise<Job<R>> {
     const { payload } = lease.message;
     const fields = (typeof payload === "object" && !Array.isArray(payload) && payload) || {};
     const { _table: table, _deleted: deleted, ...cells } = fields as Row;
@@ -60,26 +70,31 @@ export class Job<R = Row> {
 
   /**
    * Adds a statement to the transaction that acknowledges the message. It runs as the message's
-   * user. SHARED tables need `asUser: false`.
+   * user. SHARED tables need `asUser: false`. Throws once the handler has returned.
    */
-  write(sql: string, params?: Params, { asUser = true }: { asUser?: boolean } = {}): void {
-    this.signal.throwIfAborted();
-    this.#writes.push(statement(sql, params, asUser ? this.user : undefined));
+  write(sql: string, params?: Params, options: WriteOptions = {}): void {
+    const { asUser = true, files } = checked(options, { asUser: either(FLAG, USER), files: FILES });
+    this.#checkRunning();
+    const user = asUser === true ? this.user : asUser || undefined;
+    this.#writes.add(statement(sql, params, user), files);
   }
 
   /** Runs a query now, as the message's user. It does not see the job's writes. */
-  async query<Q = Row>(sql: string, params?: Params): Promise<Result<Q>> {
+  async query<Q = Row>(sql: string, params?: Params, ...none: never[]): Promise<Result<Q>> {
+    checkNoOptions(none);
     if (WRITE.test(sql)) {
       throw new TypeError("use job.write, so that the write commits with the acknowledgement");
     }
-    const options = { signal: this.signal };
-    return result((await this.#lease.api.sql(statement(sql, params, this.user), options)).at(-1));
+    const { api } = this.#lease;
+    return api.result((await api.sql(statement(sql, params, this.user))).at(-1));
   }
 
   /** Returns the content of a file of the message's user, by default in its table. */
-  async download(file: FileCell, table = this.table): Promise<Blob> {
+  async download(file: FileCell, table = this.table, ...none: never[]): Promise<Blob> {
+    checkNoOptions(none);
     if (!table) throw new TypeError("the message has no table; pass the table of the file");
-    return this.#lease.api.download(table, file, this.user, this.signal);
+    if (typeof table !== "string") throw new TypeError("the table must be a string");
+    return this.#lease.api.download(table, file, this.user);
   }
 
   /**
@@ -89,14 +104,30 @@ export class Job<R = Row> {
   async stream(
     tokens: AsyncIterable<string> | Iterable<string>,
     into: string,
-    { question = (this.row as Row).id }: { question?: unknown } = {},
+    options: { question?: unknown } = {},
   ): Promise<string> {
+    checked(options, { question: ANY });
+    const { question = (this.row as Row).id } = options;
+    if (typeof into !== "string") throw new TypeError("the table must be a string");
+    this.#checkRunning();
+    this.#writes.streamed.add(tokens);
     if (question == null) throw new TypeError("the message has no column `id`; pass `question`");
     const lease = this.#lease;
     const sql = `INSERT INTO ${qualified(lease.api.name(into))} (question, attempt, n, text)
                  VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`;
-    const write = (text: string): Promise<void> =>
-      lease.write(statement(sql, [question, lease.id, this.#tokenRows++, text], this.user));
+    const write = (text: string): Promise<void> => {
+      this.#checkRunning();
+      return lease.write(statement(sql, [question, lease.id, this.#tokenRows++, text], this.user));
+    };
     return streamTokens(tokens, write, this.signal);
+  }
+
+  #checkRunning(): void {
+    if (this.#writes.isClosed) {
+      const message =
+        "the handler has returned, so this write is not committed; await the work in the handler";
+      throw new LeaseLost(message, "LEASE_LOST");
+    }
+    this.signal.throwIfAborted();
   }
 }

@@ -1,9 +1,13 @@
 // The requests that concern one leased message.
 
-import { once, type Api, type RequestOptions } from "./api.js";
-import { LeaseLost, Reject, RetryLater } from "./errors.js";
-import { literal, qualified, result, statement, type Statement } from "./sql.js";
+import { once, type Api } from "./api.js";
+import type { Claims } from "./claims.js";
+import { DuetError, LeaseLost, Reject, RetryLater } from "./errors.js";
+import { describe, isA } from "./failure.js";
+import type { RequestOptions } from "./request.js";
+import { literal, qualified, statement, type Statement } from "./sql.js";
 import { now, pause } from "./waiting.js";
+import type { Writes } from "./writes.js";
 
 /** The origin and last error of a dead letter. */
 export interface DeadLetter {
@@ -33,112 +37,137 @@ export interface Delivery {
   lease_id: string;
 }
 
-/** The server keeps 4 KiB of an error. */
-const ERROR_CHARACTERS = 4096;
 const BACKOFF_MAX_SECONDS = 300;
+/** The longest delay that a node accepts in a nack. */
+const DELAY_MAX_SECONDS = 12 * 3600;
 
-/** A worker's claim to a message. */
+/** A worker's claim to a message. Its requests outlast outages: only the cluster ends a lease. */
 export class Lease {
   readonly #end = new AbortController();
   /** Aborted once the work can no longer be committed. */
   readonly signal = this.#end.signal;
-  readonly #timeoutSeconds: number;
+  /** The routes for the job, whose requests end with the signal. */
+  readonly api: Api;
+  /** True if the cluster has refused the lease. */
+  isLost = false;
+  readonly #brief: RequestOptions;
 
-  constructor(
-    readonly api: Api,
-    private readonly group: string,
-    private readonly seconds: number,
+  private constructor(
+    private readonly claims: Claims,
     readonly id: string,
     readonly message: Message,
   ) {
-    // A node that hangs must not use up the lease, so leave time to try another one.
-    this.#timeoutSeconds = Math.min(Math.max(seconds / 6, 1), 10);
+    this.api = claims.api.with({ signal: this.signal });
+    // A request that is stuck must not use up the lease, so leave time for another attempt.
+    const timeoutSeconds = Math.min(Math.max(claims.leaseSeconds / 6, 1), 10);
+    this.#brief = { timeoutSeconds, repeat: "evenIfLate" };
+  }
+
+  /** Returns the lease in a response, if it has a message. */
+  static of(claims: Claims, delivery: Delivery | undefined): Lease | undefined {
+    const message = delivery?.messages[0];
+    return message && new Lease(claims, delivery.lease_id, message);
   }
 
   /** Cancels the work on the message. */
-  end(cause?: unknown): void {
-    this.#end.abort(
-      new LeaseLost("the worker no longer holds the message", "LEASE_LOST", { cause }),
-    );
+  cancel(reason: unknown): void {
+    this.#end.abort(reason);
   }
 
-  /** Extends the lease until it is ended, lost, or expires without a response. */
+  /** Cancels the work, because the message is committed, returned or lost. */
+  end(cause?: unknown): void {
+    this.cancel(new LeaseLost("the worker no longer holds the message", "LEASE_LOST", { cause }));
+  }
+
+  /** Extends the lease until it is ended or lost. */
   async keep(): Promise<void> {
-    let deadline;
+    const seconds = this.claims.leaseSeconds;
     try {
       for (let extendedAt = now(); ;) {
-        await pause(extendedAt + this.seconds / 3 - now(), this.signal);
-        // After a stall of this process the lease may still hold, so ask at least once.
-        const left = Math.max(extendedAt + this.seconds - now(), this.#timeoutSeconds);
-        deadline = setTimeout(() => this.end(), left * 1000);
+        await pause(extendedAt + seconds / 3 - now(), this.signal);
         extendedAt = now();
-        await this.#post("extend", { lease_seconds: this.seconds }, { signal: this.signal });
-        clearTimeout(deadline);
+        await this.#post(this.api, "extend", { lease_seconds: seconds });
       }
     } catch (error) {
-      clearTimeout(deadline);
-      this.end(error);
+      if (!this.signal.aborted) this.#lose(error);
     }
   }
 
   /** Commits a statement that may be repeated, if the lease still lasts. */
   async write(write: Statement): Promise<void> {
-    const options = { signal: this.signal, timeoutSeconds: this.#timeoutSeconds };
-    try {
-      await this.api.sql([this.#own("FENCE"), write], options);
-    } catch (error) {
-      if (error instanceof LeaseLost) this.end();
-      throw error;
-    }
+    await this.#noticingLoss(this.api.sql([this.#own("FENCE"), write], this.#brief));
   }
 
   /**
    * Commits the writes together with the acknowledgement. With `wantsNext`, the same commit leases
-   * the next message, if one is ready.
+   * the next message, if one is ready and the writes fit into one request.
    */
-  async commit(writes: Statement[], wantsNext: boolean): Promise<Lease | undefined> {
-    const next = wantsNext ? { lease_seconds: this.seconds, payload_format: "json" } : undefined;
-    const delivery = await this.api.acknowledge<Delivery>([...writes, this.#own("ACK")], next);
-    const message = delivery?.messages[0];
-    return message && new Lease(this.api, this.group, this.seconds, delivery.lease_id, message);
+  async commit(writes: Writes, wantsNext: boolean): Promise<Lease | undefined> {
+    // The commit ends the lease itself, so the signal must not end the wait for its outcome.
+    const { claims } = this;
+    writes.add(this.#own("ACK"));
+    const statements = writes.inOneRequest();
+    if (statements && wantsNext) {
+      return Lease.of(claims, await this.#noticingLoss(claims.commitAndTake(statements)));
+    }
+    await this.#noticingLoss(
+      statements ? claims.api.acknowledge(statements) : writes.transact(claims.api, this.signal),
+    );
+    return undefined;
   }
 
   /** Returns the message to its group. */
   async release(reason: unknown): Promise<void> {
-    let fields: object = { error: String(reason).slice(0, ERROR_CHARACTERS).toWellFormed() };
-    if (reason instanceof RetryLater) {
-      fields = { delay_ms: Math.round(reason.seconds * 1000), count_attempt: false };
-    } else if (reason instanceof Reject) {
-      fields = { ...fields, reject: true };
-    } else if (await this.#retriesWithoutEnd()) {
-      const seconds = Math.min(2 ** (this.message.deliveries - 1), BACKOFF_MAX_SECONDS);
-      fields = { ...fields, delay_ms: seconds * 1000 };
+    const nack = (fields: object): Promise<void> =>
+      this.#post(this.claims.api.with({ headers: once() }), "nack", fields);
+    if (isA(reason, RetryLater)) {
+      const seconds = Math.min(reason.seconds, DELAY_MAX_SECONDS);
+      return nack({ delay_ms: Math.round(seconds * 1000), count_attempt: false });
     }
-    await this.#post("nack", fields, { headers: once() });
+    const fields = isA(reason, Reject) ? { reject: true } : await this.#backoff();
+    try {
+      await nack({ ...fields, error: describe(reason) });
+    } catch (error) {
+      if (!(error instanceof DuetError) || error instanceof LeaseLost) throw error;
+      await nack({ ...fields, error: `the text of the error was refused: ${describe(error)}` });
+    }
   }
 
-  /** Returns true if the group has neither a backoff nor a limit on attempts. */
-  async #retriesWithoutEnd(): Promise<boolean> {
+  /** Returns a delay, unless the group is known to have a backoff or a limit on attempts. */
+  async #backoff(): Promise<object> {
+    const { api, group } = this.claims;
     const sql = `SELECT options::jsonb AS options FROM system.consumer_groups
                  WHERE topic_id = $1 AND group_id = $2 LIMIT 1`;
-    const [body] = await this.api.sql(statement(sql, [this.message.topic_id, this.group]));
+    const asking = api.sql(statement(sql, [this.message.topic_id, group]));
+    const [body] = await asking.catch(() => []);
     type Group = { options: { backoff_ms: number; max_deliveries: number | null } | null };
-    const options = result<Group>(body).rows[0]?.options;
-    return !options?.backoff_ms && !options?.max_deliveries;
+    const options = api.result<Group>(body).rows[0]?.options;
+    if (options?.backoff_ms || options?.max_deliveries) return {};
+    return { delay_ms: Math.min(2 ** (this.message.deliveries - 1), BACKOFF_MAX_SECONDS) * 1000 };
+  }
+
+  async #noticingLoss<T>(request: Promise<T>): Promise<T> {
+    try {
+      return await request;
+    } catch (error) {
+      if (error instanceof LeaseLost && !this.signal.aborted) this.#lose(error);
+      throw error;
+    }
+  }
+
+  #lose(cause: unknown): void {
+    this.isLost = true;
+    this.end(cause);
   }
 
   #own(verb: string): Statement {
-    const topic = qualified(this.message.topic_id);
-    return statement(`${verb} ${topic} GROUP ${literal(this.group)} LEASE $1`, [this.id]);
+    const [topic, group] = [qualified(this.message.topic_id), literal(this.claims.group)];
+    return statement(`${verb} ${topic} GROUP ${group} LEASE $1`, [this.id]);
   }
 
-  async #post(route: string, fields: object, options: RequestOptions): Promise<void> {
-    await this.api.transport.json({
-      ...options,
-      path: `/v1/api/topics/${route}`,
-      body: { topic_id: this.message.topic_id, group_id: this.group, lease_id: this.id, ...fields },
-      timeoutSeconds: this.#timeoutSeconds,
-      retrySeconds: this.seconds,
-    });
+  async #post(api: Api, route: string, fields: object): Promise<void> {
+    const { topic_id } = this.message;
+    const body = { topic_id, group_id: this.claims.group, lease_id: this.id, ...fields };
+    await api.json({ ...this.#brief, path: `/v1/api/topics/${route}`, body });
   }
 }

@@ -1,7 +1,10 @@
 // Keeps a copy of the rows of a table.
 
 import type { Api } from "./api.js";
-import { batches, search, type Change, type Query } from "./follow.js";
+import { batches, search, subscriber, type Change, type Query } from "./follow.js";
+import { notify } from "./platform.js";
+import type { User } from "./user.js";
+import { onAbort } from "./waiting.js";
 
 export interface LiveOptions extends Query {
   /** Stay connected in a hidden tab. Without TLS, all tabs share six connections to a node. */
@@ -16,15 +19,20 @@ export interface LiveState<R> {
   error?: Error;
 }
 
-const page = (globalThis as { document?: Document }).document;
-
 /** The rows of a table. They are followed while somebody subscribes or iterates. */
 export class LiveRows<R> implements AsyncIterable<R[]> {
   #state: LiveState<R> = { rows: [], status: "loading" };
   readonly #rows = new Map<string, R>();
-  readonly #listeners = new Set<() => void>();
+  /** The changes of a commit whose end has not arrived. */
+  #uncommitted: Change<R>[] = [];
   #position: string | undefined;
+  readonly #listeners = new Set<() => void>();
+  readonly #page = (globalThis as { document?: Partial<Document> }).document;
   #following: AbortController | undefined;
+  /** The user whose rows these are. */
+  #user: User | undefined;
+  /** Set while another user would end the subscription, which is also the case in a hidden tab. */
+  #releaseUser: (() => void) | undefined;
 
   constructor(
     private readonly api: Api,
@@ -36,15 +44,24 @@ export class LiveRows<R> implements AsyncIterable<R[]> {
   }
 
   /** Returns the same object until something changes. */
-  readonly getSnapshot = (): LiveState<R> => this.#state;
+  readonly getSnapshot = (): LiveState<R> => {
+    if (this.#user?.signal.aborted) {
+      // Never show the rows of a user who is no longer signed in.
+      const { error } = this.#state;
+      this.#state = error ? { rows: [], status: "failed", error } : { rows: [], status: "loading" };
+      this.#user = this.#position = undefined;
+      this.#rows.clear();
+    }
+    return this.#state;
+  };
 
   /** Calls `listener` after each change, until the returned function is called. */
   readonly subscribe = (listener: (state: LiveState<R>) => void): (() => void) => {
-    const notify = (): void => listener(this.#state);
-    this.#listeners.add(notify);
+    const call = (): void => notify(() => listener(this.getSnapshot()));
+    this.#listeners.add(call);
     this.#adjust();
     return () => {
-      this.#listeners.delete(notify);
+      this.#listeners.delete(call);
       this.#adjust();
     };
   };
@@ -55,7 +72,7 @@ export class LiveRows<R> implements AsyncIterable<R[]> {
     const unsubscribe = this.subscribe(() => wake());
     try {
       for (let shown; ;) {
-        const { rows, status, error } = this.#state;
+        const { rows, status, error } = this.getSnapshot();
         if (error) throw error;
         if (status === "live" && rows !== shown) yield (shown = rows);
         else await new Promise<void>((resolve) => (wake = resolve));
@@ -68,9 +85,14 @@ export class LiveRows<R> implements AsyncIterable<R[]> {
   /** Connects or disconnects. */
   readonly #adjust = (): void => {
     const isUsed = this.#listeners.size > 0;
-    if (isUsed) page?.addEventListener("visibilitychange", this.#adjust);
-    else page?.removeEventListener("visibilitychange", this.#adjust);
-    if (isUsed && (this.options.whileHidden || !page?.hidden)) {
+    if (isUsed) {
+      this.#page?.addEventListener?.("visibilitychange", this.#adjust);
+    } else {
+      this.#page?.removeEventListener?.("visibilitychange", this.#adjust);
+      this.#releaseUser?.();
+      this.#releaseUser = undefined;
+    }
+    if (isUsed && (this.options.whileHidden || !this.#page?.hidden)) {
       if (this.#following || this.#state.error) return;
       this.#following = new AbortController();
       void this.#follow(this.#following.signal);
@@ -82,36 +104,55 @@ export class LiveRows<R> implements AsyncIterable<R[]> {
   };
 
   async #follow(signal: AbortSignal): Promise<void> {
-    const options = { ...this.options, after: this.#position, signal };
-    if (options.after === undefined) this.#rows.clear();
     try {
-      for await (const changes of batches<R>(this.api, this.table, options)) {
+      const user = await subscriber(this.api, signal);
+      // The user may have changed while nobody has subscribed.
+      if (this.#user?.signal.aborted) this.#publish(this.getSnapshot());
+      signal.throwIfAborted();
+      this.#user = user;
+      this.#releaseUser ??= onAbort(user.signal, (error) => this.#fail(error));
+      this.#uncommitted = [];
+      if (this.#position === undefined) this.#rows.clear();
+      const options = { ...this.options, after: this.#position, signal };
+      for await (const changes of batches<R>(this.api, user, this.table, options)) {
         signal.throwIfAborted();
         this.#apply(changes);
       }
     } catch (error) {
-      if (signal.aborted) return;
-      this.#publish({ rows: this.#state.rows, status: "failed", error: error as Error });
+      if (!signal.aborted) this.#fail(error);
     }
   }
 
+  #fail(error: unknown): void {
+    this.#following?.abort();
+    this.#publish({ rows: this.#state.rows, status: "failed", error: error as Error });
+  }
+
+  /** Applies the whole commits among these changes. No changes mean a broken connection. */
   #apply(changes: Change<R>[]): void {
     let isLive = this.#state.status === "live" && changes.length > 0;
+    let hasChanged = false;
     for (const change of changes) {
-      this.#position = change.position;
+      this.#uncommitted.push(change);
+      if ("more" in change && change.more) continue;
       if (change.kind === "ready" || change.kind === "reset") isLive = change.kind === "ready";
-      if (change.kind === "reset") this.#rows.clear();
-      else if (change.kind === "delete") this.#rows.delete(change.key);
-      else if (change.kind !== "ready") this.#rows.set(change.key, change.row);
+      for (const each of this.#uncommitted.splice(0)) {
+        if (each.kind === "reset") this.#rows.clear();
+        else if (each.kind === "delete") this.#rows.delete(each.key);
+        else if (each.kind !== "ready") this.#rows.set(each.key, each.row);
+      }
+      [this.#position, hasChanged] = [change.position, true];
     }
-    // Until `ready`, keep showing the last complete rows.
-    if (isLive) this.#publish({ rows: [...this.#rows.values()], status: "live" });
-    else if (this.#state.status === "live")
+    if (isLive && hasChanged) {
+      this.#publish({ rows: [...this.#rows.values()], status: "live" });
+    } else if (!isLive && this.#state.status === "live") {
+      // Until `ready`, keep showing the last complete rows.
       this.#publish({ ...this.#state, status: "reconnecting" });
+    }
   }
 
   #publish(state: LiveState<R>): void {
     this.#state = state;
-    for (const notify of [...this.#listeners]) notify();
+    for (const call of [...this.#listeners]) call();
   }
 }

@@ -1,4 +1,4 @@
-// The parts of Node.js that the client uses where they exist.
+// The parts of Node.js and of browsers that the client uses where they exist.
 
 type Signal = "SIGTERM" | "SIGINT";
 
@@ -20,4 +20,19 @@ export function variable(name: string): string | undefined {
 export function stopAtSignals(stop: () => void): () => void {
   for (const signal of SIGNALS) process?.on?.(signal, stop);
   return () => SIGNALS.forEach((signal) => process?.off?.(signal, stop));
+}
+
+/** Returns true in a page or a web worker, where users sign in and out. */
+export function isBrowser(): boolean {
+  const scope = globalThis as { document?: unknown; importScripts?: unknown };
+  return scope.document !== undefined || scope.importScripts !== undefined;
+}
+
+/** Calls a listener of the program. Its failure is logged, and does not reach the caller. */
+export function notify(listener: () => unknown): void {
+  const call = async (): Promise<void> => void (await listener());
+  call()
+    .catch((error: unknown) => console.error("a listener of duetdb has failed:", error))
+    // Printing a value can throw too.
+    .catch(() => undefined);
 }

@@ -1,7 +1,7 @@
 // Builds statements and reads their results.
 
 import { DuetError } from "./errors.js";
-import { decoder, encode, type Column, type Row } from "./values.js";
+import { decoder, encode, wellFormed, type Column, type Row, type Vectors } from "./values.js";
 
 /** The values of `$1`, `$2` and so on. */
 export type Params = readonly unknown[];
@@ -25,18 +25,21 @@ export interface ResultBody {
   schema?: Column[];
   rows?: unknown[][];
   row_count: number;
-  message?: string;
+  /** Older nodes have only the tag instead of the next two fields. */
+  tag?: string;
+  rolled_back?: boolean;
+  result_lost?: boolean;
 }
 
-const TOO_LARGE_TO_REPEAT = "Already done; the result was too large to be stored";
-
 /** Decodes the result of one statement. */
-export function result<R>(body: ResultBody | undefined): Result<R> {
-  if (body?.message === TOO_LARGE_TO_REPEAT) {
+export function result<R>(body: ResultBody | undefined, vectors: Vectors): Result<R> {
+  if (body?.result_lost || body?.tag === "DONE") {
     const message = "the write was committed, but its result was lost; do not repeat it";
     throw new DuetError(message, "RESULT_LOST", { maybeApplied: true });
   }
-  const columns = (body?.schema ?? []).map((column) => [column.name, decoder(column)] as const);
+  const columns = (body?.schema ?? []).map(
+    (column) => [column.name, decoder(column, vectors)] as const,
+  );
   const rows = (body?.rows ?? []).map((cells) =>
     Object.fromEntries(columns.map(([name, decode], at) => [name, decode(cells[at])])),
   );
@@ -49,6 +52,8 @@ export function statement(sql: string, params: Params = [], asUser?: string): St
   if (!Array.isArray(params)) {
     throw new TypeError("params must be an array with the values of $1, $2 and so on");
   }
+  if (typeof sql !== "string") throw new TypeError("the statement must be a string");
+  wellFormed(sql, "the statement");
   const values = Array.from(params, encode);
   if (asUser !== undefined) {
     const number = values.length + 1;

@@ -43,6 +43,9 @@ export async function streamTokens(
       if (!isWriting) writing = drain().catch((error: unknown) => failure.abort(error));
     }
     await writing;
+    failure.signal.throwIfAborted();
+    // The second half of the last character has never come.
+    if (unsent) await write(unsent.toWellFormed());
   };
   await abortable(abortable(read(), failure.signal), signal);
   return whole.toWellFormed();

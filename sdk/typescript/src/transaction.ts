@@ -2,8 +2,8 @@
 
 import type { Api } from "./api.js";
 import { DuetError, WriteConflict } from "./errors.js";
-import { checkNames } from "./options.js";
-import { result, statement, type Params, type Result } from "./sql.js";
+import { checked, USER } from "./options.js";
+import { statement, type Params, type Result, type ResultBody } from "./sql.js";
 import type { Row } from "./values.js";
 import { backoff, now, pause } from "./waiting.js";
 
@@ -13,16 +13,25 @@ export interface Transaction {
   sql<R = Row>(sql: string, params?: Params, options?: { asUser?: string }): Promise<Result<R>>;
 }
 
+/** Sends a request in the transaction, after those that were started earlier. */
+type Send = (request: (api: Api) => Promise<ResultBody[]>) => Promise<ResultBody[]>;
+
 /** Runs `work` in a transaction, and again after conflicts for up to `retrySeconds`. */
 export async function transact<T>(
   api: Api,
   work: (transaction: Transaction) => Promise<T>,
   retrySeconds: number,
 ): Promise<T> {
+  const transaction = (send: Send): Transaction => ({
+    async sql<R>(sql: string, params?: Params, options?: { asUser?: string }) {
+      const body = statement(sql, params, checked(options ?? {}, { asUser: USER }).asUser);
+      return api.result<R>((await send((inside) => inside.sql(body))).at(-1));
+    },
+  });
   const giveUpAt = now() + retrySeconds;
   for (let failures = 0; ; failures += 1) {
     try {
-      return await attempt(api, work);
+      return await transactOnce(api, (send) => work(transaction(send)));
     } catch (error) {
       if (!(error instanceof WriteConflict) || error.maybeApplied || now() >= giveUpAt) throw error;
       await pause(backoff(failures));
@@ -30,9 +39,10 @@ export async function transact<T>(
   }
 }
 
-async function attempt<T>(api: Api, work: (transaction: Transaction) => Promise<T>): Promise<T> {
+/** Runs `work` in a transaction. Throws WriteConflict if it can run again. */
+export async function transactOnce<T>(api: Api, work: (send: Send) => Promise<T>): Promise<T> {
   const begin = { path: "/v1/api/transactions", body: {} };
-  const { transaction_id: id } = await api.transport.json<{ transaction_id: string }>(begin);
+  const { transaction_id: id } = await api.json<{ transaction_id: string }>(begin);
   const headers = { "Duet-Transaction": id };
   let latest: Promise<unknown> = Promise.resolve();
   let isOpen = true;
@@ -48,32 +58,29 @@ async function attempt<T>(api: Api, work: (transaction: Transaction) => Promise<
     doubts.push(conflict);
     throw conflict;
   };
-  const transaction: Transaction = {
-    async sql<R>(sql: string, params?: Params, options?: { asUser?: string }) {
-      if (!isOpen) throw new Error("the transaction has ended");
-      checkNames(options ?? {}, "asUser");
-      const body = statement(sql, params, options?.asUser);
-      const running = latest.then(() => api.sql(body, { headers, repeat: "never" })).catch(doubt);
-      latest = running.catch(() => undefined);
-      return result<R>((await running).at(-1));
-    },
+  const send: Send = (request) => {
+    if (!isOpen) throw new Error("the transaction has ended");
+    const running = latest.then(() => request(api.with({ headers, repeat: "never" }))).catch(doubt);
+    latest = running.catch(() => undefined);
+    return running;
   };
 
+  const ending = api.with({ headers, repeat: "unlessConflict" });
   let value: T;
   try {
-    value = await work(transaction).finally(() => {
+    value = await work(send).finally(() => {
       isOpen = false;
       return latest;
     });
     if (doubts[0]) throw doubts[0];
   } catch (error) {
     // If this fails, the transaction expires.
-    const options = { headers, timeoutSeconds: 3, retrySeconds: 1 };
-    await api.sql({ sql: "ROLLBACK" }, { ...options, repeat: "unlessConflict" }).catch(() => []);
+    const options = { timeoutSeconds: 3, retrySeconds: 1, outlasts: false };
+    await ending.sql({ sql: "ROLLBACK" }, options).catch(() => []);
     throw error;
   }
-  const [commit] = await api.sql({ sql: "COMMIT" }, { headers, repeat: "unlessConflict" });
-  if (commit?.message !== "ROLLBACK") return value;
+  const [commit] = await ending.sql({ sql: "COMMIT" });
+  if (!commit?.rolled_back && commit?.tag !== "ROLLBACK") return value;
   const message = "the transaction was rolled back, because one of its statements has failed";
   throw new DuetError(message, "ROLLED_BACK");
 }

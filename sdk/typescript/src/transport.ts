@@ -1,61 +1,59 @@
-// Sends requests: chooses a node, keeps a valid token, and retries.
+// Sends requests to the preferred node, with a valid token.
 
-import {
-  AuthenticationError,
-  DuetError,
-  fromResponse,
-  PermissionDenied,
-  Unavailable,
-  WriteConflict,
-} from "./errors.js";
-import { abortable, backoff, chunks, now, pause } from "./waiting.js";
+import { AuthenticationError, DuetError, fromResponse, Unavailable } from "./errors.js";
+import { Login, type Credentials } from "./login.js";
+import { Nodes, type Node } from "./nodes.js";
+import { repeated, type Request, type RequestOptions } from "./request.js";
+import type { User } from "./user.js";
+import { abortable, after, chunks, onAbort } from "./waiting.js";
 
-export interface Credentials {
-  user?: string;
-  password?: string;
-  /** An API key or a token, or a function that returns a new token whenever it is called. */
-  token?: string | (() => string | Promise<string>);
-  /** The result of `login`, with which a page stays logged in without keeping the password. */
-  refreshToken?: string;
-}
-
-/** A request that is not bound to a node. */
-export interface Request {
-  path: string;
-  /** The body of a POST. */
-  body?: object;
-  headers?: Record<string, string>;
-  /** After which failures it is sent again. A conflict ends an open transaction. */
-  repeat?: "always" | "unlessConflict" | "never";
-  /** The deadline of one attempt, and the time for retries. Default: the client's. */
-  timeoutSeconds?: number;
-  retrySeconds?: number;
-  signal?: AbortSignal;
-  isLogin?: boolean;
+/** The response to a request that has succeeded so far. */
+interface Opened {
+  response: Response;
+  node: Node;
+  silenceSeconds: number;
+  signal: AbortSignal;
 }
 
 /** Reads a successful response. If it throws anything but a DuetError, the attempt has failed. */
-type Read<T> = (response: Response, silenceSeconds: number) => Promise<T>;
+type Read<T> = (opened: Opened) => Promise<T>;
+
+/** The body of a response without an end. */
+export interface Stream {
+  /** Throws when the connection breaks or its node hangs. */
+  chunks: AsyncGenerator<Uint8Array>;
+  /** Prefers another node from now on. */
+  leaveNode: () => void;
+}
 
 /** The client waits this much longer than the deadline, so that the server's own error arrives. */
 const GRACE_SECONDS = 2;
+/** The longest deadline that a node allows. */
+const TIMEOUT_MAX_SECONDS = 600;
 /** `fetch` does not report the progress of an upload, so assume at least this rate. */
 const UPLOAD_BYTES_PER_SECOND = 32_768;
+/** The silence after which a node is probed. An idle stream has a comment every 1.5 s. */
+const QUIET_SECONDS = { request: 1, stream: 2 };
+/** The silence that ends a stream without a probe. Older nodes send a comment every 10 s. */
+const STREAM_SILENCE_SECONDS = 25;
 
-/** The preferred node and the token of a client. */
+/** The nodes and the login of a client. */
 export class Transport {
-  /** True once any node has responded. */
-  hasConnected = false;
-  #node = 0;
-  #token: Promise<string> | undefined;
-  readonly #credentials: Credentials;
+  readonly login: Login;
+  readonly #nodes: Nodes;
 
   constructor(
-    private readonly urls: string[],
+    urls: string[],
     credentials: Credentials,
-    private readonly defaults: { timeoutSeconds: number; retrySeconds: number },
+    readonly defaults: { timeoutSeconds: number; retrySeconds: number },
   ) {
-    this.#credentials = credentials;
+    this.#nodes = new Nodes(urls);
+    this.login = new Login(credentials, (request) => this.json(request));
+  }
+
+  /** Returns the user for a new call or subscription of the program. */
+  userOfCall(options: RequestOptions): Promise<User> {
+    return this.#repeated(options, () => this.login.userOfCall(options));
   }
 
   /** Returns the JSON of a successful response. */
@@ -70,119 +68,126 @@ export class Transport {
 
   /** Returns the body of a successful response. */
   blob(request: Request): Promise<Blob> {
-    return this.send(request, async (response, silenceSeconds) => {
+    return this.#send(request, async (opened) => {
       const parts = [];
-      for await (const chunk of chunks(response, silenceSeconds, request.signal)) parts.push(chunk);
-      return new Blob(parts, { type: response.headers.get("Content-Type") ?? "" });
+      for await (const chunk of body(opened)) parts.push(chunk);
+      return new Blob(parts, { type: opened.response.headers.get("Content-Type") ?? "" });
     });
+  }
+
+  /** Returns a stream once it has begun. The caller must read it, or the connection stays open. */
+  async open(request: Request): Promise<Stream> {
+    const opened = await this.#send(request, (begun) => Promise.resolve(begun));
+    const leaveNode = (): void => this.#nodes.leave(opened.node);
+    return { chunks: this.#listen(opened, request.signal), leaveNode };
+  }
+
+  async *#listen(opened: Opened, signal?: AbortSignal): AsyncGenerator<Uint8Array> {
+    const end = new AbortController();
+    const abort = (reason: unknown): void => end.abort(reason);
+    const ends = [
+      onAbort(signal, abort),
+      this.#nodes.watch(opened.node, QUIET_SECONDS.stream, abort),
+    ];
+    try {
+      yield* body({ ...opened, silenceSeconds: STREAM_SILENCE_SECONDS, signal: end.signal });
+    } finally {
+      for (const stop of ends) stop();
+    }
+  }
+
+  #repeated<T>(options: RequestOptions, attempt: () => Promise<T>): Promise<T> {
+    const retrySeconds = options.retrySeconds ?? this.defaults.retrySeconds;
+    return repeated({ ...options, retrySeconds }, this.#nodes, attempt);
   }
 
   /** Returns what `read` makes of the first successful response, or throws the last error. */
-  async send<T>(request: Request, read: Read<T>): Promise<T> {
-    let [failures, maybeApplied, hasRenewed, giveUpAt] = [0, false, false, Infinity];
-    for (;;) {
-      const token = request.isLogin ? undefined : this.#validToken();
-      const bearer = await abortable(Promise.resolve(token), request.signal).catch((error) => {
-        throw error instanceof DuetError ? withOutcome(error, maybeApplied) : error;
-      });
-      const node = this.#node;
-      try {
-        return await this.#attempt(this.urls[node] ?? "", request, bearer, read);
-      } catch (error) {
-        if (!(error instanceof DuetError)) throw error;
-        maybeApplied ||= error.maybeApplied;
-        if (token && error instanceof AuthenticationError && !hasRenewed) {
-          hasRenewed = true;
-          if (this.#token === token) this.#token = undefined;
-          continue;
+  #send<T>(request: Request, read: Read<T>): Promise<T> {
+    const left = new Set<Node>();
+    return this.#repeated(request, async () => {
+      if (request.isLogin) return this.#attempt(request, undefined, left, read);
+      for (let hasRenewed = false; ; hasRenewed = true) {
+        const user = request.user ?? (await this.login.user(request));
+        const token = await this.login.token(user, request);
+        try {
+          return await this.#attempt(request, token, left, read);
+        } catch (error) {
+          if (!(error instanceof AuthenticationError) || hasRenewed) throw error;
+          this.login.refuse(user, token);
         }
-        if (error instanceof Unavailable && this.#node === node) {
-          this.#node = (node + 1) % this.urls.length;
-        }
-        failures += 1;
-        giveUpAt = Math.min(giveUpAt, now() + (request.retrySeconds ?? this.defaults.retrySeconds));
-        const endsPass = failures % this.urls.length === 0;
-        // If no node has ever responded, the URLs are probably wrong.
-        const isLate = now() >= giveUpAt || (endsPass && !this.hasConnected);
-        if (isLate || !mayRepeat(request, error)) {
-          // These errors arise before the server looks for an earlier attempt.
-          const isEarly = [Unavailable, AuthenticationError, PermissionDenied];
-          if (isEarly.some((Class) => error instanceof Class)) error.maybeApplied = maybeApplied;
-          throw error;
-        }
-        if (endsPass) await pause(backoff(failures / this.urls.length - 1), request.signal);
       }
-    }
+    });
   }
 
-  /** Logs in unless that has happened, and returns the latest refresh token. */
-  async login(): Promise<string | undefined> {
-    await this.#validToken();
-    return this.#credentials.refreshToken;
-  }
-
+  /** `left` has the nodes that the request has left because they seemed to hang. */
   async #attempt<T>(
-    url: string,
     request: Request,
     token: string | undefined,
+    left: Set<Node>,
     read: Read<T>,
   ): Promise<T> {
-    const { path, body, signal } = request;
-    const seconds = request.timeoutSeconds ?? this.defaults.timeoutSeconds;
-    const headers = newHeaders({ ...request.headers }, token);
-    let uploadSeconds = 0;
-    if (body instanceof FormData) {
-      body.forEach((part) => (uploadSeconds += new Blob([part]).size / UPLOAD_BYTES_PER_SECOND));
-    } else {
-      // An upload has no such header, so that its deadline begins when the files have arrived.
-      headers.set("Duet-Timeout-Ms", String(Math.ceil(seconds * 1000)));
-      if (body) headers.set("Content-Type", "application/json");
-    }
-    const content = body instanceof FormData ? body : body && JSON.stringify(body);
+    const node = this.#nodes.preferred;
+    const wanted = request.timeoutSeconds ?? this.defaults.timeoutSeconds;
+    const seconds = Math.min(wanted, TIMEOUT_MAX_SECONDS);
+    const [init, uploadSeconds] = prepare(request, token, seconds);
     const attempt = new AbortController();
-    const late = (): void => attempt.abort(new Error("timed out"));
-    const timer = setTimeout(late, (seconds + uploadSeconds + GRACE_SECONDS) * 1000);
+    const { signal } = attempt;
+    const silenceSeconds = seconds + GRACE_SECONDS;
+    const cancel = after(silenceSeconds + uploadSeconds, () =>
+      attempt.abort(new Error("timed out")),
+    );
+    const ends = [cancel, onAbort(request.signal, (reason) => attempt.abort(reason))];
+    const move = (error: Error): void => {
+      left.add(node);
+      attempt.abort(error);
+    };
+    // A request leaves each node only once, so that false alarms cannot starve it.
+    if (!left.has(node)) ends.push(this.#nodes.watch(node, QUIET_SECONDS.request, move));
+    let failure;
     try {
-      const init = {
-        method: body ? "POST" : "GET",
-        headers,
-        body: content,
-        signal: attempt.signal,
-      };
-      const response = await abortable(fetch(url + path, init), signal);
-      this.hasConnected = true;
+      const response = await abortable(fetch(node.url + request.path, { ...init, signal }), signal);
+      this.#nodes.hasConnected = true;
+      if (response.status < 500) node.hear();
       if (!response.ok) throw await fromResponse(response);
-      clearTimeout(timer);
-      return await read(response, seconds + GRACE_SECONDS);
+      cancel();
+      return await read({ response, node, silenceSeconds, signal });
     } catch (error) {
       attempt.abort();
-      signal?.throwIfAborted();
-      throw error instanceof DuetError ? error : noResponse(url, error as Error);
+      request.signal?.throwIfAborted();
+      failure = error instanceof DuetError ? error : noResponse(node.url, error as Error);
     } finally {
-      clearTimeout(timer);
+      for (const stop of ends) stop();
     }
+    if (failure instanceof Unavailable) this.#nodes.leave(node);
+    throw failure;
   }
+}
 
-  /** Returns the current token. Concurrent requests share one login and its result. */
-  #validToken(): Promise<string> {
-    this.#token ??= this.#renew().catch((error: unknown) => {
-      this.#token = undefined;
-      throw error;
-    });
-    return this.#token;
+/** Returns the arguments of `fetch`, and the seconds that an upload may take. */
+function prepare(
+  request: Request,
+  token: string | undefined,
+  seconds: number,
+): [RequestInit, number] {
+  const { body: content } = request;
+  const headers = newHeaders({ ...request.headers }, token);
+  if (content instanceof FormData) {
+    let bytes = 0;
+    content.forEach((part) => (bytes += new Blob([part]).size));
+    // An upload has no header for its deadline, so that it begins when the files have arrived.
+    return [{ method: "POST", headers, body: content }, bytes / UPLOAD_BYTES_PER_SECOND];
   }
+  headers.set("Duet-Timeout-Ms", String(Math.ceil(seconds * 1000)));
+  if (!content) return [{ method: "GET", headers }, 0];
+  headers.set("Content-Type", "application/json");
+  return [{ method: "POST", headers, body: JSON.stringify(content) }, 0];
+}
 
-  async #renew(): Promise<string> {
-    const { token, user, password, refreshToken } = this.#credentials;
-    if (token) return typeof token === "string" ? token : token();
-    const headers = { Authorization: `Bearer ${refreshToken}` };
-    const request = password
-      ? { path: "/v1/api/auth/login", body: { user, password } }
-      : { path: "/v1/api/auth/refresh", body: {}, headers };
-    type Tokens = { access_token: string; refresh_token?: string };
-    const tokens = await this.json<Tokens>({ ...request, isLogin: true });
-    this.#credentials.refreshToken = tokens.refresh_token ?? refreshToken;
-    return tokens.access_token;
+/** Yields the chunks of a body, each of which shows that its node is alive. */
+async function* body(opened: Opened): AsyncGenerator<Uint8Array<ArrayBuffer>> {
+  for await (const chunk of chunks(opened.response, opened.silenceSeconds, opened.signal)) {
+    opened.node.hear();
+    yield chunk;
   }
 }
 
@@ -195,12 +200,6 @@ function newHeaders(fields: Record<string, string>, token: string | undefined): 
   }
 }
 
-/** Copies the error of a login, which several requests share, for one of them. */
-function withOutcome(error: DuetError, maybeApplied: boolean): DuetError {
-  const Class = error.constructor as typeof DuetError;
-  return new Class(error.message, error.code, { retryable: error.retryable, maybeApplied });
-}
-
 function noResponse(url: string, error: Error): Unavailable {
   // Only Node.js tells whether a connection was made.
   const cause = error.cause as { code?: string; message?: string } | undefined;
@@ -208,12 +207,4 @@ function noResponse(url: string, error: Error): Unavailable {
   const maybeApplied = !notSent.includes(cause?.code ?? "");
   const message = `no response from ${url}: ${cause?.message || cause?.code || error.message}`;
   return new Unavailable(message, "NO_RESPONSE", { retryable: true, maybeApplied, cause: error });
-}
-
-function mayRepeat({ repeat = "always" }: Request, error: DuetError): boolean {
-  if (repeat === "never") return false;
-  if (error.maybeApplied) return true;
-  if (error instanceof WriteConflict) return repeat === "always";
-  // A statement that was too slow would be too slow again.
-  return error.retryable && error.code !== "DEADLINE_EXCEEDED";
 }

@@ -1,9 +1,14 @@
 // Converts between JavaScript's values and the JSON of parameters and cells.
 
+import { typeName } from "./options.js";
+
 /** A row by the names of its columns. Pass a type argument for a more exact type. */
 export type Row = Record<string, unknown>;
 export type Decoder = (cell: unknown) => unknown;
 export type Decoders = ReadonlyMap<string, Decoder>;
+
+/** The form of the values of VECTOR columns. */
+export type Vectors = "strings" | "numbers";
 
 /** The value of a FILE column. `download` returns the content. */
 export interface FileCell {
@@ -21,11 +26,44 @@ export interface Column {
   pg_type?: number;
 }
 
-/** Returns a parameter for a JSON column. An object is JSON anyway, but an array is an SQL array. */
-export function json(value: unknown): string {
-  return JSON.stringify(value, (_, part: unknown) =>
-    typeof part === "bigint" ? String(part) : part,
+/** Returns a text that UTF-8 can encode, and throws a TypeError for any other. */
+export function wellFormed(text: string, subject = "a parameter"): string {
+  if (text.isWellFormed()) return text;
+  throw new TypeError(
+    `${subject} has half of a surrogate pair at index ${text.search(/\p{Surrogate}/u)}, ` +
+      "as when an emoji is cut in two; cut between characters, or call toWellFormed()",
   );
+}
+
+/** Returns the elements of a typed array other than bytes, or undefined for any other value. */
+function numbers(value: unknown): (number | bigint)[] | undefined {
+  if (!ArrayBuffer.isView(value) || ["Uint8Array", "DataView"].includes(typeName(value))) return;
+  const elements = value as Float64Array;
+  return typeName(value) === "Float32Array" ? Array.from(elements, shortened) : [...elements];
+}
+
+/** Returns a number with few digits that is the same float32. As a double, it has up to 17. */
+function shortened(single: number): number {
+  for (let digits = 6; digits <= 9; digits += 1) {
+    const short = Number(single.toPrecision(digits));
+    if (Math.fround(short) === single) return short;
+  }
+  return single;
+}
+
+/** Returns a parameter that is JSON in any place. An array alone can also be an SQL array. */
+export function json(value: unknown): string {
+  return JSON.stringify(value, (name, part: unknown) => {
+    wellFormed(name);
+    if (typeof part === "string") return wellFormed(part);
+    return typeof part === "bigint" ? String(part) : (numbers(part) ?? part);
+  });
+}
+
+/** Returns an element of an array. An object stays one, so that the array can be JSON. */
+function element(value: unknown): unknown {
+  const [cell] = encode(value);
+  return typeof cell === "string" && typeName(value) === "Object" ? JSON.parse(cell) : cell;
 }
 
 /** Returns a parameter as JSON, and its SQL type if the JSON does not show it. */
@@ -33,9 +71,10 @@ export function encode(value: unknown): [cell: unknown, type: string | null] {
   if (typeof value === "number" && !Number.isFinite(value)) return [String(value), "DOUBLE"];
   // JSON has the shortest digits of a double, which as an integer are another number.
   if (Number.isInteger(value) && !Number.isSafeInteger(value)) return [value, "DOUBLE"];
-  if (value === null || ["boolean", "number", "string"].includes(typeof value)) {
+  if (value === null || typeof value === "boolean" || typeof value === "number") {
     return [value, null];
   }
+  if (typeof value === "string") return [wellFormed(value), null];
   if (typeof value === "bigint") {
     return [String(value), BigInt.asIntN(64, value) === value ? "BIGINT" : "NUMERIC"];
   }
@@ -44,9 +83,10 @@ export function encode(value: unknown): [cell: unknown, type: string | null] {
     const digits = Array.from(value, (byte) => byte.toString(16).padStart(2, "0"));
     return [`\\x${digits.join("")}`, "BYTES"];
   }
-  if (Array.isArray(value)) return [value.map((element) => encode(element)[0]), null];
+  const elements = Array.isArray(value) ? value : numbers(value);
+  if (elements) return [elements.map(element), null];
   // JSON would turn a Map, a Blob or a Promise into an empty object.
-  const kind = Object.prototype.toString.call(value).slice(8, -1);
+  const kind = typeName(value);
   if (kind === "Object") return [json(value), null];
   throw new TypeError(`a parameter cannot have the type ${kind}`);
 }
@@ -64,7 +104,11 @@ const PARSERS: Record<string, (text: string) => unknown> = {
   DateTime: date,
   Json: JSON.parse,
   File: JSON.parse,
+  Vector: JSON.parse,
 };
+
+/** PostgreSQL's object ids of VECTOR and of its array type. */
+const VECTOR_TYPES = [14_000, 14_001];
 
 /** The type of the elements, by PostgreSQL's object id of the array type. */
 const ELEMENTS: Record<number, string> = {
@@ -81,7 +125,7 @@ const ELEMENTS: Record<number, string> = {
 function decode(type: string, cell: unknown): unknown {
   if (Array.isArray(cell)) {
     const isBytes = type === "Bytes" && cell.every((byte) => typeof byte === "number");
-    return isBytes ? Uint8Array.from(cell) : cell.map((element) => decode(type, element));
+    return isBytes ? Uint8Array.from(cell) : cell.map((each) => decode(type, each));
   }
   const parse = PARSERS[type];
   try {
@@ -93,11 +137,15 @@ function decode(type: string, cell: unknown): unknown {
 }
 
 /** Returns the function that converts the cells of a column. Payloads have JSON inline. */
-export function decoder(column: Column, inPayload = false): Decoder {
+export function decoder(column: Column, vectors: Vectors, inPayload = false): Decoder {
+  if (vectors === "numbers" && VECTOR_TYPES.includes(column.pg_type ?? 0)) {
+    return (cell) => decode("Vector", cell);
+  }
   const type = typeof column.data_type === "string" ? column.data_type : "Numeric";
   if (type === "Array") {
-    const element = ELEMENTS[column.pg_type ?? 0] ?? "Text";
-    return (cell) => (Array.isArray(cell) ? cell.map((each) => decode(element, each)) : cell);
+    const inner = ELEMENTS[column.pg_type ?? 0] ?? "Text";
+    if (inner === "Json" && inPayload) return (cell) => cell;
+    return (cell) => (Array.isArray(cell) ? cell.map((each) => decode(inner, each)) : cell);
   }
   return (cell) => (type === "Json" && inPayload ? cell : decode(type, cell));
 }

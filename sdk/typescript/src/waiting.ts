@@ -1,22 +1,53 @@
 // Waits that an AbortSignal can end.
 
+/** `setTimeout` fires at once if its delay has more than 31 bits. */
+const TIMER_MAX_SECONDS = 2_000_000;
+
+/** Each signal gets one listener, because Node.js warns of a leak if it has more than ten. */
+const listeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+/** Calls `listener` once the signal is aborted, unless the returned function was called before. */
+export function onAbort(
+  signal: AbortSignal | undefined,
+  listener: (reason: unknown) => void,
+): () => void {
+  if (signal?.aborted) listener(signal.reason);
+  if (!signal || signal.aborted) return () => undefined;
+  const all = listeners.get(signal) ?? new Set();
+  if (!listeners.has(signal)) {
+    listeners.set(signal, all);
+    signal.addEventListener("abort", () => all.forEach((each) => each()), { once: true });
+  }
+  const call = (): void => listener(signal.reason);
+  all.add(call);
+  return () => void all.delete(call);
+}
+
 /** Settles like `work`, or rejects as soon as the signal is aborted. */
 export function abortable<T>(work: Promise<T>, signal?: AbortSignal): Promise<T> {
   if (!signal) return work;
   return new Promise((resolve, reject) => {
-    const abort = (): void => reject(signal.reason as Error);
-    if (signal.aborted) abort();
-    signal.addEventListener("abort", abort);
-    void work.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+    void work.then(resolve, reject).finally(onAbort(signal, reject));
   });
 }
 
+/** Calls `action` after any time, which can be infinite, unless the returned function is called. */
+export function after(seconds: number, action: () => void): () => void {
+  let timer: ReturnType<typeof setTimeout>;
+  const wait = (left: number): void => {
+    const next = left > TIMER_MAX_SECONDS ? () => wait(left - TIMER_MAX_SECONDS) : action;
+    timer = setTimeout(next, Math.max(0, Math.min(left, TIMER_MAX_SECONDS)) * 1000);
+  };
+  wait(seconds);
+  return () => clearTimeout(timer);
+}
+
 export async function pause(seconds: number, signal?: AbortSignal): Promise<void> {
-  let timer: ReturnType<typeof setTimeout> | undefined;
+  let cancel: (() => void) | undefined;
   try {
-    await abortable(new Promise((wake) => (timer = setTimeout(wake, seconds * 1000))), signal);
+    await abortable(new Promise<void>((wake) => (cancel = after(seconds, wake))), signal);
   } finally {
-    clearTimeout(timer);
+    cancel?.();
   }
 }
 

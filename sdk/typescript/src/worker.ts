@@ -1,15 +1,17 @@
 // Runs a handler for each message of a consumer group.
 
 import type { Api } from "./api.js";
+import { Claims } from "./claims.js";
 import { DuetError, LeaseLost, RetryLater } from "./errors.js";
-import { Job } from "./job.js";
-import { Lease, type Delivery } from "./lease.js";
-import { stopAtSignals } from "./platform.js";
-import type { Statement } from "./sql.js";
+import { isA } from "./failure.js";
+import { checkHandler, handle, type Handler } from "./handler.js";
+import { Lease } from "./lease.js";
+import { checked, FLAG, FUNCTION, NUMBER } from "./options.js";
+import { notify, stopAtSignals } from "./platform.js";
+import { LASTING } from "./request.js";
+import { Shutdown } from "./shutdown.js";
 import type { Row } from "./values.js";
-import { abortable, backoff, pause } from "./waiting.js";
-
-export type Handler<R> = (job: Job<R>) => unknown;
+import { abortable, after, backoff, pause } from "./waiting.js";
 
 export interface WorkerOptions {
   /** The number of handlers that run at once. Default: 8. */
@@ -18,146 +20,215 @@ export interface WorkerOptions {
   leaseSeconds?: number;
   /** The time in which handlers can finish after `stop`. Default: 25. */
   graceSeconds?: number;
+  /** The time after which a handler is cancelled, and its attempt fails. Default: no limit. */
+  timeoutSeconds?: number;
   /** Gets the errors after which the worker goes on. Default: `console.error`. */
   onError?: (description: string, error: unknown) => void;
 }
 
+export interface RunOptions {
+  /** With `false`, SIGTERM and SIGINT are left to the program. */
+  signals?: boolean;
+}
+
+const OPTIONS = {
+  concurrency: NUMBER,
+  leaseSeconds: NUMBER,
+  graceSeconds: NUMBER,
+  timeoutSeconds: NUMBER,
+  onError: FUNCTION,
+};
+
 /** A stopping worker waits for its polls, because an abandoned one may have leased a message. */
 const POLL_SECONDS = 2;
 const POLLS_MAX = 4;
+/** While handlers run, `runUntilIdle` looks this often for messages, for which they may wait. */
+const RECHECK_SECONDS = 0.2;
 /** The loss of one node is not worth a report. */
 const QUIET_FAILURES = 2;
 
 /** A member of a consumer group. `Client.worker` creates it. */
 export class Worker<R = Row> {
   readonly #options: Required<WorkerOptions>;
-  /** The running jobs, each with the function that gives up on it. */
-  readonly #jobs = new Map<Promise<void>, () => void>();
+  readonly #shutdown = new Shutdown();
+  readonly #claims: Claims;
+  readonly #jobs = new Set<Promise<void>>();
   /** The polls that wait for a job to end. */
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting = new Set<() => void>();
   #polls = 0;
-  #isStopping = false;
   #hasReportedOutage = false;
-  #grace: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
-    private readonly api: Api,
+    api: Api,
     private readonly topic: string,
-    private readonly group: string,
+    group: string,
     private readonly handler: Handler<R>,
     options: WorkerOptions,
   ) {
-    const { concurrency = 8, leaseSeconds = 15, graceSeconds = 25 } = options;
-    const { onError = (description, error) => console.error("%s", description, error) } = options;
+    checkHandler(handler);
+    this.#options = {
+      concurrency: 8,
+      leaseSeconds: 15,
+      graceSeconds: 25,
+      timeoutSeconds: Infinity,
+      onError: (description, error) => console.error("%s", description, error),
+      ...checked(options, OPTIONS),
+    };
+    const { concurrency, leaseSeconds, timeoutSeconds } = this.#options;
     if (!(concurrency >= 1 && leaseSeconds >= 1 && leaseSeconds <= 3600)) {
       throw new RangeError("concurrency must be at least 1, and leaseSeconds from 1 to 3600");
     }
-    this.#options = { concurrency, leaseSeconds, graceSeconds, onError };
+    if (timeoutSeconds <= 0) throw new RangeError("timeoutSeconds must be more than 0");
+    const lasting = api.with({ ...LASTING, signal: this.#shutdown.requests });
+    this.#claims = new Claims(lasting, topic, group, leaseSeconds);
   }
 
   /**
    * Works until `stop`, SIGTERM or SIGINT. It outlasts outages of the cluster, and throws an error
    * that no retry can cure, such as an unknown topic.
    */
-  async run({ signals = true }: { signals?: boolean } = {}): Promise<void> {
-    const ignoreSignals = signals ? stopAtSignals(() => this.stop()) : undefined;
-    const polls = await Promise.allSettled(Array.from({ length: POLLS_MAX }, () => this.#take()));
-    await Promise.all(this.#jobs.keys());
-    clearTimeout(this.#grace);
-    ignoreSignals?.();
-    for (const poll of polls) if (poll.status === "rejected") throw poll.reason;
+  run(options: RunOptions = {}): Promise<void> {
+    return this.#run(options, () => Array.from({ length: POLLS_MAX }, () => this.#takeAll()));
+  }
+
+  /**
+   * Works like `run` until no handler runs and no message is ready. It does not wait for delayed
+   * messages. The worker can run again afterwards.
+   */
+  runUntilIdle(options: RunOptions = {}): Promise<void> {
+    return this.#run(options, () => [this.#takeReady()]);
   }
 
   /** Takes no more messages, and lets the handlers finish. A second call cancels them. */
   stop(): void {
-    if (this.#isStopping) return this.#jobs.forEach((giveUp) => giveUp());
-    this.#isStopping = true;
-    for (const wake of this.#waiting.splice(0)) wake();
-    if (this.#jobs.size === 0) return;
-    this.#grace = setTimeout(() => this.stop(), this.#options.graceSeconds * 1000);
+    this.#shutdown.advance(this.#options.graceSeconds);
+    for (const wake of this.#waiting) wake();
+  }
+
+  get #isStopping(): boolean {
+    return this.#shutdown.polls.aborted;
+  }
+
+  get #hasRoom(): boolean {
+    return this.#jobs.size + this.#polls < this.#options.concurrency;
+  }
+
+  async #run(options: RunOptions, begin: () => Promise<void>[]): Promise<void> {
+    const { signals = true } = checked(options, { signals: FLAG });
+    const ignoreSignals = signals ? stopAtSignals(() => this.stop()) : undefined;
+    const finish = this.#shutdown.enter();
+    const polls = await Promise.allSettled(begin());
+    await Promise.all(this.#jobs);
+    if (this.#isStopping && this.#claims.hasAbandoned) {
+      // No later poll would return these messages. If this fails, their leases expire.
+      await this.#poll(0).catch(() => false);
+    }
+    finish();
+    ignoreSignals?.();
+    for (const poll of polls) if (poll.status === "rejected") throw poll.reason;
   }
 
   /** Takes messages while there is room for another job. */
-  async #take(): Promise<void> {
-    for (let failures = 0; !this.#isStopping;) {
-      if (this.#jobs.size + this.#polls >= this.#options.concurrency) {
-        await new Promise<void>((wake) => this.#waiting.push(wake));
-        continue;
-      }
-      this.#polls += 1;
-      try {
-        const lease = await this.#poll();
-        [failures, this.#hasReportedOutage] = [0, false];
-        if (lease && this.#isStopping) await this.#release(lease, new RetryLater(0));
-        else if (lease) this.#start(lease);
-      } catch (error) {
-        if (!(error instanceof DuetError && (error.retryable || error.maybeApplied))) {
-          if (!this.#isStopping) this.stop();
-          throw error;
-        }
-        if (failures >= QUIET_FAILURES && !this.#hasReportedOutage) {
-          this.#hasReportedOutage = true;
-          this.#options.onError(`cannot consume ${this.topic}, trying again:`, error.message);
-        }
-        await pause(backoff(failures++));
-      } finally {
-        this.#polls -= 1;
-      }
+  async #takeAll(): Promise<void> {
+    while (!this.#isStopping) {
+      await (this.#hasRoom ? this.#take(POLL_SECONDS) : this.#endOfJob(Infinity));
     }
   }
 
-  async #poll(): Promise<Lease | undefined> {
-    const { leaseSeconds } = this.#options;
-    const body = {
-      topic_id: this.topic,
-      group_id: this.group,
-      start: "Earliest",
-      limit: 1,
-      timeout_seconds: POLL_SECONDS,
-      lease_seconds: leaseSeconds,
-      payload_format: "json",
-    };
-    const request = { path: "/v1/api/topics/consume", body, timeoutSeconds: POLL_SECONDS + 3 };
-    const delivery = await this.api.transport.json<Delivery>({ ...request, retrySeconds: 0 });
-    const [message] = delivery.messages;
-    return message && new Lease(this.api, this.group, leaseSeconds, delivery.lease_id, message);
+  /** Takes messages until a poll that has begun without any running job finds none. */
+  async #takeReady(): Promise<void> {
+    while (!this.#isStopping) {
+      const wasIdle = this.#jobs.size === 0;
+      if (this.#hasRoom && (await this.#take(0))) continue;
+      if (wasIdle && this.#hasRoom) return;
+      if (wasIdle || this.#jobs.size > 0) await this.#endOfJob(RECHECK_SECONDS);
+    }
   }
 
-  #start(lease: Lease): void {
-    const outOfTime = new AbortController();
-    const job = this.#work(lease, outOfTime.signal).finally(() => {
-      this.#jobs.delete(job);
-      this.#waiting.shift()?.();
+  /** Waits until a job ends or the worker stops, for at most this time. */
+  #endOfJob(seconds: number): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        cancel();
+        this.#waiting.delete(wake);
+        resolve();
+      };
+      const cancel = after(this.#isStopping ? 0 : seconds, wake);
+      this.#waiting.add(wake);
     });
-    this.#jobs.set(job, () => outOfTime.abort(new RetryLater(0)));
+  }
+
+  /** Polls until a node responds or the worker stops. Returns true if there was a message. */
+  async #take(waitSeconds: number): Promise<boolean> {
+    const { polls: signal, requests } = this.#shutdown;
+    this.#polls += 1;
+    try {
+      for (let failures = 0; !this.#isStopping; failures += 1) {
+        try {
+          // A stop need not wait for a login, which leases nothing.
+          await this.#claims.api.transport.login.user({ signal, isBackground: true });
+          if (!this.#isStopping) return await this.#poll(waitSeconds);
+        } catch (error) {
+          if (this.#isStopping && (error === signal.reason || requests.aborted)) break;
+          this.#survive(error, failures);
+          await pause(backoff(failures), signal).catch(() => undefined);
+        }
+      }
+      return false;
+    } finally {
+      this.#polls -= 1;
+    }
+  }
+
+  /** Reports the failure of a poll. If no retry can cure it, this stops the worker and throws. */
+  #survive(error: unknown, failures: number): void {
+    if (!(error instanceof DuetError && (error.retryable || error.maybeApplied))) {
+      if (!this.#isStopping) this.stop();
+      throw error;
+    }
+    if (failures < QUIET_FAILURES || this.#hasReportedOutage) return;
+    this.#hasReportedOutage = true;
+    this.#report(`cannot consume ${this.topic}, trying again:`, error.message);
+  }
+
+  async #poll(waitSeconds: number): Promise<boolean> {
+    const lease = Lease.of(this.#claims, await this.#claims.poll(waitSeconds));
+    this.#hasReportedOutage = false;
+    if (!lease) return false;
+    const job = this.#work(lease).finally(() => {
+      this.#jobs.delete(job);
+      for (const wake of this.#waiting) wake();
+    });
+    this.#jobs.add(job);
+    if (this.#isStopping) await job;
+    return true;
   }
 
   /** Handles one message after the other, for as long as each commit leases the next one. */
-  async #work(first: Lease, outOfTime: AbortSignal): Promise<void> {
+  async #work(first: Lease): Promise<void> {
     let lease: Lease | undefined = first;
-    while (lease && !this.#isStopping) lease = await this.#process(lease, outOfTime);
+    while (lease && !this.#isStopping) lease = await this.#process(lease);
     if (lease) await this.#release(lease, new RetryLater(0));
   }
 
-  /** Runs the handler, and commits or releases the message. A cancelled handler keeps its place. */
-  async #process(lease: Lease, outOfTime: AbortSignal): Promise<Lease | undefined> {
-    const writes: Statement[] = [];
+  /** Runs the handler, and commits or releases the message. A lost lease frees no place. */
+  async #process(lease: Lease): Promise<Lease | undefined> {
     const { partition_id: partition, offset } = lease.message;
     const name = `message ${partition}:${offset} of ${this.topic}`;
+    const { handlers, commits } = this.#shutdown;
     void lease.keep();
     try {
-      await abortable(Job.decode<R>(lease, writes).then(this.handler), outOfTime);
+      const writes = await handle(lease, this.handler, this.#options.timeoutSeconds, handlers);
       lease.signal.throwIfAborted();
-      return await lease.commit(writes, !this.#isStopping);
+      return await abortable(lease.commit(writes, !this.#isStopping), commits);
     } catch (error) {
-      const isLost = lease.signal.aborted || error instanceof LeaseLost;
       lease.end();
-      if (isLost) {
-        this.#options.onError(`discarded the work on ${name}:`, "the lease is lost");
+      if (lease.isLost) {
+        this.#report(`discarded the work on ${name}:`, "the lease is lost");
         return undefined;
       }
       await this.#release(lease, error);
-      if (!(error instanceof RetryLater)) this.#options.onError(`${name} has failed:`, error);
+      if (!isA(error, RetryLater)) this.#report(`${name} has failed:`, error);
       return undefined;
     } finally {
       lease.end();
@@ -169,7 +240,11 @@ export class Worker<R = Row> {
       await lease.release(reason);
     } catch (error) {
       if (error instanceof LeaseLost) return;
-      this.#options.onError(`a message of ${this.topic} returns only when its lease ends:`, error);
+      this.#report(`a message of ${this.topic} returns only when its lease ends:`, error);
     }
+  }
+
+  #report(description: string, error: unknown): void {
+    notify(() => this.#options.onError(description, error));
   }
 }

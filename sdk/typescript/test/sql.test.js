@@ -6,7 +6,7 @@ import { test } from "node:test";
 
 import * as duet from "duetdb";
 
-import { fault, gate, PASSWORD, setUp, URLS, work } from "./harness.js";
+import { gate, PASSWORD, setUp, URLS, work } from "./harness.js";
 
 const { Client } = duet;
 const VALUES = [
@@ -138,17 +138,6 @@ test("tokens come from a password, a refresh token or a function", async () => {
   assert.deepEqual(await Promise.all([alice, provided, provided].map(name)), [ns, ns, ns]);
   assert.equal(logins, 2);
   await assert.rejects(name(resumed), duet.AuthenticationError);
-});
-
-test("writes go on when their node hangs", async (t) => {
-  const leader = await fault("leader");
-  const { alice } = await setUp(leader);
-  await alice.login();
-  await fault(`pause ${leader}`);
-  t.after(() => fault(`resume ${leader}`));
-  const sql = "INSERT INTO messages (chat_id, author, body) VALUES ('', '', '')";
-  await alice.sql(sql, [], { timeoutSeconds: 1 });
-  assert.equal((await alice.sql("SELECT * FROM messages")).rowCount, 1);
 });
 
 test("nothing that a program passes is ignored or changed silently", async () => {

@@ -1,0 +1,72 @@
+import assert from "node:assert/strict";
+import { text } from "node:stream/consumers";
+import { describe, test } from "node:test";
+
+import { Client } from "duetdb";
+
+import { drain, proxy, REPLY, setUp, URLS, watch } from "./support.js";
+
+describe("values", { concurrency: 3 }, () => {
+  test("a_list_of_objects_is_json", async () => {
+    const { root } = await setUp();
+    await root.sql("CREATE TABLE t (one JSONB, many JSONB[])");
+    const list = [{ role: "user", parts: [{ n: 1 }] }, { role: "agent" }];
+    const { rows } = await root.sql("INSERT INTO t VALUES ($1, $2) RETURNING *", [list, list]);
+    assert.deepEqual(rows, [{ one: list, many: list }]);
+  });
+
+  test("a_job_gets_json_elements_unchanged", async () => {
+    const { root, ns } = await setUp();
+    await root.sql(`CREATE TABLE t (id INT PRIMARY KEY, j JSONB[]); CREATE TOPIC ${ns}.rows;
+      ALTER TOPIC ${ns}.rows ADD SOURCE t ON INSERT;
+      ALTER TOPIC ${ns}.rows ADD SOURCE t ON UPDATE WITH (payload = 'diff')`);
+    await root.sql("INSERT INTO t VALUES (1, $1)", [['"10115"', '["1"]', "7"]]);
+    await root.sql("UPDATE t SET j = $1", [[['"true"'], ['"null"']]]);
+    const rows = {};
+    await drain(root, (job) => (rows[job.op] = job.row), { topic: "rows" });
+    const first = ["10115", ["1"], 7];
+    assert.deepEqual([rows.insert.j, rows.update.before.j], [first, first]);
+    assert.deepEqual(rows.update.after.j, [["true"], ["null"]]);
+  });
+
+  test("numeric_arrays_are_vectors", async (t) => {
+    const { root, ns } = await setUp();
+    await root.sql(`CREATE TABLE t (id INT PRIMARY KEY, v VECTOR(2));
+      CREATE TOPIC ${ns}.rows; ALTER TOPIC ${ns}.rows ADD SOURCE t ON INSERT`);
+    const bodies = [];
+    const { url } = await proxy(t, ({ body }) => void bodies.push(body));
+    const db = new Client(url, { namespace: ns, vectors: "numbers" });
+    await db.sql("INSERT INTO t VALUES (1, $1)", [Float32Array.of(0.1, 2e-7)]);
+    assert.match(bodies.at(-1), /\[0\.1,2e-7\]/);
+    const nearest = ["SELECT v FROM t ORDER BY v <-> $1", [Float64Array.of(1, 2)]];
+    assert.deepEqual((await root.sql(...nearest)).rows, [{ v: "[0.1,2e-07]" }]);
+    const [live, seen] = [watch(t, db.live("t")), (await db.sql(...nearest)).rows];
+    await drain(db, (job) => seen.push(job.row), { topic: "rows" });
+    await live.has(1);
+    const vectors = [...seen, ...live.now().rows].map((row) => row.v);
+    assert.deepEqual(vectors, Array(3).fill([0.1, 2e-7]));
+  });
+
+  test("half_a_character_is_explained", async () => {
+    const db = new Client(URLS);
+    for (const half of ["a\ud83d", ["\ude00"], { a: "\ud83d" }, [{ "\ud83d": 1 }]]) {
+      await assert.rejects(db.sql("SELECT $1", [half]), /half of a surrogate pair/);
+    }
+    assert.throws(() => db.live("t", { where: { a: "\ud83d" } }), /half of a surrogate pair/);
+  });
+
+  test("outcomes_do_not_depend_on_texts", async (t) => {
+    const { url } = await proxy(t, ({ response }) => async (answer) => {
+      const body = JSON.parse(await text(answer));
+      for (const result of body.results ?? []) result.message = result.tag = "autre chose";
+      response.writeHead(answer.statusCode).end(JSON.stringify(body));
+    });
+    const db = new Client(url, { namespace: (await setUp()).ns });
+    const ignoresAnError = (tx) => tx.sql("SELECT 1 / 0").catch(() => {});
+    await assert.rejects(db.transaction(ignoresAnError), { code: "ROLLED_BACK" });
+    const options = { idempotencyKey: crypto.randomUUID() };
+    const write = () => db.sql(`${REPLY} RETURNING body`, ["a".repeat(70_000)], options);
+    await write();
+    await assert.rejects(write(), { code: "RESULT_LOST" });
+  });
+});

@@ -1,0 +1,73 @@
+// Asks for the messages of a group, and gets back those whose response was lost.
+
+import { uniqueId, type Api } from "./api.js";
+import { DuetError } from "./errors.js";
+import type { Delivery } from "./lease.js";
+import type { Statement } from "./sql.js";
+
+/** The most ids that a consume can have. */
+const ABANDONED_MAX = 64;
+
+/** The requests of a worker that can lease a message. Each has an id. */
+export class Claims {
+  /** The ids of claims that may have leased a message without the worker's knowledge. */
+  #abandoned: string[] = [];
+
+  constructor(
+    readonly api: Api,
+    readonly topic: string,
+    readonly group: string,
+    readonly leaseSeconds: number,
+  ) {}
+
+  get hasAbandoned(): boolean {
+    return this.#abandoned.length > 0;
+  }
+
+  /** Waits for a message, in one attempt. The leader first releases the abandoned claims. */
+  async poll(waitSeconds: number): Promise<Delivery> {
+    const [id, listed] = [uniqueId(), this.#abandoned];
+    const body = {
+      topic_id: this.topic,
+      group_id: this.group,
+      start: "Earliest",
+      limit: 1,
+      timeout_seconds: waitSeconds,
+      ...this.#terms(),
+      claim_id: id,
+      abandoned_claims: listed.length > 0 ? listed : undefined,
+    };
+    const request = { path: "/v1/api/topics/consume", body, timeoutSeconds: waitSeconds + 3 };
+    try {
+      const delivery = await this.api.json<Delivery>({ ...request, repeat: "never" });
+      this.#abandoned = this.#abandoned.filter((each) => !listed.includes(each));
+      return delivery;
+    } catch (error) {
+      if (error instanceof DuetError && error.maybeApplied) this.#abandon(id);
+      throw error;
+    }
+  }
+
+  /** Commits statements that end with an ACK, and leases the next message if one is ready. */
+  async commitAndTake(statements: Statement[]): Promise<Delivery | undefined> {
+    const id = uniqueId();
+    let hasFailed = false;
+    let delivery: Delivery | undefined;
+    try {
+      const api = this.api.with({ onFailure: () => (hasFailed = true) });
+      delivery = await api.acknowledge(statements, { next: this.#terms(), claim_id: id });
+      return delivery;
+    } finally {
+      // The response to a repeated commit lacks the message that the first attempt has leased.
+      if (hasFailed && !delivery?.messages.length) this.#abandon(id);
+    }
+  }
+
+  #terms(): object {
+    return { lease_seconds: this.leaseSeconds, payload_format: "json" };
+  }
+
+  #abandon(id: string): void {
+    this.#abandoned = [...this.#abandoned, id].slice(-ABANDONED_MAX);
+  }
+}

@@ -1,0 +1,95 @@
+// Requests, and the rules by which they are repeated.
+
+import {
+  AuthenticationError,
+  DuetError,
+  PermissionDenied,
+  Unavailable,
+  WriteConflict,
+} from "./errors.js";
+import type { Nodes } from "./nodes.js";
+import { NoToken, withOutcome, type Waiter } from "./renewal.js";
+import type { User } from "./user.js";
+import { backoff, now, pause } from "./waiting.js";
+
+export interface RequestOptions extends Waiter {
+  headers?: Record<string, string>;
+  /**
+   * After which failures it is sent again. A conflict ends an open transaction. `evenIfLate` is
+   * for little work, which misses its deadline only if the cluster has a problem.
+   */
+  repeat?: "always" | "evenIfLate" | "unlessConflict" | "never";
+  /** The deadline of one attempt, and the time for retries. Default: the client's. */
+  timeoutSeconds?: number;
+  retrySeconds?: number;
+  /** True if an outage does not count towards `retrySeconds`. */
+  outlasts?: boolean;
+  /** Called after each failed attempt. */
+  onFailure?: () => void;
+  /** Default: the client's current user at each attempt. */
+  user?: User;
+  isLogin?: boolean;
+}
+
+/** A request that is not bound to a node. */
+export interface Request extends RequestOptions {
+  path: string;
+  /** The body of a POST. */
+  body?: object;
+}
+
+/** The options of the requests of jobs and subscriptions, which only their signal ends. */
+export const LASTING = { isBackground: true, outlasts: true } satisfies RequestOptions;
+
+/** Returns true if an error is caused by the state of the cluster, and not by its request. */
+export function isOutage(error: unknown, { repeat }: RequestOptions = {}): boolean {
+  if (!(error instanceof Unavailable)) return false;
+  // A statement that was too slow would be too slow again.
+  return error.code !== "DEADLINE_EXCEEDED" || error.maybeApplied || repeat === "evenIfLate";
+}
+
+function mayRepeat(request: RequestOptions, error: DuetError): boolean {
+  if (request.repeat === "never") return false;
+  if (error.maybeApplied) return true;
+  if (error instanceof WriteConflict) return request.repeat !== "unlessConflict";
+  return isOutage(error, request);
+}
+
+/** Returns the result of the first successful attempt, or throws the last error. */
+export async function repeated<T>(
+  request: RequestOptions & { retrySeconds: number },
+  nodes: Nodes,
+  attempt: () => Promise<T>,
+): Promise<T> {
+  const pass = nodes.all.length;
+  let [failures, maybeApplied, giveUpAt] = [0, false, Infinity];
+  for (;;) {
+    request.signal?.throwIfAborted();
+    try {
+      return await attempt();
+    } catch (error) {
+      request.signal?.throwIfAborted();
+      if (!(error instanceof DuetError)) throw error;
+      maybeApplied ||= error.maybeApplied;
+      const lacksToken = error instanceof NoToken;
+      failures += lacksToken ? pass : 1;
+      const endsPass = lacksToken || failures % pass === 0;
+      // If no node has ever responded, the URLs are probably wrong.
+      const isHopeless =
+        !nodes.hasConnected && (lacksToken ? error.reason === "cluster" : endsPass);
+      if (lacksToken && (isHopeless || !request.isBackground)) {
+        throw withOutcome(error.cause, maybeApplied);
+      }
+      const waitsForCluster = request.outlasts && isOutage(error, request);
+      giveUpAt = waitsForCluster ? Infinity : Math.min(giveUpAt, now() + request.retrySeconds);
+      request.onFailure?.();
+      if (isHopeless || now() >= giveUpAt || !mayRepeat(request, error)) {
+        // These errors arise before the server looks for an earlier attempt.
+        const isEarly = [Unavailable, AuthenticationError, PermissionDenied];
+        if (isEarly.some((Class) => error instanceof Class)) error.maybeApplied = maybeApplied;
+        throw error;
+      }
+      if (endsPass) await pause(backoff(failures / pass - 1), request.signal);
+    }
+  }
+}

@@ -1,0 +1,86 @@
+// Collects the writes of a job, and commits those that do not fit into one request.
+
+import type { Api } from "./api.js";
+import { WriteConflict } from "./errors.js";
+import { isOutage } from "./request.js";
+import type { Statement } from "./sql.js";
+import { transactOnce } from "./transaction.js";
+import { backoff, pause } from "./waiting.js";
+
+/** The statements of one request. A request with files has only one. */
+interface Part {
+  statements: Statement[];
+  characters: number;
+  sqlBytes: number;
+  files?: Record<string, Blob>;
+}
+
+/** The most statements, and bytes of their SQL, that a node accepts in one request. */
+const PART_STATEMENTS = 1000;
+const PART_SQL_BYTES = 2 ** 20;
+/** Far below the limits of a request, also if each character takes three bytes. */
+const PART_CHARACTERS = 4 * 2 ** 20;
+/** The runs of one transaction after which the attempt fails. An outage costs one or two. */
+const RUNS_MAX = 30;
+
+/** The effects of one call of a handler. */
+export class Writes {
+  /** True once the handler has returned. */
+  isClosed = false;
+  /** The sources of tokens that the job has streamed. */
+  readonly streamed = new Set<unknown>();
+  readonly #parts: Part[] = [];
+
+  get isEmpty(): boolean {
+    return this.#parts.length === 0 && this.streamed.size === 0;
+  }
+
+  add(statement: Statement, files: Record<string, Blob> = {}): void {
+    const characters = JSON.stringify(statement).length;
+    const sqlBytes = new TextEncoder().encode(statement.sql).length;
+    const part = { statements: [statement], characters, sqlBytes };
+    const last = this.#parts.at(-1);
+    if (Object.keys(files).length > 0) {
+      this.#parts.push({ ...part, files: { ...files } });
+    } else if (
+      last &&
+      !last.files &&
+      last.statements.length < PART_STATEMENTS &&
+      last.sqlBytes + sqlBytes <= PART_SQL_BYTES &&
+      last.characters + characters <= PART_CHARACTERS
+    ) {
+      last.statements.push(statement);
+      last.characters += characters;
+      last.sqlBytes += sqlBytes;
+    } else {
+      this.#parts.push(part);
+    }
+  }
+
+  /** Returns the statements if one request can have them all. */
+  inOneRequest(): Statement[] | undefined {
+    const [first, second] = this.#parts;
+    return second || first?.files ? undefined : first?.statements;
+  }
+
+  /** Commits the statements in an open transaction. The signal ends it only before its COMMIT. */
+  async transact(api: Api, signal: AbortSignal): Promise<void> {
+    // The time of the COMMIT grows with the size of the transaction.
+    const timeoutSeconds = api.transport.defaults.timeoutSeconds + 4 * this.#parts.length;
+    for (let runs = 1; ; runs += 1) {
+      try {
+        return await transactOnce(api.with({ timeoutSeconds }), async (send) => {
+          for (const { statements, files } of this.#parts) {
+            signal.throwIfAborted();
+            const [first] = statements as [Statement];
+            await send((inside) => (files ? inside.upload(first, files) : inside.sql(statements)));
+          }
+        });
+      } catch (error) {
+        // The ACK fails if an earlier run has committed, so another run is always safe.
+        if (!(error instanceof WriteConflict || isOutage(error)) || runs >= RUNS_MAX) throw error;
+        await pause(backoff(runs - 1), signal);
+      }
+    }
+  }
+}

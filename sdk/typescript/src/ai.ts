@@ -9,7 +9,7 @@ import { ChatTable } from "./chat/table.js";
 import { requireSupportedAi } from "./chat/version.js";
 import { ChatWatch, QuestionDeleted } from "./chat/watch.js";
 import type { Client } from "./client.js";
-import { checked, TEXT } from "./options.js";
+import { checked, NUMBER } from "./options.js";
 import { abortable } from "./waiting.js";
 
 type Transport = ChatTransport<UIMessage>;
@@ -45,7 +45,7 @@ export class DuetChatTransport implements Transport {
     private readonly tables: { messages: string; tokens: string },
     options: { timeoutSeconds?: number } = {},
   ) {
-    checked(options, { timeoutSeconds: TEXT });
+    checked(options, { timeoutSeconds: NUMBER });
     const { timeoutSeconds = TIMEOUT_SECONDS } = options;
     if (typeof timeoutSeconds !== "number" || !(timeoutSeconds > 0)) {
       throw new TypeError(`timeoutSeconds must be a positive number, not ${timeoutSeconds}`);
@@ -58,7 +58,7 @@ export class DuetChatTransport implements Transport {
    * returns only so many of the latest questions, at most 1,000, with their answers.
    */
   async history(chatId: string, options: { last?: number } = {}): Promise<UIMessage[]> {
-    checkNames(options, "last");
+    checked(options, { last: NUMBER });
     const { last } = options;
     if (last !== undefined && !(Number.isInteger(last) && last > 0 && last <= LAST_QUESTIONS_MAX)) {
       throw new TypeError(`last must be an integer from 1 to ${LAST_QUESTIONS_MAX}, not ${last}`);

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use types::limits::BACKUP_PART_MAX_BYTES;
 
 use crate::options::RequestOptions;
-use crate::send::{Call, receive};
+use crate::send::{Call, OpenResponse, receive};
 use crate::{Client, Error, UnknownCause};
 
 /// Longest time to wait for the next bytes. The server sends nothing while it skips the tombstones
@@ -34,13 +34,13 @@ pub struct BackupStream {
 /// The source of the copy's bytes.
 #[derive(Debug)]
 enum Body {
-    Http(Box<reqwest::Response>),
+    Http(Box<OpenResponse>),
     Local(mpsc::Receiver<Bytes>),
 }
 
 impl Body {
     /// Returns the next bytes, or none at the end.
-    async fn chunk(&mut self) -> Result<Option<Bytes>, reqwest::Error> {
+    async fn chunk(&mut self) -> Result<Option<Bytes>, String> {
         match self {
             Body::Http(response) => response.chunk().await,
             Body::Local(body) => Ok(body.recv().await),

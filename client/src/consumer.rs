@@ -1,10 +1,16 @@
 //! A consumer that belongs to a group: receive a batch, process it, acknowledge it.
 
-use api::topics::{AckRequest, ConsumeRequest, Message, NackRequest, Op, StartPosition};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::topics::{
+    AckRequest, ConsumeRequest, ConsumeResponse, Message, NackRequest, Op, StartPosition,
+};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::{Client, Error, UnknownCause};
+use crate::claims::Claims;
+use crate::{Answer, Client, Error, RequestOptions, UnknownCause};
 
 /// Options of a consumer.
 #[derive(Clone, Debug)]
@@ -74,6 +80,7 @@ pub struct Consumer {
     topic_id: String,
     group_id: String,
     options: ConsumerOptions,
+    claims: Arc<Claims>,
 }
 
 impl Consumer {
@@ -89,10 +96,12 @@ impl Consumer {
             topic_id: topic_id.into(),
             group_id: group_id.into(),
             options,
+            claims: Arc::default(),
         }
     }
 
-    /// Waits for messages once. Returns `None` if none arrived in time.
+    /// Waits for messages once. Returns `None` if none arrived in time. The messages of a lost
+    /// response return to the group with the next request, without counting as an attempt.
     pub async fn next_batch(&self) -> Result<Option<Batch>, Error> {
         let options = &self.options;
         let request = ConsumeRequest {
@@ -106,7 +115,12 @@ impl Consumer {
             lease_seconds: options.lease_seconds,
             max_bytes: None,
         };
-        let answer = self.client.consume(&request).await?;
+        let (read, waits) = (
+            RequestOptions::read(),
+            Duration::from_secs(options.timeout_seconds),
+        );
+        let polled = self.claims.poll(&self.client, &request, &read, waits);
+        let answer: Answer<ConsumeResponse> = polled.await?;
         let Some(first) = answer.messages.first() else {
             return Ok(None);
         };

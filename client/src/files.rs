@@ -5,12 +5,12 @@ use std::time::Duration;
 use api::{Param, SqlRequest, SqlResponse, paths};
 use bytes::Bytes;
 use reqwest::multipart::{Form, Part};
-use reqwest::{Body, Method};
+use reqwest::{Body, Method, RequestBuilder};
 use types::file::FileReference;
 
 use crate::admin::query_value;
 use crate::options::{Answer, RequestOptions};
-use crate::send::{Call, receive, root_cause};
+use crate::send::{Call, OpenResponse, receive, root_cause};
 use crate::{Client, Error};
 
 /// Longest time to wait for the next bytes of a file. The node may have to ask all other nodes for
@@ -30,11 +30,52 @@ pub struct Upload {
     pub content: Body,
 }
 
+/// An upload that can be sent several times.
+#[derive(Debug)]
+pub(crate) struct FileInMemory {
+    name: String,
+    file_name: String,
+    mime: String,
+    pub content: Bytes,
+}
+
+impl FileInMemory {
+    /// Takes over the uploads, or returns them if the content of one is a stream.
+    pub fn all(files: Vec<Upload>) -> Result<Vec<FileInMemory>, Vec<Upload>> {
+        /// Lends the bytes of a body, which saves a copy.
+        struct Content(Body);
+        impl AsRef<[u8]> for Content {
+            fn as_ref(&self) -> &[u8] {
+                self.0.as_bytes().unwrap_or_default()
+            }
+        }
+        if files.iter().any(|file| file.content.as_bytes().is_none()) {
+            return Err(files);
+        }
+        let keep = |file: Upload| FileInMemory {
+            name: file.name,
+            file_name: file.file_name,
+            mime: file.mime,
+            content: Bytes::from_owner(Content(file.content)),
+        };
+        Ok(files.into_iter().map(keep).collect())
+    }
+
+    fn upload(&self) -> Upload {
+        Upload {
+            name: self.name.clone(),
+            file_name: self.file_name.clone(),
+            mime: self.mime.clone(),
+            content: self.content.clone().into(),
+        }
+    }
+}
+
 /// The content of a file that is being received from a node.
 #[derive(Debug)]
 pub struct Download {
     url: String,
-    response: reqwest::Response,
+    response: OpenResponse,
     /// Longest time to wait for the next bytes.
     read_timeout: Duration,
 }
@@ -50,8 +91,8 @@ impl Download {
 }
 
 impl Client {
-    /// Runs one statement that refers to a file. The request is sent only once, to the preferred
-    /// node, because the content of the file may be a stream.
+    /// Runs one statement that refers to a file. If its content is a stream, the request is sent
+    /// only once, to the preferred node. Otherwise it is retried like any other.
     pub async fn sql_with_file(
         &self,
         sql: impl Into<String>,
@@ -69,33 +110,26 @@ impl Client {
         files: Vec<Upload>,
         options: &RequestOptions,
     ) -> Result<Answer<SqlResponse>, Error> {
-        let mut form = Form::new().text("sql", request.sql.clone());
-        if let Some(params) = &request.params {
-            let params: Vec<&str> = params.iter().map(Param::json).collect();
-            form = form.text("params", format!("[{}]", params.join(",")));
+        match FileInMemory::all(files) {
+            Ok(files) => self.send_form(request, &files, options).await,
+            Err(files) => {
+                let form = form(request, files)?;
+                self.inner.upload(form_call(options), form).await
+            }
         }
-        if let Some(namespace) = &request.namespace_id {
-            form = form.text("namespace_id", namespace.clone());
-        }
-        for file in files {
-            let part = Part::stream(file.content)
-                .file_name(file.file_name)
-                .mime_str(&file.mime)
-                .map_err(|error| {
-                    let (mime, reason) = (&file.mime, root_cause(&error));
-                    Error::Configuration(format!("invalid media type {mime:?}: {reason}"))
-                })?;
-            form = form.part(format!("file:{}", file.name), part);
-        }
-        let call = Call {
-            method: Method::POST,
-            path: paths::SQL,
-            body: None,
-            options,
-            with_token: true,
-            waits: Duration::ZERO,
+    }
+
+    pub(crate) async fn send_form(
+        &self,
+        request: &SqlRequest,
+        files: &[FileInMemory],
+        options: &RequestOptions,
+    ) -> Result<Answer<SqlResponse>, Error> {
+        let attach = |builder: RequestBuilder, _: bool| {
+            let files = files.iter().map(FileInMemory::upload).collect();
+            Ok(builder.multipart(form(request, files)?))
         };
-        self.inner.upload(call, form).await
+        self.inner.send_with(form_call(options), &attach).await
     }
 
     /// Downloads the file that a cell of a table refers to, and returns its content. `owner` is the
@@ -107,12 +141,21 @@ impl Client {
         file: &FileReference,
         owner: Option<&str>,
     ) -> Result<Vec<u8>, Error> {
-        let mut download = self.open_file(namespace, table, file, owner).await?;
-        let mut content = Vec::new();
-        while let Some(bytes) = download.next().await? {
-            content.extend_from_slice(&bytes);
+        let mut tries = self.urls().len();
+        loop {
+            let mut download = self.open_file(namespace, table, file, owner).await?;
+            let mut content = Vec::new();
+            tries -= 1;
+            loop {
+                match download.next().await {
+                    Ok(Some(bytes)) => content.extend_from_slice(&bytes),
+                    Ok(None) => return Ok(content),
+                    // The node has failed within the file, so begin again on another one.
+                    Err(_) if tries > 0 => break,
+                    Err(error) => return Err(error),
+                }
+            }
         }
-        Ok(content)
     }
 
     /// Same as [`Client::download`], for files that do not fit into memory.
@@ -143,6 +186,44 @@ impl Client {
             response,
             read_timeout: READ_TIMEOUT,
         })
+    }
+}
+
+fn form(request: &SqlRequest, files: Vec<Upload>) -> Result<Form, Error> {
+    let mut form = Form::new().text("sql", request.sql.clone());
+    if let Some(params) = &request.params {
+        let params: Vec<&str> = params.iter().map(Param::json).collect();
+        form = form.text("params", format!("[{}]", params.join(",")));
+    }
+    // Older nodes refuse this part.
+    if request.param_types.iter().any(Option::is_some) {
+        let types = serde_json::Value::from(request.param_types.clone());
+        form = form.text("param_types", types.to_string());
+    }
+    if let Some(namespace) = &request.namespace_id {
+        form = form.text("namespace_id", namespace.clone());
+    }
+    for file in files {
+        let part = Part::stream(file.content)
+            .file_name(file.file_name)
+            .mime_str(&file.mime)
+            .map_err(|error| {
+                let (mime, reason) = (&file.mime, root_cause(&error));
+                Error::Configuration(format!("invalid media type {mime:?}: {reason}"))
+            })?;
+        form = form.part(format!("file:{}", file.name), part);
+    }
+    Ok(form)
+}
+
+fn form_call(options: &RequestOptions) -> Call<'_> {
+    Call {
+        method: Method::POST,
+        path: paths::SQL,
+        body: None,
+        options,
+        with_token: true,
+        waits: Duration::ZERO,
     }
 }
 

@@ -8,6 +8,9 @@
 //! Any other failure becomes [`Error::Unknown`]. For example, a write whose response was lost may
 //! have succeeded, so the client does not report it as failed.
 //!
+//! A client with several URLs leaves a node that hangs after about 3 s, and retries the harmless
+//! requests on another one. Any other write keeps waiting for its response until its deadline.
+//!
 //! ```no_run
 //! # async fn example() -> Result<(), client::Error> {
 //! let duet = client::Client::builder()
@@ -25,9 +28,11 @@
 mod admin;
 mod backup;
 mod builder;
+mod claims;
 mod consumer;
 mod error;
 mod files;
+mod lock;
 mod options;
 mod rows;
 mod send;
@@ -45,7 +50,7 @@ pub use options::{Answer, RequestOptions, Safety};
 pub use reqwest::Body;
 pub use rows::{ArrowParts, RowLines};
 pub use types::file::FileReference;
-pub use worker::{Failure, Job, TokenWriter, Worker, WorkerOptions};
+pub use worker::{Failure, Job, JobWrite, TokenWriter, Worker, WorkerOptions};
 
 use std::sync::Arc;
 
@@ -74,6 +79,13 @@ impl Client {
     pub fn pinned_to(&self, node: usize) -> Client {
         Client {
             inner: Arc::new(self.inner.pinned_to(node)),
+        }
+    }
+
+    /// See [`send::Sender::single_attempts`].
+    fn single_attempts(&self, leaves_hung: bool) -> Client {
+        Client {
+            inner: Arc::new(self.inner.single_attempts(leaves_hung)),
         }
     }
 }

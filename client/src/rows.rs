@@ -10,7 +10,7 @@ use reqwest::header::CONTENT_TYPE;
 use types::limits::{DEADLINE_MAX_MS, RESULT_ROW_MAX_BYTES};
 
 use crate::options::RequestOptions;
-use crate::send::{Call, json, receive};
+use crate::send::{Call, OpenResponse, json, receive};
 use crate::{Client, Error, UnknownCause};
 
 /// Longest time to wait for the next bytes. It is longer than every deadline of a query, so that
@@ -23,7 +23,7 @@ const LINE_MAX_BYTES: usize = 8 * RESULT_ROW_MAX_BYTES;
 #[derive(Debug)]
 struct ResultBody {
     url: String,
-    response: reqwest::Response,
+    response: OpenResponse,
 }
 
 /// The rows of a query that are being received from one node.

@@ -1,31 +1,29 @@
 //! Sends a request and retries it until the outcome is known.
 
+mod nodes;
 mod open;
+mod tries;
 mod upload;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api::auth::{LoginRequest, LoginResponse};
 use api::{ReceivedError, headers, paths};
-use reqwest::{Method, StatusCode};
+use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::Instant;
 use types::ErrorCode;
 
-pub(crate) use self::open::receive;
+use self::nodes::{Node, Nodes, REQUEST_SILENCE};
+pub(crate) use self::open::{OpenResponse, receive};
+use self::tries::{AttemptError, Deadline, Retries, Tries};
 use crate::options::{Answer, RequestOptions, Safety};
 use crate::{Error, UnknownCause};
 
 /// Extra time to wait after the request's deadline, so that the server's deadline error arrives
 /// before the client gives up.
 const ANSWER_GRACE: Duration = Duration::from_secs(2);
-/// Pause after the first pass over all nodes. It doubles after each pass, up to [`PAUSE_MAX`].
-const PAUSE_FIRST: Duration = Duration::from_millis(50);
-/// Longest pause between passes.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct Credentials {
@@ -66,15 +64,18 @@ impl std::fmt::Debug for Tokens {
 }
 
 /// Holds the connections, selects nodes and decides about retries.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Sender {
-    http: reqwest::Client,
-    urls: Vec<String>,
-    /// Position of the node to which the next request is sent.
-    preferred: AtomicUsize,
+    nodes: Arc<Nodes>,
     tokens: Arc<Mutex<Tokens>>,
     settings: Settings,
+    retries: Retries,
 }
+
+/// Adds the body to each attempt of a request. The flag is true if the attempt before it may have
+/// taken effect.
+pub(crate) type Attach<'a> =
+    &'a (dyn Fn(RequestBuilder, bool) -> Result<RequestBuilder, Error> + Sync);
 
 /// A request that is not yet bound to a node.
 pub(crate) struct Call<'a> {
@@ -102,32 +103,6 @@ enum Attempt<T> {
     Refused(ReceivedError),
 }
 
-/// The reason why an attempt failed.
-enum AttemptError {
-    Connection { url: String, reason: String },
-    Unreadable { url: String, reason: String },
-    Server(ReceivedError),
-}
-
-impl AttemptError {
-    fn text(&self) -> String {
-        match self {
-            AttemptError::Connection { url, reason } | AttemptError::Unreadable { url, reason } => {
-                format!("{url}: {reason}")
-            }
-            AttemptError::Server(error) => error.to_string(),
-        }
-    }
-
-    fn into_unknown(self) -> Error {
-        Error::Unknown(match self {
-            AttemptError::Connection { url, reason } => UnknownCause::Connection { url, reason },
-            AttemptError::Unreadable { url, reason } => UnknownCause::Unreadable { url, reason },
-            AttemptError::Server(error) => UnknownCause::Server(Box::new(error)),
-        })
-    }
-}
-
 impl Sender {
     pub fn new(
         http: reqwest::Client,
@@ -142,120 +117,115 @@ impl Sender {
             credentials,
         };
         Sender {
-            http,
-            urls,
-            preferred: AtomicUsize::new(0),
+            nodes: Nodes::new(http, urls),
             tokens: Arc::new(Mutex::new(tokens)),
             settings,
+            retries: Retries::BySender,
         }
     }
 
     pub fn urls(&self) -> &[String] {
-        &self.urls
+        &self.nodes.urls
+    }
+
+    pub fn request_timeout(&self) -> Duration {
+        self.settings.request_timeout
     }
 
     pub fn pinned_to(&self, node: usize) -> Sender {
+        let url = self.urls()[node % self.urls().len()].clone();
         Sender {
-            http: self.http.clone(),
-            urls: vec![self.urls[node % self.urls.len()].clone()],
-            preferred: AtomicUsize::new(0),
-            tokens: Arc::clone(&self.tokens),
-            settings: self.settings,
+            nodes: Nodes::new(self.nodes.http.clone(), vec![url]),
+            ..self.clone()
+        }
+    }
+
+    /// Returns a sender that repeats no request. With `leaves_hung`, every request to a hung node
+    /// ends with an unknown outcome.
+    pub fn single_attempts(&self, leaves_hung: bool) -> Sender {
+        Sender {
+            retries: Retries::ByCaller { leaves_hung },
+            ..self.clone()
         }
     }
 
     /// Sends the request and retries it until the outcome is known. It repeats a request that may
     /// have taken effect only if that is harmless.
     pub async fn send<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<Answer<T>, Error> {
-        let timeout = call
-            .options
-            .timeout
-            .unwrap_or(self.settings.request_timeout)
-            + call.waits;
-        let deadline = Instant::now() + timeout;
-        let mut tried = Vec::new();
+        self.send_with(call, &|request, _| Ok(request)).await
+    }
+
+    /// Same as [`Sender::send`], for a body that is created for each attempt.
+    pub async fn send_with<T: DeserializeOwned>(
+        &self,
+        call: Call<'_>,
+        attach: Attach<'_>,
+    ) -> Result<Answer<T>, Error> {
+        let timeout = call.options.timeout;
+        let timeout = timeout.unwrap_or(self.settings.request_timeout) + call.waits;
+        let mut deadline = Deadline::after(timeout, &self.nodes);
+        let mut tries = Tries::new(
+            self.urls().len(),
+            self.settings.rounds,
+            self.retries,
+            call.options,
+        );
         let mut token_renewed = false;
-        let mut pause = PAUSE_FIRST;
-        let mut last: Option<AttemptError> = None;
-        let mut maybe_happened = false;
-        let attempts = self.urls.len() * self.settings.rounds as usize;
-        let mut attempt = 0;
-        while attempt < attempts {
+        loop {
             // If repeating the request is harmless, the outcome of earlier attempts does not
             // matter.
-            let unsure = maybe_happened && call.options.safety == Safety::Once;
+            let unsure = tries.maybe_happened && call.options.safety == Safety::Once;
             let token = match call.with_token {
                 false => None,
                 true => match self.token().await {
                     Ok(token) => Some(token),
-                    Err(error) => return Err(without_token(error, last.filter(|_| unsure))),
+                    Err(error) => return Err(without_token(error, tries.last.filter(|_| unsure))),
                 },
             };
-            let node = self.preferred.load(Ordering::Relaxed) % self.urls.len();
-            let left = deadline.saturating_duration_since(Instant::now());
-            let failure = match self.once(node, &call, token.as_deref(), left).await {
-                Attempt::Answered(answer) => return Ok(answer),
+            let (node, left) = (self.nodes.preferred(), deadline.left());
+            let request = self.request(node.url(), &call, token.as_deref(), left);
+            let request = attach(request, std::mem::take(&mut tries.follows_doubt))?;
+            let goes_on = match attempt(&node, request, left, tries.may_leave(&node)).await {
+                Some(Attempt::Answered(answer)) => return Ok(answer),
                 // The server checks credentials before it looks up an idempotency key, so a refusal
                 // says nothing about earlier attempts.
-                Attempt::Refused(error) if unsure && matches!(error.status, 401 | 403) => {
+                Some(Attempt::Refused(error)) if unsure && matches!(error.status, 401 | 403) => {
                     return Err(AttemptError::Server(error).into_unknown());
                 }
-                Attempt::Refused(error) => return Err(Error::Refused(Box::new(error))),
-                Attempt::TokenExpired(error) => {
-                    let renewed = match token_renewed {
+                Some(Attempt::Refused(error)) => return Err(Error::Refused(Box::new(error))),
+                Some(Attempt::TokenExpired(error)) => {
+                    let renewed = match std::mem::replace(&mut token_renewed, true) {
                         true => Err(Error::Refused(Box::new(error))),
                         false => self.renew_token(error).await,
                     };
                     if let Err(error) = renewed {
-                        return Err(without_token(error, last.filter(|_| unsure)));
+                        return Err(without_token(error, tries.last.filter(|_| unsure)));
                     }
-                    token_renewed = true;
-                    continue;
+                    true
                 }
-                Attempt::MaybeHappened(failure) if !call.options.repeatable() => {
+                Some(Attempt::MaybeHappened(failure))
+                    if self.retries == Retries::BySender && !call.options.repeatable() =>
+                {
                     return Err(failure.into_unknown());
                 }
-                Attempt::MaybeHappened(failure) => {
-                    maybe_happened = true;
-                    failure
+                Some(Attempt::MaybeHappened(failure)) => {
+                    tries.note(failure, true);
+                    tries.go_on(&node, deadline.at).await
                 }
-                Attempt::NotHappened(failure) => failure,
+                Some(Attempt::NotHappened(failure)) => {
+                    tries.note(failure, false);
+                    tries.go_on(&node, deadline.at).await
+                }
+                None => {
+                    tries.note(AttemptError::hung(&node), true);
+                    tries.hung.push(node.position);
+                    self.retries == Retries::BySender
+                }
             };
-            tried.push(failure.text());
-            last = Some(failure);
-            self.leave(node);
-            attempt += 1;
-            if Instant::now() + pause >= deadline {
-                break;
-            }
-            if attempt % self.urls.len() == 0 && attempt < attempts {
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+            if !goes_on {
+                return Err(give_up(tries.last, tries.maybe_happened, tries.texts));
             }
         }
-        Err(give_up(last, maybe_happened, tried))
-    }
-
-    /// Makes the next request start with the node after `node`, unless another task has already
-    /// switched.
-    fn leave(&self, node: usize) {
-        let next = (node + 1) % self.urls.len();
-        // An error means that another task has already switched nodes.
-        let _ = self
-            .preferred
-            .compare_exchange(node, next, Ordering::Relaxed, Ordering::Relaxed);
-    }
-
-    async fn once<T: DeserializeOwned>(
-        &self,
-        node: usize,
-        call: &Call<'_>,
-        token: Option<&str>,
-        left: Duration,
-    ) -> Attempt<T> {
-        let url = self.urls[node].clone();
-        let request = self.request(&url, call, token, left);
-        attempt(url, request, left).await
     }
 
     /// Returns the request to one node, without a timeout.
@@ -265,8 +235,9 @@ impl Sender {
         call: &Call<'_>,
         token: Option<&str>,
         left: Duration,
-    ) -> reqwest::RequestBuilder {
+    ) -> RequestBuilder {
         let mut request = self
+            .nodes
             .http
             .request(call.method.clone(), format!("{url}{}", call.path));
         if let Some(body) = &call.body {
@@ -370,10 +341,16 @@ impl Sender {
             with_token: false,
             waits: Duration::ZERO,
         };
-        let node = self.preferred.load(Ordering::Relaxed) % self.urls.len();
-        let left = self.settings.request_timeout;
-        let answer: Answer<LoginResponse> = match self.once(node, &call, Some(&refresh), left).await
-        {
+        let (left, mut hung) = (self.settings.request_timeout, Vec::new());
+        let attempted = loop {
+            let node = self.nodes.preferred();
+            let request = self.request(node.url(), &call, Some(&refresh), left);
+            match attempt(&node, request, left, !hung.contains(&node.position)).await {
+                Some(attempted) => break attempted,
+                None => hung.push(node.position),
+            }
+        };
+        let answer: Answer<LoginResponse> = match attempted {
             Attempt::Answered(answer) => answer,
             Attempt::Refused(error) | Attempt::TokenExpired(error) => {
                 return Err(Error::Refused(Box::new(error)));
@@ -438,40 +415,49 @@ fn give_up(last: Option<AttemptError>, maybe_happened: bool, tried: Vec<String>)
     }
 }
 
-/// Sends a request to the node at `url`, and reads the response.
+/// Sends a request to a node, and reads the response. With `may_leave`, it returns none as soon as
+/// the node is found to hang. The request may then have taken effect.
 async fn attempt<T: DeserializeOwned>(
-    url: String,
-    request: reqwest::RequestBuilder,
+    node: &Node,
+    request: RequestBuilder,
     left: Duration,
-) -> Attempt<T> {
-    match request.timeout(left + ANSWER_GRACE).send().await {
-        Ok(response) => read(url, response).await,
-        Err(error) => {
-            let not_sent = error.is_connect() || error.is_builder();
-            let failure = AttemptError::Connection {
-                url,
-                reason: root_cause(&error),
-            };
-            if not_sent {
-                Attempt::NotHappened(failure)
-            } else {
-                Attempt::MaybeHappened(failure)
+    may_leave: bool,
+) -> Option<Attempt<T>> {
+    let exchange = async {
+        let error = match request.timeout(left + ANSWER_GRACE).send().await {
+            Ok(response) => return read(node, response).await,
+            Err(error) => error,
+        };
+        let failure = AttemptError::Connection {
+            url: node.url().to_owned(),
+            reason: root_cause(&error),
+        };
+        match error.is_connect() || error.is_builder() {
+            true => Attempt::NotHappened(failure),
+            false => Attempt::MaybeHappened(failure),
+        }
+    };
+    // The box keeps the futures of all callers small.
+    let exchange = Box::pin(exchange);
+    node.unless_hung(exchange, REQUEST_SILENCE, may_leave).await
+}
+
+async fn read<T: DeserializeOwned>(from: &Node, mut response: reqwest::Response) -> Attempt<T> {
+    let (url, status) = (from.url().to_owned(), response.status());
+    let index = number(&response, headers::INDEX);
+    let node = number(&response, headers::NODE);
+    let mut body = Vec::new();
+    loop {
+        from.hear();
+        match response.chunk().await {
+            Ok(Some(chunk)) => body.extend_from_slice(&chunk),
+            Ok(None) => break,
+            Err(error) => {
+                let reason = root_cause(&error);
+                return Attempt::MaybeHappened(AttemptError::Connection { url, reason });
             }
         }
     }
-}
-
-async fn read<T: DeserializeOwned>(url: String, response: reqwest::Response) -> Attempt<T> {
-    let status = response.status();
-    let index = number(&response, headers::INDEX);
-    let node = number(&response, headers::NODE);
-    let body = match response.bytes().await {
-        Ok(body) => body,
-        Err(error) => {
-            let reason = root_cause(&error);
-            return Attempt::MaybeHappened(AttemptError::Connection { url, reason });
-        }
-    };
     if !status.is_success() {
         return refused(status, &body);
     }

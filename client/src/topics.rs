@@ -24,7 +24,7 @@ pub(crate) fn once() -> RequestOptions {
 }
 
 /// Returns a unique idempotency key: a random number of this process and a counter.
-fn new_key() -> String {
+pub(crate) fn new_key() -> String {
     static PROCESS: OnceLock<(u64, u64)> = OnceLock::new();
     static COUNT: AtomicU64 = AtomicU64::new(0);
     // `RandomState` has random keys, so the hash of no input is random too.

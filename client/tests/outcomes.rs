@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use client::api::SqlRequest;
 use client::api::topics::{AckRequest, ExtendRequest, NackRequest};
-use client::{Client, Error, RequestOptions, UnknownCause};
+use client::{Client, Consumer, ConsumerOptions, Error, RequestOptions, UnknownCause};
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use types::ErrorCode;
@@ -376,4 +377,98 @@ async fn acks_are_retried_with_the_same_idempotency_key() {
     }
     assert_ne!(keys[0], keys[2], "another request has another key");
     assert_ne!(keys[2], keys[4]);
+}
+
+/// Returns the URL of a node that hangs until the listener is used.
+async fn hung() -> (TcpListener, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    (listener, url)
+}
+
+#[tokio::test]
+async fn a_write_without_a_key_waits_for_a_hung_node_that_other_requests_leave() {
+    let (listener, url) = hung().await;
+    let other = FakeNode::start([success(), success()]).await;
+    let duet = client(&[&url, &other.url]);
+    let (insert, patient) = (SqlRequest::new("INSERT"), Duration::from_secs(60));
+    let options = RequestOptions::default().timeout(patient);
+    let resume = async {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        read_request(&mut socket).await;
+        assert_eq!(duet.query("SELECT 1").await.unwrap().url, other.url);
+        answer(&mut socket, 200, r#"{"status":"success"}"#).await;
+    };
+    let (written, ()) = tokio::join!(duet.execute(&insert, &options), resume);
+    assert_eq!(written.unwrap().url, url);
+    let requests = other.requests();
+    assert_eq!(requests.len(), 2, "{requests:?}");
+    assert!(requests[0].starts_with("GET /v1/api/healthcheck"));
+    assert!(!requests[0].contains("authorization"));
+}
+
+#[tokio::test]
+async fn a_login_at_a_hung_node_leaves_time_for_its_request() {
+    let (_listener, url) = hung().await;
+    let other = FakeNode::start([success(), login("one"), success()]).await;
+    let builder = Client::builder().urls([&url, &other.url]);
+    let duet = builder.credentials("u", "p").build().unwrap();
+    let options = RequestOptions::default().timeout(Duration::from_secs(2));
+    let insert = SqlRequest::new("INSERT");
+    duet.execute(&insert, &options).await.unwrap();
+    let request = other.requests().remove(2);
+    let mut lines = request.lines();
+    let left = lines.find_map(|line| line.strip_prefix("duet-timeout-ms: "));
+    assert_eq!(left, Some("2000"));
+}
+
+#[tokio::test]
+async fn a_download_begins_again_if_its_node_hangs() {
+    let (listener, url) = hung().await;
+    let other = FakeNode::start([success(), Reply::Json(200, "complete".into())]).await;
+    let node = async {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        read_request(&mut socket).await;
+        let response = b"HTTP/1.1 200 OK\r\ncontent-length: 8\r\n\r\nhalf";
+        socket.write_all(response).await.unwrap();
+        socket
+    };
+    let file = r#"{"id":"1","sub":"2","name":"a","size":8,"mime":"a/b","sha256":""}"#;
+    let (duet, file) = (
+        client(&[&url, &other.url]),
+        serde_json::from_str(file).unwrap(),
+    );
+    let download = duet.download("a", "b", &file, None);
+    let download = tokio::time::timeout(Duration::from_secs(30), download);
+    let (_open, content) = tokio::join!(node, download);
+    assert_eq!(content.unwrap().unwrap(), b"complete");
+}
+
+#[tokio::test]
+async fn a_consumer_abandons_the_claims_of_lost_responses() {
+    let empty = || Reply::Json(200, "{}".into());
+    let node = FakeNode::start([Reply::Hangup, empty(), empty()]).await;
+    let consumer = Consumer::new(client(&[&node.url]), "t", "g", ConsumerOptions::default());
+    consumer.next_batch().await.unwrap();
+    consumer.next_batch().await.unwrap();
+    let body = |request: &String| request.split_once("\r\n\r\n").unwrap().1.parse().unwrap();
+    let bodies: Vec<Value> = node.requests().iter().map(body).collect();
+    assert_ne!(bodies[0]["claim_id"], bodies[1]["claim_id"]);
+    assert_eq!(
+        bodies[1]["abandoned_claims"],
+        json!([bodies[0]["claim_id"]])
+    );
+    assert_eq!(bodies[2]["abandoned_claims"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_lost_result_and_a_rollback_are_told_by_their_tags() {
+    let tags = ["DONE", "ROLLBACK", "COMMIT"];
+    let reply = |tag| json!({"status": "success", "results": [{"row_count": 0, "tag": tag}]});
+    let node = FakeNode::start(tags.map(|tag| Reply::Json(200, reply(tag).to_string()))).await;
+    let duet = client(&[&node.url]);
+    for expected in [(true, false), (false, true), (false, false)] {
+        let answer = duet.sql("COMMIT").await.unwrap();
+        assert_eq!((answer.is_result_lost(), answer.is_rolled_back()), expected);
+    }
 }

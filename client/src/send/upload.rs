@@ -1,11 +1,9 @@
-//! Sends a form with files.
-
-use std::sync::atomic::Ordering;
+//! Sends a form with a stream.
 
 use reqwest::multipart::Form;
 use serde::de::DeserializeOwned;
 
-use super::{Attempt, Call, Sender, attempt, give_up};
+use super::{Attempt, AttemptError, Call, Sender, attempt, give_up};
 use crate::{Answer, Error};
 
 impl Sender {
@@ -21,16 +19,16 @@ impl Sender {
             .timeout
             .unwrap_or(self.settings.request_timeout);
         let token = self.token().await?;
-        let node = self.preferred.load(Ordering::Relaxed) % self.urls.len();
-        let url = self.urls[node].clone();
-        let request = self.request(&url, &call, Some(&token), left);
-        match attempt(url, request.multipart(form), left).await {
-            Attempt::Answered(answer) => Ok(answer),
-            Attempt::Refused(error) | Attempt::TokenExpired(error) => {
+        let node = self.nodes.preferred();
+        let request = self.request(node.url(), &call, Some(&token), left);
+        match attempt(&node, request.multipart(form), left, false).await {
+            Some(Attempt::Answered(answer)) => Ok(answer),
+            Some(Attempt::Refused(error) | Attempt::TokenExpired(error)) => {
                 Err(Error::Refused(Box::new(error)))
             }
-            Attempt::NotHappened(failure) => Err(give_up(Some(failure), false, Vec::new())),
-            Attempt::MaybeHappened(failure) => Err(failure.into_unknown()),
+            Some(Attempt::NotHappened(failure)) => Err(give_up(Some(failure), false, Vec::new())),
+            Some(Attempt::MaybeHappened(failure)) => Err(failure.into_unknown()),
+            None => Err(AttemptError::hung(&node).into_unknown()),
         }
     }
 }

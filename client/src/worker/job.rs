@@ -11,8 +11,12 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::lease::{Lease, lock, may_pass, qualified, statement};
+use super::failure::Failure;
+use super::lease::{Lease, Writes, may_pass};
 use super::tokens::TokenWriter;
+use super::write::{JobWrite, Write, Writer, qualified, statement};
+use crate::files::FileInMemory;
+use crate::lock::lock;
 use crate::{Error, FileReference};
 
 /// For this long, a worker does not notice a new BIGINT column.
@@ -40,9 +44,10 @@ pub struct Job {
 }
 
 impl Job {
-    pub(super) async fn decode(lease: Arc<Lease>) -> Result<Job, Error> {
+    pub(super) async fn decode(lease: Arc<Lease>) -> Result<Job, Failure> {
         let message = &lease.message;
-        let mut row = message.payload.clone();
+        let mut row: Value = serde_json::from_str(message.payload.get())
+            .map_err(|error| format!("the payload of the message cannot be read: {error}"))?;
         let table = row["_table"].as_str().map(str::to_owned);
         if let (Some(table), Some(cells)) = (&table, row.as_object_mut()) {
             cells.remove("_table");
@@ -72,13 +77,55 @@ impl Job {
 
     /// Adds a statement to the transaction that acknowledges the message. It runs as the message's
     /// user.
+    ///
+    /// # Panics
+    /// If the handler has already returned `Ok`, because the message is then acknowledged without
+    /// this write. After a failed or cancelled attempt, it is discarded like the other writes.
+    #[track_caller]
     pub fn write(&self, sql: &str, params: Vec<Value>) {
-        lock(&self.lease.writes).push(self.lease.as_user(sql, params));
+        self.write_or_panic(JobWrite::new(sql, params));
     }
 
     /// Like [`Job::write`], but runs as the worker's own user, as SHARED tables require.
+    #[track_caller]
     pub fn write_as_worker(&self, sql: &str, params: Vec<Value>) {
-        lock(&self.lease.writes).push(statement(sql.to_owned(), params));
+        self.write_or_panic(JobWrite::new(sql, params).by_worker());
+    }
+
+    /// Like [`Job::write`], for a statement that can run as any user and have files.
+    ///
+    /// # Errors
+    /// [`Error::Configuration`] if the handler has ended, or if a file's content is a stream.
+    pub fn try_write(&self, write: JobWrite) -> Result<(), Error> {
+        let refused = |reason: &str| Err(Error::Configuration(reason.to_owned()));
+        let user = match &write.writer {
+            Writer::Owner => self.lease.message.user.as_deref(),
+            Writer::Worker => None,
+            Writer::User(user) => Some(user.as_str()),
+        };
+        let statement = statement(user, &write.sql, write.params);
+        let Ok(files) = FileInMemory::all(write.files) else {
+            return refused("a job cannot write a stream; read the file into memory first");
+        };
+        match &mut *lock(&self.lease.writes) {
+            Writes::Open(writes) => writes.push(Write { statement, files }),
+            Writes::Taken => {
+                return refused("the handler has already returned; await the task that writes");
+            }
+            Writes::Discarded => return refused("the attempt has failed or was cancelled"),
+        }
+        Ok(())
+    }
+
+    #[track_caller]
+    fn write_or_panic(&self, write: JobWrite) {
+        if let Err(error) = self.try_write(write) {
+            tracing::warn!(lease = self.lease.id, %error, "a write of a job was refused");
+            let is_lost = matches!(*lock(&self.lease.writes), Writes::Taken);
+            // A second panic in a destructor would abort the process.
+            let is_quiet = !is_lost || std::thread::panicking();
+            assert!(is_quiet, "a write of a job is lost: {error}");
+        }
     }
 
     /// Runs a query now, as the message's user. It does not see the job's writes. It must not
@@ -99,7 +146,8 @@ impl Job {
         let (namespace, table) =
             name.ok_or_else(|| Error::Configuration("the message has no table".into()))?;
         let (client, user) = (&self.lease.group.client, self.user.as_deref());
-        client.download(namespace, table, file, user).await
+        let download = || client.download(namespace, table, file, user);
+        self.lease.repeat(download).await
     }
 
     /// Returns a writer that appends the tokens of the answer to `question` to the table `into`.

@@ -1,34 +1,37 @@
-//! The requests that lease a message, keep it, and end the lease.
+//! The requests that lease a message, keep it, and return it.
 
 use std::collections::HashMap;
-use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use api::topics::{ConsumeRequest, ExtendRequest, NackRequest, Op, StartPosition};
-use api::workers::{
-    ConsumeBody, DeadLetter, NackBody, NextMessages, PayloadFormat, SqlBody, SqlStatement,
-};
-use api::{Param, SqlRequest, SqlResponse, paths};
+use api::workers::{ConsumeBody, DeadLetter, NackBody, PayloadFormat, SqlBody, SqlStatement};
+use api::{SqlRequest, SqlResponse, paths};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use types::ErrorCode;
+use types::limits::NACK_DELAY_MAX_MS;
 
 use super::failure::Failure;
+use super::write::{Write, literal, qualified, statement};
+use crate::claims::Claims;
+use crate::lock::lock;
 use crate::topics::once;
 use crate::{Client, Error, RequestOptions};
 
 /// Pause before a request is repeated that no node has served.
 pub const PAUSE: Duration = Duration::from_millis(250);
-/// A stopping worker waits for its polls, because an abandoned one may have leased a message.
-const POLL_SECONDS: u64 = 2;
 /// Longest delay of a failed message in a group without a backoff, in seconds.
 const BACKOFF_MAX_SECONDS: u64 = 300;
 /// The server keeps 4 KiB of an error.
 const ERROR_MAX_CHARACTERS: usize = 4_096;
+/// Number of times that a request of a job can fail although the cluster works.
+const OWN_FAILURES_MAX: u32 = 5;
 
 /// The BIGINT columns of tables, and the time until which they are taken as current.
 type IntegerColumns = HashMap<String, (Instant, Vec<String>)>;
@@ -39,14 +42,16 @@ pub struct Group {
     pub client: Client,
     pub topic: String,
     name: String,
-    lease_seconds: u64,
+    pub lease_seconds: u64,
     pub integer_columns: Mutex<IntegerColumns>,
+    pub claims: Claims,
 }
 
 /// A message with its payload as JSON.
 #[derive(Debug, Deserialize)]
 pub struct Message {
-    pub payload: Value,
+    /// Not yet parsed, so that a payload which a [`Value`] cannot hold fails only its own job.
+    pub payload: Box<RawValue>,
     pub key: Option<String>,
     pub user: Option<String>,
     pub op: Op,
@@ -55,14 +60,9 @@ pub struct Message {
 }
 
 #[derive(Deserialize)]
-struct Delivery {
+pub struct Delivery {
     messages: Vec<Message>,
     lease_id: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Committed {
-    next: Option<Delivery>,
 }
 
 impl Group {
@@ -73,39 +73,65 @@ impl Group {
             name: name.to_owned(),
             lease_seconds,
             integer_columns: Mutex::default(),
+            claims: Claims::default(),
         }
     }
 
-    /// Waits once for a message.
-    pub async fn poll(self: &Arc<Group>) -> Result<Option<Lease>, Error> {
+    /// Waits once for a message, for up to this number of seconds.
+    pub async fn poll(self: &Arc<Group>, seconds: u64) -> Result<Option<Lease>, Error> {
         let body = ConsumeBody {
             request: ConsumeRequest {
                 topic_id: self.topic.clone(),
                 group_id: Some(self.name.clone()),
                 start: Some(StartPosition::Earliest),
                 limit: Some(1),
-                timeout_seconds: Some(POLL_SECONDS),
+                timeout_seconds: Some(seconds),
                 lease_seconds: Some(self.lease_seconds),
                 ..ConsumeRequest::default()
             },
             payload_format: Some(PayloadFormat::Json),
             ack: None,
         };
-        let options = RequestOptions::read().timeout(Duration::from_secs(POLL_SECONDS + 3));
-        let polled = self.client.post(paths::TOPICS_CONSUME, &body, &options);
+        let options = RequestOptions::read().timeout(Duration::from_secs(3));
+        let waits = Duration::from_secs(seconds);
+        let polled = self.claims.poll(&self.client, &body, &options, waits);
         Ok(self.lease(polled.await?.body))
     }
 
-    fn lease(self: &Arc<Group>, mut delivery: Delivery) -> Option<Lease> {
+    /// Returns the messages of lost responses to the group. Only a poll can do that.
+    pub async fn release_abandoned(self: &Arc<Group>) -> Result<(), Error> {
+        if self.claims.has_abandoned()
+            && let Some(lease) = self.poll(0).await?
+        {
+            lease.release(Failure::RetryLater(Duration::ZERO)).await?;
+        }
+        Ok(())
+    }
+
+    pub fn lease(self: &Arc<Group>, mut delivery: Delivery) -> Option<Lease> {
         Some(Lease {
             group: Arc::clone(self),
             id: delivery.lease_id?,
             message: delivery.messages.pop()?,
-            writes: Mutex::default(),
+            writes: Mutex::new(Writes::Open(Vec::new())),
+            transaction: Mutex::default(),
             token_rows: AtomicU32::new(0),
+            extensions: AtomicU32::new(0),
+            is_over: AtomicBool::new(false),
             lost: Notify::new(),
         })
     }
+}
+
+/// The statements that commit with the acknowledgement.
+#[derive(Debug)]
+pub enum Writes {
+    /// The handler runs, and can add more.
+    Open(Vec<Write>),
+    /// The handler has succeeded, and the commit has taken them.
+    Taken,
+    /// The attempt has failed or was cancelled.
+    Discarded,
 }
 
 /// A worker's claim to a message.
@@ -114,15 +140,20 @@ pub struct Lease {
     pub group: Arc<Group>,
     pub id: String,
     pub message: Message,
-    /// The statements that commit with the acknowledgement.
-    pub writes: Mutex<Vec<SqlStatement>>,
+    pub writes: Mutex<Writes>,
+    /// The id of the open transaction in which the writes are being sent.
+    pub transaction: Mutex<Option<String>>,
     /// The number of the next row of tokens.
     pub token_rows: AtomicU32,
+    /// The number of successful extensions.
+    extensions: AtomicU32,
+    /// True if the lease is no longer extended.
+    is_over: AtomicBool,
     lost: Notify,
 }
 
 impl Lease {
-    /// Extends the lease. Returns when it is lost, or has expired without a response.
+    /// Extends the lease. Returns when the cluster refuses that, however long it is unreachable.
     pub async fn keep(&self) {
         let length = Duration::from_secs(self.group.lease_seconds);
         let request = ExtendRequest {
@@ -133,45 +164,52 @@ impl Lease {
             lease_seconds: self.group.lease_seconds,
         };
         let options = RequestOptions::read().timeout(self.short_timeout());
-        let mut extended_at = Instant::now();
-        loop {
-            let lost = tokio::time::timeout_at(extended_at + length / 3, self.lost.notified());
-            if lost.await.is_ok() {
-                return;
+        let extend = async {
+            let mut extended_at = Instant::now();
+            loop {
+                tokio::time::sleep_until(extended_at + length / 3).await;
+                extended_at = Instant::now();
+                let extended = self.post::<IgnoredAny>(paths::TOPICS_EXTEND, &request, &options);
+                if extended.await.is_err() {
+                    return;
+                }
+                self.extensions.fetch_add(1, Ordering::Relaxed);
             }
-            // After a stall of this process the lease may still hold, so ask at least once.
-            let deadline = (extended_at + length).max(Instant::now() + self.short_timeout());
-            extended_at = Instant::now();
-            let extend = self.post::<IgnoredAny>(paths::TOPICS_EXTEND, &request, &options);
-            if !matches!(tokio::time::timeout_at(deadline, extend).await, Ok(Ok(_))) {
-                return;
-            }
+        };
+        tokio::select! {
+            () = extend => {}
+            () = self.lost.notified() => {}
+        }
+        self.end();
+    }
+
+    /// Notes that the lease is no longer extended.
+    pub fn end(&self) {
+        self.is_over.store(true, Ordering::Relaxed);
+        self.discard_writes();
+    }
+
+    /// Refuses further writes, and forgets those that no commit has taken.
+    pub fn discard_writes(&self) {
+        let mut writes = lock(&self.writes);
+        if let Writes::Open(_) = *writes {
+            *writes = Writes::Discarded;
         }
     }
 
     /// Commits a statement that may be repeated, if the lease still lasts.
     pub async fn write(&self, write: SqlStatement) -> Result<(), Error> {
         let options = RequestOptions::read().timeout(self.short_timeout());
-        let written = self.transaction(vec![self.own("FENCE"), write], None, &options);
+        let body = SqlBody {
+            statements: Some(vec![self.own("FENCE"), write]),
+            ..SqlBody::default()
+        };
+        let written = self.post::<IgnoredAny>(paths::SQL, &body, &options);
         written.await.map(drop).inspect_err(|error| {
             if error.code() == Some(ErrorCode::LeaseLost) {
                 self.lost.notify_one();
             }
         })
-    }
-
-    /// Commits the writes together with the acknowledgement. With `wants_next`, the same commit
-    /// leases the next message, if one is ready.
-    pub async fn commit(&self, wants_next: bool) -> Result<Option<Lease>, Error> {
-        let mut statements = std::mem::take(&mut *lock(&self.writes));
-        statements.push(self.own("ACK"));
-        let next = wants_next.then(|| NextMessages {
-            lease_seconds: Some(self.group.lease_seconds),
-            payload_format: Some(PayloadFormat::Json),
-            ..NextMessages::default()
-        });
-        let committed = self.transaction(statements, next, &once()).await?;
-        Ok(committed.next.and_then(|next| self.group.lease(next)))
     }
 
     /// Returns the message to its group.
@@ -186,19 +224,34 @@ impl Lease {
         let shortened = |text: String| Some(text.chars().take(ERROR_MAX_CHARACTERS).collect());
         match failure {
             Failure::RetryLater(delay) => {
-                body.request.delay_ms = Some(delay.as_millis().try_into().unwrap_or(u64::MAX));
+                let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+                body.request.delay_ms = Some(delay_ms.min(NACK_DELAY_MAX_MS));
                 body.count_attempt = Some(false);
             }
             Failure::Reject(text) => (body.error, body.reject) = (shortened(text), Some(true)),
             Failure::Error(text) => {
                 let seconds = 2_u64.saturating_pow(self.message.deliveries.saturating_sub(1));
                 let delay_ms = seconds.min(BACKOFF_MAX_SECONDS) * 1_000;
-                body.request.delay_ms = self.retries_without_end().await?.then_some(delay_ms);
+                // If the options are unknown, a needless delay is better than a busy loop.
+                let needs_delay = self.retries_without_end().await.unwrap_or(true);
+                body.request.delay_ms = needs_delay.then_some(delay_ms);
                 body.error = shortened(text);
             }
         }
+        match self.nack(&body).await {
+            Err(Error::Refused(error)) if matches!(error.status, 400 | 413) => {
+                tracing::warn!(lease = self.id, %error, "nack refused; sending a plain one");
+                body.request.delay_ms = None;
+                body.error = body.error.map(|_| format!("the nack was refused: {error}"));
+                self.nack(&body).await
+            }
+            released => released,
+        }
+    }
+
+    async fn nack(&self, body: &NackBody) -> Result<(), Error> {
         let options = once().timeout(self.short_timeout());
-        let released = self.post::<IgnoredAny>(paths::TOPICS_NACK, &body, &options);
+        let released = self.post::<IgnoredAny>(paths::TOPICS_NACK, body, &options);
         released.await.map(drop)
     }
 
@@ -209,20 +262,8 @@ impl Lease {
     }
 
     /// Returns a statement that runs as the message's user, if it has one.
-    pub fn as_user(&self, sql: &str, mut params: Vec<Value>) -> SqlStatement {
-        let Some(user) = &self.message.user else {
-            return statement(sql.to_owned(), params);
-        };
-        let mut name = format!("${}", params.len() + 1);
-        if sql.contains(&name) {
-            // The statement lacks this parameter, and must not get the user's name for it.
-            name = literal(user);
-        } else {
-            params.push(user.as_str().into());
-        }
-        // The line break ends a comment.
-        let sql = sql.trim_end().trim_end_matches(';');
-        statement(format!("EXECUTE AS USER {name} ({sql}\n)"), params)
+    pub fn as_user(&self, sql: &str, params: Vec<Value>) -> SqlStatement {
+        statement(self.message.user.as_deref(), sql, params)
     }
 
     /// Returns true if the group has neither a backoff nor a limit on attempts.
@@ -240,47 +281,50 @@ impl Lease {
         Ok(!is_set("backoff_ms") && !is_set("max_deliveries"))
     }
 
-    /// A node that hangs must not use up the lease, so this leaves time to try another one.
-    fn short_timeout(&self) -> Duration {
+    /// A node that is cut off must not use up the lease, so this leaves time to try another one.
+    pub fn short_timeout(&self) -> Duration {
         let sixth = Duration::from_secs(self.group.lease_seconds) / 6;
         sixth.clamp(Duration::from_secs(1), Duration::from_secs(10))
     }
 
-    fn own(&self, verb: &str) -> SqlStatement {
+    /// Returns the statement with this verb about the lease.
+    pub fn own(&self, verb: &str) -> SqlStatement {
         let (topic, group) = (qualified(&self.group.topic), literal(&self.group.name));
         let sql = format!("{verb} {topic} GROUP {group} LEASE $1");
-        statement(sql, vec![self.id.as_str().into()])
+        statement(None, &sql, vec![self.id.as_str().into()])
     }
 
-    async fn transaction(
-        &self,
-        statements: Vec<SqlStatement>,
-        next: Option<NextMessages>,
-        options: &RequestOptions,
-    ) -> Result<Committed, Error> {
-        let body = SqlBody {
-            statements: Some(statements),
-            next,
-            ..SqlBody::default()
-        };
-        self.post(paths::SQL, &body, options).await
-    }
-
-    /// Repeats a request for up to the length of a lease after its first failure.
     async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &(impl Serialize + Sync),
         options: &RequestOptions,
     ) -> Result<T, Error> {
-        let length = Duration::from_secs(self.group.lease_seconds);
-        let mut first_failure = None;
+        let posted = self.repeat(|| self.group.client.post(path, body, options));
+        Ok(posted.await?.body)
+    }
+
+    /// Repeats a request for as long as an outage lasts.
+    ///
+    /// An extension between two failures shows that the cluster works. The request itself is then
+    /// the cause, like a query that always exceeds its deadline, and must not keep the message for
+    /// ever.
+    pub async fn repeat<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let (mut own_failures, mut seen) = (0, None);
         loop {
-            let error = match self.group.client.post(path, body, options).await {
-                Ok(answer) => return Ok(answer.body),
-                Err(error) => error,
+            let error = match request().await {
+                Err(error) if may_pass(&error) => error,
+                result => return result,
             };
-            if !may_pass(&error) || first_failure.get_or_insert(Instant::now()).elapsed() > length {
+            let extensions = self.extensions.load(Ordering::Relaxed);
+            let is_extended = seen
+                .replace(extensions)
+                .is_some_and(|seen| seen < extensions);
+            own_failures += u32::from(is_extended || self.is_over.load(Ordering::Relaxed));
+            if own_failures == OWN_FAILURES_MAX {
                 return Err(error);
             }
             tokio::time::sleep(PAUSE).await;
@@ -295,27 +339,4 @@ pub fn may_pass(error: &Error) -> bool {
         Error::Unknown(_) | Error::Unreachable { .. } => true,
         Error::Configuration(_) => false,
     }
-}
-
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A panic cannot leave a list or a map half updated.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-pub fn statement(sql: String, params: Vec<Value>) -> SqlStatement {
-    SqlStatement {
-        sql,
-        params: Some(params.into_iter().map(Param::from).collect()),
-        param_types: Vec::new(),
-    }
-}
-
-/// Returns `namespace.name` with both parts in quotes.
-pub fn qualified(name: &str) -> String {
-    let quoted = name.replace('"', "\"\"").replacen('.', "\".\"", 1);
-    format!("\"{quoted}\"")
-}
-
-fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }

@@ -1,26 +1,31 @@
 //! A worker: runs a handler for each message of a consumer group.
 
+mod commit;
 mod failure;
 mod job;
 mod lease;
+mod places;
 mod tokens;
+mod write;
 
+use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use types::ErrorCode;
+use tokio::time::{sleep, timeout};
 
 pub use self::failure::Failure;
 pub use self::job::Job;
-use self::lease::{Group, Lease, PAUSE, may_pass};
+use self::lease::Group;
+use self::places::{Phase, Places};
 pub use self::tokens::TokenWriter;
+pub use self::write::JobWrite;
 use crate::{Client, Error};
 
-/// Largest number of requests that wait for a message at once.
-const POLLS_MAX: usize = 4;
+/// Longest time in which a worker that is out of time still tries to return its messages.
+const RELEASE_MAX: Duration = Duration::from_secs(2);
 
 /// Options of a worker.
 #[derive(Clone, Debug)]
@@ -32,6 +37,8 @@ pub struct WorkerOptions {
     pub lease_seconds: u64,
     /// Time in which handlers can finish after the worker was told to stop. Default: 25 s.
     pub grace: Duration,
+    /// Seconds after which a handler is dropped and its attempt fails. Default: no limit.
+    pub timeout_seconds: Option<u64>,
 }
 
 impl Default for WorkerOptions {
@@ -40,6 +47,7 @@ impl Default for WorkerOptions {
             concurrency: 8,
             lease_seconds: 15,
             grace: Duration::from_secs(25),
+            timeout_seconds: None,
         }
     }
 }
@@ -64,13 +72,6 @@ pub struct Worker {
     options: WorkerOptions,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Phase {
-    Working,
-    Finishing,
-    OutOfTime,
-}
-
 impl Client {
     /// Returns a worker for a topic, whose name includes its namespace.
     pub fn worker(&self, topic: &str, group: &str, options: WorkerOptions) -> Worker {
@@ -83,29 +84,21 @@ impl Client {
 }
 
 impl Worker {
-    /// Works until SIGTERM or SIGINT, see [`Worker::run_until`].
+    /// Works until SIGTERM or SIGINT, see [`Worker::run_until`]. A second signal ends the grace
+    /// time.
     #[cfg(unix)]
     pub async fn run<H, F>(&self, handler: H) -> Result<(), Error>
     where
         H: Fn(Job) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        use tokio::signal::unix::{SignalKind, signal};
-
-        let failed = |error| Error::Configuration(format!("cannot handle signals: {error}"));
-        let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
-        let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
-        let stop = async {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-        };
-        self.run_until(handler, stop).await
+        let (stop, hurry) = (signals(1)?, signals(2)?);
+        self.work(handler, false, stop, hurry).await
     }
 
     /// Calls `handler` for each message until `stop` completes, and then lets the handlers finish.
     /// A handler is dropped if its lease is lost. The worker outlasts outages of the cluster.
+    /// After the grace time it drops the handlers, and returns within 2 s.
     ///
     /// # Errors
     /// Those that no retry can cure, such as an unknown topic.
@@ -114,119 +107,88 @@ impl Worker {
         H: Fn(Job) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        if self.options.concurrency == 0 {
-            let message = "the concurrency of a worker must be at least 1";
+        self.work(handler, false, stop, pending()).await
+    }
+
+    /// Calls `handler` for each message until none is ready and no handler runs. That includes the
+    /// messages which the handlers cause, but not delayed ones. It is meant for tests.
+    ///
+    /// # Errors
+    /// Those of [`Worker::run_until`].
+    pub async fn run_until_idle<H, F>(&self, handler: H) -> Result<(), Error>
+    where
+        H: Fn(Job) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.work(handler, true, pending::<()>(), pending()).await
+    }
+
+    /// Works until `stop` completes. `hurry` ends the grace time.
+    async fn work<H, F>(
+        &self,
+        handler: H,
+        until_idle: bool,
+        stop: impl Future,
+        hurry: impl Future<Output = ()>,
+    ) -> Result<(), Error>
+    where
+        H: Fn(Job) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        let options = &self.options;
+        if options.concurrency == 0 || options.timeout_seconds == Some(0) {
+            let message = "the concurrency and the timeout of a worker must be at least 1";
             return Err(Error::Configuration(message.into()));
         }
-        let (handler, polls) = (Arc::new(handler), Arc::new(Semaphore::new(POLLS_MAX)));
-        let (phase, phases) = watch::channel(Phase::Working);
-        let mut places = JoinSet::new();
-        for _ in 0..self.options.concurrency {
-            let (group, handler) = (Arc::clone(&self.group), Arc::clone(&handler));
-            places.spawn(work(group, handler, Arc::clone(&polls), phases.clone()));
+        let group = Arc::clone(&self.group);
+        let places = Places::new(group, handler, options.timeout_seconds, until_idle);
+        let mut tasks = JoinSet::new();
+        for _ in 0..options.concurrency {
+            tasks.spawn(Arc::clone(&places).work());
         }
-        let first = tokio::select! {
-            _ = stop => None,
-            ended = places.join_next() => ended.and_then(Result::ok),
+        let mut hurry = pin!(hurry);
+        let (first, grace) = tokio::select! {
+            _ = stop => (None, options.grace),
+            () = &mut hurry => (None, Duration::ZERO),
+            ended = tasks.join_next() => (ended.and_then(Result::ok), options.grace),
         };
-        phase.send_replace(Phase::Finishing);
-        let mut all = pin!(places.join_all());
-        let others = match tokio::time::timeout(self.options.grace, &mut all).await {
-            Ok(others) => others,
-            Err(_) => {
-                phase.send_replace(Phase::OutOfTime);
-                all.await
+        places.stop(Phase::Finishing);
+        let finish = async {
+            let others = tasks.join_all().await;
+            // If this fails, the messages return when their leases end.
+            drop(timeout(RELEASE_MAX, self.group.release_abandoned()).await);
+            others
+        };
+        let give_up = async {
+            if !grace.is_zero() {
+                // Both outcomes end the grace time.
+                drop(timeout(grace, hurry).await);
             }
+            places.stop(Phase::OutOfTime);
+            sleep(RELEASE_MAX).await;
+        };
+        let others = tokio::select! {
+            others = finish => others,
+            () = give_up => Vec::new(),
         };
         first.into_iter().chain(others).collect()
     }
 }
 
-/// Handles one message after the other.
-async fn work<H, F>(
-    group: Arc<Group>,
-    handler: Arc<H>,
-    polls: Arc<Semaphore>,
-    mut phase: watch::Receiver<Phase>,
-) -> Result<(), Error>
-where
-    H: Fn(Job) -> F + Send + Sync + 'static,
-    F: Future<Output = Result<(), Failure>> + Send + 'static,
-{
-    let mut next = None;
-    loop {
-        let polled = if next.is_some() {
-            Ok(next.take())
-        } else {
-            let _turn = polls.acquire().await;
-            if *phase.borrow() != Phase::Working {
-                return Ok(());
-            }
-            group.poll().await
-        };
-        let lease = match polled {
-            Ok(Some(lease)) => Arc::new(lease),
-            Ok(None) => continue,
-            Err(error) if may_pass(&error) => {
-                tracing::warn!(topic = group.topic, %error, "cannot consume; trying again");
-                tokio::time::sleep(PAUSE).await;
-                continue;
-            }
-            Err(error) => return Err(error),
-        };
-        let is_working = *phase.borrow() == Phase::Working;
-        let (handler, leased) = (Arc::clone(&handler), Arc::clone(&lease));
-        let attempt = async {
-            // A task turns a panic into an error. The set cancels it when the lease is lost.
-            let mut task = JoinSet::new();
-            if is_working {
-                task.spawn(async move { handler(Job::decode(leased).await?).await });
-            }
-            let outcome = tokio::select! {
-                Some(ended) = task.join_next() => ended.unwrap_or_else(|panic| Err(panic.into())),
-                _ = phase.wait_for(|phase| !is_working || *phase == Phase::OutOfTime) => {
-                    Err(Failure::RetryLater(Duration::ZERO))
-                }
-            };
-            task.abort_all();
-            outcome
-        };
-        let mut keep = pin!(lease.keep());
-        let outcome = tokio::select! {
-            biased;
-            outcome = attempt => outcome,
-            () = &mut keep => {
-                tracing::warn!(lease = lease.id, "lease lost; work cancelled");
-                continue;
-            }
-        };
-        let wants_next = *phase.borrow() == Phase::Working;
-        let mut finished = pin!(finish(&lease, outcome, wants_next));
-        next = tokio::select! {
-            biased;
-            next = &mut finished => next,
-            // The commit itself may have ended the lease, and its response has the next one.
-            () = keep => finished.await,
-        };
-    }
-}
+/// Returns a future that completes after this number of the signals SIGTERM and SIGINT.
+#[cfg(unix)]
+fn signals(count: usize) -> Result<impl Future<Output = ()>, Error> {
+    use tokio::signal::unix::{SignalKind, signal};
 
-/// Commits or releases a message. Returns the next one if the commit has leased it.
-async fn finish(lease: &Lease, outcome: Result<(), Failure>, wants_next: bool) -> Option<Lease> {
-    let failure = match outcome {
-        Err(failure) => failure,
-        Ok(()) => match lease.commit(wants_next).await {
-            Ok(next) => return next,
-            Err(error) => error.into(),
-        },
-    };
-    if !matches!(failure, Failure::RetryLater(_)) {
-        tracing::warn!(lease = lease.id, ?failure, "the work on a message failed");
-    }
-    if let Err(error) = lease.release(failure).await
-        && error.code() != Some(ErrorCode::LeaseLost)
-    {
-        tracing::warn!(lease = lease.id, %error, "the message returns only when its lease ends");
-    }
-    None
+    let failed = |error| Error::Configuration(format!("cannot handle signals: {error}"));
+    let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
+    Ok(async move {
+        for _ in 0..count {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+        }
+    })
 }

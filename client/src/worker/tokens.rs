@@ -10,7 +10,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::failure::Failure;
-use super::lease::{Lease, qualified};
+use super::lease::Lease;
+use super::write::qualified;
 use crate::Error;
 
 /// Each write is a commit, so let some tokens gather.
@@ -19,6 +20,7 @@ const PAUSE: Duration = Duration::from_millis(40);
 const ROW_MAX_BYTES: usize = 256 * 1024;
 
 /// Keeps one write in flight, and puts the tokens that arrive meanwhile into the next row.
+/// Its writes fail with `LEASE_LOST` after the end of the job, so finish it in the handler.
 #[derive(Debug)]
 pub struct TokenWriter {
     text: watch::Sender<String>,
@@ -75,7 +77,11 @@ async fn write(
         let number = lease.token_rows.fetch_add(1, Ordering::Relaxed);
         let attempt = lease.id.as_str().into();
         let params = vec![question.clone(), attempt, number.into(), part.into()];
-        lease.write(lease.as_user(&sql, params)).await?;
+        if let Err(error) = lease.write(lease.as_user(&sql, params)).await {
+            // A writer that has outlived its handler may never be finished.
+            tracing::warn!(lease = lease.id, %error, "tokens were not written");
+            return Err(error);
+        }
     }
     Ok(())
 }

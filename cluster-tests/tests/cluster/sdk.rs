@@ -5,6 +5,7 @@
 //! `pause` or `resume` with the position of a node, or `leader`. The response is that position.
 //! `start` takes several nodes, because one alone may have no quorum.
 
+mod behaviours;
 mod rust;
 
 use std::path::{Path, PathBuf};
@@ -32,6 +33,11 @@ fn pytest(path: &str) -> Command {
 }
 
 pub fn node(directory: &str) -> Command {
+    node_with(directory, &[])
+}
+
+/// Returns a command that runs the tests in a directory, with further options of Node.js.
+fn node_with(directory: &str, options: &[&str]) -> Command {
     let files = std::fs::read_dir(root().join(directory)).unwrap();
     let files = files.map(|file| file.unwrap().path());
     let tests: Vec<PathBuf> = files
@@ -41,7 +47,8 @@ pub fn node(directory: &str) -> Command {
     let mut node = Command::new("node");
     // The files share one cluster, whose nodes they kill.
     node.args(["--test", "--test-concurrency=1", "--test-reporter=spec"]);
-    node.args(tests).current_dir(root());
+    node.arg("--test-reporter-destination=stdout");
+    node.args(options).args(tests).current_dir(root());
     node
 }
 

@@ -19,11 +19,6 @@ async fn set_up(cluster: &Cluster) -> (User, User) {
     let root = cluster.root().await;
     root.ok(include_str!("../../../../examples/chat/schema.sql"))
         .await;
-    root.ok(
-        "ALTER CONSUMER GROUP 'agent' ON chat.questions WITH (backoff_ms = 1);
-             ALTER TABLE chat.messages ADD COLUMN big BIGINT DEFAULT 9007199254740993",
-    )
-    .await;
     let alice = root.create("alice", "user").await;
     (root, alice)
 }
@@ -45,61 +40,6 @@ fn start<F: Future<Output = Result<(), Failure>> + Send + 'static>(
 async fn until_cells(user: &User, sql: &str, expected: Value) {
     let holds = async || (user.cells(sql).await == expected).then_some(());
     wait::until(sql, WAIT_MAX, holds).await;
-}
-
-#[tokio::test]
-async fn answers_commit_as_their_user_and_failures_become_dead_letters() {
-    let cluster = Cluster::start(1).await;
-    let (root, alice) = set_up(&cluster).await;
-    let (stop, running) = start(&cluster.client(), WAIT_MAX, async |job: Job| {
-        assert_eq!(job.row["big"], json!(9_007_199_254_740_993_i64));
-        let own = job
-            .query("SELECT count(*) FROM chat.messages", vec![])
-            .await?;
-        assert_ne!(own.rows, Some(vec![vec![json!("0")]]));
-        job.write(REPLY, vec![job.row["body"].clone()]);
-        match job.row["body"].as_str().unwrap() {
-            "error" => Err("no model".into()),
-            "panic" => panic!("a bug"),
-            "reject" => Err(Failure::Reject("never".into())),
-            "parameter" => {
-                job.write(REPLY, vec![]);
-                Ok(())
-            }
-            _ => {
-                let answer = job.stream("chat.tokens", job.row["id"].clone());
-                answer.push("it's ");
-                answer.push(&"é".repeat(200_000));
-                assert_eq!(answer.finish().await?.len(), 400_005);
-                Ok(())
-            }
-        }
-    });
-    for body in ["error", "panic", "reject", "parameter", "good"] {
-        alice.sql_params(ASK, json!([body])).await;
-    }
-    let group = "SELECT lag::int, dead_lettered::int FROM system.consumer_groups";
-    until_cells(&root, group, json!([[0, 4]])).await;
-    drop(stop);
-    running.await.unwrap();
-
-    assert_eq!(alice.cells(ANSWERS).await, json!([["good"]]));
-    let tokens = "SELECT string_agg(text, '' ORDER BY n) FROM chat.tokens";
-    let whole = format!("it's {}", "é".repeat(200_000));
-    assert_eq!(alice.cells(tokens).await, json!([[whole]]));
-    let dead = json!({"topic_id": "chat.dead", "start": "Earliest"});
-    let dead = root.consume(dead).await.body;
-    for (key, deliveries, text) in [
-        ("error", 3, "no model"),
-        ("panic", 3, "a bug"),
-        ("reject", 1, "never"),
-        ("parameter", 3, "number of parameters"),
-    ] {
-        let mut letters = dead["messages"].as_array().unwrap().iter();
-        let letter = &letters.find(|letter| letter["key"] == key).unwrap()["dead_letter"];
-        assert_eq!(letter["deliveries"], deliveries, "{letter}");
-        assert!(letter["error"].as_str().unwrap().contains(text), "{letter}");
-    }
 }
 
 #[tokio::test]

@@ -1,0 +1,191 @@
+//! Commits the writes of a job together with the acknowledgement of its message.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use api::workers::{NextMessages, PayloadFormat, SqlBody, SqlStatement};
+use api::{SqlRequest, paths};
+use reqwest::{Method, RequestBuilder};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use types::ErrorCode;
+use types::limits::DEADLINE_MAX_MS;
+
+use super::lease::{Delivery, Lease};
+use super::write::{Request, Write, requests};
+use crate::lock::lock;
+use crate::send::Call;
+use crate::topics::once;
+use crate::{Client, Error, RequestOptions};
+
+/// Further time for each statement of a request in an open transaction. One that runs as another
+/// user first commits a line of the audit log.
+const STATEMENT_TIME: Duration = Duration::from_millis(250);
+/// A form gets the time of another statement for each such part of its files.
+const UPLOAD_STEP_BYTES: usize = 64 * 1024;
+
+#[derive(Serialize)]
+struct Commit {
+    #[serde(flatten)]
+    body: SqlBody,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    claim_id: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Committed {
+    next: Option<Delivery>,
+}
+
+#[derive(Serialize)]
+struct Statements<'a> {
+    statements: &'a [SqlStatement],
+}
+
+/// Commits the writes and acknowledges the message. With `wants_next`, a commit that fits into one
+/// request also leases the next message, if one is ready.
+pub async fn commit(
+    lease: &Lease,
+    mut writes: Vec<Write>,
+    wants_next: bool,
+) -> Result<Option<Lease>, Error> {
+    writes.push(Write {
+        statement: lease.own("ACK"),
+        files: Vec::new(),
+    });
+    let mut requests = requests(writes);
+    if let [Request::Statements(statements)] = &mut requests[..] {
+        return in_one_request(lease, std::mem::take(statements), wants_next).await;
+    }
+    let (client, mut runs) = (&lease.group.client, 0);
+    let run = || {
+        runs += 1;
+        // A false alarm about every node must not starve the job.
+        let client = client.single_attempts(runs <= client.urls().len());
+        in_transaction(lease, client, &requests)
+    };
+    lease.repeat(run).await.map(|()| None)
+}
+
+async fn in_one_request(
+    lease: &Lease,
+    statements: Vec<SqlStatement>,
+    wants_next: bool,
+) -> Result<Option<Lease>, Error> {
+    let group = &lease.group;
+    let mut claim = wants_next.then(|| group.claims.begin());
+    let body = Commit {
+        body: SqlBody {
+            statements: Some(statements),
+            next: wants_next.then(|| NextMessages {
+                lease_seconds: Some(group.lease_seconds),
+                payload_format: Some(PayloadFormat::Json),
+                ..NextMessages::default()
+            }),
+            ..SqlBody::default()
+        },
+        claim_id: claim.as_ref().map(|claim| claim.id.clone()),
+    };
+    let (options, attempts) = (once(), AtomicU32::new(0));
+    let attach = |request: RequestBuilder, _: bool| {
+        attempts.fetch_add(1, Ordering::Relaxed);
+        Ok(request.json(&body))
+    };
+    let send = || {
+        let call = Call {
+            method: Method::POST,
+            path: paths::SQL,
+            body: None,
+            options: &options,
+            with_token: true,
+            waits: Duration::ZERO,
+        };
+        group.client.inner.send_with::<Committed>(call, &attach)
+    };
+    let committed = lease.repeat(send).await;
+    let next = committed.map(|answer| answer.body.next.and_then(|next| group.lease(next)));
+    if let Some(claim) = &mut claim {
+        // The response to a repeated commit lacks the message that the first one has leased.
+        claim.is_settled = matches!(next, Ok(Some(_))) || attempts.load(Ordering::Relaxed) == 1;
+    }
+    next
+}
+
+/// Sends the requests in a new open transaction, and commits it. `client` must not repeat a
+/// request, because its statements would run twice in the transaction.
+async fn in_transaction(lease: &Lease, client: Client, requests: &[Request]) -> Result<(), Error> {
+    roll_back(lease).await;
+    let id = lease.group.client.begin().await?.body.transaction_id;
+    *lock(&lease.transaction) = Some(id.clone());
+    let options = RequestOptions {
+        transaction: Some(id),
+        ..RequestOptions::default()
+    };
+    for request in requests {
+        send(&client, request, &options).await?;
+    }
+    let commit = SqlRequest::new("COMMIT");
+    let (client, commit, options) = (&client, &commit, &options);
+    let ask = || async move {
+        match client.execute(commit, options).await {
+            // The transaction has ended without a commit, so only a new one can succeed.
+            Err(error)
+                if error.code() == Some(ErrorCode::WriteConflict) && !error.maybe_applied() =>
+            {
+                Ok(Err(error))
+            }
+            asked => asked.map(Ok),
+        }
+    };
+    let ended = lease.repeat(ask).await?;
+    *lock(&lease.transaction) = None;
+    match ended?.is_rolled_back() {
+        true => Err(Error::Configuration(
+            "the transaction of the job was rolled back by one of its statements".into(),
+        )),
+        false => Ok(()),
+    }
+}
+
+async fn send(client: &Client, request: &Request, options: &RequestOptions) -> Result<(), Error> {
+    let steps = match request {
+        Request::Statements(statements) => statements.len(),
+        Request::Form(write) => {
+            let bytes: usize = write.files.iter().map(|file| file.content.len()).sum();
+            bytes / UPLOAD_STEP_BYTES
+        }
+    };
+    let further = STATEMENT_TIME * u32::try_from(steps).unwrap_or(u32::MAX);
+    let timeout = client.inner.request_timeout() + further;
+    let timeout = timeout.min(Duration::from_millis(DEADLINE_MAX_MS));
+    let options = &options.clone().timeout(timeout);
+    match request {
+        Request::Statements(statements) => {
+            let body = Statements { statements };
+            let sent = client.post::<_, IgnoredAny>(paths::SQL, &body, options);
+            sent.await.map(drop)
+        }
+        Request::Form(Write { statement, files }) => {
+            let request = SqlRequest {
+                params: statement.params.clone(),
+                ..SqlRequest::new(&statement.sql)
+            };
+            client.send_form(&request, files, options).await.map(drop)
+        }
+    }
+}
+
+/// Rolls back the open transaction of a failed commit, if there is one, to release its locks.
+pub async fn roll_back(lease: &Lease) {
+    let Some(id) = lock(&lease.transaction).take() else {
+        return;
+    };
+    let options = RequestOptions {
+        transaction: Some(id),
+        ..RequestOptions::default().timeout(lease.short_timeout())
+    };
+    let request = SqlRequest::new("ROLLBACK");
+    let client = lease.group.client.single_attempts(true);
+    // If this fails, the transaction has already ended, or it will expire.
+    drop(client.execute(&request, &options).await);
+}

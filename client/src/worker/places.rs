@@ -1,0 +1,210 @@
+//! The places of a running worker. Each takes one message after the other, and runs its handler.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use types::ErrorCode;
+
+use super::commit::{commit, roll_back};
+use super::failure::{Failure, panicked};
+use super::job::Job;
+use super::lease::{Group, Lease, PAUSE, Writes, may_pass};
+use crate::Error;
+use crate::lock::lock;
+
+/// Largest number of requests that wait for a message at once.
+const POLLS_MAX: usize = 4;
+/// A stopping worker waits for its polls, because an abandoned one may have leased a message.
+const POLL_SECONDS: u64 = 2;
+/// Time that a commit still gets when the worker is out of time.
+const LAST_COMMIT: Duration = Duration::from_secs(1);
+/// Returns a message that the worker has no time for.
+const GIVE_BACK: Failure = Failure::RetryLater(Duration::ZERO);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    Working,
+    Finishing,
+    OutOfTime,
+}
+
+/// The state that the places share.
+pub struct Places<H> {
+    group: Arc<Group>,
+    handler: H,
+    timeout_seconds: Option<u64>,
+    until_idle: bool,
+    polls: Semaphore,
+    phase: watch::Sender<Phase>,
+    /// Each place with a message holds a receiver.
+    busy: watch::Sender<()>,
+}
+
+/// Ends a lease for the tasks that still have its job, also if its place is aborted.
+struct Held(Arc<Lease>);
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}
+
+impl<H, F> Places<H>
+where
+    H: Fn(Job) -> F + Send + Sync + 'static,
+    F: Future<Output = Result<(), Failure>> + Send + 'static,
+{
+    pub fn new(
+        group: Arc<Group>,
+        handler: H,
+        timeout_seconds: Option<u64>,
+        until_idle: bool,
+    ) -> Arc<Places<H>> {
+        Arc::new(Places {
+            group,
+            handler,
+            timeout_seconds,
+            until_idle,
+            // An empty poll shows that the worker is idle only if no other one can lease a message.
+            polls: Semaphore::new(if until_idle { 1 } else { POLLS_MAX }),
+            phase: watch::Sender::new(Phase::Working),
+            busy: watch::Sender::new(()),
+        })
+    }
+
+    /// Takes no more messages.
+    pub fn stop(&self, phase: Phase) {
+        self.polls.close();
+        self.phase.send_replace(phase);
+    }
+
+    /// Runs one place until the worker stops.
+    pub async fn work(self: Arc<Self>) -> Result<(), Error> {
+        loop {
+            let taken = tokio::select! {
+                biased;
+                taken = self.take() => taken?,
+                () = self.out_of_time() => None,
+            };
+            let Some((first, _busy)) = taken else {
+                return Ok(());
+            };
+            let mut next = Some(first);
+            while let Some(lease) = next {
+                let held = Held(Arc::new(lease));
+                next = self.handle(&held.0).await;
+            }
+        }
+    }
+
+    /// Waits for a message. Returns none if the worker stops.
+    async fn take(&self) -> Result<Option<(Lease, watch::Receiver<()>)>, Error> {
+        let seconds = if self.until_idle { 0 } else { POLL_SECONDS };
+        while let Ok(_turn) = self.polls.acquire().await {
+            let was_idle = self.busy.is_closed();
+            match self.group.poll(seconds).await {
+                Ok(Some(lease)) => return Ok(Some((lease, self.busy.subscribe()))),
+                Ok(None) if !self.until_idle => {}
+                Ok(None) if was_idle => self.polls.close(),
+                // Ask again when the jobs have ended, or earlier: they may wait for other messages.
+                Ok(None) => drop(timeout(PAUSE, self.busy.closed()).await),
+                Err(error) if may_pass(&error) => {
+                    let topic = &self.group.topic;
+                    tracing::warn!(topic, %error, "cannot consume; trying again");
+                    sleep(PAUSE).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Handles a message. Returns the next one if the commit has leased it.
+    async fn handle(self: &Arc<Self>, lease: &Arc<Lease>) -> Option<Lease> {
+        let mut keep = pin!(lease.keep());
+        let outcome = match self.is_working() {
+            false => Err(GIVE_BACK),
+            true => tokio::select! {
+                biased;
+                outcome = self.attempt(lease) => outcome,
+                () = self.out_of_time() => Err(GIVE_BACK),
+                () = &mut keep => {
+                    tracing::warn!(lease = lease.id, "lease lost; work cancelled");
+                    return None;
+                }
+            },
+        };
+        let mut finished = pin!(self.finish(lease, outcome));
+        tokio::select! {
+            biased;
+            next = &mut finished => next,
+            // The commit itself may have ended the lease, and its response has the next one.
+            () = keep => finished.await,
+        }
+    }
+
+    /// Runs the handler. Dropping the future cancels it.
+    async fn attempt(self: &Arc<Self>, lease: &Arc<Lease>) -> Result<(), Failure> {
+        let job = Job::decode(Arc::clone(lease)).await?;
+        // A task turns a panic into an error, and cannot keep its place if it never ends.
+        let (mut task, places) = (JoinSet::new(), Arc::clone(self));
+        task.spawn(async move { (places.handler)(job).await });
+        let seconds = self.timeout_seconds.unwrap_or(u64::MAX);
+        match timeout(Duration::from_secs(seconds), task.join_next()).await {
+            Ok(Some(Ok(outcome))) => outcome,
+            Ok(Some(Err(error))) if error.is_panic() => Err(panicked(error.into_panic())),
+            // The runtime is shutting down.
+            Ok(_) => Err(GIVE_BACK),
+            Err(_) => Err(format!("the handler timed out after {seconds} s").into()),
+        }
+    }
+
+    /// Commits or releases a message. Returns the next one if the commit has leased it.
+    async fn finish(&self, lease: &Lease, outcome: Result<(), Failure>) -> Option<Lease> {
+        let failure = match outcome {
+            Err(failure) => failure,
+            Ok(()) => {
+                let writes = std::mem::replace(&mut *lock(&lease.writes), Writes::Taken);
+                let Writes::Open(writes) = writes else {
+                    return None;
+                };
+                let too_late = async {
+                    self.out_of_time().await;
+                    sleep(LAST_COMMIT).await;
+                };
+                tokio::select! {
+                    committed = commit(lease, writes, self.is_working()) => match committed {
+                        Ok(next) => return next,
+                        Err(error) => error.into(),
+                    },
+                    () = too_late => GIVE_BACK,
+                }
+            }
+        };
+        lease.discard_writes();
+        if !matches!(failure, Failure::RetryLater(_)) {
+            tracing::warn!(lease = lease.id, ?failure, "the work on a message failed");
+        }
+        let ((), released) = tokio::join!(roll_back(lease), lease.release(failure));
+        if let Err(error) = released
+            && error.code() != Some(ErrorCode::LeaseLost)
+        {
+            tracing::warn!(lease = lease.id, %error, "nack failed; the lease will expire");
+        }
+        None
+    }
+
+    fn is_working(&self) -> bool {
+        *self.phase.borrow() == Phase::Working
+    }
+
+    async fn out_of_time(&self) {
+        let mut phase = self.phase.subscribe();
+        // This cannot fail, because the sender is in `self`.
+        drop(phase.wait_for(|phase| *phase == Phase::OutOfTime).await);
+    }
+}

@@ -107,23 +107,26 @@ describe("a hung leader", OPTIONS, () => {
 
   test("a_large_job_commits", async (t) => {
     const { root, alice, ns } = await setUp(((await findLeader()) + 1) % 3);
-    await root.sql("CREATE TABLE t (v VECTOR(1536))");
+    await root.sql("CREATE TABLE t (v VECTOR(1536), f FILE)");
     await ask(alice, "a");
     let parts = 0;
     const changeLeader = async ({ body }) => {
-      if (!body.includes('"statements"') || ++parts !== 2) return;
+      if (!body.includes('"statements"') || parts++ > 0) return;
       await hang();
-      await root.sql("INSERT INTO t VALUES (NULL); DELETE FROM t").finally(resume);
+      await root.sql("CREATE TABLE elected (n INT)").finally(resume);
     };
     const { url } = await proxy(t, changeLeader, URLS[((await leader) + 1) % 3]);
     const embedding = Float32Array.from({ length: 1536 }, Math.random);
     const errors = await drain(new Client(url, { namespace: ns }), (job) => {
+      // The leader changes after this write, which has a request of its own.
+      const first = { asUser: false, files: { f: new Blob(["a"]) } };
+      job.write("INSERT INTO t (f) VALUES (FILE('f'))", [], first);
       for (let n = 0; n < 1010; n += 1) {
-        job.write("INSERT INTO t VALUES ($1)", [n < 710 ? null : embedding], { asUser: false });
+        job.write("INSERT INTO t (v) VALUES ($1)", [n < 710 ? null : embedding], { asUser: false });
       }
     });
     const { rows } = await root.sql("SELECT count(*) AS n, count(v) AS vectors FROM t");
-    assert.deepEqual([errors, rows], [[], [{ n: 1010n, vectors: 300n }]]);
+    assert.deepEqual([errors, rows], [[], [{ n: 1011n, vectors: 300n }]]);
   });
 });
 

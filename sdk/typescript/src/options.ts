@@ -36,8 +36,9 @@ export const TEXTS = kind(
   "an array of strings",
   (value) => Array.isArray(value) && value.every(TEXT.test),
 );
-export const SIGNAL = kind("an AbortSignal", (value) =>
-  FUNCTION.test((value as AbortSignal).addEventListener),
+export const SIGNAL = kind(
+  "an AbortSignal",
+  (value) => typeof (value as AbortSignal).addEventListener === "function",
 );
 export const FILES = kind(
   "an object with a Blob or a File for each name",

@@ -191,9 +191,10 @@ async fn starts(cluster: &mut Cluster, which: usize, id: u64, part: Part, file: 
 #[ignore = "slow: tries all kinds of damage on all kinds of files"]
 async fn any_damaged_file_is_repaired_or_reported() {
     const WHICH: usize = 1;
-    let (mut cluster, root, table, mut load) = cluster_with_files(WHICH).await;
     let mut fates = BTreeMap::new();
     for part in Part::ALL {
+        // In one cluster for all parts, each new node would have more to copy than the last.
+        let (mut cluster, root, table, mut load) = cluster_with_files(WHICH).await;
         for damage in [
             Damage::Flip(0),
             Damage::Flip(500),
@@ -225,11 +226,11 @@ async fn any_damaged_file_is_repaired_or_reported() {
                 fill_files(&mut cluster, &mut load, WHICH).await;
             }
         }
+        let ops = load.finish().await;
+        assert_history(&cluster, &root, &table, ops).await;
     }
     println!("{fates:?}");
     assert!(fates["refused"] > 20 && fates["repaired"] > 0, "{fates:?}");
-    let ops = load.finish().await;
-    assert_history(&cluster, &root, &table, ops).await;
 }
 
 /// Makes a node read all its data. Returns true if it had to stop.

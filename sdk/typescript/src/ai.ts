@@ -22,7 +22,6 @@ interface Unfinished {
   messages: UIMessage[];
 }
 
-const TIMEOUT_SECONDS = 120;
 /** The server looks up at most this many values in an index. */
 const LAST_QUESTIONS_MAX = 1000;
 
@@ -37,8 +36,8 @@ export class DuetChatTransport implements Transport {
   readonly #unfinished = new Map<string, Unfinished>();
 
   /**
-   * An answer fails after `timeoutSeconds` without a new token, by default 120. That ends the chat
-   * of a question which has become a dead letter. `Infinity` waits for ever.
+   * An answer fails after `timeoutSeconds` without a new token. That ends the chat of a question
+   * which has become a dead letter. Without the option, a chat waits until a row answers it.
    */
   constructor(
     private readonly client: Client,
@@ -46,7 +45,7 @@ export class DuetChatTransport implements Transport {
     options: { timeoutSeconds?: number } = {},
   ) {
     checked(options, { timeoutSeconds: NUMBER });
-    const { timeoutSeconds = TIMEOUT_SECONDS } = options;
+    const { timeoutSeconds = Infinity } = options;
     if (typeof timeoutSeconds !== "number" || !(timeoutSeconds > 0)) {
       throw new TypeError(`timeoutSeconds must be a positive number, not ${timeoutSeconds}`);
     }

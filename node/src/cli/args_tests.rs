@@ -72,6 +72,9 @@ fn invalid_command_lines_are_usage_errors() {
         "export n.t -c SELECT",
         "export n.t --format xml",
         "import",
+        "types",
+        "types rust",
+        "types python --vectors floats",
         "bench update",
         "bench --clients 0",
         "bench --nodes some",
@@ -123,6 +126,8 @@ fn valid_command_lines() {
         "export -c SELECT --to f --format parquet --url http://h:1",
         "import n.t --from f --format csv",
         "import n.t --from f --format parquet",
+        "types typescript",
+        "types python n m.t --vectors numbers --url http://h:1",
         "bench",
         "bench insert select --clients 64 --seconds 5 --nodes leader --json",
     ] {

@@ -13,6 +13,7 @@ pub mod error;
 mod local;
 mod new_cluster;
 pub mod output;
+mod row_types;
 mod sql;
 mod terminal;
 mod text_file;
@@ -39,6 +40,8 @@ pub enum Command {
     Export(transfer::export::ExportArgs),
     /// Insert the rows of a file into a table
     Import(Box<transfer::import::ImportArgs>),
+    /// Print the types of rows for the SDK in TypeScript or Python
+    Types(row_types::TypesArgs),
     /// Show the cluster and change its members
     Cluster(cluster::ClusterArgs),
     /// Back up the whole cluster to a directory or a bucket, and manage the backups
@@ -57,6 +60,7 @@ impl Command {
             Command::Topic(args) => args.connection.lack_credentials(),
             Command::Export(args) => args.connection.lack_credentials(),
             Command::Import(args) => args.connection.lack_credentials(),
+            Command::Types(args) => args.connection.lack_credentials(),
             Command::Bench(args) => args.connection.lack_credentials(),
             Command::Cluster(args) => args.connection.lack_credentials(),
             Command::Backup(args) => args.lack_credentials(),
@@ -75,6 +79,7 @@ pub async fn run(command: Command) -> ExitCode {
         Command::Topic(args) => topic::run(args).await,
         Command::Export(args) => transfer::export::run(args).await,
         Command::Import(args) => transfer::import::run(*args).await,
+        Command::Types(args) => row_types::run(args).await,
         Command::Bench(args) => bench::run(args).await,
         Command::Cluster(args) => cluster::run(args).await,
         Command::Backup(args) => backup::run(args).await,

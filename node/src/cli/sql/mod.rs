@@ -15,6 +15,7 @@ use clap::Args;
 use encoding_rs::Encoding;
 
 use self::session::{Session, read_file};
+pub(super) use self::split::folded;
 use super::connection::ConnectionArgs;
 use super::error::CliError;
 use super::output::Format;

@@ -149,7 +149,7 @@ impl Scan {
 }
 
 /// Converts a name as the server does: unquoted names become lower case.
-fn folded(name: &str) -> String {
+pub fn folded(name: &str) -> String {
     let quoted = name
         .strip_prefix('"')
         .and_then(|rest| rest.strip_suffix('"'));

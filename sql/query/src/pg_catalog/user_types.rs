@@ -5,6 +5,7 @@ use sql_functions::values::enums;
 use types::enum_type::EnumType;
 use types::schema::Check;
 use types::user_type::{Composite, Domain, UserType};
+use types::value::DataType;
 
 use super::objects::{Objects, PgCatalog};
 use super::rows::{Cell, Rows};
@@ -99,8 +100,13 @@ fn base(of: &Domain) -> impl Iterator<Item = (&'static str, Cell)> {
             ("typcollation", Cell::from(base.collation)),
         ]
     });
+    let dimensions = match of.value.data_type {
+        DataType::Array(element) => i64::try_from(element.dimensions()).unwrap_or(i64::MAX),
+        _ => 0,
+    };
     let own = [
         ("typtype", Cell::from("d")),
+        ("typndims", Cell::from(dimensions)),
         ("typnotnull", Cell::from(!of.nullable)),
         ("typbasetype", Cell::from(oid)),
         ("typtypmod", Cell::from(modifier)),

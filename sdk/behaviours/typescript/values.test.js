@@ -17,16 +17,17 @@ describe("values", { concurrency: 3 }, () => {
 
   test("a_job_gets_json_elements_unchanged", async () => {
     const { root, ns } = await setUp();
-    await root.sql(`CREATE TABLE t (id INT PRIMARY KEY, j JSONB[]); CREATE TOPIC ${ns}.rows;
+    await root.sql(`CREATE TABLE t (id INT PRIMARY KEY, j JSONB[], grid JSONB[][]);
+      CREATE TOPIC ${ns}.rows;
       ALTER TOPIC ${ns}.rows ADD SOURCE t ON INSERT;
       ALTER TOPIC ${ns}.rows ADD SOURCE t ON UPDATE WITH (payload = 'diff')`);
     await root.sql("INSERT INTO t VALUES (1, $1)", [['"10115"', '["1"]', "7"]]);
-    await root.sql("UPDATE t SET j = $1", [[['"true"'], ['"null"']]]);
+    await root.sql("UPDATE t SET j = NULL, grid = $1", [[['"true"'], ['"null"']]]);
     const rows = {};
     await drain(root, (job) => (rows[job.op] = job.row), { topic: "rows" });
     const first = ["10115", ["1"], 7];
     assert.deepEqual([rows.insert.j, rows.update.before.j], [first, first]);
-    assert.deepEqual(rows.update.after.j, [["true"], ["null"]]);
+    assert.deepEqual(rows.update.after.grid, [["true"], ["null"]]);
   });
 
   test("numeric_arrays_are_vectors", async (t) => {

@@ -18,8 +18,8 @@ pub struct SqlBody {
     /// SQL text, at most 1 MiB. Statements are separated by `;`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sql: Option<String>,
-    /// Values of `$1`, `$2` and so on: null, boolean, number, string, or an array of these. Allowed
-    /// with a single statement in `sql` only.
+    /// Values of `$1`, `$2` and so on: null, boolean, number, string, or an array, which can also
+    /// contain objects. Allowed with a single statement in `sql` only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<Value>>)]
     pub params: Option<Vec<Param>>,
@@ -103,6 +103,46 @@ pub struct ConsumeBody {
     /// Messages of the group to acknowledge first. If that fails, nothing is read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ack: Option<EarlierAck>,
+}
+
+/// Further fields of a consume, with which a consumer gets back the messages of responses that it
+/// never received.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ClaimIds {
+    /// With a group: a unique text of at most 255 bytes, by which a later consume can abandon this
+    /// one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claim_id: Option<String>,
+    /// The `claim_id` of earlier requests of this user whose responses were lost. Their leases are
+    /// released first, and do not count as deliveries.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 64)]
+    pub abandoned_claims: Vec<String>,
+}
+
+/// A further field of [`SqlBody`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct NextClaimId {
+    /// With `next`: a unique text of at most 255 bytes, by which a later consume can abandon these
+    /// messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claim_id: Option<String>,
+}
+
+/// Further fields of [`ResultSet`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ResultFlags {
+    /// True for a COMMIT that has rolled back instead, because a statement had failed. Otherwise
+    /// absent.
+    #[serde(default)]
+    pub rolled_back: bool,
+    /// True for a repeated write whose first result was too large to be stored. The write is
+    /// committed, but its rows and its `row_count` are unknown. Otherwise absent.
+    #[serde(default)]
+    pub result_lost: bool,
 }
 
 /// Form of a payload in a response.

@@ -7,7 +7,8 @@ const MIB: usize = 1024 * KIB;
 
 // ---- Requests --------------------------------------------------------------------------------
 
-/// Largest JSON body. The strings in a request with SQL do not count. Beyond: 413 `BODY_TOO_LARGE`.
+/// Largest JSON body. In a request with SQL, each string and each number counts as one byte.
+/// Beyond: 413 `BODY_TOO_LARGE`.
 pub const BODY_MAX_BYTES: usize = 8 * MIB;
 /// Largest JSON body of a request with SQL. It holds the largest row in hexadecimal. Beyond: 413
 /// `BODY_TOO_LARGE`.
@@ -516,6 +517,13 @@ pub const LEASE_DONE_KEEP_MS: u64 = 60_000;
 /// Maximum number of records of fully acknowledged leases that one claim removes. A claim adds
 /// fewer, so the number of records stays limited.
 pub const LEASE_DONE_SWEEP_MAX: usize = 4;
+/// Maximum number of `abandoned_claims` in a consume request. Beyond: 400 `INVALID_INPUT`.
+pub const ABANDONED_CLAIMS_MAX: usize = 64;
+/// Maximum number of claim ids that the leader remembers. Beyond: it forgets the oldest, whose
+/// messages return only when their lease ends.
+pub const CLAIM_IDS_MAX: usize = 100_000;
+/// Time for which the leader remembers a claim id. Beyond: as for [`CLAIM_IDS_MAX`].
+pub const CLAIM_ID_KEEP_MS: u64 = 600_000;
 /// Longest delay of a nack. Beyond: 400 `INVALID_INPUT`.
 pub const NACK_DELAY_MAX_MS: u64 = 43_200_000;
 /// Maximum number of partitions in one request for the latest offsets. Beyond: 400 `INVALID_INPUT`.
@@ -978,6 +986,11 @@ pub const LIVE_QUERY_MAX_BYTES: usize = 16 * KIB;
 pub const LIVE_FIRST_ROWS_MAX_MS: u64 = 600_000;
 /// Time for which a subscriber may accept no data. Beyond: its stream or WebSocket ends.
 pub const LIVE_STALL_MAX_MS: u64 = 30_000;
+/// Interval at which a stream of tables sends a comment. Clients probe a node that has been silent
+/// for 2 s.
+pub const LIVE_KEEP_ALIVE_MS: u64 = 1_500;
+/// Maximum number of subscriptions in one stream of events. Beyond: 400 `INVALID_INPUT`.
+pub const LIVE_STREAM_SUBSCRIPTIONS_MAX: usize = 100;
 /// Maximum number of WebSockets on one node that have not logged in. One address can have at most
 /// half of them. Beyond: 503 `OVERLOADED` or 429 `RATE_LIMIT_EXCEEDED`.
 pub const SOCKETS_STARTING_MAX: usize = 1_024;

@@ -10,6 +10,7 @@ mod activity;
 mod addresses;
 mod advisory_locks;
 mod api_keys;
+mod array_params;
 mod backup;
 mod backup_faults;
 mod bad_input;

@@ -1,8 +1,10 @@
 //! Consumer groups with options, as workers use them. Each request goes to another node.
 
+mod abandoned;
 mod commits;
 mod dead_letters;
 mod definitions;
+mod large_jobs;
 mod losses;
 mod schedules;
 mod sources;

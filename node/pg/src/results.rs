@@ -39,7 +39,7 @@ pub struct ResultRows {
     rows: Option<VecDeque<Row>>,
     row_count: u64,
     /// Message for people, from a statement that returns no rows.
-    pub message: Option<String>,
+    message: Option<String>,
     /// The tag. Members with an apply version below 11 send none.
     tag: Option<String>,
     #[serde(default)]
@@ -177,6 +177,14 @@ impl ResultRows {
             columns: vec![ResultColumn::new(name, DataType::Text)],
             rows: vec![vec![Value::Text(value)]],
         })
+    }
+
+    /// Returns true if this result of a COMMIT says that it has rolled back instead. It reads the
+    /// tag, because a leader of an earlier release does not send `rolled_back`. Those that send no
+    /// tag either have it in the place of the message.
+    pub fn is_rollback(&self) -> bool {
+        let tag = self.tag.as_ref().or(self.message.as_ref());
+        tag.is_some_and(|tag| tag == "ROLLBACK")
     }
 
     /// Returns the first column of a result whose only column contains texts.
@@ -426,6 +434,19 @@ mod tests {
 
     fn result(json: &str) -> ResultRows {
         serde_json::from_str(json).expect("is a result")
+    }
+
+    #[test]
+    fn the_tag_tells_a_rollback() {
+        for (fields, expected) in [
+            (r#""tag":"ROLLBACK","message":"Undone""#, true),
+            (r#""tag":"COMMIT","message":"ROLLBACK""#, false),
+            (r#""message":"ROLLBACK""#, true),
+            (r#""message":"COMMIT""#, false),
+        ] {
+            let json = format!(r#"{{"row_count":0,{fields}}}"#);
+            assert_eq!(result(&json).is_rollback(), expected, "{fields}");
+        }
     }
 
     #[test]

@@ -578,9 +578,7 @@ impl Session {
             });
         }
         // The server rolls back a transaction that has failed there.
-        let is_committed = committed
-            .as_ref()
-            .is_ok_and(|result| result.message.as_deref() != Some("ROLLBACK"));
+        let is_committed = committed.as_ref().is_ok_and(|result| !result.is_rollback());
         state.end_transaction(is_committed);
         committed.map_err(of)?;
         Ok(done(if is_committed { "COMMIT" } else { "ROLLBACK" }))

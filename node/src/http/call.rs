@@ -174,23 +174,30 @@ fn input(header: &str, reason: impl std::fmt::Display) -> Error {
     )
 }
 
-/// Returns BODY_TOO_LARGE if a JSON text exceeds [`limits::BODY_MAX_BYTES`] without the content of
-/// its strings. Many small values take much more memory than a few long ones.
+/// Returns BODY_TOO_LARGE if a JSON text exceeds [`limits::BODY_MAX_BYTES`] when each string and
+/// each number counts as one byte. Many small values take much more memory than a few long ones.
 fn check_structure(json: &[u8]) -> Result<()> {
     let most = limits::BODY_MAX_BYTES;
     if json.len() <= most {
         return Ok(());
     }
     let (mut outside, mut is_in_string, mut is_escaped) = (0, false, false);
+    let mut is_in_number = false;
     for byte in json {
         is_in_string ^= *byte == b'"' && !is_escaped;
         is_escaped = *byte == b'\\' && !is_escaped;
-        outside += usize::from(!is_in_string);
+        let was_in_number = is_in_number;
+        is_in_number = matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E');
+        let is_free = is_in_string || (was_in_number && is_in_number) || byte.is_ascii_whitespace();
+        outside += usize::from(!is_free);
     }
     if outside <= most {
         return Ok(());
     }
-    let message = format!("the request body is too large: only strings can exceed {most} bytes");
+    let message = format!(
+        "the request body has too many values: the limit is {most} bytes if each string and each \
+         number counts as one; split it into several requests"
+    );
     Err(Error::new(ErrorCode::BodyTooLarge, message))
 }
 
@@ -368,6 +375,16 @@ mod tests {
         let login = code(Login::OPERATION, body(), late).await;
         assert_eq!(login, Some(ErrorCode::BodyTooLarge));
         assert_eq!(code(Sql::OPERATION, body(), late).await, None);
+    }
+
+    #[test]
+    fn a_large_body_can_have_long_numbers_but_not_many() {
+        let list = |number: &str| {
+            let numbers = number.repeat(limits::BODY_MAX_BYTES / number.len() + 1);
+            check_structure(format!("[{numbers}0]").as_bytes()).map_err(|error| error.code)
+        };
+        assert_eq!(list("-1.2345678e-5, "), Ok(()));
+        assert_eq!(list("0,"), Err(ErrorCode::BodyTooLarge));
     }
 
     #[tokio::test]

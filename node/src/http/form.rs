@@ -1,7 +1,7 @@
 //! Reads SQL requests in the format `multipart/form-data`, which can contain files.
 //!
-//! The parts are `sql`, `params`, `namespace_id` and, for each `FILE('NAME')` in the statement,
-//! `file:NAME`. A file is stored while it arrives, so it is never in memory as a whole.
+//! The parts are `sql`, `params`, `param_types`, `namespace_id` and, for each `FILE('NAME')` in the
+//! statement, `file:NAME`. A file is stored while it arrives, so it is never in memory as a whole.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -137,21 +137,7 @@ async fn read(
         }
         let text = String::from_utf8(text);
         let text = text.map_err(|_| malformed(&format!("the part {part_name} is not UTF-8")))?;
-        match part_name.as_str() {
-            "sql" => request.sql = text,
-            "namespace_id" => request.namespace_id = Some(text),
-            "params" => {
-                let params = serde_json::from_str(&text);
-                request.params = params.map_err(|e| malformed(&format!("the part params: {e}")))?;
-            }
-            _ => {
-                let message = format!(
-                    "unknown part {part_name:?}; the parts are sql, params, namespace_id and \
-                     file:NAME"
-                );
-                return Err(malformed(&message));
-            }
-        }
+        set_part(&mut request, &part_name, text)?;
     }
     drop(form);
     read_rest(body).await?;
@@ -159,6 +145,24 @@ async fn read(
         check_names(files, &request.sql).await?;
     }
     Ok((request, upload))
+}
+
+/// Adds a part that is no file to the request.
+fn set_part(request: &mut SqlRequest, name: &str, text: String) -> Result<()> {
+    let not_json = |error: serde_json::Error| malformed(&format!("the part {name}: {error}"));
+    match name {
+        "sql" => request.sql = text,
+        "namespace_id" => request.namespace_id = Some(text),
+        "params" => request.params = serde_json::from_str(&text).map_err(not_json)?,
+        "param_types" => request.param_types = serde_json::from_str(&text).map_err(not_json)?,
+        _ => {
+            return Err(malformed(&format!(
+                "unknown part {name:?}; the parts are sql, params, param_types, namespace_id and \
+                 file:NAME"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the name and the media type of a file. `part` is its name in the statement.

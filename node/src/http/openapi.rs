@@ -8,23 +8,24 @@ use api::error::{AuthErrorBody, TopicErrorBody};
 use api::headers::{self, Consistency};
 use api::paths;
 use api::sql::RowFormat;
-use api::workers::SqlReply;
+use api::workers::{ClaimIds, ConsumeBody, NextClaimId, ResultFlags, SqlBody, SqlReply};
 use service::backup::BACKUP;
 use service::files::DOWNLOAD;
 use service::handler::{Handler, Schemas, schemas};
-use service::live::FOLLOW_ROWS;
+use service::live::{FOLLOW_ROWS, FOLLOW_TABLES, TablesStreamRequest};
 use service::operation::{Access, BodyFrom, ErrorShape, Method, Operation, Retry, Route};
 use service::operations::{self, Entry};
 use service::sql::Sql;
 use service::topics::STREAM;
 use types::limits;
+use utoipa::ToSchema;
 use utoipa::openapi::header::{Header, HeaderBuilder};
 use utoipa::openapi::path::{OperationBuilder, Parameter, ParameterBuilder, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
     ComponentsBuilder, Content, HttpMethod, InfoBuilder, LicenseBuilder, ObjectBuilder, OpenApi,
-    OpenApiBuilder, Paths, Ref, Required, ResponseBuilder, Type,
+    OpenApiBuilder, Paths, Ref, RefOr, Required, ResponseBuilder, Schema, Type,
 };
 
 /// Returns the document.
@@ -33,9 +34,13 @@ pub fn document() -> OpenApi {
     operations::ALL.iter().for_each(|entry| routes.add(entry));
     routes.add_stream();
     routes.add_table_stream();
+    routes.add_tables_stream();
     routes.add_backup();
     routes.add_download();
     routes.add_own();
+    routes.add_fields::<SqlBody, NextClaimId>();
+    routes.add_fields::<ConsumeBody, ClaimIds>();
+    routes.add_fields::<api::ResultSet, ResultFlags>();
     let token = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
         .bearer_format("JWT");
@@ -122,8 +127,9 @@ impl Routes {
     fn add_table_stream(&mut self) {
         let events = "An event `row` for each row, then `ready`, and then `insert`, `update` and \
                       `delete` in commit order. Their data is `{\"row\": {…}, \"key\": \"…\"}`. \
-                      After `reset`, discard all rows; they follow again. An event named `error` \
-                      contains an error body and is the last one.";
+                      A change also has `\"more\": true` unless it ends its commit. After `reset`, \
+                      discard all rows; they follow again. An event named `error` contains an \
+                      error body and is the last one.";
         let last_event = "Id of the last event that the client received, from any node. The \
                           stream continues with the changes after it, followed by `ready`.";
         for route in FOLLOW_ROWS.routes {
@@ -132,6 +138,24 @@ impl Routes {
                 .parameter(header(headers::LAST_EVENT_ID, last_event, string()));
             self.paths
                 .add_path_operation(route.path, vec![HttpMethod::Get], described);
+        }
+    }
+
+    /// Adds the stream with several subscriptions, whose response is not JSON.
+    fn add_tables_stream(&mut self) {
+        let events = "The events of each subscription, as in the stream of one table. Their data \
+                      also has `subscription`, its position in the request. An `error` with this \
+                      field ends only that subscription, and one without it ends the stream.";
+        for route in FOLLOW_TABLES.routes {
+            let request = self.content(schemas::<TablesStreamRequest>());
+            let body = RequestBodyBuilder::new()
+                .content("application/json", request)
+                .required(Some(Required::True));
+            let described = self
+                .describe(FOLLOW_TABLES, route, text(events, "text/event-stream"))
+                .request_body(Some(body.build()));
+            self.paths
+                .add_path_operation(route.path, vec![HttpMethod::Post], described);
         }
     }
 
@@ -162,6 +186,21 @@ impl Routes {
             let described = self.describe(DOWNLOAD, route, response);
             self.paths
                 .add_path_operation(route.path, vec![HttpMethod::Get], described);
+        }
+    }
+
+    /// Adds the fields of `More` to the schema of `T`, a released type that cannot gain fields.
+    fn add_fields<T: ToSchema, More: ToSchema>(&mut self) {
+        let RefOr::T(Schema::Object(more)) = More::schema() else {
+            return;
+        };
+        let named = self.schemas.iter_mut();
+        for (_, schema) in named.filter(|(name, _)| *name == T::name()) {
+            match schema {
+                RefOr::T(Schema::Object(own)) => own.properties.extend(more.properties.clone()),
+                RefOr::T(Schema::AllOf(own)) => own.items.push(More::schema()),
+                _ => {}
+            }
         }
     }
 
@@ -298,11 +337,12 @@ fn streamed(format: RowFormat) -> Content {
 /// Describes the `multipart/form-data` body of a SQL request, which can contain files.
 fn sql_form() -> ObjectBuilder {
     let description = "Each `FILE('NAME')` in the statement refers to a part `file:NAME`. `params` \
-                       is JSON text.";
+                       and `param_types` are JSON text.";
     ObjectBuilder::new()
         .description(Some(description))
         .property("sql", string())
         .property("params", string())
+        .property("param_types", string())
         .property("namespace_id", string())
         .property("file:NAME", string())
         .required("sql")
@@ -431,6 +471,19 @@ mod tests {
             .collect();
         let used = under("$ref", &document).into_iter().map(str::to_owned);
         assert_eq!(used.collect::<BTreeSet<_>>(), existing);
+    }
+
+    #[test]
+    fn the_further_fields_of_released_types_are_described() {
+        let document = serde_json::to_value(document()).expect("is JSON");
+        for (name, field) in [
+            ("SqlRequest", "\"claim_id\":"),
+            ("ConsumeBody", "\"abandoned_claims\":"),
+            ("ResultSet", "\"rolled_back\":"),
+        ] {
+            let schema = document["components"]["schemas"][name].to_string();
+            assert!(schema.contains(field), "{name}: {schema}");
+        }
     }
 
     #[test]

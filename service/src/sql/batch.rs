@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use api::workers::SqlReply;
+use api::workers::{NextClaimId, SqlReply};
 use sql::{Param, Parsed, Rows, Statement};
 use types::ids::LogIndex;
 use types::limits::RESULT_MAX_BYTES;
@@ -97,6 +97,18 @@ impl<'a> StatementBatch<'a> {
             let repeated_commit = Box::pin(self.enter(id)).await?;
             self.results.extend(repeated_commit);
         }
+        let typed;
+        let mut batch = self;
+        if !batch.request.arrays.is_empty() && batch.results.is_empty() {
+            let request = batch.request;
+            typed = Box::pin(batch.with_json_arrays(request)).await?;
+            batch.request = &typed;
+        }
+        batch.run_steps().await
+    }
+
+    /// Runs the statements that have no result yet, and returns the response.
+    async fn run_steps(&mut self) -> HandlerResult<SqlReply> {
         let mut next = self.counted(0, self.results.len());
         while next < self.statements.len() {
             next = match self.step_unless_cancelled(next).await {
@@ -152,7 +164,8 @@ impl<'a> StatementBatch<'a> {
                            open transaction";
             return Err(Error::new(ErrorCode::InvalidInput, message));
         }
-        topics::next_claim(next).map(Some)
+        let named: NextClaimId = self.call.json()?;
+        topics::next_claim(next, named.claim_id.as_deref()).map(Some)
     }
 
     /// Returns the JSON of the messages that this claim has got.

@@ -1,5 +1,7 @@
 //! SQL text together with the values of its parameters.
 
+use std::sync::Arc;
+
 use api::SqlRequest;
 use api::workers::{NextMessages, SqlBody};
 use serde_json::Value as Json;
@@ -173,7 +175,7 @@ pub struct JsonArray {
     pub(super) statement: usize,
     /// Its position in the parameters of the statement.
     pub(super) param: usize,
-    pub(super) json: String,
+    pub(super) json: Arc<str>,
 }
 
 impl JsonArray {
@@ -193,7 +195,7 @@ impl JsonArray {
         arrays.map(move |(param, json)| JsonArray {
             statement,
             param,
-            json: json.to_owned(),
+            json: json.into(),
         })
     }
 }

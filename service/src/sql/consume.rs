@@ -185,6 +185,8 @@ impl StatementBatch<'_> {
             lease_ms: lease_ms(wanted.lease_seconds)?,
             has_default_lease: wanted.lease_seconds.is_none(),
             max_bytes: Some(SQL_CLAIM_MAX_BYTES as u64),
+            id: None,
+            abandoned: Vec::new(),
         };
         let (service, deadline) = (self.service, self.call.deadline);
         let mut wait_until = service.topics.wait_until(self.call, wanted.wait);

@@ -183,15 +183,6 @@ impl SqlService {
         if needs_leader && !self.consensus.raft().leadership().is_leader {
             return Err(CallFailure::NotLeader);
         }
-        let typed;
-        let request = match request.arrays.is_empty() {
-            true => request,
-            false => {
-                let arrays = self.with_json_arrays(request, &statements, (call, &state));
-                typed = Box::pin(arrays).await?;
-                &typed
-            }
-        };
         let now = self.consensus.raft().now().wall_time;
         let running = self.activity.begin(call, request, &statements, now)?;
         StatementBatch::new(self, call, &statements, request, &running, &mut state)

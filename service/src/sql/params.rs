@@ -6,9 +6,9 @@ use sql::param::TypeText;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result, limits};
 
-/// Reads null, booleans, numbers, strings, and arrays of these, and converts them to their `types`.
-/// A type such as `JSON::JSONB` or `::INT[]` ends with the one that the parameter carries. Returns
-/// INVALID_PARAMETER with the number of the parameter for anything else.
+/// Reads null, booleans, numbers, strings and arrays, and converts them to their `types`. A type
+/// such as `JSON::JSONB` or `::INT[]` ends with the one that the parameter carries. Returns
+/// INVALID_PARAMETER with the number of the parameter for an object, and for invalid Unicode.
 pub fn read(params: &[api::Param], types: &[Option<String>]) -> Result<Vec<Param>> {
     check_count(params.len())?;
     params
@@ -75,10 +75,16 @@ fn typed(number: usize, value: Value, name: &str) -> Result<Value> {
 }
 
 fn param(number: usize, json: &str) -> Result<Value> {
+    if has_half_a_pair(json) {
+        return Err(invalid(format!(
+            "${number} contains half of a surrogate pair, which is not valid Unicode; do not cut a \
+             string within a character such as an emoji"
+        )));
+    }
     let not_one = || {
         invalid(format!(
-            "${number} must be null, a boolean, a number, a string or an array of these; send a \
-             JSON object as a string"
+            "${number} must be null, a boolean, a number, a string or an array; send a JSON object \
+             as a string"
         ))
     };
     Ok(match json.as_bytes().first() {
@@ -91,17 +97,46 @@ fn param(number: usize, json: &str) -> Result<Value> {
                 "${number} has too many digits for a number; send it as a string"
             ))
         })?,
-        Some(b'[') => {
-            let elements = elements(json, 1).ok_or_else(not_one)?;
-            Value::Text(sql::values::array_text::to_text(&elements)?)
+        Some(b'[') if is_list_of_numbers(json) => {
+            // Embeddings are long, so do not make a value of each number.
+            let numbers = json[1..json.len() - 1].split_ascii_whitespace();
+            Value::Text(["{"].into_iter().chain(numbers).chain(["}"]).collect())
         }
+        Some(b'[') => Value::Text(match elements(json, 1) {
+            Some(elements) => sql::values::array_text::to_text(&elements)?,
+            // No SQL array has that many dimensions, so it can only be JSON.
+            None => json.to_owned(),
+        }),
         _ => return Err(not_one()),
     })
 }
 
-/// Returns the elements of an array as texts, NULLs and arrays. Returns `None` if it contains an
-/// object or has too many dimensions. `dimension` is 1 for the outermost array, 2 for its elements,
-/// and so on.
+/// Returns true if a string in valid JSON has the escape of a surrogate without its partner.
+fn has_half_a_pair(json: &str) -> bool {
+    let (mut rest, mut needs_second) = (json, false);
+    while let Some((before, escape)) = rest.split_once('\\') {
+        let digits = escape.strip_prefix('u').and_then(|digits| digits.get(..4));
+        let unit = digits.and_then(|digits| u16::from_str_radix(digits, 16).ok());
+        let is_second = matches!(unit, Some(0xDC00..=0xDFFF));
+        if needs_second != is_second || (is_second && !before.is_empty()) {
+            return true;
+        }
+        needs_second = matches!(unit, Some(0xD800..=0xDBFF));
+        let length = if unit.is_some() { 5 } else { 1 };
+        rest = escape.get(length..).unwrap_or_default();
+    }
+    needs_second
+}
+
+/// Returns true if a valid JSON array contains nothing but numbers.
+fn is_list_of_numbers(json: &str) -> bool {
+    let starts_other = |byte| matches!(byte, b'"' | b'[' | b'{' | b'n' | b't' | b'f');
+    !json.bytes().skip(1).any(starts_other)
+}
+
+/// Returns the elements of an array as texts, NULLs and arrays. An object becomes its JSON text.
+/// Returns `None` if the array has too many dimensions. `dimension` is 1 for the outermost array, 2
+/// for its elements, and so on.
 fn elements(json: &str, dimension: usize) -> Option<Vec<Value>> {
     if dimension > limits::ARRAY_DIMENSIONS_MAX {
         return None;
@@ -113,7 +148,6 @@ fn elements(json: &str, dimension: usize) -> Option<Vec<Value>> {
             b'n' => Value::Null,
             b'"' => Value::Text(serde_json::from_str(json).ok()?),
             b'[' => Value::Array(elements(json, dimension + 1)?),
-            b'{' => return None,
             _ => Value::Text(json.to_owned()),
         })
     });
@@ -208,9 +242,37 @@ mod tests {
     }
 
     #[test]
+    fn arrays_can_contain_objects_and_be_deep() {
+        let params = r#"[[{"a":"b"}, null], [ 1.5e-7 , -2 ], [[[[[[[1]]]]]]]]"#;
+        let texts = [
+            r#"{"{\"a\":\"b\"}",NULL}"#,
+            "{1.5e-7,-2}",
+            "[[[[[[[1]]]]]]]",
+        ];
+        let texts = texts.map(|text| Value::Text(text.into()));
+        assert_eq!(read(params).expect("reads"), texts);
+    }
+
+    #[test]
+    fn half_of_a_surrogate_pair_is_explained() {
+        for half in [
+            r#""\ud83d""#,
+            r#""a\uDE00""#,
+            r#""\ud83d \ude00""#,
+            r#""\ud83d\n""#,
+            r#""\ud83d\ud83d\ude00""#,
+            r#"["\ud83d", "\ude00"]"#,
+            r#"[{"a": ["\ud83d"]}]"#,
+        ] {
+            let message = read(&format!("[1, {half}]")).expect_err(half).message;
+            assert!(message.starts_with("$2 contains half of a"), "{message}");
+        }
+        let whole = read(r#"["\ud83d\ude00\\ud83d\u00e4"]"#);
+        assert_eq!(whole, Ok(vec![Value::Text("😀\\ud83dä".into())]));
+    }
+
+    #[test]
     fn an_object_is_refused_with_its_parameter_number() {
-        let error = read("[1, [[{}]]]").expect_err("refused");
-        assert!(error.message.contains("$2"), "{}", error.message);
         let error = read("[1, {}]").expect_err("refused");
         assert_eq!(error.code, ErrorCode::InvalidParameter);
         assert!(error.message.contains("$2"), "{}", error.message);

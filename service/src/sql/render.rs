@@ -8,6 +8,11 @@ use types::ids::LogIndex;
 use types::value::{DataType, Value};
 use types::{Error, Result, SqlState, limits};
 
+/// Follows the [`result`] of a COMMIT that has rolled back instead.
+pub const ROLLED_BACK: &str = ",\"rolled_back\":true";
+/// Follows the [`result`] that stands for one that was too large to be stored.
+pub const RESULT_LOST: &str = ",\"result_lost\":true";
+
 /// Returns the JSON object of a result without its closing brace, so that a receipt can follow.
 /// Returns SQL_EXECUTION_ERROR if the object is larger than `room`, in bytes.
 pub fn result(answer: &Answer, tag: &str, as_user: &str, room: usize) -> Result<String> {

@@ -20,6 +20,7 @@ use types::limits::{RESULT_PART_BYTES, RESULT_STALL_MAX_MS, RESULT_STREAM_MAX_MS
 use types::{Error, ErrorCode, Result};
 
 use super::activity;
+use super::bound::JsonArray;
 use super::execute::Sql;
 use super::planning::{RequestState, StatementSession};
 use super::threads::Running;
@@ -91,10 +92,9 @@ impl SqlService {
             .await;
         let statements = statements?;
         streamable(call, &statements)?;
-        let params = params::read(
-            request.params.as_deref().unwrap_or_default(),
-            &request.param_types,
-        )?;
+        let given = request.params.as_deref().unwrap_or_default();
+        let mut params = params::read(given, &request.param_types)?;
+        let arrays = Vec::from_iter(JsonArray::all(0, given, &request.param_types));
         let text = Arc::new(BoundStatement::of_text(request.sql));
         let now = self.consensus.raft().now().wall_time;
         let listed = self.activity.begin(call, &text, &statements, now)?;
@@ -103,8 +103,13 @@ impl SqlService {
             namespace: request.namespace_id,
             ..RequestState::default()
         };
+        let session = self.planning.session(&view, call, &state)?;
+        let found = self.json_among((&statements[0], &arrays), (&view, session.clone()), call);
+        for array in found.await {
+            params[array.param] = array.as_json();
+        }
         let query = Query {
-            session: self.planning.session(&view, call, &state)?,
+            session,
             state: view.state,
             params,
             format,

@@ -669,7 +669,8 @@ impl StatementBatch<'_> {
         let stored = String::from_utf8(replayed.answer.to_vec()).unwrap_or_default();
         let results = if stored.is_empty() {
             let answer = Answer::done("Already done; the result was too large to be stored");
-            vec![render::result(&answer, "DONE", &self.caller()?.user, self.room())?; statements]
+            let result = render::result(&answer, "DONE", &self.caller()?.user, self.room())?;
+            vec![result + render::RESULT_LOST; statements]
         } else {
             stored.split(SEPARATOR).map(str::to_owned).collect()
         };

@@ -45,6 +45,7 @@ impl Handler for Claim {
         context: CallContext<'_>,
     ) -> HandlerResult<ClaimReply> {
         let call = context.call;
+        topics.abandon(&request.abandoned, call).await?;
         let wait_until = call.wait_until.unwrap_or_else(Instant::now);
         let claimed = topics
             .claim_at_leader(&request, call.caller()?, wait_until, call.deadline)
@@ -123,7 +124,7 @@ impl TopicService {
                 None
             };
             if let Some(won) = won {
-                return Ok(self.claimed(caller, &topic, won)?);
+                return Ok(self.claimed(caller, (&topic, request), won)?);
             }
         }
     }

@@ -10,7 +10,7 @@ use api::topics::{
     AckRequest, ConsumeRequest, LatestOffsetsRequest, LatestOffsetsResponse, PartitionEnd,
     StartPosition,
 };
-use api::workers::{ConsumeBody, Deliveries, EarlierAck, PayloadFormat};
+use api::workers::{ClaimIds, ConsumeBody, Deliveries, EarlierAck, PayloadFormat};
 use raft::Raft;
 use topics::fetch;
 use types::limits::{
@@ -21,6 +21,7 @@ use types::queue::QUEUES_VERSION;
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 
+use super::abandoned::check_ids;
 use super::acks::{Ack, AckAndClaim};
 use super::claim::Claim;
 use super::query::{MessagesQuery, messages_query};
@@ -69,7 +70,7 @@ impl Handler for Consume {
         context: CallContext<'_>,
     ) -> HandlerResult<Deliveries> {
         let (request, format) = (body.request, body.payload_format.unwrap_or_default());
-        let claim = topics.claim_wanted(&request)?;
+        let claim = topics.claim_wanted(&request, context.call.json()?)?;
         let mut call = context.call.clone();
         let mut granted = None;
         if let Some(ack) = body.ack {
@@ -160,11 +161,16 @@ impl TopicService {
     }
 
     /// Returns the claim for the leader, or none for a consume without a group.
-    fn claim_wanted(&self, request: &ConsumeRequest) -> Result<Option<ClaimRequest>> {
+    fn claim_wanted(
+        &self,
+        request: &ConsumeRequest,
+        ids: ClaimIds,
+    ) -> Result<Option<ClaimRequest>> {
         let Some(group) = &request.group_id else {
             return Ok(None);
         };
         check_name("group_id", group)?;
+        check_ids(&ids)?;
         let consumer_id = request.consumer_id.clone().unwrap_or_default();
         if !consumer_id.is_empty() {
             check_name("consumer_id", &consumer_id)?;
@@ -179,6 +185,8 @@ impl TopicService {
             lease_ms: lease_ms(request.lease_seconds)?,
             has_default_lease: request.lease_seconds.is_none(),
             max_bytes: request.max_bytes,
+            id: ids.claim_id,
+            abandoned: ids.abandoned_claims,
         };
         Ok(Some(claim))
     }

@@ -12,7 +12,7 @@ use types::{Error, ErrorCode, limits};
 
 use super::TopicService;
 use super::release::Held;
-use super::wire::{ClaimReply, GrantWire, ReleaseRequest};
+use super::wire::{ClaimReply, ClaimRequest, GrantWire, ReleaseRequest};
 use crate::access::{Visible, no_groups};
 use crate::call::{CallFailure, Caller, Reply};
 use crate::consensus::stopping;
@@ -108,10 +108,14 @@ impl TopicService {
     pub(super) fn claimed(
         &self,
         caller: &Caller,
-        topic: &Topic,
+        (topic, request): (&Topic, &ClaimRequest),
         won: Won,
     ) -> Result<Claimed, Error> {
         self.check_granted(caller, (topic, &won.held.lease.group), &won.grant)?;
+        if let Some(id) = &request.id {
+            let (lease, now) = (&won.held.lease, Instant::now());
+            self.claims.grant(&caller.user, id, lease, now)?;
+        }
         let lease_now = self.consensus.raft().now().lease_time;
         let reply = ClaimReply {
             index: won.index,

@@ -2,11 +2,13 @@
 //!
 //! A consume without a group reads this node's state. With a group, the leader grants messages to
 //! the waiting consumers (`claim.rs`), and the node that the client is connected to reads them
-//! (`consume.rs`). Messages that do not reach their client are released (`release.rs`). Acks, nacks
-//! and lease extensions are proposed at the leader (`acks.rs`). The leader also removes old
-//! messages and unused groups (`retention.rs`, `idle_groups.rs`), ends expired leases
-//! (`tending.rs`), and records the lease time in the log while there are leases (`lease_time.rs`).
+//! (`consume.rs`). Messages that do not reach their client are released (`release.rs`,
+//! `abandoned.rs`). Acks, nacks and lease extensions are proposed at the leader (`acks.rs`). The
+//! leader also removes old messages and unused groups (`retention.rs`, `idle_groups.rs`), ends
+//! expired leases (`tending.rs`), and records the lease time in the log while there are leases
+//! (`lease_time.rs`).
 
+mod abandoned;
 mod acks;
 mod arrivals;
 mod claim;
@@ -38,6 +40,7 @@ use types::limits::{CONSUME_MAX_BYTES, NAME_MAX_BYTES, STREAMS_OPEN_MAX};
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 
+use self::abandoned::RecentClaims;
 use self::queues::GroupQueues;
 use super::access::Accounts;
 use super::call::Call;
@@ -69,6 +72,7 @@ pub struct TopicService {
     catalog: Catalog,
     readiness: Readiness,
     queues: GroupQueues,
+    claims: RecentClaims,
     /// The definitions of the tables whose rows are in messages.
     definitions: Arc<Definitions>,
     /// Open streams, by user.
@@ -94,6 +98,7 @@ impl TopicService {
             catalog,
             readiness,
             queues: GroupQueues::default(),
+            claims: RecentClaims::default(),
             definitions: Arc::default(),
             streams: Shares::new(STREAMS_OPEN_MAX),
             long_poll_max,

@@ -15,19 +15,22 @@ use types::limits::{CONSUME_MAX_BYTES, ENVELOPE_MAX_BYTES};
 use types::outcome::Outcome;
 use types::schema::Topic;
 
-use super::TopicService;
 use super::claim::Outlook;
 use super::consume::{lease_ms, limit};
 use super::grants::Claimed;
 use super::release::Held;
 use super::wire::{ClaimRequest, Start};
+use super::{TopicService, check_name};
 use crate::call::{Call, CallFailure};
 
 /// Returns the claim for the field `next` of a request, without a topic and a group.
 ///
 /// # Errors
-/// INVALID_INPUT if a number is out of its bounds.
-pub fn next_claim(next: &NextMessages) -> Result<ClaimRequest> {
+/// INVALID_INPUT if a number or the length of the id is out of its bounds.
+pub fn next_claim(next: &NextMessages, id: Option<&str>) -> Result<ClaimRequest> {
+    if let Some(id) = id {
+        check_name("claim_id", id)?;
+    }
     Ok(ClaimRequest {
         topic: String::new(),
         group: String::new(),
@@ -38,6 +41,8 @@ pub fn next_claim(next: &NextMessages) -> Result<ClaimRequest> {
         lease_ms: lease_ms(next.lease_seconds)?,
         has_default_lease: next.lease_seconds.is_none(),
         max_bytes: None,
+        id: id.map(str::to_owned),
+        abandoned: Vec::new(),
     })
 }
 
@@ -63,7 +68,9 @@ impl TopicService {
         };
         let (index, outcome, won) = self.propose_claim(&claim, envelope, call.deadline).await?;
         // If the caller may not see the messages, its next consume says so.
-        let claimed = won.and_then(|won| self.claimed(caller, &topic, won).ok());
+        let claimed = won
+            .zip(next)
+            .and_then(|(won, next)| self.claimed(caller, (&topic, next), won).ok());
         Ok((index, outcome, claimed))
     }
 

@@ -28,6 +28,12 @@ pub struct ClaimRequest {
     /// Maximum stored size of the messages, if it is not the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<u64>,
+    /// The id by which the consumer can abandon this claim.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The ids of earlier claims whose leases are released first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub abandoned: Vec<String>,
 }
 
 /// An acknowledgement, and a claim in the same group.

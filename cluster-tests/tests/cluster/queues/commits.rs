@@ -16,7 +16,7 @@ fn granted_at(delivery: &Value) -> u64 {
     u64::from_str_radix(&delivery["lease_id"].as_str().unwrap()[..16], 16).unwrap()
 }
 
-async fn until_waiting(cluster: &Cluster, count: usize) {
+pub async fn until_waiting(cluster: &Cluster, count: usize) {
     wait::until("the consumers wait", SOON, async || {
         let mut waiting = 0.0;
         for node in 0..cluster.urls().len() {
@@ -38,7 +38,7 @@ async fn waiting(cluster: &Cluster, user: &User, count: usize, event: impl Futur
 }
 
 /// Returns the request that commits an answer with this id.
-fn answer(id: u32, delivery: &Value, next: Value) -> Value {
+pub fn answer(id: u32, delivery: &Value, next: Value) -> Value {
     json!({"next": next, "statements": [
         {"sql": "INSERT INTO app.messages (id, author) VALUES ($1, 'agent')", "params": [id]},
         {"sql": "ACK app.work GROUP 'g' LEASE $1", "params": [delivery["lease_id"]]},

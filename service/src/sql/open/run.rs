@@ -297,7 +297,9 @@ impl StatementBatch<'_> {
     /// says so, as in PostgreSQL.
     async fn commit_open(&self, mut held: Held, has_failed: bool) -> Result<Fragment, CallFailure> {
         if has_failed {
-            return self.roll_back_open(held).await;
+            let mut fragment = self.roll_back_open(held).await?;
+            fragment.json.push_str(render::ROLLED_BACK);
+            return Ok(fragment);
         }
         let id = self.transaction_id().to_owned();
         let service = self.service;

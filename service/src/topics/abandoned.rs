@@ -1,0 +1,169 @@
+//! Releases the leases of claims whose responses a consumer has given up on.
+//!
+//! A node that hangs or dies cannot release the leases that the leader has granted to its clients.
+//! So a consumer gives each claim an id, and lists the ids that it has abandoned in a later one.
+//! Only the memory of the leader has these ids. Without them, the leases expire as usual.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api::workers::ClaimIds;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+use types::Result;
+use types::limits::{ABANDONED_CLAIMS_MAX, CLAIM_ID_KEEP_MS, CLAIM_IDS_MAX};
+
+use super::wire::ReleaseRequest;
+use super::{TopicService, bad_input, check_name};
+use crate::call::{Call, CallFailure};
+
+/// The recent claims with an id that have got a lease or were abandoned. Clones are cheap.
+#[derive(Clone, Default)]
+pub struct RecentClaims(Arc<Mutex<Claims>>);
+
+/// The hash of a user and a claim id, so that long ids take no more memory than short ones.
+type Key = [u8; 32];
+
+#[derive(Default)]
+struct Claims {
+    /// The lease of each claim, or none if the claim was abandoned.
+    leases: HashMap<Key, Option<ReleaseRequest>>,
+    /// The keys of `leases` with the times at which they were added, oldest first.
+    added: VecDeque<(Instant, Key)>,
+}
+
+fn key(user: &str, id: &str) -> Key {
+    let hash = Sha256::new_with_prefix((user.len() as u64).to_be_bytes());
+    hash.chain_update(user).chain_update(id).finalize().into()
+}
+
+impl Claims {
+    /// Replaces the lease of a claim, and returns the previous one.
+    fn set(
+        &mut self,
+        key: Key,
+        lease: Option<ReleaseRequest>,
+        now: Instant,
+    ) -> Option<ReleaseRequest> {
+        if let Some(previous) = self.leases.insert(key, lease) {
+            return previous;
+        }
+        self.added.push_back((now, key));
+        let keep = Duration::from_millis(CLAIM_ID_KEEP_MS);
+        while let Some(&(added, oldest)) = self.added.front()
+            && (self.added.len() > CLAIM_IDS_MAX || added + keep <= now)
+        {
+            self.added.pop_front();
+            self.leases.remove(&oldest);
+        }
+        None
+    }
+}
+
+impl RecentClaims {
+    /// Remembers the lease of a claim. Returns INVALID_INPUT if the claim was abandoned.
+    pub fn grant(&self, user: &str, id: &str, lease: &ReleaseRequest, now: Instant) -> Result<()> {
+        let (key, lease) = (key(user, id), lease.clone());
+        let mut claims = self.0.lock();
+        if claims.leases.get(&key).is_some_and(Option::is_none) {
+            return Err(bad_input(format!(
+                "the claim {id:?} was abandoned; give each request a new claim_id"
+            )));
+        }
+        claims.set(key, Some(lease), now);
+        Ok(())
+    }
+
+    /// Marks a claim as abandoned, even if it has not arrived yet. Returns its lease, once.
+    fn abandon(&self, user: &str, id: &str, now: Instant) -> Option<ReleaseRequest> {
+        let key = key(user, id);
+        self.0.lock().set(key, None, now)
+    }
+}
+
+/// Returns INVALID_INPUT if an id is empty or too long, or if there are too many.
+pub fn check_ids(ids: &ClaimIds) -> Result<()> {
+    if ids.abandoned_claims.len() > ABANDONED_CLAIMS_MAX {
+        return Err(bad_input(format!(
+            "abandoned_claims can have at most {ABANDONED_CLAIMS_MAX} ids"
+        )));
+    }
+    for id in &ids.abandoned_claims {
+        check_name("an id in abandoned_claims", id)?;
+    }
+    let id = ids.claim_id.as_deref();
+    id.map_or(Ok(()), |id| check_name("claim_id", id))
+}
+
+impl TopicService {
+    /// Releases the leases that this leader has granted to the caller's claims with these ids.
+    pub(super) async fn abandon(&self, ids: &[String], call: &Call) -> Result<(), CallFailure> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        self.consensus.planning_view_for(call).await?;
+        let (user, now) = (&call.caller()?.user, Instant::now());
+        let leases = ids
+            .iter()
+            .filter_map(|id| self.claims.abandon(user, id, now));
+        // If a release fails, or this request ends first, dropping `held` tries once more.
+        let held: Vec<_> = leases.map(|lease| self.held(lease)).collect();
+        let releases = held.into_iter().map(|held| async move {
+            if self.give_back(held.lease).await {
+                held.undelivered.disarm();
+            }
+        });
+        join_all(releases).await;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lease() -> ReleaseRequest {
+        ReleaseRequest {
+            lease_id: "l".into(),
+            ..ReleaseRequest::default()
+        }
+    }
+
+    #[test]
+    fn only_its_user_abandons_a_claim_and_gets_its_lease_once() {
+        let (claims, now) = (RecentClaims::default(), Instant::now());
+        assert_eq!(claims.grant("ann", "a", &lease(), now), Ok(()));
+        assert_eq!(claims.abandon("bob", "a", now), None);
+        assert_eq!(claims.abandon("an", "na", now), None);
+        assert_eq!(claims.abandon("ann", "a", now), Some(lease()));
+        assert_eq!(claims.abandon("ann", "a", now), None);
+    }
+
+    #[test]
+    fn a_claim_that_arrives_after_it_was_abandoned_gets_no_lease() {
+        let (claims, now) = (RecentClaims::default(), Instant::now());
+        assert_eq!(claims.abandon("ann", "a", now), None);
+        assert!(claims.grant("ann", "a", &lease(), now).is_err());
+        assert_eq!(claims.grant("bob", "a", &lease(), now), Ok(()));
+    }
+
+    #[test]
+    fn old_and_surplus_claims_are_forgotten() {
+        let (mut claims, now) = (Claims::default(), Instant::now());
+        let numbered = |number: usize| {
+            let mut key = Key::default();
+            key[..8].copy_from_slice(&(number as u64).to_be_bytes());
+            key
+        };
+        for number in 0..=CLAIM_IDS_MAX {
+            claims.set(numbered(number), None, now);
+        }
+        assert_eq!(claims.leases.len(), CLAIM_IDS_MAX);
+        assert!(!claims.leases.contains_key(&numbered(0)));
+        let later = now + Duration::from_millis(CLAIM_ID_KEEP_MS);
+        claims.set(numbered(0), None, later);
+        assert_eq!((claims.leases.len(), claims.added.len()), (1, 1));
+    }
+}

@@ -29,6 +29,8 @@ pub const TOPICS_LATEST_OFFSETS: &str = "/v1/api/topics/latest-offsets";
 
 /// Streams the rows of a table and their changes as server-sent events.
 pub const TABLE_STREAM: &str = "/v1/api/tables/{table}/stream";
+/// Streams several subscriptions to tables as server-sent events.
+pub const TABLES_STREAM: &str = "/v1/api/tables/stream";
 /// Follows the rows of tables over a WebSocket.
 pub const SOCKET: &str = "/v1/ws";
 

@@ -123,6 +123,14 @@ impl Api {
         }
     }
 
+    /// Opens a stream of server-sent events with a POST request.
+    pub async fn post_events(&self, url: &str, path: &str, body: &Value, bearer: &str) -> Events {
+        let request = self.http.post(format!("{url}{path}"));
+        let request = request.header("Authorization", bearer);
+        let response = request.body(body.to_string()).send().await;
+        Events::new(response.expect("the node responds"))
+    }
+
     /// Sends a POST request with JSON to the next node, which must respond.
     pub async fn post(&self, path: &str, body: &Value, headers: &[(&str, &str)]) -> Reply {
         self.post_to(self.next_url(), path, body, headers).await

@@ -61,6 +61,13 @@ impl Events {
         }
     }
 
+    /// Waits for the next bytes of a stream without unread events, which must be a comment.
+    pub async fn comment(&mut self) {
+        let chunk = tokio::time::timeout(EVENT_MAX, self.response.chunk()).await;
+        let chunk = chunk.expect("a comment arrives in time").ok().flatten();
+        assert!(chunk.is_some_and(|text| text.starts_with(b":")));
+    }
+
     /// Returns the next events. Panics if the stream ends before.
     pub async fn take(&mut self, count: usize) -> Vec<Event> {
         let mut events = Vec::with_capacity(count);

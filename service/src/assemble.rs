@@ -91,6 +91,7 @@ pub fn assemble(
         accounts.clone(),
         catalog.clone(),
         planner,
+        metrics.clone(),
     );
     let files = FileService::new(
         consensus.clone(),

@@ -27,6 +27,7 @@ pub struct Metrics {
     requests: ByName<ByStatus>,
     statements: ByName<Statements>,
     delivered: AtomicU64,
+    keys_read: AtomicU64,
 }
 
 /// Durations of one operation's requests, by HTTP status.
@@ -80,6 +81,16 @@ impl Metrics {
     /// Counts messages sent to a client.
     pub fn delivered(&self, messages: usize) {
         self.delivered.fetch_add(messages as u64, Ordering::Relaxed);
+    }
+
+    /// Counts keys that a statement or a subscription has read.
+    pub fn keys_read(&self, keys: u64) {
+        self.keys_read.fetch_add(keys, Ordering::Relaxed);
+    }
+
+    /// Returns the number of keys that statements and subscriptions have read.
+    pub fn keys_read_total(&self) -> u64 {
+        self.keys_read.load(Ordering::Relaxed)
     }
 
     /// Returns the operation, the status and the durations of all requests.

@@ -12,6 +12,7 @@ use sql::{Catalog, Entropy};
 use storage::Read;
 use topics::groups::GroupPosition;
 use types::ids::{NodeId, WallTimeUs};
+use types::schema::Topic;
 
 use crate::dispatch::Dispatcher;
 use crate::sql::{Inspection, Inspector};
@@ -133,11 +134,20 @@ impl ClusterFacts {
 }
 
 impl SystemFacts for ClusterFacts {
-    fn consumer_groups(&self, read: &dyn Read, now: WallTimeUs) -> storage::Result<Vec<GroupRow>> {
-        let positions = topics::groups::positions(read, None);
-        positions
-            .map(|position| group_row(read, position?, now))
-            .collect()
+    fn consumer_groups(
+        &self,
+        read: &dyn Read,
+        topic: &Topic,
+        group: Option<&str>,
+        now: WallTimeUs,
+    ) -> storage::Result<Vec<GroupRow>> {
+        let row = |position: storage::Result<GroupPosition>| group_row(read, position?, now);
+        let Some(group) = group else {
+            let positions = topics::groups::positions(read, Some(topic.id));
+            return positions.map(row).collect();
+        };
+        let of = |partition| topics::groups::position(read, topic.id, group, partition).transpose();
+        (0..topic.partitions).filter_map(of).map(row).collect()
     }
 
     fn started_at(&self) -> WallTimeUs {

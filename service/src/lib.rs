@@ -20,6 +20,7 @@ pub mod call;
 pub mod check;
 pub mod cluster;
 pub mod consensus;
+mod counted;
 pub mod counters;
 pub mod delivery;
 pub mod digest;

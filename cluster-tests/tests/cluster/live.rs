@@ -1,7 +1,10 @@
 //! Subscribers follow the rows of tables, as server-sent events and over a WebSocket.
 
 mod answers;
+mod commits;
+mod costs;
 mod rights;
+mod several;
 mod socket;
 
 use std::time::Duration;

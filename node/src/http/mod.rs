@@ -14,6 +14,7 @@ mod rows;
 mod server;
 mod socket;
 mod stream;
+mod table_events;
 mod table_stream;
 
 pub use self::cors::Origins;

@@ -11,7 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Version, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodFilter, MethodRouter, get, on};
+use axum::routing::{MethodFilter, MethodRouter, get, on, post};
 use service::operation::{BodyFrom, ErrorShape, Method, Operation, QueryBody, ReadQuery, Route};
 use service::operations;
 use types::{Error, ErrorCode};
@@ -41,6 +41,8 @@ pub fn router(front: Front, origins: Origins) -> Router {
         paths::TABLE_STREAM,
         get(super::table_stream::stream),
     );
+    let several = post(super::table_stream::several);
+    routes = route(routes, paths::TABLES_STREAM, several);
     let socket = get(super::socket::upgrade).layer(axum::Extension(origins.clone()));
     routes = routes.route(paths::SOCKET, socket);
     routes = route(routes, paths::CLUSTER_BACKUP, get(super::backup::backup));

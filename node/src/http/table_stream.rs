@@ -1,8 +1,9 @@
-//! Streams the rows of a table and their changes as server-sent events.
+//! Streams the rows of tables and their changes as server-sent events. A stream has one
+//! subscription, or several that take turns.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::headers;
@@ -10,27 +11,29 @@ use axum::body::{Body, Bytes};
 use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use futures::StreamExt;
-use serde_json::json;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use service::live::{
-    Column, Event, EventId, Events, FOLLOW_ROWS, FollowQuery, LiveSelect, Row, Start,
-    SubscribeRequest, Subscription,
+    FOLLOW_ROWS, FOLLOW_TABLES, FollowQuery, Opening, SubscribeRequest, TableSubscription,
+    TablesStreamRequest,
 };
 use service::readiness::Readiness;
-use service::share::Share;
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use types::limits::{LIVE_STALL_MAX_MS, STREAM_KEEP_ALIVE_MS};
+use types::ids::LogIndex;
+use types::limits::{LIVE_KEEP_ALIVE_MS, LIVE_STALL_MAX_MS};
 use types::{Error, ErrorCode, Result};
 
 use super::call::Incoming;
-use super::front::{Edge, Front};
+use super::front::{Content, Edge, Front};
 use super::routes::{Named, Parameters, topic_query};
+use super::table_events::{encoded, error_event};
 
-const KEEP_ALIVE: Duration = Duration::from_millis(STREAM_KEEP_ALIVE_MS);
+const KEEP_ALIVE: Duration = Duration::from_millis(LIVE_KEEP_ALIVE_MS);
 const STALL_MAX: Duration = Duration::from_millis(LIVE_STALL_MAX_MS);
+
+/// A subscription of a stream, with the number that its events carry.
+type Numbered = (Option<usize>, Opening);
 
 /// Handles `GET /v1/api/tables/{table}/stream`.
 pub async fn stream(
@@ -57,7 +60,40 @@ pub async fn stream(
             let subscription = edge.dispatcher.open(*call, request?).await?;
             // Free the slot of the request. Subscriptions have their own limit.
             drop(slot);
-            Ok(response(subscription, &edge))
+            let index = subscription.opened_at();
+            let only = (None, std::future::ready(Ok(subscription)).boxed());
+            Ok(response(vec![only], index, &edge))
+        })
+    });
+    opened.await
+}
+
+/// Handles `POST /v1/api/tables/stream`.
+pub async fn several(
+    State(front): State<Front>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    headers: HeaderMap,
+    body: Body,
+) -> Response {
+    let incoming = Incoming {
+        operation: FOLLOW_TABLES,
+        headers,
+        peer,
+    };
+    let content = Content::Stream(body);
+    let opened = front.open_stream_of(&incoming, None, content, |edge, call, slot| {
+        // Box this future, because the connection would keep its memory.
+        Box::pin(async move {
+            let request: TablesStreamRequest = call.json()?;
+            let openings = edge.dispatcher.open(*call, request).await?;
+            // The request keeps its slot until all of its subscriptions have opened.
+            let slot = Arc::new(slot);
+            let numbered = |(number, opening): (usize, Opening)| {
+                let slot = Arc::clone(&slot);
+                (Some(number), opening.inspect(move |_| drop(slot)).boxed())
+            };
+            let all = openings.subscriptions.into_iter().enumerate().map(numbered);
+            Ok(response(all.collect(), openings.index, &edge))
         })
     });
     opened.await
@@ -89,25 +125,20 @@ fn request(
     let in_header = headers.get(headers::LAST_EVENT_ID);
     let in_header = in_header.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
     let mut ids = [in_header, query.last_event_id].into_iter().flatten();
-    let after = ids.find(|id| !id.is_empty()).map(|id| EventId::parse(&id));
-    Ok(SubscribeRequest {
-        select: LiveSelect::Parts {
-            table,
-            columns: query.columns,
-            condition: query.condition,
-        },
-        start: Start::ByKey {
-            last: query.last,
-            after: after.transpose()?,
-        },
-    })
+    let wanted = TableSubscription {
+        table,
+        columns: query.columns,
+        condition: query.condition,
+        last: query.last,
+        last_event_id: ids.find(|id| !id.is_empty()),
+    };
+    wanted.request()
 }
 
-fn response(subscription: Subscription, edge: &Edge) -> Response {
-    let index = subscription.opened_at();
+fn response(subscriptions: Vec<Numbered>, index: LogIndex, edge: &Edge) -> Response {
     let (sender, receiver) = mpsc::channel(1);
     // The body is not polled while its client reads nothing, so it could not end itself then.
-    tokio::spawn(send(subscription, edge.readiness.clone(), sender));
+    tokio::spawn(send(subscriptions, edge.readiness.clone(), sender));
     let parts = ReceiverStream::new(receiver).map(Ok::<_, Infallible>);
     let mut response = Response::new(Body::from_stream(parts));
     let map = response.headers_mut();
@@ -121,83 +152,74 @@ fn response(subscription: Subscription, edge: &Edge) -> Response {
     response
 }
 
-/// Sends events until the client leaves or stalls, or the node stops. An error is the last event.
-async fn send(mut subscription: Subscription, readiness: Readiness, body: mpsc::Sender<Bytes>) {
-    let sending = async {
+/// Sends events until all subscriptions have ended, the client leaves or stalls, or the node stops.
+async fn send(subscriptions: Vec<Numbered>, readiness: Readiness, body: mpsc::Sender<Bytes>) {
+    let turns = Mutex::new(Some(&body));
+    let all = subscriptions.into_iter();
+    let all = all.map(|(number, opening)| follow(number, opening, &turns));
+    let mut following: FuturesUnordered<_> = all.collect();
+    let sending = async { while following.next().await == Some(Ended::Subscription) {} };
+    let commenting = async {
         loop {
-            let mut next = pin!(subscription.next());
-            let events = loop {
-                match tokio::time::timeout(KEEP_ALIVE, &mut next).await {
-                    Ok(events) => break events,
-                    // If the body is full, no comment is needed.
-                    Err(_) => drop(body.try_send(Bytes::from_static(b":\n\n"))),
-                }
-            };
-            let is_last = events.is_err();
-            let text = events.map_or_else(|error| error_event(&error), encoded);
-            if body.send_timeout(text, STALL_MAX).await.is_err() || is_last {
-                return;
-            }
+            tokio::time::sleep(KEEP_ALIVE).await;
+            // If the body is full, no comment is needed.
+            drop(body.try_send(Bytes::from_static(b":\n\n")));
         }
     };
     tokio::select! {
         () = sending => {}
+        () = commenting => {}
         () = body.closed() => {}
         () = readiness.stopping() => {}
     }
 }
 
-/// The text of events. Its memory counts until the connection has written it.
-struct Encoded {
-    text: String,
-    _memory: Share<String>,
+/// The body of a stream, or none after its last event. The lock is fair, so subscriptions take
+/// turns, and the time that one waits for the others does not count as a stall.
+type Turns<'a> = Mutex<Option<&'a mpsc::Sender<Bytes>>>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ended {
+    Subscription,
+    Stream,
 }
 
-impl AsRef<[u8]> for Encoded {
-    fn as_ref(&self) -> &[u8] {
-        self.text.as_bytes()
-    }
-}
-
-fn encoded(events: Events) -> Bytes {
-    let (mut text, columns) = (String::new(), &*events.columns);
-    for event in &events.events {
-        let (name, position, data) = match event {
-            Event::Reset(reason) => ("reset", None, json!({"reason": reason}).to_string()),
-            Event::Ready { position, .. } => {
-                let data = json!({"index": position.index}).to_string();
-                ("ready", Some(*position), data)
+/// Sends the events of one subscription. An error is the last of them.
+async fn follow(number: Option<usize>, opening: Opening, turns: &Turns<'_>) -> Ended {
+    let opened = opening.await;
+    let error = match opened {
+        Ok(mut subscription) => loop {
+            let text = match subscription.next().await {
+                Ok(events) => encoded(events, number),
+                Err(error) => break error,
+            };
+            if !write(turns, text, false).await {
+                return Ended::Stream;
             }
-            Event::Row(row) => ("row", None, row_data(row, columns)),
-            Event::Insert(row) => ("insert", Some(row.version), row_data(row, columns)),
-            Event::Update(_, row) => ("update", Some(row.version), row_data(row, columns)),
-            Event::Delete(row, at) => ("delete", Some(*at), row_data(row, columns)),
-        };
-        text.extend(["event: ", name, "\n"]);
-        if let Some(position) = position {
-            text.extend(["id: ", &events.ids.at(position).to_string(), "\n"]);
-        }
-        // JSON has its line breaks escaped, so the data is one line.
-        text.extend(["data: ", &data, "\n\n"]);
-    }
-    Bytes::from_owner(Encoded {
-        text,
-        _memory: events.memory,
-    })
-}
-
-fn row_data(row: &Row, columns: &[Column]) -> String {
-    let mut fields = String::new();
-    row.push_fields(&mut fields, columns, |_, column| column.is_selected);
-    let (fields, key) = (
-        fields.trim_end_matches(','),
-        URL_SAFE_NO_PAD.encode(&row.id),
+            // Let the other subscriptions read, also if the client is faster than this one.
+            tokio::task::yield_now().await;
+        },
+        Err(error) => error,
+    };
+    // After these errors the client needs another token or node for all of its subscriptions.
+    let ends_all = matches!(
+        error.code,
+        ErrorCode::TokenExpired | ErrorCode::InvalidCredentials | ErrorCode::ClusterUnavailable
     );
-    format!(r#"{{"row":{{{fields}}},"key":"{key}"}}"#)
+    let number = number.filter(|_| !ends_all);
+    match write(turns, error_event(&error, number), number.is_none()).await {
+        true => Ended::Subscription,
+        false => Ended::Stream,
+    }
 }
 
-fn error_event(error: &Error) -> Bytes {
-    // Serialization cannot fail, because the type has only plain fields and string keys.
-    let data = serde_json::to_string(&api::error::topic_error(error)).unwrap_or_default();
-    format!("event: error\ndata: {data}\n\n").into()
+/// Writes to the body. Returns true if the stream goes on.
+async fn write(turns: &Turns<'_>, text: Bytes, is_last: bool) -> bool {
+    let mut turn = turns.lock().await;
+    if let Some(body) = *turn
+        && (body.send_timeout(text, STALL_MAX).await.is_err() || is_last)
+    {
+        *turn = None;
+    }
+    turn.is_some()
 }

@@ -26,6 +26,10 @@ const ERRORS: Family = Family::counter(
     "duet_sql_errors_total",
     "SQL statements that failed on this node, by kind and error code.",
 );
+const KEYS_READ: Family = Family::counter(
+    "duet_sql_keys_read_total",
+    "Keys that SQL statements and subscriptions have read on this node.",
+);
 
 /// Number of requests in flight.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,6 +52,7 @@ pub fn render(text: &mut Text, metrics: &Metrics, in_flight: InFlight) {
     text.one(&HTTP_IN_FLIGHT, in_flight.requests);
     text.one(&FORWARDED, in_flight.forwarded);
     text.one(&SUBSCRIPTIONS, in_flight.subscriptions);
+    text.one(&KEYS_READ, metrics.keys_read_total());
     let mut statements = text.family(&STATEMENTS);
     for (kind, count) in metrics.statements_done() {
         statements.add(&[("kind", kind)], count);

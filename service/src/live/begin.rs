@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use sql::LiveQuery;
-use storage::{Direction, KeyRange, Read};
+use sql::{LiveKeys, LiveQuery};
+use storage::{KeyRange, Snapshot};
 use topics::changes::ChangeLog;
 use types::ids::Version;
 use types::limits::{LIVE_LAST_MAX, LIVE_SORTED_MAX};
@@ -142,37 +142,21 @@ impl Start {
 }
 
 impl Wanted {
-    /// Returns the keys of the wanted rows, in the order in which they are sent. `ranges` have all
-    /// rows that satisfy the condition.
+    /// Returns the keys of the wanted rows, in the order in which they are sent.
     pub fn keys(
         &self,
         query: &LiveQuery,
-        state: &dyn Read,
-        ranges: &[KeyRange],
+        state: &dyn Snapshot,
+        by: &LiveKeys,
     ) -> sql::Result<Vec<KeyRange>> {
-        let filter = query.filter()?;
         match self {
             Wanted::None | Wanted::LastKeys(0) => Ok(Vec::new()),
-            Wanted::All => Ok(ranges.to_vec()),
-            Wanted::LastKeys(count) => {
-                let mut keys = Vec::new();
-                for range in ranges.iter().rev() {
-                    let wants_more =
-                        filter.scan(state, range, Direction::Reverse, |key, row| {
-                            keys.extend(row.map(|_| KeyRange::only(key)));
-                            Ok(keys.len() < *count)
-                        })?;
-                    if !wants_more {
-                        break;
-                    }
-                }
-                keys.reverse();
-                Ok(keys)
-            }
+            Wanted::All => by.ranges(query, state),
+            Wanted::LastKeys(count) => by.last(query, state, *count),
             Wanted::Written(versions, last) => {
-                let mut keys = BTreeMap::new();
-                for range in ranges {
-                    filter.scan(state, range, Direction::Forward, |key, row| {
+                let (filter, mut keys) = (query.filter()?, BTreeMap::new());
+                for range in by.ranges(query, state)? {
+                    filter.scan(state, &range, |key, row| {
                         if let Some(row) = row.filter(|row| versions.contains(&row.version)) {
                             keys.insert(row.version, key);
                         }

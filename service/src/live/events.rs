@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql::{LiveQuery, LiveRow};
 use types::cell::{JsonStyle, push_json_string, write_json};
-use types::ids::Version;
+use types::ids::{LogIndex, Version};
 use types::value::DataType;
 
 use super::position::EventIds;
@@ -67,6 +67,8 @@ pub enum Event {
 pub struct Events {
     /// The events, at least one.
     pub events: Vec<Event>,
+    /// True if the commit of the last event has further events.
+    pub(super) is_unfinished: bool,
     /// The columns of their rows.
     pub columns: Arc<[Column]>,
     /// Makes the ids of their positions.
@@ -134,7 +136,28 @@ impl Row {
     }
 }
 
+impl Events {
+    /// Returns true if the event at this place is a change, and another event of its commit
+    /// follows. All transactions of one log entry count as one commit.
+    pub fn has_more(&self, at: usize) -> bool {
+        let commit = self.events[at].commit();
+        match self.events.get(at + 1) {
+            Some(next) => commit.is_some() && next.commit() == commit,
+            None => commit.is_some() && self.is_unfinished,
+        }
+    }
+}
+
 impl Event {
+    /// Returns the log index of a change, or none for other events.
+    pub(super) fn commit(&self) -> Option<LogIndex> {
+        match self {
+            Event::Reset(_) | Event::Row(_) | Event::Ready { .. } => None,
+            Event::Insert(row) | Event::Update(_, row) => Some(row.version.index),
+            Event::Delete(_, at) => Some(at.index),
+        }
+    }
+
     /// Returns about the memory of the event, in bytes.
     pub(super) fn bytes(&self) -> usize {
         match self {

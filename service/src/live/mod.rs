@@ -4,7 +4,7 @@
 //! A [`Subscription`] reads the state of its node when its client asks for more, so it never delays
 //! a writer, and any node can continue it. [`subscriber`] checks its rights, [`begin`] decides
 //! where it starts, [`read`] returns its next events, and
-//! [`logs`] keeps the change logs that it reads.
+//! [`logs`] keeps the change logs that it reads. [`several`] opens many with one request.
 
 mod begin;
 mod events;
@@ -12,6 +12,7 @@ mod logs;
 mod position;
 mod read;
 mod service;
+mod several;
 mod subscriber;
 mod subscription;
 
@@ -24,4 +25,5 @@ pub use self::logs::Follow;
 pub(crate) use self::logs::due_writes;
 pub use self::position::{EventId, EventIds};
 pub use self::service::LiveService;
+pub use self::several::{FOLLOW_TABLES, Opening, Openings, TableSubscription, TablesStreamRequest};
 pub use self::subscription::{FOLLOW_ROWS, FollowQuery, SubscribeRequest, Subscription};

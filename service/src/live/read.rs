@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use sql::{LiveFilter, LiveQuery};
-use storage::{Direction, KeyRange, Read};
-use topics::changes::{self, ChangeLog, RowChange};
+use storage::{KeyRange, Read};
+use topics::changes::{self, ChangeLog, Changes, RowChange};
 use types::ids::Version;
 use types::limits::{LIVE_MEMORY_MAX_BYTES, LIVE_READ_MAX, LIVE_READ_MAX_BYTES};
 use types::{Error, ErrorCode};
@@ -40,6 +40,8 @@ pub(super) struct Found {
     pub events: Vec<Event>,
     /// The memory of the events.
     pub bytes: usize,
+    /// True if the commit of the last event has further events.
+    pub is_unfinished: bool,
     /// Number of rows or changes that were read, including those that gave no event.
     count: usize,
 }
@@ -48,6 +50,12 @@ pub(super) struct Found {
 pub(super) enum Reached {
     /// There are more changes after this position.
     Part(Version),
+    /// The change after `position` has an event, which must wait until it is known whether its
+    /// commit has another. The following changes up to `searched` have none.
+    Undecided {
+        position: Version,
+        searched: Version,
+    },
     /// All changes of the snapshot were read.
     End,
     /// The subscription must begin again, for this reason.
@@ -58,6 +66,14 @@ impl Found {
     pub fn push(&mut self, event: Event) {
         self.bytes += event.bytes();
         self.events.push(event);
+    }
+
+    /// Takes the last event back.
+    fn pop(&mut self) {
+        if let Some(event) = self.events.pop() {
+            self.bytes -= event.bytes();
+            self.is_unfinished = self.events.last().and_then(Event::commit) == event.commit();
+        }
     }
 
     /// Counts a row or change, and returns true if there is room for another.
@@ -87,7 +103,7 @@ impl Followed {
                 continue;
             }
             let state = &*rows.view.state;
-            let has_ended = filter.scan(state, &range, Direction::Forward, |key, row| {
+            let has_ended = filter.scan(state, &range, |key, row| {
                 let id = self.query.row_id(&key)?;
                 let event = row.map(|row| Event::Row(Row::new(id, &row, &self.columns)));
                 last = Some(key);
@@ -108,28 +124,68 @@ impl Followed {
         Ok((found, None))
     }
 
-    /// Returns the next changes after `position`.
+    /// Returns the next changes after `position`. A read that is full looks ahead in the commit of
+    /// its last event, to learn whether that has another. `searched` is that of the previous read,
+    /// if it was [`Reached::Undecided`].
     pub fn changes(
         &self,
         state: &dyn Read,
         log: &ChangeLog,
         position: Version,
+        searched: Option<Version>,
     ) -> sql::Result<(Found, Reached)> {
         let (filter, mut found) = (self.query.filter()?, Found::default());
-        let owner = self.query.owner.as_deref();
-        let Some(changes) = changes::after(state, log, owner, position)? else {
+        let Some(changes) = self.unsearched(state, log, position, searched)? else {
             return Ok((found, Reached::Reset(TOO_OLD)));
         };
+        let (mut reached, mut has_room) = (position, true);
+        // The position before the last event, as long as its commit has not ended.
+        let mut undecided = None;
         for change in changes {
             let (at, change) = change?;
+            undecided = undecided.filter(|_| at.index == reached.index);
             if change.key.is_empty() {
+                found.is_unfinished = undecided.is_some();
                 return Ok((found, Reached::Reset(CLEARED)));
             }
-            if !found.has_room_after(self.event(&filter, at, &change)?)? {
-                return Ok((found, Reached::Part(at)));
+            match undecided {
+                None if !has_room => return Ok((found, Reached::Part(reached))),
+                Some(position) if found.count >= 2 * LIVE_READ_MAX => {
+                    found.pop();
+                    let searched = reached;
+                    return Ok((found, Reached::Undecided { position, searched }));
+                }
+                _ => {}
             }
+            let event = self.event(&filter, at, &change)?;
+            if event.is_some() {
+                if !has_room {
+                    found.is_unfinished = true;
+                    return Ok((found, Reached::Part(reached)));
+                }
+                undecided = Some(reached);
+            }
+            has_room = found.has_room_after(event)?;
+            reached = searched.map_or(at, |searched| searched.max(at));
         }
         Ok((found, Reached::End))
+    }
+
+    /// Returns the changes after `position`, or none if one is no longer kept. With `searched`,
+    /// returns the first of them and those after `searched`.
+    fn unsearched<'a>(
+        &self,
+        state: &'a dyn Read,
+        log: &ChangeLog,
+        position: Version,
+        searched: Option<Version>,
+    ) -> storage::Result<Option<Changes<'a>>> {
+        let after = |position| changes::after(state, log, self.query.owner.as_deref(), position);
+        let Some(searched) = searched else {
+            return after(position);
+        };
+        let both = after(position)?.zip(after(searched)?);
+        Ok(both.map(|(first, rest)| Box::new(first.take(1).chain(rest)) as Changes<'a>))
     }
 
     /// Returns the event for a change, or none if the row satisfies the condition neither before

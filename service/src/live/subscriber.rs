@@ -16,7 +16,7 @@ use super::begin::{REDEFINED, Start};
 use super::events::{Column, Events, OVERHEAD_BYTES};
 use super::logs::{Follow, FollowRequest};
 use super::position::EventIds;
-use super::read::{FirstRows, Followed, Found, TOO_OLD};
+use super::read::{FirstRows, Followed, Found, Reached, TOO_OLD};
 use super::service::LiveService;
 use crate::auth::founding;
 use crate::call::{Call, Caller};
@@ -50,6 +50,8 @@ pub struct Progress {
     pub loading: Option<Loading>,
     /// All changes up to this position are in earlier events, or in the first rows.
     pub position: Version,
+    /// The position up to which the last read has looked ahead without a decision.
+    pub searched: Option<Version>,
     /// The earliest position that stands for the same rows as `position`, if that is still to be
     /// announced without reading changes first.
     pub ready_at_once: Option<Version>,
@@ -67,6 +69,19 @@ pub struct Loading {
 }
 
 impl Progress {
+    /// Moves to the end of a read of changes in the state at `index`.
+    pub fn advance(&mut self, reached: &Reached, index: LogIndex) {
+        self.searched = None;
+        match *reached {
+            Reached::Part(position) => self.position = position,
+            Reached::Undecided { position, searched } => {
+                (self.position, self.searched) = (position, Some(searched));
+            }
+            Reached::End => (self.position, self.is_idle) = (Version::end_of(index), true),
+            Reached::Reset(reason) => drop(self.end(reason)),
+        }
+    }
+
     /// Lets the subscription begin again. Returns no events.
     pub fn end(&mut self, reason: &'static str) -> Option<Events> {
         (self.reset, self.is_over, self.loading) = (Some(reason), true, None);
@@ -75,13 +90,14 @@ impl Progress {
 }
 
 impl Subscriber {
-    /// Takes a place for a subscription of the caller.
+    /// Checks `start`, and takes a place for a subscription of the caller.
     pub fn new(
         service: &LiveService,
         context: &CallContext<'_>,
         select: LiveSelect,
         start: Start,
     ) -> Result<Subscriber> {
+        start.check()?;
         let caller = context.call.caller()?.clone();
         let place = service.places.take(caller.user.clone());
         Ok(Subscriber {
@@ -97,19 +113,20 @@ impl Subscriber {
     /// Checks the query, starts the change log if it is off, and finds the first rows.
     pub async fn begin(&self, mut view: View, start: Start, deadline: Instant) -> Result<Progress> {
         let (service, user) = (&self.service, &self.caller.user);
-        let (query, ranges, log) = loop {
+        let (query, by, log) = loop {
             let call = self.call(Vec::new(), deadline);
             let session = (service.planning).session(&view, &call, &RequestState::default())?;
             let (state, select) = (Arc::clone(&view.state), Arc::clone(&self.select));
             let check = move || session.live_query(&state, &select);
-            let (query, ranges) = service.evaluate(user, deadline, check).await?;
+            let (query, by) = service.evaluate(user, deadline, check).await?;
             let log = ChangeLog::load(&*view.state, query.table.record.storage_id());
             if let Some(log) = service.consensus.stored(log)?.filter(|log| log.is_on) {
-                break (query, ranges, log);
+                break (query, by, log);
             }
             let reply = self.calls.serve(self.follow(&query, deadline)).await?;
             let reply = reply.into_result()?;
             view = service.consensus.view_at(reply.index, deadline).await?;
+            view = service.planning.counted(view);
         };
         let table = &query.table;
         let owner = query.owner.as_deref();
@@ -134,7 +151,7 @@ impl Subscriber {
 
         let (state, wanted) = (Arc::clone(&view.state), beginning.rows);
         let of_rows = Arc::clone(&followed);
-        let list = move || wanted.keys(&of_rows.query, &*state, &ranges);
+        let list = move || wanted.keys(&of_rows.query, &*state, &by);
         let ranges = service.evaluate(user, deadline, list).await?;
         let is_current = beginning.position == Version::end_of(view.index);
         let earliest = self.earliest(&view, &log, valid_from, &followed)?;
@@ -146,6 +163,7 @@ impl Subscriber {
             is_over: false,
             loading: self.loading(view, ranges)?,
             position: beginning.position,
+            searched: None,
             ready_at_once: is_current.then_some(earliest),
             is_ready: false,
             is_idle: false,
@@ -276,6 +294,7 @@ impl Subscriber {
         };
         Some(Events {
             events: found.events,
+            is_unfinished: found.is_unfinished,
             columns: Arc::clone(&progress.followed.columns),
             ids: progress.ids,
             memory,

@@ -15,7 +15,7 @@ use super::events::{Column, Event, Events};
 use super::read::{Found, Reached};
 use super::service::LiveService;
 use super::subscriber::{Progress, Subscriber};
-use crate::consensus::too_late;
+use crate::consensus::{View, too_late};
 use crate::handler::{CallContext, OpensStream};
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 
@@ -65,15 +65,10 @@ impl OpensStream for SubscribeRequest {
     type Stream = Subscription;
 
     async fn open(self, service: &LiveService, context: CallContext<'_>) -> Result<Subscription> {
-        self.start.check()?;
-        let call = context.call;
+        let deadline = context.call.deadline;
         let subscriber = Subscriber::new(service, &context, self.select, self.start)?;
-        let view = service.consensus.linearizable_view(call.deadline).await?;
-        let begun = subscriber.begin(view, self.start, call.deadline);
-        Ok(Subscription {
-            progress: begun.await.map_err(forbidden)?,
-            subscriber,
-        })
+        let view = service.consensus.linearizable_view(deadline).await?;
+        Subscription::begin(subscriber, view, deadline).await
     }
 }
 
@@ -84,6 +79,20 @@ pub struct Subscription {
 }
 
 impl Subscription {
+    /// Opens a subscription in a state that has all writes from before its request.
+    pub(super) async fn begin(
+        subscriber: Subscriber,
+        view: View,
+        deadline: Instant,
+    ) -> Result<Subscription> {
+        let view = subscriber.service.planning.counted(view);
+        let begun = subscriber.begin(view, subscriber.start, deadline);
+        Ok(Subscription {
+            progress: begun.await.map_err(forbidden)?,
+            subscriber,
+        })
+    }
+
     /// Returns the log index at which the subscription began.
     pub fn opened_at(&self) -> LogIndex {
         self.progress.opened_at
@@ -132,7 +141,7 @@ impl Subscription {
         } = self;
         let (service, user) = (&subscriber.service, &subscriber.caller.user);
         let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
-        let view = service.consensus.local_view();
+        let view = service.planning.counted(service.consensus.local_view());
         let mut found = Found::default();
         progress.is_idle = false;
         if let Some(reason) = progress.reset {
@@ -167,13 +176,13 @@ impl Subscription {
             }
             return Ok(events.unless_empty());
         }
-        let position = progress.position;
+        let (position, searched) = (progress.position, progress.searched);
         let mut reached = Reached::Part(position);
         let mut ready = progress.ready_at_once.map(|earliest| (position, earliest));
         if ready.is_none() {
             subscriber.renew(&log, &followed);
             let (state, read_log) = (Arc::clone(&view.state), log.clone());
-            let read = move || followed.changes(&*state, &read_log, position);
+            let read = move || followed.changes(&*state, &read_log, position, searched);
             (found, reached) = service.evaluate(user, deadline, read).await?;
         }
         if matches!(reached, Reached::End) && !progress.is_ready {
@@ -188,14 +197,7 @@ impl Subscription {
         };
         progress.ready_at_once = None;
         progress.is_ready |= ready.is_some();
-        match reached {
-            Reached::Part(position) => progress.position = position,
-            Reached::End => {
-                progress.position = Version::end_of(view.index);
-                progress.is_idle = true;
-            }
-            Reached::Reset(reason) => drop(progress.end(reason)),
-        }
+        progress.advance(&reached, view.index);
         Ok(events.unless_empty())
     }
 }

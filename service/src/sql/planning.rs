@@ -24,6 +24,8 @@ use super::temporary::TemporarySessions;
 use crate::access::Accounts;
 use crate::call::Call;
 use crate::consensus::{Consensus, View};
+use crate::counted::counted;
+use crate::counters::Metrics;
 
 /// The state that the statements of one request share. The next request of the same client begins
 /// with a new one.
@@ -45,6 +47,7 @@ pub struct Planning {
     accounts: Accounts,
     consensus: Consensus,
     temporary: TemporarySessions,
+    metrics: Arc<Metrics>,
 }
 
 impl Planning {
@@ -54,6 +57,7 @@ impl Planning {
         accounts: Accounts,
         catalog: Catalog,
         planner: Arc<Planner>,
+        metrics: Arc<Metrics>,
     ) -> Planning {
         let temporary = TemporarySessions::new(consensus.clone(), catalog, Arc::clone(&planner));
         Planning {
@@ -61,7 +65,14 @@ impl Planning {
             accounts,
             consensus,
             temporary,
+            metrics,
         }
+    }
+
+    /// Returns the same view, whose reads count like those of statements.
+    pub fn counted(&self, view: View) -> View {
+        let state = counted(view.state, &self.metrics);
+        View { state, ..view }
     }
 
     /// Returns the sessions with temporary tables.
@@ -89,6 +100,7 @@ impl Planning {
             user: self.accounts.account(&*view.state, caller)??,
             temporary: self.temporary.of_call(view, call)?,
             planner: Arc::clone(&self.planner),
+            metrics: Arc::clone(&self.metrics),
             namespace: request.namespace.clone(),
             now: self.consensus.raft().now().wall_time,
             sequences: Arc::clone(&request.sequences),
@@ -126,6 +138,7 @@ pub struct StatementSession {
     /// The time zone in which the statement must run, see [`sql::time_zone`].
     pub time_zone: TimeZone,
     planner: Arc<Planner>,
+    metrics: Arc<Metrics>,
     temporary: Option<Arc<Found<Namespace>>>,
     uploads: Option<Arc<Uploads>>,
     ip: Option<String>,
@@ -146,6 +159,7 @@ impl StatementSession {
         params: &[Param],
         in_transaction: bool,
     ) -> sql::Result<Plan> {
+        let state = counted(state, &self.metrics);
         let (planner, mut session) = (&self.planner, self.for_planner(&*state)?);
         if !statement.is_read() {
             let inner = match statement {
@@ -169,6 +183,7 @@ impl StatementSession {
         statement: &Statement,
         params: &[Param],
     ) -> sql::Result<RowStream> {
+        let state = counted(state, &self.metrics);
         let session = self.for_planner(&*state)?;
         self.planner
             .stream(state, statement, &session, params)
@@ -255,7 +270,7 @@ impl StatementSession {
         &self,
         state: &Arc<dyn Snapshot>,
         select: &sql::LiveSelect,
-    ) -> sql::Result<(sql::LiveQuery, Vec<storage::KeyRange>)> {
+    ) -> sql::Result<(sql::LiveQuery, sql::LiveKeys)> {
         // The condition runs in no statement, so it cannot take numbers from sequences.
         let session = Session {
             sequences: None,

@@ -40,7 +40,7 @@ pub use pg_catalog::{
 };
 pub use pg_catalog::{array_of as pg_array_of, element_of as pg_element_of};
 pub use select::explained::plan_as_rows;
-pub use select::live::{LiveFilter, LiveQuery, LiveRow, LiveSelect};
+pub use select::live::{LiveFilter, LiveKeys, LiveQuery, LiveRow, LiveSelect};
 pub use select::locked_tables::LockedTable;
 pub use select::new_tables::Declared;
 pub use select::streamed::{ArrowWriter, Portion, RowStream};

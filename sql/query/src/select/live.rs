@@ -1,9 +1,11 @@
 //! The query of a subscription: one table, some of its columns, and a condition that each row can
 //! be tested for on its own. It gives the same rows and values as SELECT.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use datafusion::logical_expr::Expr as Filter;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use sql_catalog::catalog::Found;
 use sql_catalog::expiry::Expiry;
@@ -30,7 +32,7 @@ use types::{Error, ErrorCode, SqlState};
 use super::plain_select::PlainSelect;
 use crate::corrections::failure::{Phase, refusal};
 use crate::engine::QueryEngine;
-use crate::tables::keys::bare;
+use crate::tables::keys::{TableKeys, bare};
 use crate::tables::ranges;
 use crate::tables::stored_rows::{corrupt, owner};
 use crate::writes::eval::CompiledExpr;
@@ -73,6 +75,13 @@ pub struct LiveQuery {
     /// The positions in the table of the selected columns.
     pub selected: Vec<usize>,
     condition: Option<CompiledExpr>,
+}
+
+/// Finds the first rows of a [`LiveQuery`] by the keys of its table.
+#[derive(Debug)]
+pub struct LiveKeys {
+    keys: Arc<TableKeys>,
+    filters: Vec<Filter>,
 }
 
 /// A row that satisfies the condition of a [`LiveQuery`].
@@ -152,8 +161,7 @@ fn of_query(query: &ast::Query) -> Option<Parsed> {
 }
 
 impl QueryEngine {
-    /// Checks a subscription. Also returns the ranges of keys that have all matching rows in
-    /// `read`, in ascending order.
+    /// Checks a subscription. Reads no rows.
     ///
     /// # Errors
     /// `NOT_FOUND`, `PERMISSION_DENIED`, `INVALID_INPUT`, and `INVALID_SQL` for a bad condition.
@@ -162,7 +170,7 @@ impl QueryEngine {
         read: &Arc<dyn Snapshot>,
         select: &LiveSelect,
         session: &Session<'_>,
-    ) -> Result<(LiveQuery, Vec<KeyRange>)> {
+    ) -> Result<(LiveQuery, LiveKeys)> {
         let parsed = select.parse()?;
         let found = self.live_table(&**read, &parsed.table)?;
         let table = &found.record;
@@ -197,14 +205,13 @@ impl QueryEngine {
             (filters, condition) = (split_conjunction_owned(filter), Some(compiled));
         }
         let keys = self.keys_of(table, session)?;
-        let ranges = ranges::row_ranges(&**read, table, &keys, owner, &filters)?.ranges;
         let query = LiveQuery {
             owner: owner.map(str::to_owned),
             table: found,
             selected,
             condition,
         };
-        Ok((query, ranges))
+        Ok((query, LiveKeys { keys, filters }))
     }
 
     fn live_table(&self, read: &dyn Read, name: &QualifiedName) -> Result<Found<Table>> {
@@ -254,6 +261,47 @@ fn name_user(condition: &mut Expr, user: &str) {
 
 fn invalid(message: &str) -> Error {
     Error::new(ErrorCode::InvalidSql, message)
+}
+
+impl LiveKeys {
+    /// Returns ranges of keys that have all matching rows, in ascending order.
+    ///
+    /// # Errors
+    /// If the storage fails, and those of the limits on work.
+    pub fn ranges(&self, query: &LiveQuery, read: &dyn Snapshot) -> Result<Vec<KeyRange>> {
+        let (table, owner) = (&query.table.record, query.owner.as_deref());
+        Ok(ranges::row_ranges(read, table, &self.keys, owner, &self.filters)?.ranges)
+    }
+
+    /// Returns the keys of the last `count` matching rows, in ascending order.
+    ///
+    /// # Errors
+    /// Those of [`LiveKeys::ranges`] and of [`LiveFilter::row`].
+    pub fn last(
+        &self,
+        query: &LiveQuery,
+        read: &dyn Snapshot,
+        count: usize,
+    ) -> Result<Vec<KeyRange>> {
+        let (table, owner) = (&query.table.record, query.owner.as_deref());
+        let (filter, expiry) = (query.filter()?, Expiry::of(read, table)?);
+        let mut last: BTreeSet<Vec<u8>> = BTreeSet::new();
+        for path in ranges::descending_paths(read, table, &self.keys, owner, &self.filters)? {
+            for pair in path.rows_in(read, table) {
+                let (key, stored) = pair?;
+                if last.len() == count && last.first().is_none_or(|first| key < *first) {
+                    break;
+                }
+                if filter.selected(&expiry, &key, &stored)?.is_some() {
+                    last.insert(key);
+                }
+                if last.len() > count {
+                    last.pop_first();
+                }
+            }
+        }
+        Ok(last.into_iter().map(KeyRange::only).collect())
+    }
 }
 
 /// Tests the stored rows of one [`LiveQuery`].
@@ -309,6 +357,14 @@ impl LiveFilter<'_> {
         Ok(Some(LiveRow { version, values }))
     }
 
+    /// Returns a stored row if SELECT would return it.
+    fn selected(&self, expiry: &Expiry, key: &[u8], stored: &[u8]) -> Result<Option<LiveRow>> {
+        match expiry.has_expired(stored) {
+            true => Ok(work::step(1).map(|()| None)?),
+            false => self.row(key, stored),
+        }
+    }
+
     /// Calls `visit` with the key of each row in a range, and with the row if SELECT would return
     /// it, until `visit` returns false. Returns true if the range has ended.
     ///
@@ -318,16 +374,12 @@ impl LiveFilter<'_> {
         &self,
         read: &dyn Read,
         range: &KeyRange,
-        direction: Direction,
         mut visit: impl FnMut(Vec<u8>, Option<LiveRow>) -> Result<bool>,
     ) -> Result<bool> {
         let expiry = Expiry::of(read, &self.query.table.record)?;
-        for pair in read.scan(range, direction) {
+        for pair in read.scan(range, Direction::Forward) {
             let (key, stored) = pair?;
-            let row = match expiry.has_expired(&stored) {
-                true => work::step(1).map(|()| None)?,
-                false => self.row(&key, &stored)?,
-            };
+            let row = self.selected(&expiry, &key, &stored)?;
             if !visit(key, row)? {
                 return Ok(false);
             }

@@ -1,21 +1,34 @@
 //! `system.consumer_groups`: the backlog, the counters and the options of consumer groups.
+//! A query that names its topic or its group reads only those.
 
-use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 
+use async_trait::async_trait;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::catalog::Session as DataFusionSession;
+use datafusion::common::{DataFusionError, Result};
+use datafusion::datasource::{TableProvider, TableType};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown};
+use datafusion::physical_plan::ExecutionPlan;
 use sql_catalog::catalog::{Catalog, group_options};
 use sql_catalog::permissions::Permissions;
 use sql_catalog::session::Session;
-use storage::Read;
+use storage::{Read, Snapshot};
 use types::ids::{PartitionId, TopicId, WallTimeUs};
 use types::queue::GroupOptions;
+use types::schema::{Role, Topic};
 use types::value::{DataType, Value};
 
 use super::SystemFacts;
-use super::rows::{Builder, Columns};
+use super::rows::{Builder, Columns, schema_of};
+
+const TOPIC: &str = "topic_id";
+const GROUP: &str = "group_id";
 
 pub(super) const CONSUMER_GROUPS: Columns = &[
-    ("topic_id", DataType::Text),
-    ("group_id", DataType::Text),
+    (TOPIC, DataType::Text),
+    (GROUP, DataType::Text),
     ("partition_id", DataType::Int),
     ("lag", DataType::BigInt),
     ("in_flight", DataType::BigInt),
@@ -52,27 +65,60 @@ pub struct GroupRow {
     pub dropped: u64,
 }
 
-/// Lists the groups of the topics from which the session may consume.
-pub(super) fn consumer_groups(
-    read: &dyn Read,
-    catalog: &Catalog,
-    facts: &dyn SystemFacts,
-    session: &Session<'_>,
-) -> storage::Result<Builder> {
-    let mut table = Builder::new(CONSUMER_GROUPS);
-    let topics = Permissions::new(read, catalog, session).consumable(catalog.all_topics(read)?)?;
-    let topics = topics.iter().map(|topic| (topic.record.id, &topic.record));
-    let topics: BTreeMap<TopicId, _> = topics.collect();
-    let number = |number: u64| Value::BigInt(i64::try_from(number).unwrap_or(i64::MAX));
-    for row in facts.consumer_groups(read, session.now)? {
-        let Some(topic) = topics.get(&row.topic_id) else {
-            continue;
+/// The groups of the topics from which a user may consume.
+pub(super) struct ConsumerGroups {
+    read: Arc<dyn Snapshot>,
+    catalog: Catalog,
+    facts: Arc<dyn SystemFacts>,
+    user: String,
+    role: Role,
+    now: WallTimeUs,
+}
+
+impl ConsumerGroups {
+    pub fn new(
+        read: &Arc<dyn Snapshot>,
+        catalog: &Catalog,
+        facts: &Arc<dyn SystemFacts>,
+        session: &Session<'_>,
+    ) -> ConsumerGroups {
+        ConsumerGroups {
+            read: Arc::clone(read),
+            catalog: catalog.clone(),
+            facts: Arc::clone(facts),
+            user: session.user.to_owned(),
+            role: session.role,
+            now: session.now,
+        }
+    }
+
+    /// Lists the groups with this topic and this name. `None` stands for any.
+    fn rows(&self, topic: Option<&str>, group: Option<&str>) -> storage::Result<Builder> {
+        let (read, catalog): (&dyn Read, _) = (&*self.read, &self.catalog);
+        let topics = match topic {
+            Some(name) => Vec::from_iter(catalog.topic_qualified(read, name)?),
+            None => catalog.all_topics(read)?,
         };
+        let permissions = Permissions::of_user(read, catalog, &self.user, self.role);
+        let mut table = Builder::new(CONSUMER_GROUPS);
+        for topic in topics.iter().map(|found| &found.record) {
+            if permissions.may_consume(topic)? {
+                for row in self.facts.consumer_groups(read, topic, group, self.now)? {
+                    table.rows.push(self.values(topic, row)?);
+                }
+            }
+        }
+        Ok(table)
+    }
+
+    fn values(&self, topic: &Topic, row: GroupRow) -> storage::Result<Vec<Value>> {
+        let read: &dyn Read = &*self.read;
+        let number = |number: u64| Value::BigInt(i64::try_from(number).unwrap_or(i64::MAX));
         let options = group_options(read, topic, &row.group_id)?.map(|found| found.record);
-        let pause_end = options.as_ref().and_then(|of| of.pause_end(session.now));
+        let pause_end = options.as_ref().and_then(|of| of.pause_end(self.now));
         let until = pause_end.filter(|end| *end < WallTimeUs::MAX);
-        let shown = options.map(|options| shown(read, catalog, &options));
-        table.rows.push(vec![
+        let shown = options.map(|options| shown(read, &self.catalog, &options));
+        Ok(vec![
             Value::Text(topic.qualified_name()),
             Value::Text(row.group_id),
             Value::Int(i32::try_from(row.partition_id).unwrap_or(i32::MAX)),
@@ -85,9 +131,65 @@ pub(super) fn consumer_groups(
             Value::Boolean(pause_end.is_some()),
             until.map_or(Value::Null, Value::Timestamp),
             shown.transpose()?.map_or(Value::Null, Value::Text),
-        ]);
+        ])
     }
-    Ok(table)
+}
+
+impl fmt::Debug for ConsumerGroups {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ConsumerGroups")
+    }
+}
+
+#[async_trait]
+impl TableProvider for ConsumerGroups {
+    fn schema(&self) -> SchemaRef {
+        schema_of(CONSUMER_GROUPS)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> Result<Vec<TableProviderFilterPushDown>> {
+        let support = |filter: &&Expr| match required(filter, TOPIC).or(required(filter, GROUP)) {
+            Some(_) => TableProviderFilterPushDown::Inexact,
+            None => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(filters.iter().map(support).collect())
+    }
+
+    async fn scan(
+        &self,
+        state: &dyn DataFusionSession,
+        projection: Option<&[usize]>,
+        filters: &[Expr],
+        _limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let of = |column| filters.iter().find_map(|filter| required(filter, column));
+        let rows = self.rows(of(TOPIC), of(GROUP));
+        let rows = rows.map_err(|error| DataFusionError::External(Box::new(error)))?;
+        rows.table()?.scan(state, projection, &[], None).await
+    }
+}
+
+/// Returns the text if the filter is `column = 'text'`.
+fn required<'a>(filter: &'a Expr, column: &str) -> Option<&'a str> {
+    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else {
+        return None;
+    };
+    match (&**left, op, &**right) {
+        (Expr::Column(of), Operator::Eq, Expr::Literal(value, _))
+        | (Expr::Literal(value, _), Operator::Eq, Expr::Column(of))
+            if of.name == column =>
+        {
+            value.try_as_str()?
+        }
+        _ => None,
+    }
 }
 
 /// Returns the options with their defaults, as JSON text.

@@ -27,7 +27,7 @@ use sql_functions::values::cast;
 use storage::{Read, Snapshot};
 use types::ids::{LogIndex, NodeId, Offset, PartitionId, Term, WallTimeUs};
 use types::job::JobState;
-use types::schema::{Role, TableKind};
+use types::schema::{Role, TableKind, Topic};
 use types::temporary::is_temporary;
 use types::value::{DataType, Value};
 
@@ -37,7 +37,7 @@ use audit::{AUDIT_LOG, AuditLog};
 use constraints::{CONSTRAINTS, constraints};
 use grants::{GRANTS, grants};
 pub use groups::GroupRow;
-use groups::{CONSUMER_GROUPS, consumer_groups};
+use groups::{CONSUMER_GROUPS, ConsumerGroups};
 use row_owners::{ROW_OWNERS, row_owners};
 use rows::{Builder, Columns, access_level, column_default, optional_text};
 use schemas::{SCHEMAS, SEQUENCES, schemas, sequences};
@@ -50,8 +50,14 @@ pub trait SystemFacts: Send + Sync {
     /// Returns the acknowledged offsets of all consumer groups.
     fn topic_offsets(&self, read: &dyn Read) -> storage::Result<Vec<TopicOffsetRow>>;
 
-    /// Returns the partitions of all consumer groups at the time `now`.
-    fn consumer_groups(&self, read: &dyn Read, now: WallTimeUs) -> storage::Result<Vec<GroupRow>>;
+    /// Returns the partitions of one consumer group of a topic, or of all, at the time `now`.
+    fn consumer_groups(
+        &self,
+        read: &dyn Read,
+        topic: &Topic,
+        group: Option<&str>,
+        now: WallTimeUs,
+    ) -> storage::Result<Vec<GroupRow>>;
 
     /// Returns the time at which the server was started.
     fn started_at(&self) -> WallTimeUs;
@@ -268,7 +274,10 @@ pub fn table(
         "users" => users(read, catalog, session),
         "topics" => topics(read, catalog, session),
         "topic_offsets" => topic_offsets(read, catalog, facts, session),
-        "consumer_groups" => consumer_groups(read, catalog, &**facts, session),
+        "consumer_groups" => {
+            let groups = ConsumerGroups::new(snapshot, catalog, facts, session);
+            return Ok(Some(Arc::new(groups)));
+        }
         "cluster" => Ok(cluster(facts, session)),
         "jobs" => jobs(read, catalog),
         "row_owners" => {

@@ -21,6 +21,7 @@ use types::value::{DataType, Value};
 
 use super::implied;
 use super::keys::{IndexKeys, KeyPart, TableKeys, key_of_result};
+use super::reader::Path;
 
 /// Maximum number of key ranges for the filters of a query. Filters that would need more ranges do
 /// not narrow a scan further.
@@ -95,31 +96,68 @@ pub fn row_ranges(
     filters: &[Expr],
 ) -> Result<RowRanges> {
     let by_key = all_bounds(&keys.primary_key, filters);
-    let is_determined =
-        |bound: &Bound| bound.part == 0 && matches!(bound.allows, Allowed::OneOf(_));
-    if !by_key.iter().any(is_determined) {
-        let has_range = by_key.iter().any(|bound| bound.part == 0);
-        let mut lookups: Vec<Lookup<'_>> = keys
-            .indexes
-            .iter()
-            .filter_map(|index| Lookup::new(index, filters))
-            .filter(|lookup| lookup.equal > 0 || !has_range)
-            .collect();
-        lookups.sort_by_key(Lookup::rank);
-        if let Some(lookup) = lookups.pop()
-            && let Some(ranges) = lookup.rows(read, table, owner)?
-        {
-            return Ok(RowRanges {
-                ranges,
-                index: Some(lookup.index.name.clone()),
-            });
-        }
+    if let Some(lookup) = lookups(keys, &by_key, filters).pop()
+        && let Some(ranges) = lookup.rows(read, table, owner)?
+    {
+        return Ok(RowRanges {
+            ranges,
+            index: Some(lookup.index.name.clone()),
+        });
     }
     let prefix = rows::owner_prefix(table.storage_id(), owner);
     Ok(RowRanges {
         ranges: key_ranges(prefix, &keys.primary_key, &by_key),
         index: None,
     })
+}
+
+/// Returns paths that together have every row of `owner` that passes all `filters`. Each has its
+/// rows in descending order of their keys, so that the last rows are found without the others.
+///
+/// # Errors
+/// Those of [`row_ranges`].
+pub fn descending_paths(
+    read: &dyn Snapshot,
+    table: &Table,
+    keys: &TableKeys,
+    owner: Option<&str>,
+    filters: &[Expr],
+) -> Result<Vec<Path>> {
+    let lookups = lookups(keys, &all_bounds(&keys.primary_key, filters), filters);
+    let best = lookups.last().map(Lookup::rank);
+    let mut best = lookups.iter().filter(|lookup| Some(lookup.rank()) == best);
+    let ordered = best.find_map(|lookup| Some((lookup, lookup.descending(&keys.primary_key)?)));
+    let Some((lookup, direction)) = ordered else {
+        let found = row_ranges(read, table, keys, owner, filters)?;
+        return Ok(vec![Path::rows(found.ranges).reversed()]);
+    };
+    let path = |range| Path {
+        direction,
+        entries_of: Some(rows::owner_prefix(table.storage_id(), owner)),
+        ..Path::rows(vec![range])
+    };
+    let prefix = entries_prefix(table, lookup.index, owner);
+    let ranges = key_ranges(prefix, &lookup.index.parts, &lookup.bounds);
+    Ok(ranges.into_iter().map(path).collect())
+}
+
+/// Returns the uses of indexes that are better than the primary key, whose bounds are `by_key`.
+/// The best one is last.
+fn lookups<'a>(keys: &'a TableKeys, by_key: &[Bound], filters: &[Expr]) -> Vec<Lookup<'a>> {
+    let is_determined =
+        |bound: &Bound| bound.part == 0 && matches!(bound.allows, Allowed::OneOf(_));
+    if by_key.iter().any(is_determined) {
+        return Vec::new();
+    }
+    let has_range = by_key.iter().any(|bound| bound.part == 0);
+    let mut lookups: Vec<Lookup<'_>> = keys
+        .indexes
+        .iter()
+        .filter_map(|index| Lookup::new(index, filters))
+        .filter(|lookup| lookup.equal > 0 || !has_range)
+        .collect();
+    lookups.sort_by_key(Lookup::rank);
+    lookups
 }
 
 /// A possible use of an index.
@@ -161,6 +199,32 @@ impl<'a> Lookup<'a> {
         let is_single = self.index.unique && self.equal == self.index.parts.len();
         let is_partial = !self.index.condition.is_empty();
         (is_single, self.equal, self.has_range, is_partial)
+    }
+
+    /// Returns the direction in which each range of entries has its rows in descending order of
+    /// their keys, if there is one. Entries with equal values are sorted by those keys.
+    fn descending(&self, primary_key: &[KeyPart]) -> Option<Direction> {
+        let values = |part| {
+            let here = self.bounds.iter().filter(|bound| bound.part == part);
+            let counts = here.filter_map(|bound| match &bound.allows {
+                Allowed::OneOf(values) => Some(values.len()),
+                _ => None,
+            });
+            counts.min().unwrap_or(1)
+        };
+        // With more combinations of values, a range would contain several of them.
+        if (0..self.equal).map(values).fold(1, usize::saturating_mul) > RANGES_MAX {
+            return None;
+        }
+        let rest = &self.index.parts[self.equal..];
+        let follows_key = |descending: bool| {
+            let mut pairs = rest.iter().zip(primary_key);
+            pairs.all(|(part, key)| part.expr == key.expr && part.order.descending == descending)
+        };
+        if rest.len() <= primary_key.len() && follows_key(false) {
+            return Some(Direction::Reverse);
+        }
+        (rest.len() == primary_key.len() && follows_key(true)).then_some(Direction::Forward)
     }
 
     /// Finds the rows in the index, and returns a range for each. Returns `None` if there are so

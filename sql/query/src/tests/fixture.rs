@@ -82,7 +82,13 @@ impl SystemFacts for Facts {
         }])
     }
 
-    fn consumer_groups(&self, _: &dyn Read, _: i64) -> storage::Result<Vec<GroupRow>> {
+    fn consumer_groups(
+        &self,
+        _: &dyn Read,
+        _: &types::schema::Topic,
+        _: Option<&str>,
+        _: i64,
+    ) -> storage::Result<Vec<GroupRow>> {
         Ok(Vec::new())
     }
 

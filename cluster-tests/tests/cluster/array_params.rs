@@ -1,6 +1,6 @@
 //! An array in the parameters is a JSON value or an SQL array, as its statement requires.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::open_transactions::Open;
 use crate::own::Own;
@@ -87,28 +87,15 @@ async fn an_open_transaction_knows_the_json_columns_of_its_own_tables() {
 }
 
 #[tokio::test]
-async fn one_insert_takes_300_embeddings_and_its_lost_result_is_marked() {
+async fn one_insert_takes_300_embeddings() {
     let own = Own::new().await;
     own.given(&["CREATE TABLE {ns}.t (id INT PRIMARY KEY, v VECTOR(1536))"])
         .await;
     let embedding = json!(vec![-0.012_345_678_901_234_567; 1_536]);
     let rows: Vec<String> = (1..=300).map(|id| format!("({id}, ${id})")).collect();
-    let insert = format!(
-        "INSERT INTO {} VALUES {} RETURNING repeat('x', 300)",
-        own.name("t"),
-        rows.join(", ")
-    );
+    let insert = format!("INSERT INTO {} VALUES {}", own.name("t"), rows.join(", "));
     let body = json!({"sql": insert, "params": vec![&embedding; 300]});
-    let key = own.name("embeddings");
-    let headers = [("Idempotency-Key", &*key), ("Duet-Timeout-Ms", "120000")];
-    for expected in [None, Some(&Value::Bool(true))] {
-        let url = own.root.api().next_url();
-        let reply = own
-            .root
-            .post_with(url, "/v1/api/sql", &body, &headers)
-            .await;
-        assert_eq!(reply.results()[0].get("result_lost"), expected);
-    }
+    own.root.post("/v1/api/sql", &body).await.results();
     let near = own.sql("SELECT id FROM {ns}.t WHERE id = 300 AND v <-> $1 < 0.001");
     let reply = own.root.sql_params(&near, json!([embedding])).await;
     assert_eq!(reply.results()[0]["rows"], json!([[300]]));

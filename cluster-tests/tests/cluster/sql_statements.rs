@@ -551,3 +551,17 @@ async fn a_row_and_the_deletion_of_its_parent_cannot_both_commit() {
     let orphans = "SELECT id FROM {ns}.d WHERE pid NOT IN (SELECT id FROM {ns}.p)";
     assert_eq!(own.root.cells(&own.sql(orphans)).await, json!([]));
 }
+
+#[tokio::test]
+async fn a_repeated_write_says_that_its_large_result_is_lost() {
+    let own = Own::new().await;
+    own.given(&["CREATE TABLE {ns}.t (id INT PRIMARY KEY)"])
+        .await;
+    let insert = own.sql("INSERT INTO {ns}.t VALUES (1) RETURNING repeat('x', 70000)");
+    let key = own.name("lost");
+    for expected in [None, Some(&json!(true))] {
+        let (url, header) = (own.root.api().next_url(), ("Idempotency-Key", &*key));
+        let reply = own.root.sql_on(url, &insert, &[header]).await;
+        assert_eq!(reply.results()[0].get("result_lost"), expected);
+    }
+}

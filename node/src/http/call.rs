@@ -184,12 +184,19 @@ fn check_structure(json: &[u8]) -> Result<()> {
     let (mut outside, mut is_in_string, mut is_escaped) = (0, false, false);
     let mut is_in_number = false;
     for byte in json {
-        is_in_string ^= *byte == b'"' && !is_escaped;
-        is_escaped = *byte == b'\\' && !is_escaped;
-        let was_in_number = is_in_number;
-        is_in_number = matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E');
-        let is_free = is_in_string || (was_in_number && is_in_number) || byte.is_ascii_whitespace();
-        outside += usize::from(!is_free);
+        match *byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' if is_in_string => is_escaped = true,
+            b'"' if is_in_string => is_in_string = false,
+            _ if is_in_string => {}
+            b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E' => {
+                if !is_in_number {
+                    (outside, is_in_number) = (outside + 1, true);
+                }
+            }
+            b' ' | b'\t' | b'\n' | b'\r' => {}
+            other => (outside, is_in_string, is_in_number) = (outside + 1, other == b'"', false),
+        }
     }
     if outside <= most {
         return Ok(());

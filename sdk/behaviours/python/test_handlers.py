@@ -66,12 +66,14 @@ def test_a_handler_that_does_not_run_acks_nothing(root, alice, ns):
     for body in [generator, async_generator, coroutine]:
         alice.sql(ASK, [body.__name__])
         root.worker("questions", "agent", lambda job, body=body: body(job)).run_until_idle()
+    alice.sql(ASK, ["function"])
+    root.worker("questions", "agent", lambda job: coroutine).run_until_idle()
     handlers = [lambda job: None, lambda job: generator(job), forgets_to_await]
     for at, handler in enumerate(handlers):
         alice.sql(ASK, [str(at)])
         work_async(ns, handler)
     errors = list(dead_letters(root).values())
-    assert [error.startswith("TypeError: the handler") for error in errors] == [True] * 6
+    assert [error.startswith("TypeError: the handler") for error in errors] == [True] * 7
 
 
 def test_a_late_write_is_refused(root, alice, ns):

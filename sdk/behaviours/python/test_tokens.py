@@ -1,4 +1,5 @@
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
@@ -13,7 +14,7 @@ from harness import ASK, PASSWORD, REPLY, URLS, WAIT, answers
 WHO = "SELECT current_user AS name"
 
 
-def test_a_failed_token_function_stops_nothing(root, ns):
+def test_a_failed_token_function_stops_nothing(root, ns, monkeypatch):
     root.sql(f"CREATE USER {ns} WITH PASSWORD '{PASSWORD}' ROLE service")
     faults, end, attempts = [], threading.Event(), []
 
@@ -52,6 +53,15 @@ def test_a_failed_token_function_stops_nothing(root, ns):
             assert any(len(rows) == 2 for rows in live)
     end.set()
     assert (faults, attempts) == ([], [1])
+
+    def waits_for_a_person():
+        time.sleep(0.3)
+        return log_in(ns)
+
+    # A call of the program waits for as long as the function takes.
+    monkeypatch.setattr("duetdb._transport._TOKEN_CALL_SECONDS", 0)
+    with Client(token=waits_for_a_person, timeout=0.1) as db:
+        assert db.sql(WHO, timeout=WAIT) == [{"name": ns}]
 
 
 def test_a_forgotten_token_changes_the_user(root, alice, ns):

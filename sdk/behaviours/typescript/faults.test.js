@@ -147,6 +147,17 @@ describe("healthy nodes", OPTIONS, () => {
       seen.filter((url) => url.endsWith("/sql")),
       ["/v1/api/sql"],
     );
+
+    // A commit that always fails while its lease is extended is not waiting for an outage.
+    const { alice, ns } = await setUp();
+    await ask(alice, "a");
+    const { url } = await proxy(t, ({ body, response }) => {
+      if (body.includes("hopeless")) response.writeHead(502).end();
+    });
+    const db = new Client(url, { namespace: ns, retrySeconds: 0 });
+    const answer = (job) => job.write(REPLY, [job.attempt === 1 ? "hopeless" : "second"]);
+    work(t, db, answer, { leaseSeconds: 1, concurrency: 1 });
+    assert.equal(await until(async () => (await answers(alice))[0]), "second");
   });
 
   test("an_endless_grace_time_waits", async (t) => {

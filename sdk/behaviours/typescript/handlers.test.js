@@ -114,13 +114,25 @@ describe("handlers", { concurrency: 3 }, () => {
         (options) => root.worker("questions", "agent", () => {}).run(options),
         (options) => root.worker("questions", "agent", () => {}).runUntilIdle(options),
       ];
-      await refuses(calls, [{ as_user: "bob" }, "bob", { timeoutSeconds: "1" }]);
+      await refuses(calls, [{ as_user: "bob" }, "bob", { timeoutSeconds: "soon" }]);
       await refuses(
         [write],
         [{ asUser: "" }, { asUser: null }, { asUser: 0 }, { files: { f: "" } }],
       );
     });
     assert.deepEqual([errors, await answers(alice)], [[], []]);
+
+    // Programs take values from the environment and from rows, and write `condition && value`.
+    for (const idempotencyKey of [7n, 7, "7"]) {
+      await alice.sql(REPLY, ["once"], { idempotencyKey, timeoutSeconds: "30", files: false });
+    }
+    await drain(root, () => {}, { concurrency: "2", graceSeconds: "10" });
+    const changes = alice.follow("messages", { last: 0n, where: false });
+    assert.deepEqual(
+      [(await changes.next()).value.kind, await answers(alice)],
+      ["ready", ["once"]],
+    );
+    await changes.return();
   });
 
   test("a_job_writes_files", async () => {
@@ -138,6 +150,11 @@ describe("handlers", { concurrency: 3 }, () => {
       ["good 42"],
     );
     assert.equal(await (await alice.download("messages", rows[0].attachment)).text(), "content");
+
+    // Beside the files of `sql`, a parameter has the type of its place.
+    const dated = `${sql.replace("($2 + 1)::text", "$2")} RETURNING body`;
+    const stored = await alice.sql(dated, ["", new Date(0)], { files: { f: new Blob(["a"]) } });
+    assert.deepEqual(stored.rows, [{ body: "1970-01-01T00:00:00.000Z" }]);
   });
 
   test("a_long_delay_costs_no_attempt", async () => {

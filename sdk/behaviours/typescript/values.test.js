@@ -13,6 +13,10 @@ describe("values", { concurrency: 3 }, () => {
     const list = [{ role: "user", parts: [{ n: 1 }] }, { role: "agent" }];
     const { rows } = await root.sql("INSERT INTO t VALUES ($1, $2) RETURNING *", [list, list]);
     assert.deepEqual(rows, [{ one: list, many: list }]);
+    const others = ["10115", [1, 2]];
+    const converted = others.map((value) => ({ toJSON: () => value }));
+    const elements = await root.sql("INSERT INTO t (many) VALUES ($1) RETURNING many", [converted]);
+    assert.deepEqual(elements.rows, [{ many: others }]);
   });
 
   test("a_job_gets_json_elements_unchanged", async () => {

@@ -1,6 +1,6 @@
 // The routes for SQL and files, which clients, workers and streams share.
 
-import { DuetError, NotFound, PermissionDenied } from "./errors.js";
+import { NotFound, PermissionDenied } from "./errors.js";
 import type { Request, RequestOptions } from "./request.js";
 import { parts, qualified, result, type Result, type ResultBody, type Statement } from "./sql.js";
 import type { Transport } from "./transport.js";
@@ -62,7 +62,7 @@ export class Api {
   }
 
   /** Runs a statement with files. */
-  async upload(
+  upload(
     statement: Statement,
     files: Record<string, Blob>,
     options: RequestOptions = {},
@@ -77,14 +77,7 @@ export class Api {
     for (const [name, file] of Object.entries(files)) {
       form.set(`file:${name}`, file, (file as Partial<File>).name ?? name);
     }
-    try {
-      return await this.#results(form, options);
-    } catch (error) {
-      // Older nodes refuse a form with types, before they run its statement.
-      const isRefused = error instanceof DuetError && error.code === "INVALID_INPUT";
-      if (!isRefused || !form.has("param_types") || this.defaults.repeat === "never") throw error;
-      return this.upload({ sql, params }, files, options);
-    }
+    return this.#results(form, options);
   }
 
   download(table: string, file: FileCell, user?: string): Promise<Blob> {

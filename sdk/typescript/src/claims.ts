@@ -7,6 +7,7 @@ import type { Statement } from "./sql.js";
 
 /** The most ids that a consume can have. */
 const ABANDONED_MAX = 64;
+const ABANDONED_KEPT = 1024;
 
 /** The requests of a worker that can lease a message. Each has an id. */
 export class Claims {
@@ -26,7 +27,7 @@ export class Claims {
 
   /** Waits for a message, in one attempt. The leader first releases the abandoned claims. */
   async poll(waitSeconds: number): Promise<Delivery> {
-    const [id, listed] = [uniqueId(), this.#abandoned];
+    const [id, listed] = [uniqueId(), this.#abandoned.slice(0, ABANDONED_MAX)];
     const body = {
       topic_id: this.topic,
       group_id: this.group,
@@ -49,13 +50,13 @@ export class Claims {
   }
 
   /** Commits statements that end with an ACK, and leases the next message if one is ready. */
-  async commitAndTake(statements: Statement[]): Promise<Delivery | undefined> {
+  async commitAndTake(api: Api, statements: Statement[]): Promise<Delivery | undefined> {
     const id = uniqueId();
     let hasFailed = false;
     let delivery: Delivery | undefined;
     try {
-      const api = this.api.with({ onFailure: () => (hasFailed = true) });
-      delivery = await api.acknowledge(statements, { next: this.#terms(), claim_id: id });
+      const noting = api.with({ onFailure: () => (hasFailed = true) });
+      delivery = await noting.acknowledge(statements, { next: this.#terms(), claim_id: id });
       return delivery;
     } finally {
       // The response to a repeated commit lacks the message that the first attempt has leased.
@@ -68,6 +69,7 @@ export class Claims {
   }
 
   #abandon(id: string): void {
-    this.#abandoned = [...this.#abandoned, id].slice(-ABANDONED_MAX);
+    // The first claims of an outage are those most likely to have leased something.
+    if (this.#abandoned.length < ABANDONED_KEPT) this.#abandoned.push(id);
   }
 }

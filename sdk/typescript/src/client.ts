@@ -13,6 +13,7 @@ import {
   FILES,
   FLAG,
   FUNCTION,
+  KEY,
   NUMBER,
   OBJECT,
   RECORD,
@@ -75,7 +76,7 @@ const CLIENT = {
   ...TIMES,
   vectors: VECTORS,
 };
-const BATCH = { idempotencyKey: TEXT, timeoutSeconds: NUMBER, signal: SIGNAL };
+const BATCH = { idempotencyKey: KEY, timeoutSeconds: NUMBER, signal: SIGNAL };
 const REQUEST = { body: OBJECT, headers: RECORD, anonymous: FLAG, ...TIMES, signal: SIGNAL };
 const QUERY = { where: either(TEXT, RECORD), columns: TEXTS, last: COUNT };
 
@@ -136,7 +137,9 @@ export class Client {
     const body = statement(sql, params, asUser);
     const request = { headers: once(idempotencyKey), timeoutSeconds };
     const api = await this.#call(signal);
-    const running = files ? api.upload(body, files, request) : api.sql(body, request);
+    // Older nodes refuse a form with types, and programs rely on its values being untyped.
+    const untyped = { sql: body.sql, params: body.params };
+    const running = files ? api.upload(untyped, files, request) : api.sql(body, request);
     return api.result((await running).at(-1));
   }
 

@@ -51,13 +51,18 @@ export class Lease {
   /** True if the cluster has refused the lease. */
   isLost = false;
   readonly #brief: RequestOptions;
+  /** The extensions since the last failure of one. */
+  #extensions = 0;
+  /** The routes for the commit, which ends the lease itself, so the signal must not end it. */
+  readonly #committing: Api;
 
   private constructor(
     private readonly claims: Claims,
     readonly id: string,
     readonly message: Message,
   ) {
-    this.api = claims.api.with({ signal: this.signal });
+    this.#committing = claims.api.with({ successes: () => this.#extensions });
+    this.api = this.#committing.with({ signal: this.signal });
     // A request that is stuck must not use up the lease, so leave time for another attempt.
     const timeoutSeconds = Math.min(Math.max(claims.leaseSeconds / 6, 1), 10);
     this.#brief = { timeoutSeconds, repeat: "evenIfLate" };
@@ -82,11 +87,13 @@ export class Lease {
   /** Extends the lease until it is ended or lost. */
   async keep(): Promise<void> {
     const seconds = this.claims.leaseSeconds;
+    const api = this.api.with({ onFailure: () => (this.#extensions = 0) });
     try {
       for (let extendedAt = now(); ;) {
         await pause(extendedAt + seconds / 3 - now(), this.signal);
         extendedAt = now();
-        await this.#post(this.api, "extend", { lease_seconds: seconds });
+        await this.#post(api, "extend", { lease_seconds: seconds });
+        this.#extensions += 1;
       }
     } catch (error) {
       if (!this.signal.aborted) this.#lose(error);
@@ -103,15 +110,13 @@ export class Lease {
    * the next message, if one is ready and the writes fit into one request.
    */
   async commit(writes: Writes, wantsNext: boolean): Promise<Lease | undefined> {
-    // The commit ends the lease itself, so the signal must not end the wait for its outcome.
-    const { claims } = this;
-    writes.add(this.#own("ACK"));
-    const statements = writes.inOneRequest();
+    const [claims, api] = [this.claims, this.#committing];
+    const statements = writes.finish(this.#own("ACK"));
     if (statements && wantsNext) {
-      return Lease.of(claims, await this.#noticingLoss(claims.commitAndTake(statements)));
+      return Lease.of(claims, await this.#noticingLoss(claims.commitAndTake(api, statements)));
     }
     await this.#noticingLoss(
-      statements ? claims.api.acknowledge(statements) : writes.transact(claims.api, this.signal),
+      statements ? api.acknowledge(statements) : writes.transact(api, this.signal),
     );
     return undefined;
   }

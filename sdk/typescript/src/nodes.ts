@@ -17,6 +17,8 @@ export class Node {
   /** The start of the probes of a silent node, and the ticks since then. */
   doubt: { since: number; ticks: number } | undefined;
   probe: AbortController | undefined;
+  /** True if no other node is left, so that its probe must outlast the requests that fail. */
+  isLastHope = false;
   readonly watches = new Set<Watch>();
 
   constructor(readonly url: string) {}
@@ -52,7 +54,10 @@ export class Nodes {
     if (this.preferred !== node) return;
     const others = this.#others(node);
     this.preferred = others.find((other) => !other.isHung) ?? node;
-    for (const other of others) if (other.isHung) void this.#probe(other);
+    for (const other of others.filter(({ isHung }) => isHung)) {
+      other.isLastHope = this.preferred === node;
+      void this.#probe(other);
+    }
   }
 
   /** Calls `fail` if the node hangs while another responds, until the returned function is called. */
@@ -67,7 +72,7 @@ export class Nodes {
       if (this.all.some((each) => each.watches.size > 0)) return;
       clearInterval(this.#ticker);
       this.#ticker = undefined;
-      for (const each of this.all) each.probe?.abort();
+      for (const each of this.all) if (!each.isLastHope) each.probe?.abort();
     };
   }
 
@@ -107,7 +112,7 @@ export class Nodes {
       // The node stays silent.
     } finally {
       cancel();
-      node.probe = undefined;
+      [node.probe, node.isLastHope] = [undefined, false];
     }
   }
 }

@@ -24,6 +24,8 @@ export interface RequestOptions extends Waiter {
   retrySeconds?: number;
   /** True if an outage does not count towards `retrySeconds`. */
   outlasts?: boolean;
+  /** Counts other requests that have succeeded in a row, which shows that there is no outage. */
+  successes?: () => number;
   /** Called after each failed attempt. */
   onFailure?: () => void;
   /** Default: the client's current user at each attempt. */
@@ -40,6 +42,9 @@ export interface Request extends RequestOptions {
 
 /** The options of the requests of jobs and subscriptions, which only their signal ends. */
 export const LASTING = { isBackground: true, outlasts: true } satisfies RequestOptions;
+
+/** So many failures of a request between successes of others are not caused by an outage. */
+const OWN_FAILURES = 3;
 
 /** Returns true if an error is caused by the state of the cluster, and not by its request. */
 export function isOutage(error: unknown, { repeat }: RequestOptions = {}): boolean {
@@ -63,6 +68,7 @@ export async function repeated<T>(
 ): Promise<T> {
   const pass = nodes.all.length;
   let [failures, maybeApplied, giveUpAt] = [0, false, Infinity];
+  let [successes, ownFailures] = [request.successes?.() ?? 0, 0];
   for (;;) {
     request.signal?.throwIfAborted();
     try {
@@ -80,7 +86,11 @@ export async function repeated<T>(
       if (lacksToken && (isHopeless || !request.isBackground)) {
         throw withOutcome(error.cause, maybeApplied);
       }
-      const waitsForCluster = request.outlasts && isOutage(error, request);
+      const earlier = successes;
+      successes = request.successes?.() ?? 0;
+      if (successes !== earlier) ownFailures = successes > earlier ? ownFailures + 1 : 0;
+      const waitsForCluster =
+        request.outlasts && isOutage(error, request) && ownFailures < OWN_FAILURES;
       giveUpAt = waitsForCluster ? Infinity : Math.min(giveUpAt, now() + request.retrySeconds);
       request.onFailure?.();
       if (isHopeless || now() >= giveUpAt || !mayRepeat(request, error)) {

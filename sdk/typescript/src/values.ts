@@ -63,7 +63,9 @@ export function json(value: unknown): string {
 /** Returns an element of an array. An object stays one, so that the array can be JSON. */
 function element(value: unknown): unknown {
   const [cell] = encode(value);
-  return typeof cell === "string" && typeName(value) === "Object" ? JSON.parse(cell) : cell;
+  // Any other result of `toJSON` needs its text to be an element of a JSONB[].
+  const isObject = typeName(value) === "Object" && typeof cell === "string" && cell[0] === "{";
+  return isObject ? JSON.parse(cell) : cell;
 }
 
 /** Returns a parameter as JSON, and its SQL type if the JSON does not show it. */

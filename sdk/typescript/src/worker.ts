@@ -140,7 +140,7 @@ export class Worker<R = Row> {
     while (!this.#isStopping) {
       const wasIdle = this.#jobs.size === 0;
       if (this.#hasRoom && (await this.#take(0))) continue;
-      if (wasIdle && this.#hasRoom) return;
+      if (wasIdle && this.#hasRoom && !this.#claims.hasAbandoned) return;
       if (wasIdle || this.#jobs.size > 0) await this.#endOfJob(RECHECK_SECONDS);
     }
   }

@@ -57,10 +57,16 @@ export class Writes {
     }
   }
 
-  /** Returns the statements if one request can have them all. */
-  inOneRequest(): Statement[] | undefined {
+  /** Adds the acknowledgement. Returns the statements if one request can have them all. */
+  finish(ack: Statement): Statement[] | undefined {
+    this.add(ack);
     const [first, second] = this.#parts;
-    return second || first?.files ? undefined : first?.statements;
+    if (!second) return first?.statements;
+    // A node takes an ACK only in the first 64 MiB of a transaction.
+    const last = this.#parts.pop();
+    if (last?.statements.pop() && last.statements.length > 0) this.#parts.push(last);
+    this.#parts.unshift({ statements: [ack], characters: 0, sqlBytes: 0 });
+    return undefined;
   }
 
   /** Commits the statements in an open transaction. The signal ends it only before its COMMIT. */

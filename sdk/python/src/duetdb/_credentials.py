@@ -77,10 +77,11 @@ class Credentials:
         if self.current is bearer:
             self.current = None
 
-    async def valid(self, patience: float) -> Bearer:
+    async def valid(self, patience: float, *, gives_up: bool) -> Bearer:
         """Returns the current token, or a new one.
 
-        A function that takes more than `patience` seconds has failed, and is called again.
+        A function that has taken `patience` seconds is called again. With `gives_up`, the wait for
+        it fails then. Otherwise it goes on, because the function may wait for a person.
         """
         if self.current:
             return self.current
@@ -93,7 +94,7 @@ class Credentials:
             call = asyncio.create_task(self._renew(renewal))
             self._calls.add(call)
             call.add_done_callback(self._calls.discard)
-        await asyncio.wait([renewal], timeout=self._asked_at + patience - now)
+        await asyncio.wait([renewal], timeout=self._asked_at + patience - now if gives_up else None)
         if not renewal.done():
             raise TokenFailure(Unavailable(f"no token after {patience} s", retryable=True))
         if isinstance(outcome := renewal.result(), Exception):

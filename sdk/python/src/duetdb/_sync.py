@@ -220,7 +220,7 @@ class Client:
                 result: object = handler(Job(job))  # type: ignore[func-returns-value]
             finally:
                 job._lease.writes.close(HANDLER_RETURNED)
-            check_result(result, "use AsyncClient")
+            check_result(result, "use AsyncClient", has_written=not job._lease.writes.is_empty)
             if inspect.isawaitable(result):
                 raise TypeError("the handler must be a plain function; see AsyncClient")
 

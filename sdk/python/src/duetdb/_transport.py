@@ -30,7 +30,7 @@ _CONNECT_SECONDS = 3.0
 _GRACE_SECONDS = 2.0
 # The longest deadline that the server takes.
 _DEADLINE_MAX_SECONDS = 600
-# A call of the program waits at least this long for the token function, and others at most.
+# The time after which a call of the program, or other work, asks a silent token function again.
 _TOKEN_CALL_SECONDS = 30
 _TOKEN_BACKGROUND_SECONDS = 10
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout)
@@ -158,7 +158,7 @@ class Transport:
         if request.is_background:
             patience = min(self._timeout, _TOKEN_BACKGROUND_SECONDS)
         try:
-            bearer = await self.credentials.valid(patience)
+            bearer = await self.credentials.valid(patience, gives_up=request.is_background)
         except Error as error:
             failure = error
         else:

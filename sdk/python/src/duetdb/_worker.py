@@ -211,7 +211,7 @@ class AsyncWorker:
             work: object = self._handler(job)
             if not inspect.isawaitable(work):
                 raise TypeError("the handler must be an async function; see Client")
-            check_result(await work, "await it")
+            check_result(await work, "await it", has_written=not lease.writes.is_empty)
             return None
         except BaseException as failure:
             return failure

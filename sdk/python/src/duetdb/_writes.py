@@ -41,6 +41,10 @@ class Writes:
     def is_closed(self) -> bool:
         return self._refusal is not None
 
+    @property
+    def is_empty(self) -> bool:
+        return not self._all
+
     def check(self) -> None:
         """Raises LeaseLost if the handler can no longer use its job."""
         if self._refusal is not None:

@@ -313,7 +313,8 @@ def test_an_unreadable_row_stops_nothing(root, ns):
         root.sql("INSERT INTO t VALUES (1, $1, $2)", [huge, [huge, Json(10**5000)]])
         expected = [{"id": 1, "doc": huge, "docs": [huge, 10**5000]}]
         assert next(live) == root.sql("SELECT * FROM t") == job_rows(root) == expected
-    assert root.sql("SELECT $1 AS n", [10**5000])[0]["n"] == 10**5000
+    with pytest.raises(duetdb.Error, match="too many digits"):
+        root.sql("SELECT $1", [10**5000])
 
     # Published texts can be deeper than a column's JSON, and can name any table.
     texts = ["[" * 5000 + "]" * 5000, '{"_table": "a.b", "before": 1, "after": 2}', "7"]

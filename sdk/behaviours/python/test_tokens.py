@@ -98,5 +98,11 @@ def test_a_forgotten_token_changes_the_user(root, alice, ns):
         for ended in [lambda: waiting.result(WAIT), lambda: next(live)]:
             with pytest.raises(duetdb.AuthenticationError, match="another user"):
                 ended()
-        assert (names, answers(db), next(db.live("messages"))) == ([{"name": ns}], [], [])
+        live = db.live("messages")
+        assert (names, answers(db), next(live)) == ([{"name": ns}], [], [])
+        tokens.append(None)
+        db.forget_token()
+        for ended in [lambda: db.sql(WHO), lambda: next(live)]:
+            with pytest.raises(duetdb.AuthenticationError):
+                ended()
     assert answers(alice) == ["retried", "transaction", "with a key"]

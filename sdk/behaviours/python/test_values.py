@@ -22,7 +22,7 @@ def test_a_list_of_objects_is_json(root):
 
 @pytest.mark.parametrize("payload", ["full", "diff"])
 def test_a_job_gets_json_elements_unchanged(root, ns, payload):
-    with_topic(root, ns, "docs JSONB[], grid JSONB[]", payload)
+    with_topic(root, ns, "docs JSONB[], grid JSONB[][]", payload)
     docs, grid = ["10115", 10115, "null", ["1"], {"a": "2"}], [["1", 2], ["true", "{}"]]
     params = [[*map(Json, docs)], [[*map(Json, line)] for line in grid]]
     root.sql("INSERT INTO t VALUES ($1, $2)", params)

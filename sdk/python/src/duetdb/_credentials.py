@@ -43,8 +43,8 @@ class TokenFailure(Unavailable):
 
 def another_user(maybe_applied: bool) -> AuthenticationError:
     """Returns the error of something that began with the token of an earlier user."""
-    message = "the client's token now belongs to another user"
-    return AuthenticationError(message, "TOKEN_EXPIRED", maybe_applied=maybe_applied)
+    message = "the user has signed out, or another user has signed in"
+    return AuthenticationError(message, "INVALID_CREDENTIALS", maybe_applied=maybe_applied)
 
 
 class Credentials:
@@ -56,6 +56,8 @@ class Credentials:
         self._source = source
         self._log_in = log_in
         self.current: Bearer | None = None
+        #: True from `forget` until there is a new token.
+        self.has_forgotten = False
         self._renewal: asyncio.Future[Bearer | Exception] | None = None
         self._asked_at = -math.inf
         self._calls: set[asyncio.Task[None]] = set()
@@ -71,6 +73,7 @@ class Credentials:
         if self.current:
             self.current.is_forgotten = True
         self.current = self._renewal = None
+        self.has_forgotten = True
 
     def refuse(self, bearer: Bearer) -> None:
         """Notes that a node has refused a token."""
@@ -114,7 +117,8 @@ class Credentials:
             return
         if isinstance(outcome, Bearer):
             outcome.is_forgotten = renewal is not self._renewal
-            self.current = self.current if outcome.is_forgotten else outcome
+            if not outcome.is_forgotten:
+                self.current, self.has_forgotten = outcome, False
         renewal.set_result(outcome)
 
     async def _ask(self) -> Bearer:

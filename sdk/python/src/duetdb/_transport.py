@@ -33,6 +33,8 @@ _DEADLINE_MAX_SECONDS = 600
 # The time after which a call of the program, or other work, asks a silent token function again.
 _TOKEN_CALL_SECONDS = 30
 _TOKEN_BACKGROUND_SECONDS = 10
+# The user of a client whose token function has no token after `forget_token`.
+_NOBODY: User = ("", "nobody")
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout)
 
 
@@ -164,6 +166,9 @@ class Transport:
         else:
             self._has_reported_token = False
             return bearer
+        reason = failure.reason if isinstance(failure, TokenFailure) else None
+        if isinstance(reason, AuthenticationError) and self.credentials.has_forgotten:
+            self._change_user(_NOBODY)
         if isinstance(failure, TokenFailure) and not request.is_background:
             if not request.is_in_doubt:
                 raise failure.reason
@@ -186,11 +191,15 @@ class Transport:
                 outcome.maybe_applied = False
                 return outcome
             bearer.user = (ISSUER, _body(outcome)["user"]["id"])
-        if bearer.user != self._user and bearer is self.credentials.current:
-            self._user = bearer.user
+        if bearer is self.credentials.current:
+            self._change_user(bearer.user)
+        return None
+
+    def _change_user(self, user: User) -> None:
+        if user != self._user:
+            self._user = user
             for each in self._nodes.all:
                 each.interrupt(only_streams=True)
-        return None
 
     async def _attempt(
         self, node: Node, request: Request, left: list[Node]

@@ -107,6 +107,8 @@ class AsyncWorker:
             try:
                 await asyncio.wait([working, out_of_time], return_when=asyncio.FIRST_COMPLETED)
                 await asyncio.wait([working], timeout=_LAST_SECONDS)
+                if not working.done():
+                    log.warning("out of time; unfinished messages return when their leases end")
             finally:
                 for task in tasks:
                     task.cancel()

@@ -43,6 +43,8 @@ pub struct StatementBatch<'a> {
     began: Instant,
     /// The transaction in which the statements run, if the call names one that is open.
     pub(super) open: Option<Held>,
+    /// In an open transaction, the statements before this position are in the audit log.
+    pub(super) audited_until: usize,
     /// The locks of the unit that is being committed, if it has had to wait for other writers, and
     /// the time after which it waits no more.
     pub(super) write_locks: Option<(OwnedLocks, Instant)>,
@@ -72,6 +74,7 @@ impl<'a> StatementBatch<'a> {
             claimed: None,
             began: Instant::now(),
             open: None,
+            audited_until: 0,
             write_locks: None,
         }
     }

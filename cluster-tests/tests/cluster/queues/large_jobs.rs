@@ -39,6 +39,33 @@ async fn job<'a>(user: &'a User, id: u32, leased: &Reply) -> Open<'a> {
 }
 
 #[tokio::test]
+async fn the_audit_lines_of_a_request_share_one_entry_and_outlive_a_rollback() {
+    let (_cluster, root) = chat(1, "CREATE CONSUMER GROUP 'g' ON app.work").await;
+    let index = async || {
+        let written = root
+            .sql("PUBLISH INTO app.work (payload) VALUES ('{}')")
+            .await;
+        written.results()[0]["receipt"]["index"].as_u64().unwrap()
+    };
+    let open = Open::begin(&root).await;
+    let before = index().await;
+    let pair = [
+        json!({"sql": "EXECUTE AS USER 'root' (SELECT * FROM app.messages)"}),
+        json!({"sql": "SELECT 1"}),
+    ];
+    let statements: Vec<&Value> = pair.iter().cycle().take(100).collect();
+    let (url, body) = (root.api().next_url(), json!({"statements": statements}));
+    let headers = [("Duet-Transaction", open.id.as_str())];
+    let reply = root.post_with(url, "/v1/api/sql", &body, &headers).await;
+    reply.results();
+    open.sql("ROLLBACK").await.results();
+    let entries = index().await - before;
+    assert!(entries < 25, "{entries} entries");
+    let lines = "SELECT count(*)::int FROM system.audit_log WHERE action = 'EXECUTE AS USER'";
+    assert_eq!(root.cells(lines).await, json!([[50]]));
+}
+
+#[tokio::test]
 async fn a_job_with_a_file_commits_once_while_its_lease_is_extended() {
     let (cluster, root) = chat(3, "CREATE CONSUMER GROUP 'g' ON app.work").await;
     say(&root, "ann", "(1, 'a')").await;

@@ -214,12 +214,7 @@ impl StatementBatch<'_> {
         let current = service.consensus.local_view();
         let session = self.session_in(open, &current)?;
         open.grants.update(Arc::clone(&current.state));
-        let audit = session.audit(&*current.state, statement, self.params(at));
-        let audit = service.checked(audit)?;
-        let is_audited = audit.is_some();
-        // The result may show rows of another user, so the audit log records the statement even if
-        // the transaction is rolled back.
-        self.audit(audit.into_iter().collect(), open.term).await?;
+        let is_audited = self.audit_in(at, (&session, &current), open.term).await?;
         let evaluated = self.evaluate_current(at, open, session, (is_first, is_latest));
         let mut evaluated = evaluated.await?;
         if let Some(first) = evaluated.plan.next_round.take() {
@@ -256,6 +251,31 @@ impl StatementBatch<'_> {
             receipt: None,
             index: open.index,
         })
+    }
+
+    /// Commits a statement's line of the audit log, and returns true if it has one. The result may
+    /// show rows of another user, so the line must outlive a rollback. The lines of the request's
+    /// following statements are in the same commit, because a job can have thousands.
+    async fn audit_in(
+        &mut self,
+        at: usize,
+        (session, current): (&StatementSession, &View),
+        term: Term,
+    ) -> Result<bool, CallFailure> {
+        let line = |at| session.audit(&*current.state, &self.statements[at], self.params(at));
+        let Some(first) = self.service.checked(line(at))? else {
+            return Ok(false);
+        };
+        if at >= self.audited_until {
+            // A statement that is refused reports that when it runs.
+            let following = (at + 1..self.statements.len()).map_while(|at| line(at).ok());
+            let lines: Vec<_> = [Some(first)].into_iter().chain(following).collect();
+            let until = at + lines.len();
+            let lines = lines.into_iter().flatten().collect();
+            self.audit(lines, term).await?;
+            self.audited_until = until;
+        }
+        Ok(true)
     }
 
     /// Locks the rows of a large statement, and runs it as [`StatementBatch::in_rounds`] does.
@@ -297,9 +317,7 @@ impl StatementBatch<'_> {
     /// says so, as in PostgreSQL.
     async fn commit_open(&self, mut held: Held, has_failed: bool) -> Result<Fragment, CallFailure> {
         if has_failed {
-            let mut fragment = self.roll_back_open(held).await?;
-            fragment.json.push_str(render::ROLLED_BACK);
-            return Ok(fragment);
+            return self.roll_back_instead(held).await;
         }
         let id = self.transaction_id().to_owned();
         let service = self.service;
@@ -404,6 +422,13 @@ impl StatementBatch<'_> {
                 })
             }
         }
+    }
+
+    /// Rolls the transaction back for a COMMIT, whose result says so.
+    async fn roll_back_instead(&self, held: Held) -> Result<Fragment, CallFailure> {
+        let mut fragment = self.roll_back_open(held).await?;
+        fragment.json.push_str(render::ROLLED_BACK);
+        Ok(fragment)
     }
 
     /// Rolls the transaction back. Its client has seen the numbers that it took from sequences, so

@@ -9,7 +9,7 @@
 //! have succeeded, so the client does not report it as failed.
 //!
 //! A client with several URLs leaves a node that hangs after about 3 s, and retries the harmless
-//! requests on another one. Any other write keeps waiting for its response until its deadline.
+//! requests on another one. Any other write then ends with an unknown outcome.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), client::Error> {

@@ -164,12 +164,7 @@ impl Sender {
         let timeout = call.options.timeout;
         let timeout = timeout.unwrap_or(self.settings.request_timeout) + call.waits;
         let mut deadline = Deadline::after(timeout, &self.nodes);
-        let mut tries = Tries::new(
-            self.urls().len(),
-            self.settings.rounds,
-            self.retries,
-            call.options,
-        );
+        let mut tries = Tries::new(self.urls().len(), self.settings.rounds, self.retries);
         let mut token_renewed = false;
         loop {
             // If repeating the request is harmless, the outcome of earlier attempts does not
@@ -219,7 +214,7 @@ impl Sender {
                 None => {
                     tries.note(AttemptError::hung(&node), true);
                     tries.hung.push(node.position);
-                    self.retries == Retries::BySender
+                    self.retries == Retries::BySender && call.options.repeatable()
                 }
             };
             if !goes_on {

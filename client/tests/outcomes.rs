@@ -387,24 +387,40 @@ async fn hung() -> (TcpListener, String) {
 }
 
 #[tokio::test]
-async fn a_write_without_a_key_waits_for_a_hung_node_that_other_requests_leave() {
-    let (listener, url) = hung().await;
+async fn a_write_without_a_key_ends_at_a_hung_node_and_is_not_repeated() {
+    let (_listener, url) = hung().await;
     let other = FakeNode::start([success(), success()]).await;
     let duet = client(&[&url, &other.url]);
-    let (insert, patient) = (SqlRequest::new("INSERT"), Duration::from_secs(60));
-    let options = RequestOptions::default().timeout(patient);
-    let resume = async {
-        let (mut socket, _) = listener.accept().await.unwrap();
-        read_request(&mut socket).await;
-        assert_eq!(duet.query("SELECT 1").await.unwrap().url, other.url);
-        answer(&mut socket, 200, r#"{"status":"success"}"#).await;
-    };
-    let (written, ()) = tokio::join!(duet.execute(&insert, &options), resume);
-    assert_eq!(written.unwrap().url, url);
+    let options = RequestOptions::default().timeout(Duration::from_secs(60));
+    let written = duet.execute(&SqlRequest::new("INSERT"), &options).await;
+    let error = written.unwrap_err();
+    assert!(error.maybe_applied(), "{error}");
+    assert!(error.to_string().contains("the node hangs"), "{error}");
+    assert_eq!(duet.query("SELECT 1").await.unwrap().url, other.url);
     let requests = other.requests();
     assert_eq!(requests.len(), 2, "{requests:?}");
     assert!(requests[0].starts_with("GET /v1/api/healthcheck"));
     assert!(!requests[0].contains("authorization"));
+}
+
+#[tokio::test]
+async fn a_node_that_shuts_down_can_complete_a_slow_write() {
+    let (listener, url) = hung().await;
+    let other = FakeNode::start([success()]).await;
+    let node = async move {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        drop(listener);
+        read_request(&mut socket).await;
+        // The write takes longer than the client needs to leave a hung node.
+        tokio::time::sleep(Duration::from_millis(4_500)).await;
+        let body = r#"{"status":"success","results":[],"took":1}"#;
+        answer(&mut socket, 200, body).await;
+    };
+    let duet = client(&[&url, &other.url]);
+    let options = RequestOptions::default().timeout(Duration::from_secs(60));
+    let insert = SqlRequest::new("INSERT");
+    let ((), written) = tokio::join!(node, duet.execute(&insert, &options));
+    assert_eq!(written.unwrap().url, url);
 }
 
 #[tokio::test]

@@ -3,7 +3,9 @@
 //! A deadline cannot tell a slow request from a stopped process. So a node that is silent while a
 //! caller waits for it gets a probe. It hangs if it stays silent while another node responds.
 
+use std::error::Error;
 use std::future::pending;
+use std::io;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -169,11 +171,16 @@ impl Node {
     async fn probe(self) -> Node {
         let url = format!("{}{PROBE_PATH}", self.url());
         loop {
-            let sent = self.all.http.get(&url).send().await;
-            // A proxy reports a node that it cannot reach with a status of 500 or above.
-            if sent.is_ok_and(|response| !response.status().is_server_error()) {
-                self.hear();
-                return self;
+            match self.all.http.get(&url).send().await {
+                // A proxy reports a node that it cannot reach with a status of 500 or above.
+                Ok(response) if !response.status().is_server_error() => {
+                    self.hear();
+                    return self;
+                }
+                // A node that shuts down refuses connections while it completes its requests. It
+                // does not hang, but no request can move to it.
+                Err(error) if is_refused(&error) => self.hear(),
+                _ => {}
             }
             sleep(PROBE_PAUSE).await;
         }
@@ -197,6 +204,13 @@ impl Node {
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.all.states[self.position].0)
     }
+}
+
+/// Returns true if nothing listens at the address. The port of a hung node stays open.
+fn is_refused(error: &reqwest::Error) -> bool {
+    std::iter::successors(error.source(), |&cause| cause.source())
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
 }
 
 /// Waits in steps, so that a stall of this process counts as only one of them.

@@ -6,7 +6,7 @@ use api::ReceivedError;
 use tokio::time::Instant;
 
 use super::nodes::{Node, Nodes};
-use crate::{Error, RequestOptions, UnknownCause};
+use crate::{Error, UnknownCause};
 
 /// Pause after the first pass over all nodes. It doubles after each pass, up to [`PAUSE_MAX`].
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
@@ -20,8 +20,7 @@ pub const HANGS: &str = "the node hangs";
 /// Says who repeats a failed request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retries {
-    /// The sender does, if that is safe. Only such a request leaves a hung node: any other would
-    /// end with an unknown outcome, although the node may still respond.
+    /// The sender does, if that is safe.
     BySender,
     /// The caller does, so each request has one attempt.
     ByCaller { leaves_hung: bool },
@@ -108,9 +107,9 @@ pub struct Tries {
 }
 
 impl Tries {
-    pub fn new(nodes: usize, rounds: u32, retries: Retries, options: &RequestOptions) -> Tries {
+    pub fn new(nodes: usize, rounds: u32, retries: Retries) -> Tries {
         let (count_max, leaves_hung) = match retries {
-            Retries::BySender => (nodes * rounds as usize, options.repeatable()),
+            Retries::BySender => (nodes * rounds as usize, true),
             Retries::ByCaller { leaves_hung } => (1, leaves_hung),
         };
         Tries {

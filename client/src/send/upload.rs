@@ -21,7 +21,7 @@ impl Sender {
         let token = self.token().await?;
         let node = self.nodes.preferred();
         let request = self.request(node.url(), &call, Some(&token), left);
-        match attempt(&node, request.multipart(form), left, false).await {
+        match attempt(&node, request.multipart(form), left, true).await {
             Some(Attempt::Answered(answer)) => Ok(answer),
             Some(Attempt::Refused(error) | Attempt::TokenExpired(error)) => {
                 Err(Error::Refused(Box::new(error)))

@@ -18,10 +18,8 @@ use crate::send::Call;
 use crate::topics::once;
 use crate::{Client, Error, RequestOptions};
 
-/// Further time for each statement of a request in an open transaction. One that runs as another
-/// user first commits a line of the audit log.
-const STATEMENT_TIME: Duration = Duration::from_millis(250);
-/// A form gets the time of another statement for each such part of its files.
+/// A form gets this much more time for each [`UPLOAD_STEP_BYTES`] of its files.
+const UPLOAD_STEP_TIME: Duration = Duration::from_millis(250);
 const UPLOAD_STEP_BYTES: usize = 64 * 1024;
 
 #[derive(Serialize)]
@@ -49,12 +47,16 @@ pub async fn commit(
     mut writes: Vec<Write>,
     wants_next: bool,
 ) -> Result<Option<Lease>, Error> {
-    writes.push(Write {
+    // A node takes an ACK only in the first 64 MiB of a transaction.
+    let ack = Write {
         statement: lease.own("ACK"),
         files: Vec::new(),
-    });
+    };
+    writes.insert(0, ack);
     let mut requests = requests(writes);
     if let [Request::Statements(statements)] = &mut requests[..] {
+        // `next` needs it at the end.
+        statements.rotate_left(1);
         return in_one_request(lease, std::mem::take(statements), wants_next).await;
     }
     let (client, mut runs) = (&lease.group.client, 0);
@@ -148,17 +150,6 @@ async fn in_transaction(lease: &Lease, client: Client, requests: &[Request]) -> 
 }
 
 async fn send(client: &Client, request: &Request, options: &RequestOptions) -> Result<(), Error> {
-    let steps = match request {
-        Request::Statements(statements) => statements.len(),
-        Request::Form(write) => {
-            let bytes: usize = write.files.iter().map(|file| file.content.len()).sum();
-            bytes / UPLOAD_STEP_BYTES
-        }
-    };
-    let further = STATEMENT_TIME * u32::try_from(steps).unwrap_or(u32::MAX);
-    let timeout = client.inner.request_timeout() + further;
-    let timeout = timeout.min(Duration::from_millis(DEADLINE_MAX_MS));
-    let options = &options.clone().timeout(timeout);
     match request {
         Request::Statements(statements) => {
             let body = Statements { statements };
@@ -166,6 +157,11 @@ async fn send(client: &Client, request: &Request, options: &RequestOptions) -> R
             sent.await.map(drop)
         }
         Request::Form(Write { statement, files }) => {
+            let bytes: usize = files.iter().map(|file| file.content.len()).sum();
+            let steps = u32::try_from(bytes / UPLOAD_STEP_BYTES).unwrap_or(u32::MAX);
+            let timeout = client.inner.request_timeout() + UPLOAD_STEP_TIME * steps;
+            let timeout = timeout.min(Duration::from_millis(DEADLINE_MAX_MS));
+            let options = &options.clone().timeout(timeout);
             let request = SqlRequest {
                 params: statement.params.clone(),
                 ..SqlRequest::new(&statement.sql)

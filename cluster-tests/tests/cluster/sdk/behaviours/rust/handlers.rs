@@ -135,8 +135,7 @@ async fn a_large_job_commits() {
     let worker = app.worker(|_| {});
     let handler = async |job: Job| {
         if id(&job) == "writes" {
-            // A write as the message's user would also wait for a line of the audit log.
-            (0..1_001).for_each(|_| job.write_as_worker(REPLY, vec!["writes".into()]));
+            (0..1_001).for_each(|_| job.write(REPLY, vec!["writes".into()]));
             job.write_as_worker(LOCK, vec![]);
             job.write("INSERT INTO app.questions (id) VALUES ('vectors')", vec![]);
             return Ok(());

@@ -1,13 +1,32 @@
 # Alert rules for Prometheus: `rule_files: [alerts.yml]`. The descriptions say what to check first.
 #
-# The first rule detects nodes that cannot be reached. It expects a Prometheus job whose name
-# contains "duet".
+# Give each cluster a Prometheus job of its own, with any name. To test a change, run
+# `promtool test rules *_test.yml`.
 
 groups:
   - name: duet
     rules:
+      # 1 for a target whose last response came from Duet, and 0 if another program has taken its
+      # address. The rule reads its own result, so it remembers a target for as long as it is down.
+      # The last line finds nodes that were already down when the rules were loaded.
+      - record: duet:target:known
+        expr: >-
+          (up == 1 and on (job, instance) duet_ready)
+          or (1 - up) * last_over_time(duet:target:known[1d])
+          or (1 - up == 1 and on (job, instance) last_over_time(duet_ready[1d]))
+
+      # 1 for a job that scrapes a cluster. A job stays known while all its targets are down,
+      # because pods return with new addresses. The job "duet" counts even if it never responded.
+      - record: duet:job:known
+        expr: >-
+          group by (job) (duet:target:known == 1 or up{job="duet"} == 0)
+          or (last_over_time(duet:job:known[1d]) and on (job) max by (job) (up) == 0)
+
+      # A target that never responded may be another program, so the name of its job decides.
       - alert: DuetNodeDown
-        expr: up{job=~".*duet.*"} == 0
+        expr: >-
+          (up == 0 and duet:target:known == 1)
+          or (up{job=~".*duet.*"} == 0 and on (job) duet:job:known)
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -15,6 +34,17 @@ groups:
           description: >-
             A cluster of three nodes tolerates one failure. Restart or replace the node
             (docs/operations.md, "A node is lost").
+
+      # If the targets vanish from service discovery, this fires for one day.
+      - alert: DuetAllNodesDown
+        expr: last_over_time(duet:job:known[1d]) unless on (job) duet_ready
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} responds"
+          description: >-
+            Check that the nodes are running, and that Prometheus lists and reaches them. Start
+            stopped nodes with their data (docs/operations.md, "The quorum is lost").
 
       - alert: DuetNotReady
         expr: duet_ready == 0
@@ -198,6 +228,67 @@ groups:
             Its workers are down or too few. `duet topic lag` shows the partitions. Adjust the
             threshold to your workload.
 
+      # Only ready nodes count, because messages keep aging in the state of a disconnected node.
+      - alert: DuetMessagesOld
+        expr: >-
+          max by (job, topic, group)
+          (duet_topic_group_oldest_waiting_seconds and on (job, instance) duet_ready == 1) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A message of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for
+            {{ $labels.group }}
+          description: >-
+            Check with `duet topic groups` whether the group is paused, has no workers, or keeps
+            failing on one message (docs/topics.md, "Watching groups"). Adjust the threshold to your
+            workload.
+
+      # The counters of groups are replicated, so the next two rules compare the highest value of
+      # all nodes with that of 15 minutes ago. Unlike increase(), this notices a series that begins
+      # above 0: it counts from 0 if the cluster already reported its topics at that time.
+      - alert: DuetDeadLetters
+        expr: >-
+          sum by (job, topic, group) (
+          max by (job, topic, group, partition) (duet_topic_group_dead_lettered_total)
+          - (max by (job, topic, group, partition)
+          (last_over_time(duet_topic_group_dead_lettered_total[1h] offset 15m))
+          or 0 * max by (job, topic, group, partition) (duet_topic_group_dead_lettered_total)
+          and on (job) duet_topic_leases offset 15m) > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} has {{ $value }} new dead letters from {{ $labels.topic }}"
+          description: >-
+            Read the errors in the group's dead-letter topic, fix their cause, and return the
+            messages with REDRIVE (docs/topics.md, "Dead letters").
+
+      - alert: DuetMessagesDropped
+        expr: >-
+          sum by (job, topic, group) (
+          max by (job, topic, group, partition) (duet_topic_group_dropped_total)
+          - (max by (job, topic, group, partition)
+          (last_over_time(duet_topic_group_dropped_total[1h] offset 15m))
+          or 0 * max by (job, topic, group, partition) (duet_topic_group_dropped_total)
+          and on (job) duet_topic_leases offset 15m) > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} has dropped {{ $value }} messages of {{ $labels.topic }}"
+          description: >-
+            The group gave them up without a dead-letter topic, or retention or CLEAR TOPIC removed
+            them first. Check its workers, its max_deliveries and the topic's retention
+            (docs/topics.md, "Consumer groups").
+
+      - alert: DuetChunksMissing
+        expr: duet_files_missing_chunks > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks {{ $value }} parts of files"
+          description: >-
+            A new node may still be copying them. If the number does not fall, the node's disk is
+            full or no reachable node has them. Run `duet cluster doctor`, and remove no node
+            meanwhile (docs/operations.md, "Remove a node").
+
       - alert: DuetSnapshotsFail
         expr: increase(duet_raft_snapshot_send_failures_total[30m]) > 2
         labels: {severity: warning}
@@ -208,7 +299,7 @@ groups:
             needs free disk space for a second copy of the state.
 
       - alert: DuetFileDescriptors
-        expr: process_open_fds{job=~".*duet.*"} / process_max_fds{job=~".*duet.*"} > 0.8
+        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) duet_ready
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -45,6 +45,10 @@ fn prometheus_reads_the_alert_rules() {
     promtool.args(["check", "rules"]);
     let said = agrees(promtool.arg(deploy("monitoring/alerts.yml")));
     assert!(said.contains("SUCCESS"), "{said}");
+    for file in ["alerts_test.yml", "alerts_days_test.yml"] {
+        let tests = deploy("monitoring").join(file);
+        agrees(Command::new("promtool").args(["test", "rules"]).arg(tests));
+    }
 }
 
 #[test]

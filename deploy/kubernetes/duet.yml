@@ -4,8 +4,10 @@
 #   kubectl --namespace duet create secret generic duet \
 #     --from-literal=root-password="$(openssl rand -base64 24)" \
 #     --from-literal=cluster-secret="$(openssl rand -base64 32)"
-#   kubectl --namespace duet apply --filename deploy/kubernetes/duet.yml
+#   sed '/^  bootstrap:/s/no/yes/' deploy/kubernetes/duet.yml |
+#     kubectl --namespace duet apply --filename -
 #   kubectl --namespace duet rollout status statefulset/duet
+#   kubectl --namespace duet apply --filename deploy/kubernetes/duet.yml
 
 apiVersion: v1
 kind: ConfigMap
@@ -14,9 +16,9 @@ metadata:
   labels: {app.kubernetes.io/name: duet}
 data:
   # With "yes", the pod duet-0 bootstraps a cluster if its volume is empty and neither of the other
-  # pods belongs to a cluster. Set it to "no" when the cluster exists. duet-0 then joins like the
-  # others if it loses its volume.
-  bootstrap: "yes"
+  # pods belongs to a cluster. Only the first installation needs that. Keep "no" in this file, so
+  # that duet-0 joins like the others if it loses its volume.
+  bootstrap: "no"
   start.sh: |
     #!/bin/sh
     # Each pod names the two others. A node that belongs to a cluster ignores --bootstrap and

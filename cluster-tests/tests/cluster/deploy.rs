@@ -112,6 +112,17 @@ fn the_unit_can_write_to_the_target_of_its_backups() {
 }
 
 #[test]
+fn only_the_first_installation_on_kubernetes_bootstraps() {
+    const KEY: &str = "  bootstrap: ";
+    assert_eq!(setting(&text("kubernetes/duet.yml"), KEY), "\"no\"");
+    let arguments = setting(&text("README.md"), "sed ");
+    let script = format!("sed {arguments} cat");
+    let mut shell = Command::new("sh");
+    let first = agrees(shell.args(["-c", &script]).current_dir(repository()));
+    assert_eq!(setting(&first, KEY), "\"yes\"");
+}
+
+#[test]
 fn the_image_has_certificate_authorities() {
     let file = text("Dockerfile");
     let (_, last_stage) = file.rsplit_once("\nFROM ").unwrap();

@@ -1,5 +1,6 @@
 # Publishes a release when a tag like v1.2.3 is pushed: archives, Debian packages, their checksums,
 # install.sh, and a container image for both Linux platforms. Cargo.toml must have that version.
+# Nothing is published unless the full tier of tests passes.
 name: release
 on:
   push:
@@ -9,6 +10,9 @@ permissions:
   contents: read
 
 jobs:
+  full:
+    uses: ./.github/workflows/full.yml
+
   build:
     name: ${{ matrix.target }}
     strategy:
@@ -52,7 +56,7 @@ jobs:
 
   image:
     name: image for ${{ matrix.platform }}
-    needs: build
+    needs: [build, full]
     strategy:
       matrix:
         include:
@@ -88,7 +92,7 @@ jobs:
           docker push "$image"
 
   publish:
-    needs: [build, image]
+    needs: [build, full, image]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -142,7 +142,7 @@ async fn a_large_job_commits() {
         }
         let embedding: Value = (0..768).map(|n| 1.0 / f64::from(n + 1_001)).collect();
         let insert = "INSERT INTO app.answers (body, embedding) VALUES ('vectors', $1)";
-        (0..300).for_each(|_| job.write_as_worker(insert, vec![embedding.clone()]));
+        (0..300).for_each(|_| job.write(insert, vec![embedding.clone()]));
         Ok(())
     };
     let kill = async {
@@ -154,8 +154,8 @@ async fn a_large_job_commits() {
     tokio::join!(worker.run_until_idle(handler), kill)
         .0
         .unwrap();
-    let count = "SELECT body, count(*)::int, count(embedding)::int \
-                 FROM app.answers GROUP BY body ORDER BY body";
+    let count = "EXECUTE AS USER 'alice' (SELECT body, count(*)::int, count(embedding)::int \
+                 FROM app.answers GROUP BY body ORDER BY body)";
     let counts = client.query(count).await.unwrap().body.results.remove(0);
     let expected = json!([["vectors", 300, 300], ["writes", 1_001, 0]]);
     assert_eq!(json!(counts.rows), expected);

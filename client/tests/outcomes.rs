@@ -411,7 +411,7 @@ async fn a_node_that_shuts_down_can_complete_a_slow_write() {
         let (mut socket, _) = listener.accept().await.unwrap();
         drop(listener);
         read_request(&mut socket).await;
-        // The write takes longer than the client needs to leave a hung node.
+        // sleep: the write takes longer than the client needs to leave a hung node
         tokio::time::sleep(Duration::from_millis(4_500)).await;
         let body = r#"{"status":"success","results":[],"took":1}"#;
         answer(&mut socket, 200, body).await;

@@ -1,20 +1,22 @@
 //! Retention of the audit log. The leader proposes to remove lines that are too old or too many.
 //!
-//! Lines are counted in parts of [`AUDIT_PART_LINES`], and whole parts are removed. Each node keeps
-//! its own counts. A new leader counts again in the background.
+//! Each [`AuditSection`] has its own task and limit. Lines are counted in parts of
+//! [`AUDIT_PART_LINES`], and whole parts are removed. Each node keeps its own counts. A new leader
+//! counts again in the background.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use storage::Snapshot;
 use storage::keys::catalog as keys;
-use storage::{KeyRange, Snapshot};
-use types::command::{Change, Command, CommandKind, DeleteRange, Envelope, Expectation, Write};
+use types::command::{
+    AuditSection, Change, Command, CommandKind, DeleteRange, Envelope, Expectation, Write,
+};
 use types::ids::{LogIndex, WallTimeUs};
 use types::limits::{
-    AUDIT_INTERVAL_MS, AUDIT_KEEP_MS, AUDIT_LINES_MAX, AUDIT_PART_LINES, AUDIT_SCAN_MAX,
-    RETENTION_PAUSE_MS,
+    AUDIT_INTERVAL_MS, AUDIT_KEEP_MS, AUDIT_PART_LINES, AUDIT_SCAN_MAX, RETENTION_PAUSE_MS,
 };
 
 use super::call::CallFailure;
@@ -33,15 +35,15 @@ struct Part {
     lines: usize,
 }
 
-/// The lines of the audit log that have been counted so far.
+/// The lines of a section that have been counted so far.
 #[derive(Clone, Debug, Default)]
 struct Counted {
     parts: VecDeque<Part>,
     lines: usize,
 }
 
-/// Removes lines by retention for as long as the node runs. Does nothing on a follower.
-pub async fn keep_retention(consensus: Consensus) {
+/// Removes lines from a section for as long as the node runs. Does nothing on a follower.
+pub async fn keep_retention(consensus: Consensus, section: AuditSection) {
     let mut leadership = consensus.leadership_watch();
     let mut counted = Counted::default();
     let mut all_seen = true;
@@ -56,7 +58,7 @@ pub async fn keep_retention(consensus: Consensus) {
             (counted, all_seen) = (Counted::default(), true);
             continue;
         }
-        match round(&consensus, &mut counted).await {
+        match round(&consensus, section, &mut counted).await {
             Ok(seen) => all_seen = seen,
             Err(failure) => {
                 tracing::debug!(?failure, "audit log retention failed; trying again later");
@@ -68,7 +70,11 @@ pub async fn keep_retention(consensus: Consensus) {
 
 /// Counts more lines, and removes the oldest ones if they exceed the limits. Returns true if all
 /// lines were counted.
-async fn round(consensus: &Consensus, counted: &mut Counted) -> Result<bool, CallFailure> {
+async fn round(
+    consensus: &Consensus,
+    section: AuditSection,
+    counted: &mut Counted,
+) -> Result<bool, CallFailure> {
     let raft = consensus.raft();
     let pause = Duration::from_millis(RETENTION_PAUSE_MS);
     if raft.since_wall_jump().is_some_and(|since| since < pause) {
@@ -77,15 +83,15 @@ async fn round(consensus: &Consensus, counted: &mut Counted) -> Result<bool, Cal
     let deadline = Instant::now() + PROPOSE_TIMEOUT;
     let (view, term) = consensus.planning_view(deadline).await?;
     let (state, before) = (Arc::clone(&view.state), std::mem::take(counted));
-    let count = tokio::task::spawn_blocking(move || before.count(&state, AUDIT_SCAN_MAX));
+    let count = tokio::task::spawn_blocking(move || before.count(&state, section, AUDIT_SCAN_MAX));
     let count = count.await.map_err(|_| stopping())?;
     let (mut now_counted, all_seen) = consensus.stored(count)?;
     let keep_us = i64::try_from(AUDIT_KEEP_MS * 1_000).unwrap_or(i64::MAX);
     let oldest = raft.now().wall_time.saturating_sub(keep_us);
-    if let Some(last) = now_counted.remove_due(oldest, AUDIT_LINES_MAX) {
+    if let Some(last) = now_counted.remove_due(oldest, section.lines_max()) {
         let envelope = Envelope {
             term,
-            ..consensus.stored(removal(&*view.state, last))?
+            ..consensus.stored(removal(&*view.state, section, last))?
         };
         consensus.propose(envelope, deadline).await?;
     }
@@ -95,10 +101,15 @@ async fn round(consensus: &Consensus, counted: &mut Counted) -> Result<bool, Cal
 
 impl Counted {
     /// Counts at most `most` more lines. Returns true if there are no more.
-    fn count(mut self, state: &Arc<dyn Snapshot>, most: usize) -> storage::Result<(Counted, bool)> {
-        let mut range = sql::audit::kept(&**state)?;
+    fn count(
+        mut self,
+        state: &Arc<dyn Snapshot>,
+        section: AuditSection,
+        most: usize,
+    ) -> storage::Result<(Counted, bool)> {
+        let mut range = sql::audit::kept(&**state, section)?;
         if let Some(part) = self.parts.back() {
-            range.start = range.start.max(keys::audit(part.last + 1, 0));
+            range.start = range.start.max(keys::audit(section, part.last + 1, 0));
         }
         for (seen, line) in sql::audit::lines(&**state, &range).enumerate() {
             let line = line?;
@@ -144,14 +155,17 @@ impl Counted {
     }
 }
 
-/// Returns the envelope that removes the lines of all entries up to `last`.
-fn removal(state: &dyn Snapshot, last: LogIndex) -> storage::Result<Envelope> {
-    let key = Bytes::from(keys::counter(keys::COUNTER_AUDIT_REMOVED));
-    let (expectation, first) = match sql::audit::removed(state)? {
+/// Returns the envelope that removes the lines of all entries up to `last` from a section.
+fn removal(
+    state: &dyn Snapshot,
+    section: AuditSection,
+    last: LogIndex,
+) -> storage::Result<Envelope> {
+    let key = Bytes::from(keys::audit_removed(section));
+    let (expectation, first) = match sql::audit::removed(state, section)? {
         Some((version, removed)) => (Expectation::version(key.clone(), version), removed + 1),
         None => (Expectation::absent(key.clone()), 0),
     };
-    let KeyRange { start, end } = KeyRange::new(keys::audit(first, 0), keys::audit(last + 1, 0));
     let removed = Change {
         key,
         after: Some(Bytes::copy_from_slice(&last.to_be_bytes())),
@@ -159,8 +173,8 @@ fn removal(state: &dyn Snapshot, last: LogIndex) -> storage::Result<Envelope> {
     };
     let write = Write {
         delete_ranges: vec![DeleteRange {
-            start: start.into(),
-            end: end.unwrap_or_default().into(),
+            start: keys::audit(section, first, 0).into(),
+            end: keys::audit(section, last + 1, 0).into(),
         }],
         changes: vec![removed],
     };
@@ -174,10 +188,12 @@ fn removal(state: &dyn Snapshot, last: LogIndex) -> storage::Result<Envelope> {
 #[cfg(test)]
 mod tests {
     use storage::memory::MemoryEngine;
-    use storage::{Batch, Durability, Engine};
-    use types::schema::AuditRecord;
+    use storage::{Batch, Durability, Engine, KeyRange};
+    use types::command::AuditSection::Main;
+    use types::schema::{AuditRecord, Role};
 
     use super::*;
+    use crate::check::tests::rich::rich_database;
 
     /// Returns an audit log with one line in each of these log entries. The time of a line is the
     /// index of its entry.
@@ -195,7 +211,7 @@ mod tests {
                 subject_user_id: None,
             };
             let json = serde_json::to_vec(&record).expect("JSON");
-            batch.put(keys::audit(index, 0), json);
+            batch.put(keys::audit(Main, index, 0), json);
         }
         write(&engine, batch);
         engine
@@ -225,7 +241,7 @@ mod tests {
 
     fn first(engine: &MemoryEngine) -> Option<LogIndex> {
         let state = engine.snapshot();
-        let kept = sql::audit::kept(&*state).expect("memory");
+        let kept = sql::audit::kept(&*state, Main).expect("memory");
         let first = sql::audit::lines(&*state, &kept).next();
         first.map(|line| line.expect("memory").index)
     }
@@ -238,7 +254,7 @@ mod tests {
         let mut rounds = 0;
         let mut seen_all = all;
         while !seen_all {
-            let count = counted.count(&engine.snapshot(), AUDIT_PART_LINES / 2 + 1);
+            let count = counted.count(&engine.snapshot(), Main, AUDIT_PART_LINES / 2 + 1);
             (counted, seen_all) = count.expect("memory");
             rounds += 1;
         }
@@ -251,15 +267,73 @@ mod tests {
 
         let now = i64::try_from(PART + 1).expect("small");
         assert_eq!(counted.remove_due(now, usize::MAX), Some(PART));
-        let envelope = removal(&*engine.snapshot(), PART).expect("memory");
+        let envelope = removal(&*engine.snapshot(), Main, PART).expect("memory");
         apply(&engine, &envelope);
         assert_eq!(first(&engine), Some(PART + 1));
 
         assert_eq!(counted.remove_due(0, AUDIT_PART_LINES), Some(3 * PART));
-        let envelope = removal(&*engine.snapshot(), 3 * PART).expect("memory");
+        let envelope = removal(&*engine.snapshot(), Main, 3 * PART).expect("memory");
         assert_eq!(envelope.expectations.len(), 1);
         apply(&engine, &envelope);
         assert_eq!(first(&engine), Some(3 * PART + 1));
         assert_eq!(counted.lines, 7);
+    }
+
+    /// Returns the actions of all lines that retention has kept.
+    fn actions(state: &dyn Snapshot) -> Vec<String> {
+        let kept = |section| (section, sql::audit::kept(state, section).unwrap());
+        let ranges = AuditSection::ALL.map(kept);
+        let lines = sql::audit::merged(state, &ranges);
+        lines.map(|line| line.unwrap().record.action).collect()
+    }
+
+    #[test]
+    fn a_flood_of_lines_pushes_out_only_those_of_its_section() {
+        let (use_of_rows, own_email) = ("EXECUTE AS USER", "ALTER USER");
+        for (role, statement, flooded, other) in [
+            (
+                Role::Service,
+                "EXECUTE AS USER 'ann' (DELETE FROM notes WHERE id = 9)",
+                use_of_rows,
+                own_email,
+            ),
+            (
+                Role::Dba,
+                "EXECUTE AS USER 'ann' (DELETE FROM notes WHERE id = 9)",
+                use_of_rows,
+                own_email,
+            ),
+            (
+                Role::User,
+                "ALTER USER ann SET EMAIL 'a@example.org'",
+                own_email,
+                use_of_rows,
+            ),
+        ] {
+            let mut database = rich_database();
+            let mut commands = database.plan_as_ann(role, statement).commands;
+            commands.retain(|command| matches!(command.kind, Some(CommandKind::Audit(_))));
+            let [line] = &commands[..] else {
+                panic!("{commands:?}");
+            };
+            for _ in 0..3 {
+                database.apply(Envelope {
+                    commands: vec![line.clone(); AUDIT_PART_LINES],
+                    ..Envelope::default()
+                });
+            }
+            for section in AuditSection::ALL {
+                let state = database.state();
+                let count = Counted::default().count(&state, section, AUDIT_SCAN_MAX);
+                if let Some(last) = count.unwrap().0.remove_due(0, AUDIT_PART_LINES) {
+                    database.apply(removal(&*state, section, last).unwrap());
+                }
+            }
+            let actions = actions(&*database.state());
+            let count = |action: &str| actions.iter().filter(|kept| *kept == action).count();
+            let counts = [count("GRANT"), count(other), count(flooded)];
+            assert_eq!(counts, [1, 1, AUDIT_PART_LINES], "{role:?}: {statement}");
+            assert_eq!(crate::check::state(database.state()).unwrap(), [""; 0]);
+        }
     }
 }

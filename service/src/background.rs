@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use types::command::AuditSection;
+
 use crate::audit;
 use crate::backup::BackupService;
 use crate::consensus::Consensus;
@@ -34,7 +36,9 @@ impl Background {
         tokio::spawn(topics.clone().remove_unused_groups());
         tokio::spawn(topics.clone().tend_groups());
         tokio::spawn(sql.jobs().clone().send_due_messages());
-        tokio::spawn(audit::keep_retention(self.consensus.clone()));
+        for section in AuditSection::ALL {
+            tokio::spawn(audit::keep_retention(self.consensus.clone(), section));
+        }
         tokio::spawn(sql.jobs().clone().remove_expired_rows());
         tokio::spawn(sql.jobs().clone().run());
         tokio::spawn(sql.temporary().clone().run());

@@ -3,7 +3,7 @@
 
 mod on_node;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::{Arc, LazyLock};
 

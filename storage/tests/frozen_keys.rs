@@ -8,6 +8,7 @@ use storage::keys::encoding::{put_ordered, put_value, take_value};
 use storage::keys::queues::{self, Part};
 use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, catalog, changes, log, meta, rows, topics};
+use types::command::AuditSection;
 use types::enum_type::EnumLabel;
 use types::file::FileId;
 use types::grant::{GrantObject, Grantee};
@@ -70,7 +71,12 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (catalog::node(3), "00010a0000000000000003"),
         (catalog::node_nonce(&[0, 255, 1]), "00010b00ffff010001"),
         (catalog::index_name(7, "i"), "00010c00000007690001"),
-        (catalog::audit(0x0102, 3), "00010d000000000000010200000003"),
+        (catalog::audit(AuditSection::Main, 0x0102, 3), "00010d000000000000010200000003"),
+        (catalog::audit(AuditSection::ExecuteAs, 0x0102, 3), "00013501000000000000010200000003"),
+        (catalog::audit(AuditSection::Unprivileged, 0x0102, 3), "00013502000000000000010200000003"),
+        (catalog::audit_removed(AuditSection::Main), "00010261756469745f72656d6f7665640001"),
+        (catalog::audit_removed(AuditSection::ExecuteAs), "00010261756469745f72656d6f7665645f657865637574655f61730001"),
+        (catalog::audit_removed(AuditSection::Unprivileged), "00010261756469745f72656d6f7665645f756e70726976696c656765640001"),
         (catalog::job(0x0102), "00010e00000102"),
         (catalog::sequence(7, "s"), "00010f00000007730001"),
         (catalog::sequence_position(7, "s"), "00011000000007730001"),
@@ -133,6 +139,15 @@ fn keys_of_the_state_are_frozen() {
         BTreeSet::from(Kind::ALL),
         "state_keys lacks a kind of key"
     );
+}
+
+#[test]
+fn a_key_of_the_audit_log_decodes_to_its_fields() {
+    for section in AuditSection::ALL {
+        let key = catalog::audit(section, 7, 3);
+        assert_eq!(catalog::split_audit(&key), Ok((section, 7, 3)));
+        assert!(catalog::split_audit(&key[..key.len() - 1]).is_err());
+    }
 }
 
 #[test]

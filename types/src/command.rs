@@ -4,12 +4,14 @@
 //! Commands are physical: they consist of keys, bytes and conditions. The planner on the leader has
 //! evaluated everything that needs a clock, random numbers, a schema or SQL.
 
+mod audit;
 mod groups;
 mod queues;
 
 use bytes::Bytes;
 use prost::{Message, Oneof};
 
+pub use self::audit::{Audit, AuditSection, EXECUTE_AS_ACTION};
 pub use self::groups::{
     Ack, Claim, ClearTopic, Extend, GroupId, Nack, Position, Release, ResetGroup, Retain, StartAt,
     Undeliverable,
@@ -56,7 +58,7 @@ use crate::schema::{PayloadMode, RowOp};
 /// - 12 adds `max_bytes` of `Claim` and `undeliverable` of `Release`. Groups count the messages
 ///   that are removed before they are done. `ArrangeGroup` puts a leased message first among those
 ///   of its key, and `TendGroup` repairs options that refer to something dropped. The state marks
-///   the partitions that have messages of users.
+///   the partitions that have messages of users. `Audit` stores its record in its `section`.
 pub const APPLY_VERSION: u32 = 12;
 
 /// The version of apply since which the state has the log index of the last write to each table.
@@ -596,14 +598,6 @@ pub struct RegisterNode {
     /// The requested node id; 0 for any free one.
     #[prost(uint64, tag = "2")]
     pub requested_id: u64,
-}
-
-/// Writes a record of the audit log.
-#[derive(Clone, PartialEq, Message)]
-pub struct Audit {
-    /// [`crate::schema::AuditRecord`] as JSON.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub record: Bytes,
 }
 
 /// States the digest that a majority of the voters had after an entry. A node with another digest

@@ -629,9 +629,13 @@ pub const SENT_ROWS_MAX_BYTES: usize = MIB;
 
 /// Time for which records of the audit log are kept: 90 days.
 pub const AUDIT_KEEP_MS: u64 = 90 * 24 * 3_600_000;
-/// Maximum number of records of the audit log, about 250 bytes each. Beyond: the oldest ones are
-/// removed.
+/// Maximum number of records in the main section of the audit log, about 250 bytes each. Beyond:
+/// the oldest ones of that section are removed.
 pub const AUDIT_LINES_MAX: usize = 5_000_000;
+/// Maximum number of records of EXECUTE AS USER. Beyond: the oldest of them are removed.
+pub const AUDIT_EXECUTE_AS_LINES_MAX: usize = 5_000_000;
+/// Maximum number of other records of roles below `dba`. Beyond: the oldest of them are removed.
+pub const AUDIT_UNPRIVILEGED_LINES_MAX: usize = 5_000_000;
 /// Records of the audit log that are removed together.
 pub const AUDIT_PART_LINES: usize = 1_000;
 /// Records of the audit log that the leader counts in one step.

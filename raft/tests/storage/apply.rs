@@ -19,9 +19,9 @@ use storage::memory::MemoryEngine;
 use storage::{Batch, Durability, Engine};
 use types::ErrorCode;
 use types::command::{
-    APPLY_VERSION, AdvanceSequence, Audit, Change, Command, CommandKind, CompareDigest,
-    DeleteRange, Entry, Envelope, Expectation, RegisterNode, RequireVersion, RouteTarget, RowEvent,
-    Write,
+    APPLY_VERSION, AdvanceSequence, Audit, AuditSection, Change, Command, CommandKind,
+    CompareDigest, DeleteRange, Entry, Envelope, Expectation, RegisterNode, RequireVersion,
+    RouteTarget, RowEvent, Write,
 };
 use types::ids::Version;
 use types::limits::{IDEMPOTENCY_KEEP_MS, IDEMPOTENCY_SWEEP_MAX, NODE_ID_MAX};
@@ -544,19 +544,37 @@ fn no_node_id_above_the_maximum_is_assigned() {
 }
 
 #[test]
-fn audit_records_are_stored_in_log_order() {
-    let mut state = State::default();
-    let audit = |line: &str| {
-        CommandKind::Audit(Audit {
+fn audit_records_are_stored_in_log_order_and_since_version_12_in_their_sections() {
+    use AuditSection::{ExecuteAs, Main, Unprivileged};
+    let audit = |line: &str, section: AuditSection| {
+        Command::from(CommandKind::Audit(Audit {
             record: line.to_owned().into(),
-        })
-        .into()
+            section: section.into(),
+        }))
     };
-    let lines: Vec<Command> = vec![audit("one"), change(&row_key(1), Some(b"x")), audit("two")];
-    state.apply(1, vec![envelope(lines)]);
-    assert_eq!(state.get(&catalog::audit(1, 0)).unwrap(), b"one");
-    assert_eq!(state.version(&row_key(1)), Some(at(1, 1)));
-    assert_eq!(state.get(&catalog::audit(1, 2)).unwrap(), b"two");
+    for (apply_version, second, third) in [(11, Main, Main), (12, ExecuteAs, Unprivileged)] {
+        let mut state = State::default();
+        let commands = vec![
+            audit("one", Main),
+            change(&row_key(1), Some(b"x")),
+            audit("two", ExecuteAs),
+            audit("three", Unprivileged),
+        ];
+        let entry = Entry {
+            apply_version,
+            ..entry(1, vec![envelope(commands)])
+        };
+        state.try_apply(&entry).unwrap();
+        assert_eq!(state.version(&row_key(1)), Some(at(1, 1)));
+        let mut lines = state.dump();
+        lines.retain(|(key, _)| matches!(Kind::of(key), Some(Kind::Audit | Kind::BulkAudit)));
+        let expected = [
+            (catalog::audit(Main, 1, 0), b"one".to_vec()),
+            (catalog::audit(second, 1, 2), b"two".to_vec()),
+            (catalog::audit(third, 1, 3), b"three".to_vec()),
+        ];
+        assert_eq!(lines, expected, "version {apply_version}");
+    }
 }
 
 #[test]

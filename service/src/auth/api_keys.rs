@@ -6,7 +6,7 @@ use bytes::Bytes;
 use sql::Found;
 use types::api_key::{API_KEYS_VERSION, ApiKey};
 use types::cell::timestamp_text;
-use types::command::{Audit, CommandKind, Envelope, Expectation, RequireVersion};
+use types::command::{Audit, AuditSection, CommandKind, Envelope, Expectation, RequireVersion};
 use types::ids::{LogIndex, Term};
 use types::limits::API_KEYS_MAX;
 use types::outcome::Outcome;
@@ -201,6 +201,7 @@ impl AuthService {
         };
         // Serialization cannot fail, because the type has only plain fields.
         let record = serde_json::to_vec(&line).unwrap_or_default().into();
+        let section = AuditSection::Main.into();
         let changed = User {
             api_keys,
             ..User::clone(&user.record)
@@ -215,7 +216,7 @@ impl AuthService {
             commands: vec![
                 CommandKind::RequireVersion(RequireVersion { apply_version }).into(),
                 write(vec![change(user.key.clone(), &changed)?]),
-                CommandKind::Audit(Audit { record }).into(),
+                CommandKind::Audit(Audit { record, section }).into(),
             ],
             idempotency: None,
         };

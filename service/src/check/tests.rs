@@ -1,12 +1,13 @@
 //! Damages a state that has every kind of record, and expects the checker to report it.
 
-mod rich;
+pub(crate) mod rich;
 
 use std::sync::Arc;
 
 use storage::check::under;
 use storage::keys::{Kind, catalog, topics as topic_keys};
 use storage::{Batch, KeyRange, Pair, Read, Snapshot};
+use types::command::AuditSection;
 use types::ids::Version;
 use types::limits::CHECK_VIOLATIONS_MAX;
 
@@ -68,6 +69,7 @@ fn a_missing_record_is_reported_unless_nothing_refers_to_it() {
         Row,
         DeadLetter,
         Staged,
+        BulkAudit,
     ];
     assert_eq!(unnoticed(|_, _| None), alone);
 }
@@ -156,6 +158,16 @@ fn rows_that_violate_their_definition_are_reported() {
         let is_reported = found.iter().any(|text| text.contains(violation));
         assert!(is_reported, "{strict}: {found:#?}");
     }
+}
+
+#[test]
+fn an_audit_line_is_reported_if_the_retention_of_its_own_section_has_passed_it() {
+    let found = after(&rich_state(), |batch| {
+        let last = [&Version::default().to_bytes()[..], &1_000_u64.to_be_bytes()].concat();
+        batch.put(catalog::audit_removed(AuditSection::ExecuteAs), last);
+    });
+    assert_eq!(found.len(), 1, "{found:#?}");
+    assert!(found[0].starts_with("BulkAudit 01"), "{found:#?}");
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>,
         // The checker and the consumers cover these.
         Node | NodeNonce | Audit | Change | LastChange | Tail | DeadLetter | Redriven | Cursor
         | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Idempotency | IdempotencyAge
-        | Staged => return None,
+        | Staged | BulkAudit => return None,
     };
     Some((kind, key, value))
 }

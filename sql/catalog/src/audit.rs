@@ -1,4 +1,5 @@
-//! Reads the audit log from a snapshot, in log order. Retention removes the oldest lines.
+//! Reads the audit log from a snapshot, in log order. Each [`AuditSection`] is a range of keys,
+//! from which retention removes the oldest lines.
 //!
 //! Each line has the time at which its statement was planned. It is at most [`DEADLINE_MAX_MS`]
 //! earlier than the time of the log entry, and never later. The times of log entries ascend, so a
@@ -6,9 +7,10 @@
 
 use std::ops::RangeInclusive;
 
-use storage::keys::{Kind, catalog as keys, encoding};
+use storage::keys::catalog as keys;
 use storage::{Direction, KeyRange, Read};
-use types::ids::{LogIndex, WallTimeUs};
+use types::command::AuditSection;
+use types::ids::{LogIndex, Version, WallTimeUs};
 use types::limits::DEADLINE_MAX_MS;
 use types::schema::AuditRecord;
 
@@ -28,10 +30,13 @@ pub struct Line {
     pub record: AuditRecord,
 }
 
-/// Returns the index of the last log entry whose lines were removed by retention, and the version
-/// of the record that stores this index. Returns `None` if no line was ever removed.
-pub fn removed(read: &dyn Read) -> storage::Result<Option<(types::ids::Version, LogIndex)>> {
-    let key = keys::counter(keys::COUNTER_AUDIT_REMOVED);
+/// Returns the index of the last log entry whose lines retention has removed from a section, and
+/// the version of the record that stores this index. Returns `None` if no line was ever removed.
+pub fn removed(
+    read: &dyn Read,
+    section: AuditSection,
+) -> storage::Result<Option<(Version, LogIndex)>> {
+    let key = keys::audit_removed(section);
     let Some(stored) = read.get(&key)? else {
         return Ok(None);
     };
@@ -42,11 +47,11 @@ pub fn removed(read: &dyn Read) -> storage::Result<Option<(types::ids::Version, 
     Ok(Some((version, u64::from_be_bytes(*index))))
 }
 
-/// Returns the range of keys that holds all remaining lines.
-pub fn kept(read: &dyn Read) -> storage::Result<KeyRange> {
-    let mut range = KeyRange::prefix(&Kind::Audit.prefix());
-    if let Some((_, removed)) = removed(read)? {
-        range.start = keys::audit(removed + 1, 0);
+/// Returns the range of keys that holds all remaining lines of a section.
+pub fn kept(read: &dyn Read, section: AuditSection) -> storage::Result<KeyRange> {
+    let mut range = KeyRange::prefix(&keys::audit_prefix(section));
+    if let Some((_, removed)) = removed(read, section)? {
+        range.start = keys::audit(section, removed + 1, 0);
     }
     Ok(range)
 }
@@ -78,19 +83,42 @@ pub fn lines<'a>(
     })
 }
 
-/// Narrows `range` to a part that contains all lines with these times. The part may contain other
+/// Returns the lines in the ranges of several sections, oldest first.
+pub fn merged<'a>(
+    read: &'a dyn Read,
+    ranges: &'a [(AuditSection, KeyRange)],
+) -> impl Iterator<Item = storage::Result<Line>> + 'a {
+    let mut sections = Vec::new();
+    for (_, range) in ranges.iter().filter(|(_, range)| !range.is_empty()) {
+        sections.push(lines(read, range).peekable());
+    }
+    std::iter::from_fn(move || {
+        let candidates = sections.iter_mut().filter_map(|section| {
+            // An error has no position, so it comes first.
+            let line = section.peek()?.as_ref().ok();
+            let position = line.map(|line| (line.index, line.ordinal));
+            Some((position, section))
+        });
+        let (_, oldest) = candidates.min_by_key(|(position, _)| *position)?;
+        oldest.next()
+    })
+}
+
+/// Returns a range of keys that holds all lines of a section with these times. It may hold other
 /// lines too.
 pub fn between(
     read: &dyn Read,
-    range: KeyRange,
+    section: AuditSection,
     times: &RangeInclusive<WallTimeUs>,
 ) -> storage::Result<KeyRange> {
+    let range = kept(read, section)?;
     let (from, to) = (*times.start(), *times.end());
-    let start = boundary(read, &range, from.saturating_sub(SKEW_US))?;
-    let end = boundary(read, &range, to.saturating_add(SKEW_US).saturating_add(1))?;
+    let start = boundary(read, section, &range, from.saturating_sub(SKEW_US))?;
+    let after = to.saturating_add(SKEW_US).saturating_add(1);
+    let end = boundary(read, section, &range, after)?;
     Ok(KeyRange {
-        start: start.map_or(range.start, |index| keys::audit(index, 0)),
-        end: end.map_or(range.end, |index| Some(keys::audit(index, 0))),
+        start: start.map_or(range.start, |index| keys::audit(section, index, 0)),
+        end: end.map_or(range.end, |index| Some(keys::audit(section, index, 0))),
     })
 }
 
@@ -100,6 +128,7 @@ pub fn between(
 /// `None` if the range is empty.
 fn boundary(
     read: &dyn Read,
+    section: AuditSection,
     range: &KeyRange,
     time: WallTimeUs,
 ) -> storage::Result<Option<LogIndex>> {
@@ -118,7 +147,7 @@ fn boundary(
     while low < high {
         let middle = low + (high - low) / 2;
         let rest = KeyRange {
-            start: keys::audit(middle, 0),
+            start: keys::audit(section, middle, 0),
             end: range.end.clone(),
         };
         match lines(read, &rest).next().transpose()? {
@@ -130,10 +159,6 @@ fn boundary(
 }
 
 fn position(key: &[u8]) -> storage::Result<(LogIndex, u32)> {
-    let mut rest = key
-        .strip_prefix(Kind::Audit.prefix().as_slice())
-        .ok_or_else(|| corrupt(key, "invalid key"))?;
-    let index = encoding::take_u64(&mut rest).map_err(|_| corrupt(key, "invalid key"))?;
-    let ordinal = encoding::take_u32(&mut rest).map_err(|_| corrupt(key, "invalid key"))?;
+    let (_, index, ordinal) = keys::split_audit(key).map_err(|_| corrupt(key, "invalid key"))?;
     Ok((index, ordinal))
 }

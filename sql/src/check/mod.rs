@@ -50,7 +50,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         Topic => objects::topic,
         TopicName => objects::topic_name,
         User => objects::user,
-        Audit => objects::audit,
+        Audit | BulkAudit => objects::audit,
         Job => objects::job,
         Sequence => objects::sequence,
         SequencePosition => objects::sequence_position,

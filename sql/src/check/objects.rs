@@ -6,6 +6,7 @@ use sql_catalog::failure::Result;
 use storage::check::{Fields, versioned, violation};
 use storage::ensure;
 use storage::keys::catalog as keys;
+use types::command::{AuditSection, EXECUTE_AS_ACTION};
 use types::file::{ChunkName, FileRecord};
 use types::grant::{Grant, GrantObject, Grantee};
 use types::job::{Job, JobWork};
@@ -81,9 +82,17 @@ pub(super) fn user(_: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
 }
 
 pub(super) fn audit(state: &State<'_>, key: &[u8], line: &[u8]) -> Result<()> {
-    decode::<AuditRecord>(key, line)?;
-    let is_kept = sql_catalog::audit::kept(state.read)?.contains(key);
+    let AuditRecord { action, .. } = decode::<AuditRecord>(key, line)?;
+    let (section, ..) = keys::split_audit(key).map_err(|_| violation("the key is invalid"))?;
+    let is_kept = sql_catalog::audit::kept(state.read, section)?.contains(key);
     ensure!(is_kept, "retention has passed the line");
+    let belongs = match section {
+        // Earlier versions of apply have stored all actions here.
+        AuditSection::Main => true,
+        AuditSection::ExecuteAs => action == EXECUTE_AS_ACTION,
+        AuditSection::Unprivileged => action != EXECUTE_AS_ACTION,
+    };
+    ensure!(belongs, "a line of {action:?} is in section {section:?}");
     Ok(())
 }
 

@@ -11,8 +11,8 @@ use sql_catalog::session::Session;
 use storage::keys::{Kind, catalog as keys, rows};
 use storage::{KeyRange, Read};
 use types::command::{
-    Audit, BuiltEntry, Change, Command, CommandKind, DeleteRange, Expectation, JobStep,
-    RequireVersion, Write,
+    Audit, AuditSection, BuiltEntry, Change, Command, CommandKind, DeleteRange, Expectation,
+    JobStep, RequireVersion, Write,
 };
 use types::ids::{JobId, LogIndex, NamespaceId, TableId};
 use types::job::Job;
@@ -270,6 +270,7 @@ impl Draft {
         };
         self.command(CommandKind::Audit(Audit {
             record: json(&record).into(),
+            section: AuditSection::of(entry.action, session.role).into(),
         }));
     }
 

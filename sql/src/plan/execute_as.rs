@@ -13,7 +13,7 @@ use sql_syntax::statement::{
 };
 use sql_syntax::visitors::visit;
 use sqlparser::ast::{ObjectNamePart, Query, TableFactor, Visit, Visitor};
-use types::command::Command;
+use types::command::{Command, EXECUTE_AS_ACTION};
 use types::{Error, ErrorCode};
 
 use super::context::{Context, may_act_as};
@@ -103,7 +103,7 @@ pub(super) fn audit(session: &Session<'_>, execute: &ExecuteAs, user: &str) -> R
     audit.audit(
         session,
         AuditEntry {
-            action: "EXECUTE AS USER",
+            action: EXECUTE_AS_ACTION,
             target: &names.join(", "),
             details: execute.statement.kind(),
             subject: Some(user),

@@ -43,7 +43,7 @@ impl Rule {
             // Every new table writes its namespace again, and every claim its group.
             Namespace | Group => Rule::Presence,
             // These never change.
-            TableVersion | Audit | Node | NodeNonce => Rule::Nothing,
+            TableVersion | Audit | BulkAudit | Node | NodeNonce => Rule::Nothing,
             // Rows follow the isolation level. `RowWriter` expects those that it changes.
             Row | Index | UniqueIndex | RowTime => Rule::Nothing,
             // Plans take numbers at the same time, see `AdvanceSequence`.

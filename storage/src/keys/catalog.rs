@@ -1,12 +1,13 @@
 //! Keys of the catalog: namespaces, tables, sequences, types, files, topics, users, grants, nodes,
 //! counters and the audit log.
 
+use types::command::AuditSection;
 use types::file::{FileId, UploadPeriod};
 use types::grant::{GrantObject, Grantee};
 use types::ids::{JobId, LogIndex, NamespaceId, NodeId, TableId, TopicId};
 
 use super::Kind;
-use super::encoding::{MalformedKey, put_bytes, take_fixed, take_u32};
+use super::encoding::{MalformedKey, put_bytes, take_fixed, take_u32, take_u64};
 
 /// Counter of namespace ids.
 pub const COUNTER_NAMESPACE: &str = "namespace";
@@ -18,8 +19,6 @@ pub const COUNTER_TYPE: &str = "type";
 pub const COUNTER_TOPIC: &str = "topic";
 /// Counter of job ids.
 pub const COUNTER_JOB: &str = "job";
-/// The index of the log entry up to which records were removed from the audit log.
-pub const COUNTER_AUDIT_REMOVED: &str = "audit_removed";
 
 /// The key of the counter that stores this [`UploadPeriod`]. Two consecutive periods are open at
 /// any time, so there is one counter for even periods and one for odd periods. A period ends when a
@@ -150,11 +149,41 @@ pub fn node_nonce(nonce: &[u8]) -> Vec<u8> {
 }
 
 /// The key of a record of the audit log.
-pub fn audit(index: LogIndex, ordinal: u32) -> Vec<u8> {
-    let mut key = Kind::Audit.prefix();
+pub fn audit(section: AuditSection, index: LogIndex, ordinal: u32) -> Vec<u8> {
+    let mut key = audit_prefix(section);
     key.extend_from_slice(&index.to_be_bytes());
     key.extend_from_slice(&ordinal.to_be_bytes());
     key
+}
+
+/// The prefix of the keys of all records in a section of the audit log, which are in log order.
+pub fn audit_prefix(section: AuditSection) -> Vec<u8> {
+    if section == AuditSection::Main {
+        return Kind::Audit.prefix();
+    }
+    let mut key = Kind::BulkAudit.prefix();
+    key.push(section as u8);
+    key
+}
+
+/// Returns the section, the log index and the ordinal in the key of a record of the audit log.
+pub fn split_audit(key: &[u8]) -> Result<(AuditSection, LogIndex, u32), MalformedKey> {
+    for section in AuditSection::ALL {
+        if let Some(mut rest) = key.strip_prefix(audit_prefix(section).as_slice()) {
+            return Ok((section, take_u64(&mut rest)?, take_u32(&mut rest)?));
+        }
+    }
+    Err(MalformedKey)
+}
+
+/// The key of the counter with the index of the log entry up to which records were removed from a
+/// section of the audit log.
+pub fn audit_removed(section: AuditSection) -> Vec<u8> {
+    counter(match section {
+        AuditSection::Main => "audit_removed",
+        AuditSection::ExecuteAs => "audit_removed_execute_as",
+        AuditSection::Unprivileged => "audit_removed_unprivileged",
+    })
 }
 
 /// The key of a background job.

@@ -48,6 +48,7 @@
 //! | Idempotency | 50 | actor, key, ordinal (u32) | see `raft::apply::idempotency` |
 //! | IdempotencyAge | 51 | wall time (i64), actor, key, ordinal (u32) | empty |
 //! | Staged | 52 | id (u64), part (u32), piece (u32) | version, bytes of the part |
+//! | BulkAudit | 53 | section (u8), log index (u64), ordinal (u32) | JSON |
 //!
 //! The table id in the keys of rows, index entries, row times and changes is the table's storage
 //! id. It differs from the id of the table after a statement that has rewritten all rows.
@@ -104,7 +105,7 @@ pub enum Kind {
     NodeNonce = 11,
     /// Secondary indexes by name.
     IndexName = 12,
-    /// The audit log.
+    /// The main section of the audit log.
     Audit = 13,
     /// Background jobs.
     Job = 14,
@@ -164,6 +165,8 @@ pub enum Kind {
     IdempotencyAge = 51,
     /// The parts of large transactions that are being committed.
     Staged = 52,
+    /// The other sections of the audit log.
+    BulkAudit = 53,
 }
 
 /// The kinds by their numbers. This table makes the lookup fast, because every read and write needs
@@ -180,7 +183,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 42] = [
+    pub const ALL: [Kind; 43] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -223,6 +226,7 @@ impl Kind {
         Kind::Idempotency,
         Kind::IdempotencyAge,
         Kind::Staged,
+        Kind::BulkAudit,
     ];
 
     /// Returns the kind of a key, or `None` if it is not a key of the state database.

@@ -54,6 +54,6 @@ fn rule(kind: Kind) -> Option<Rule> {
         Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName | User
         | Node | NodeNonce | IndexName | Audit | Job | Sequence | SequencePosition | File
         | Grant | Type | Row | Index | UniqueIndex | RowTime | Schedule | Idempotency
-        | IdempotencyAge | Staged => return None,
+        | IdempotencyAge | Staged | BulkAudit => return None,
     })
 }

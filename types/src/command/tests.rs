@@ -185,3 +185,18 @@ fn the_bytes_of_a_staged_envelope_are_frozen() {
     assert_eq!(envelope.encode_to_vec(), [0x3a, 4, 8, 5, 0x10, 2]);
     assert_eq!(envelope.apply_version(), 11);
 }
+
+#[test]
+fn the_bytes_of_audit_are_frozen() {
+    let bytes = AuditSection::ALL.map(|section| {
+        let audit = CommandKind::Audit(Audit {
+            record: Bytes::from_static(b"r"),
+            section: section.into(),
+        });
+        assert_eq!(audit.apply_version(), 1, "older builds ignore the section");
+        Command::from(audit).encode_to_vec()
+    });
+    assert_eq!(bytes[0], [0x52, 3, 0x0a, 1, b'r']);
+    assert_eq!(bytes[1], [0x52, 5, 0x0a, 1, b'r', 0x10, 1]);
+    assert_eq!(bytes[2], [0x52, 5, 0x0a, 1, b'r', 0x10, 2]);
+}

@@ -300,7 +300,7 @@ impl Model {
             }
             (CommandKind::Audit(audit), CommandResult::Done) => {
                 let at = next.take();
-                let key = catalog::audit(at.index, at.ordinal);
+                let key = catalog::audit(audit.section(), at.index, at.ordinal);
                 self.records.insert(key, audit.record.to_vec());
             }
             (CommandKind::RegisterNode(register), CommandResult::NodeRegistered(id)) => {

@@ -399,6 +399,7 @@ fn command(step: &Step, model: &Model, state: &dyn Read) -> Command {
         }),
         Step::Audit(line) => CommandKind::Audit(Audit {
             record: Bytes::copy_from_slice(&[line]),
+            ..Audit::default()
         }),
         // No node stores a digest for this index, so none reports a difference.
         Step::Digest => CommandKind::CompareDigest(CompareDigest {

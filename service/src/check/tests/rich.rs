@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use raft::apply::apply_entry;
-use sql::{Planner, Session, Uploads};
+use sql::{Plan, Planner, Session, Uploads};
 use storage::keys::staged;
 use storage::memory::MemoryEngine;
 use storage::{Batch, Durability, Engine, Snapshot};
@@ -51,7 +51,7 @@ const ROWS: &str = "
     ALTER TABLE child ADD FOREIGN KEY (other) REFERENCES parent NOT VALID;
     ALTER TABLE parent ADD added INT";
 
-struct Database {
+pub struct Database {
     engine: MemoryEngine,
     planner: Planner,
     index: LogIndex,
@@ -59,6 +59,11 @@ struct Database {
 
 /// Returns the same state each time.
 pub fn rich_state() -> Arc<dyn Snapshot> {
+    rich_database().state()
+}
+
+/// Returns a database with [`rich_state`].
+pub fn rich_database() -> Database {
     let mut database = Database {
         engine: MemoryEngine::new(),
         planner: Planner::new(PLANNER.engine().with_empty_caches(), crate::check::inject()),
@@ -68,6 +73,11 @@ pub fn rich_state() -> Arc<dyn Snapshot> {
     let follow = upkeep::follow(&*database.engine.snapshot(), 1, NOW);
     database.apply(follow.unwrap().unwrap());
     database.run(ROWS);
+    let own_change = database.plan_as_ann(Role::User, "ALTER USER ann SET EMAIL 'ann@example.org'");
+    database.apply(Envelope {
+        commands: own_change.commands,
+        ..Envelope::default()
+    });
 
     let [_, acknowledged, _] = [2, 1, 1].map(|limit| database.claim("readers", limit));
     database.run(&format!(
@@ -81,10 +91,30 @@ pub fn rich_state() -> Arc<dyn Snapshot> {
          NACK events GROUP 'workers' LEASE '{delayed}' DELAY 60000"
     ));
     database.records_without_statements();
-    database.engine.snapshot()
+    database
 }
 
 impl Database {
+    pub fn state(&self) -> Arc<dyn Snapshot> {
+        self.engine.snapshot()
+    }
+
+    /// Plans one statement of the user `ann`, as if she had this role.
+    pub fn plan_as_ann(&self, role: Role, text: &str) -> Plan {
+        let session = Session {
+            user: "ann",
+            effective_user: "ann",
+            role,
+            ..session()
+        };
+        let statements = sql::parse(text).unwrap();
+        let plan = self
+            .planner
+            .plan(self.state(), &statements[0], &session, &[], false);
+        let runtime = tokio::runtime::Builder::new_current_thread().build();
+        runtime.unwrap().block_on(plan).unwrap()
+    }
+
     fn run(&mut self, text: &str) {
         let file = FileRecord {
             size: 3,
@@ -176,7 +206,7 @@ impl Database {
         }
     }
 
-    fn apply(&mut self, envelope: Envelope) -> Vec<CommandResult> {
+    pub fn apply(&mut self, envelope: Envelope) -> Vec<CommandResult> {
         self.index += 1;
         let entry = Entry {
             apply_version: APPLY_VERSION,

@@ -8,7 +8,7 @@ use raft::apply::idempotency::{self, StoredAnswer};
 use sql::statement::Consume;
 use sql::{Answer, Round, Statement};
 use storage::keys::Kind;
-use types::command::{CommandKind, Envelope, Idempotency};
+use types::command::{AuditSection, CommandKind, Envelope, Idempotency};
 use types::ids::{LogIndex, Term};
 use types::limits::DEADLINE_MAX_MS;
 use types::outcome::{AppendedRange, Outcome, Rejection};
@@ -235,7 +235,10 @@ impl StatementBatch<'_> {
             return Err(CallFailure::new(ErrorCode::WriteConflict, message));
         }
         if is_audited {
-            let is_line = |kind: &CommandKind| matches!(kind, CommandKind::Audit(_));
+            let is_line = |kind: &CommandKind| match kind {
+                CommandKind::Audit(line) => line.section() == AuditSection::ExecuteAs,
+                _ => false,
+            };
             plan.commands
                 .retain(|command| !command.kind.as_ref().is_some_and(is_line));
         }

@@ -18,6 +18,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use sql_catalog::audit::{self, Line};
 use storage::{KeyRange, Snapshot};
+use types::command::AuditSection;
 use types::ids::WallTimeUs;
 use types::value::{DataType, Value};
 
@@ -89,15 +90,18 @@ impl TableProvider for AuditLog {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let wanted = filters.iter().map(times).fold(ALL_TIMES, intersect);
-        let range = audit::kept(&*self.read).map_err(external)?;
-        let range = match wanted == ALL_TIMES {
-            true => range,
-            false => audit::between(&*self.read, range, &wanted).map_err(external)?,
-        };
+        let mut ranges = Vec::new();
+        for section in AuditSection::ALL {
+            let range = match wanted == ALL_TIMES {
+                true => audit::kept(&*self.read, section),
+                false => audit::between(&*self.read, section, &wanted),
+            };
+            ranges.push((section, range.map_err(external)?));
+        }
         let lines = Lines {
             read: Arc::clone(&self.read),
             schema: Arc::clone(&self.schema),
-            range,
+            ranges,
             batch_lines: limit.unwrap_or(usize::MAX).clamp(1, BATCH_LINES_MAX),
         };
         let schema = Arc::clone(&self.schema);
@@ -113,12 +117,12 @@ impl TableProvider for AuditLog {
     }
 }
 
-/// Reads the lines in a range of keys.
+/// Reads the lines in a range of keys of each section, in log order.
 #[derive(Clone)]
 struct Lines {
     read: Arc<dyn Snapshot>,
     schema: SchemaRef,
-    range: KeyRange,
+    ranges: Vec<(AuditSection, KeyRange)>,
     batch_lines: usize,
 }
 
@@ -154,7 +158,7 @@ impl Lines {
     fn next_batch(&mut self) -> Result<Option<datafusion::arrow::array::RecordBatch>> {
         let mut batch = Builder::new(AUDIT_LOG);
         let mut last = None;
-        for line in audit::lines(&*self.read, &self.range).take(self.batch_lines) {
+        for line in audit::merged(&*self.read, &self.ranges).take(self.batch_lines) {
             let line = line.map_err(external)?;
             last = Some((line.index, line.ordinal));
             batch.rows.push(row(line));
@@ -162,7 +166,12 @@ impl Lines {
         let Some((index, ordinal)) = last else {
             return Ok(None);
         };
-        self.range.start = storage::keys::catalog::audit(index, ordinal + 1);
+        for (section, range) in &mut self.ranges {
+            let next = storage::keys::catalog::audit(*section, index, ordinal + 1);
+            if next > range.start {
+                range.start = next;
+            }
+        }
         batch.batch().map(Some)
     }
 }

@@ -3,6 +3,7 @@
 use sql_catalog::failure::Failure;
 use storage::keys::catalog as keys;
 use types::ErrorCode;
+use types::command::AuditSection;
 use types::schema::{
     AccessLevel, AuditRecord, DefaultExpr, PayloadMode, Role, Route, RowOp, TableKind,
 };
@@ -194,10 +195,12 @@ fn topics_and_internal_addresses_are_hidden_from_clients() {
     assert_eq!(seen, [[api, text("127.0.0.1:9188"), text("0.1.0")]]);
 }
 
-/// Creates an audit log with one line per minute, followed by a corrupt line.
+/// Creates an audit log with one line per minute, followed by a corrupt line. The sections take
+/// turns, and line 3 is in the main one.
 fn with_audit_log(lines: u64) -> Database {
     let database = Database::new();
-    for index in 1..=lines {
+    let sections = AuditSection::ALL.into_iter().cycle().skip(1);
+    for (index, section) in (1..=lines).zip(sections) {
         let record = AuditRecord {
             timestamp: NOW + i64::try_from(index).expect("small") * 60_000_000,
             actor_user_id: "root".into(),
@@ -208,9 +211,10 @@ fn with_audit_log(lines: u64) -> Database {
             subject_user_id: None,
         };
         let json = serde_json::to_vec(&record).expect("JSON");
-        database.put_without_version(keys::audit(index, 0), json);
+        database.put_without_version(keys::audit(section, index, 0), json);
     }
-    database.put_without_version(keys::audit(lines + 1, 0), b"damaged".to_vec());
+    let last = keys::audit(AuditSection::Main, lines + 1, 0);
+    database.put_without_version(last, b"damaged".to_vec());
     database
 }
 
@@ -228,6 +232,9 @@ fn queries_read_only_the_audit_log_lines_that_they_need() {
         rows.map(|row| types::cell::to_text(&row[0])).collect()
     };
     assert_eq!(targets("LIMIT 1"), ["1"]);
+    // The sections are merged, also across batches.
+    let in_order: Vec<String> = (1..=2_500).map(|line: u32| line.to_string()).collect();
+    assert_eq!(targets("LIMIT 2500"), in_order);
     assert_eq!(targets("WHERE target = '7' LIMIT 1"), ["7"]);
     // Line 60 has the time 13:00.
     let hour = "timestamp >= '2026-04-18T13:00:00Z' AND timestamp < '2026-04-18T13:03:00Z'";
@@ -242,9 +249,14 @@ fn queries_read_only_the_audit_log_lines_that_they_need() {
 
 #[test]
 fn queries_skip_audit_log_lines_that_retention_removed() {
-    let database = with_audit_log(10);
-    let removed = keys::counter(keys::COUNTER_AUDIT_REMOVED);
-    database.put(removed, 4_u64.to_be_bytes().to_vec());
-    let sql = "SELECT audit_id FROM system.audit_log LIMIT 1";
-    assert_eq!(rows_as(&database, Role::Dba, sql), [[text("5-0")]]);
+    let database = with_audit_log(40);
+    for (section, last) in AuditSection::ALL.into_iter().zip([3_u64, 10, 2]) {
+        database.put(keys::audit_removed(section), last.to_be_bytes().to_vec());
+    }
+    let sql = "SELECT audit_id FROM system.audit_log LIMIT 7";
+    let kept = ["5-0", "6-0", "8-0", "9-0", "11-0", "12-0", "13-0"];
+    assert_eq!(
+        rows_as(&database, Role::Dba, sql),
+        kept.map(|id| [text(id)])
+    );
 }

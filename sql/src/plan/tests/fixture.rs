@@ -535,7 +535,7 @@ impl Database {
         for command in commands {
             match command.kind.as_ref().expect("a known command") {
                 CommandKind::Write(write) => self.write(&mut batch, index, &mut ordinal, write),
-                CommandKind::Audit(Audit { record }) => {
+                CommandKind::Audit(Audit { record, .. }) => {
                     let record = serde_json::from_slice(record).expect("JSON");
                     self.audited.lock().expect("lock").push(record);
                 }

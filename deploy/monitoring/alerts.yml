@@ -244,6 +244,22 @@ groups:
             failing on one message (docs/topics.md, "Watching groups"). Adjust the threshold to your
             workload.
 
+      # Only ready nodes count here too. DuetNoLeader covers a cluster without a leader.
+      - alert: DuetSchedulesOverdue
+        expr: >-
+          max by (job, topic, table)
+          (duet_topic_schedule_overdue_seconds and on (job, instance) duet_ready == 1) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A scheduled message of {{ $labels.table }} for {{ $labels.topic }} is
+            {{ $value | humanizeDuration }} overdue
+          description: >-
+            The leader should append a message within a second of its DELIVER AT. Search its log for
+            "scheduled messages wait", and check for full disks. If the value falls, the leader is
+            working through a backlog (docs/operations.md, "Alerts").
+
       # The counters of groups are replicated, so the next two rules compare the highest value of
       # all nodes with that of 15 minutes ago. Unlike increase(), this notices a series that begins
       # above 0: it counts from 0 if the cluster already reported its topics at that time.

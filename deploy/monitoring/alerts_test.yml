@@ -269,6 +269,42 @@ tests:
           - labels: '{alertname="DuetMessagesOld", severity="warning", job="db", group="far"}'
             value: 1
 
+  - name: a stuck schedule fires once, but a short delay or a node that is not ready does not
+    interval: 1m
+    input_series:
+      - {series: 'duet_ready{job="db", instance="a"}', values: 1x20}
+      - {series: 'duet_ready{job="db", instance="b"}', values: 1x20}
+      - {series: 'duet_ready{job="db", instance="c"}', values: 0x20}
+      - series: >-
+          duet_topic_schedule_overdue_seconds{job="db", instance="a", topic="t", table="stuck"}
+        values: 0+60x12 0x7
+      - series: >-
+          duet_topic_schedule_overdue_seconds{job="db", instance="b", topic="t", table="stuck"}
+        values: 0+60x12 0x7
+      - series: >-
+          duet_topic_schedule_overdue_seconds{job="db", instance="a", topic="t", table="burst"}
+        values: 0 200 150 100 0x16
+      - series: >-
+          duet_topic_schedule_overdue_seconds{job="db", instance="a", topic="t", table="busy"}
+        values: 30x20
+      - series: >-
+          duet_topic_schedule_overdue_seconds{job="db", instance="c", topic="t", table="busy"}
+        values: 0+60x20
+    alert_rule_test:
+      - {alertname: DuetSchedulesOverdue, eval_time: 3m, exp_alerts: []}
+      - {alertname: DuetSchedulesOverdue, eval_time: 6m, exp_alerts: []}
+      - alertname: DuetSchedulesOverdue
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: db, topic: t, table: stuck}
+            exp_annotations:
+              summary: A scheduled message of stuck for t is 10m 0s overdue
+              description: >-
+                The leader should append a message within a second of its DELIVER AT. Search its log for
+                "scheduled messages wait", and check for full disks. If the value falls, the leader is
+                working through a backlog (docs/operations.md, "Alerts").
+      - {alertname: DuetSchedulesOverdue, eval_time: 14m, exp_alerts: []}
+
   - name: new dead letters fire, but old ones do not after a restart or on a new node
     interval: 1m
     input_series:

@@ -24,6 +24,7 @@ use types::limits::{JOB_LOOK_INTERVAL_MS, JOB_TURN_MS, JOB_WAIT_INTERVAL_MS, RES
 use types::outcome::{Outcome, Rejection};
 use types::{Error, ErrorCode, Result};
 
+pub use self::schedules::{Overdue, overdue};
 use super::call::CallFailure;
 use super::consensus::{Consensus, View, stopping, too_late};
 use super::sql::rendered;

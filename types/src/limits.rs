@@ -919,6 +919,9 @@ pub const METRICS_TOPICS_MAX: usize = 200;
 /// Maximum number of consumer group positions with their own metrics in `/metrics`. A group has one
 /// position for each partition. Beyond: `duet_topic_groups_left_out` counts the others.
 pub const METRICS_GROUPS_MAX: usize = 1_000;
+/// Maximum number of schedules in `/metrics`. A table has one for each topic to which it sends with
+/// DELIVER AT. Beyond: those that are least overdue are left out.
+pub const METRICS_SCHEDULES_MAX: usize = 200;
 /// Time for which the text of `/metrics` is cached.
 pub const METRICS_KEEP_MS: u64 = 250;
 /// Maximum number of records of each kind that are read for `/metrics`: partitions, positions of

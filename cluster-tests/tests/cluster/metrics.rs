@@ -155,3 +155,44 @@ async fn lag_and_leases_follow_a_group() {
     let opened = "duet_http_request_duration_seconds_count{operation=\"stream\",status=\"200\"}";
     assert_eq!(metrics.get(opened), 1.0);
 }
+
+#[tokio::test]
+async fn a_scheduled_message_is_overdue_until_it_is_appended() {
+    let mut cluster = Cluster::start(3).await;
+    let (api, root) = (cluster.api(), cluster.root().await);
+    for sql in [
+        "CREATE NAMESPACE m",
+        "CREATE TABLE m.t (id INT PRIMARY KEY, due TIMESTAMPTZ)",
+        "CREATE TOPIC m.events",
+        "ALTER TOPIC m.events ADD SOURCE m.t ON INSERT DELIVER AT (due)",
+        "INSERT INTO m.t VALUES (1, now() + interval '1 day')",
+    ] {
+        root.ok(sql).await;
+    }
+    let alone = cluster.leader().await;
+    let url = cluster.urls()[alone].clone();
+    let overdue = "duet_topic_schedule_overdue_seconds{topic=\"m.events\",table=\"m.t\"}";
+    let is_on_time = |metrics: &Metrics| metrics.find(overdue) == Some(0.0);
+    shows(&api, &url, "no message is due", is_on_time).await;
+
+    // The read ensures that the node has applied the row. Without a quorum, it cannot append.
+    for sql in [
+        "INSERT INTO m.t VALUES (2, now() + interval '5 seconds')",
+        "SELECT * FROM m.t",
+    ] {
+        root.sql_on(&url, sql, &[]).await.results();
+    }
+    let others: Vec<usize> = (0..3).filter(|node| *node != alone).collect();
+    for node in &others {
+        cluster.nodes_mut()[*node].kill9();
+    }
+    let is_late = |metrics: &Metrics| metrics.get(overdue) >= 1.0;
+    let metrics = shows(&api, &url, "the message is overdue", is_late).await;
+    assert!(metrics.get(overdue) < 60.0, "the unit is seconds");
+    let appended = "duet_topic_messages_appended_total{topic=\"m.events\"}";
+    assert_eq!(metrics.get(appended), 0.0);
+
+    cluster.restart(&others).await;
+    let metrics = shows(&api, &url, "the message is appended", is_on_time).await;
+    assert_eq!(metrics.get(appended), 1.0);
+}

@@ -19,7 +19,7 @@ const READERS: [(&str, &str); 3] = [
 ];
 
 /// Files that define metrics.
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     include_str!("backup.rs"),
     include_str!("certificates.rs"),
     include_str!("consensus.rs"),
@@ -28,6 +28,7 @@ const SOURCES: [&str; 8] = [
     include_str!("messages.rs"),
     include_str!("process.rs"),
     include_str!("requests.rs"),
+    include_str!("schedules.rs"),
 ];
 
 /// Prefixes of the names of metrics.

@@ -11,6 +11,7 @@ mod guard;
 mod messages;
 mod process;
 mod requests;
+mod schedules;
 mod text;
 
 #[cfg(test)]
@@ -30,6 +31,7 @@ use types::limits::METRICS_KEEP_MS;
 use types::{Error, ErrorCode};
 
 use self::requests::InFlight;
+use self::schedules::Schedules;
 use self::text::Text;
 use crate::backup::schedule::Scheduled;
 
@@ -39,6 +41,7 @@ pub use self::text::CONTENT_TYPE;
 #[derive(Clone)]
 pub struct Scrape {
     sources: Arc<Sources>,
+    schedules: Arc<Schedules>,
     /// The last text. The lock is held while the next text is created.
     last: Arc<Mutex<Option<Made>>>,
 }
@@ -71,6 +74,7 @@ impl Scrape {
     pub fn new(sources: Sources) -> Scrape {
         Scrape {
             sources: Arc::new(sources),
+            schedules: Arc::default(),
             last: Arc::default(),
         }
     }
@@ -87,8 +91,8 @@ impl Scrape {
         {
             return Ok(Arc::clone(text));
         }
-        let sources = Arc::clone(&self.sources);
-        let text = tokio::task::spawn_blocking(move || sources.text()).await;
+        let (sources, schedules) = (Arc::clone(&self.sources), Arc::clone(&self.schedules));
+        let text = tokio::task::spawn_blocking(move || sources.text(&schedules)).await;
         let text: Arc<str> = text
             .map_err(|e| {
                 Error::new(
@@ -118,7 +122,7 @@ pub fn before_start(metrics: &Metrics, requests: &Slots) -> String {
 
 impl Sources {
     /// Creates the text. Blocks on the disk.
-    fn text(&self) -> Result<String, Error> {
+    fn text(&self, schedules: &Schedules) -> Result<String, Error> {
         let raft = self.consensus.raft();
         let mut text = Text::default();
         disk::render_missing_chunks(&mut text, self.report.borrow().missing_chunks);
@@ -148,6 +152,10 @@ impl Sources {
             let seen = messages::observe(&self.catalog, &*state, now);
             let seen = self.consensus.stored(seen)?;
             messages::render(&mut text, &seen, self.metrics.delivered_total());
+            schedules.render(&mut text, || {
+                let overdue = service::jobs::overdue(&self.catalog, &*state, now);
+                self.consensus.stored(overdue)
+            })?;
             let last = self.consensus.checked(service::backup::last(&*state))?;
             let archive = self.consensus.checked(service::backup::archive(&*state))?;
             backup::render(&mut text, last.as_ref(), archive.as_ref(), &self.backups);

@@ -1,15 +1,18 @@
-//! Appends the messages of sources with DELIVER AT when they are due.
+//! Appends the messages of sources with DELIVER AT when they are due, and finds late ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use sql::{DueMessages, DueSearch, Found};
+use sql::catalog::corrupt;
+use sql::{Catalog, DueMessages, DueSearch, Found};
+use storage::keys::schedules::ScheduleKeys;
+use storage::{Direction, KeyRange, Read};
 use types::command::Envelope;
-use types::ids::{TableId, TopicId};
+use types::ids::{TableId, TopicId, WallTimeUs};
 use types::limits::DUE_INTERVAL_MS;
 use types::outcome::Outcome;
-use types::schema::Table;
+use types::schema::{Table, Topic};
 
 use super::{JobService, PROPOSE_TIMEOUT};
 use crate::call::CallFailure;
@@ -35,6 +38,74 @@ struct Place {
 }
 
 type Places = BTreeMap<(TableId, TopicId), Place>;
+
+/// The delay of the messages that a table has scheduled for a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Overdue {
+    /// The name of the table, with its namespace.
+    pub table: String,
+    /// The name of the topic, with its namespace.
+    pub topic: String,
+    /// Time since the oldest waiting message became due. Zero if none is due.
+    pub by: Duration,
+}
+
+/// Returns the delay of each schedule at the time `now`. It depends only on the state, so it is
+/// also right if no leader appends messages.
+///
+/// Reads at most one key of each schedule, and the tombstones of appended messages before it.
+///
+/// # Errors
+/// If the state cannot be read.
+pub fn overdue(
+    catalog: &Catalog,
+    state: &dyn Read,
+    now: WallTimeUs,
+) -> storage::Result<Vec<Overdue>> {
+    let mut all = Vec::new();
+    for (table, topic) in schedules(catalog, state)? {
+        let keys = ScheduleKeys {
+            table: table.id,
+            topic: topic.id,
+        };
+        let due = KeyRange::new(keys.due_prefix(), keys.due(now, &[]));
+        let first = state.scan(&due, Direction::Forward).next().transpose()?;
+        let since = match first {
+            Some((key, _)) => {
+                let split = keys.split_due(&key);
+                split.map_err(|_| corrupt(&key, "invalid key"))?.0
+            }
+            None => now,
+        };
+        all.push(Overdue {
+            table: table.qualified_name(),
+            topic: topic.qualified_name(),
+            by: Duration::from_micros(now.abs_diff(since)),
+        });
+    }
+    Ok(all)
+}
+
+/// Returns the tables that have a source with DELIVER AT, each with its topic.
+fn schedules(
+    catalog: &Catalog,
+    state: &dyn Read,
+) -> storage::Result<Vec<(Arc<Table>, Arc<Topic>)>> {
+    let mut schedules = Vec::new();
+    let topics = catalog.all_topics(state)?;
+    for Found { record: topic, .. } in topics.iter().filter(|of| of.record.has_queue_keys) {
+        let is_scheduled = |table: &Found<Table>| {
+            let mut routes = table.record.routes.iter();
+            routes.any(|route| route.topic_id == topic.id && route.deliver_at.is_some())
+        };
+        for table in &topic.sources {
+            if let Some(table) = catalog.table_by_id(state, *table)?.filter(is_scheduled) {
+                schedules.push((table.record, Arc::clone(topic)));
+            }
+        }
+    }
+    Ok(schedules)
+}
 
 impl JobService {
     /// Appends scheduled messages for as long as the node runs. Does nothing on a follower.
@@ -62,7 +133,9 @@ impl JobService {
     async fn send_round(&self, places: &mut Places) -> Result<bool, CallFailure> {
         let mut known = std::mem::take(places);
         let mut has_sent = false;
-        for id in self.consensus.stored(self.schedules())? {
+        let all = schedules(&self.catalog, &*self.consensus.local_view().state);
+        for (table, topic) in self.consensus.stored(all)? {
+            let id = (table.id, topic.id);
             let place = places
                 .entry(id)
                 .or_insert(known.remove(&id).unwrap_or_default());
@@ -78,29 +151,6 @@ impl JobService {
             }
         }
         Ok(has_sent)
-    }
-
-    /// Returns the tables that have a source with DELIVER AT, each with its topic.
-    fn schedules(&self) -> storage::Result<Vec<(TableId, TopicId)>> {
-        let state = self.consensus.local_view().state;
-        let mut schedules = Vec::new();
-        let topics = self.catalog.all_topics(&*state)?;
-        for Found { record: topic, .. } in topics.iter().filter(|of| of.record.has_queue_keys) {
-            let is_scheduled = |table: Found<Table>| {
-                let mut routes = table.record.routes.iter();
-                routes.any(|route| route.topic_id == topic.id && route.deliver_at.is_some())
-            };
-            for table in &topic.sources {
-                if self
-                    .catalog
-                    .table_by_id(&*state, *table)?
-                    .is_some_and(is_scheduled)
-                {
-                    schedules.push((*table, topic.id));
-                }
-            }
-        }
-        Ok(schedules)
     }
 
     /// Proposes the first messages of a schedule that are due. Returns false if there are none.
@@ -162,5 +212,27 @@ impl JobService {
             );
         }
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::tests::rich::rich_state;
+
+    #[test]
+    fn a_schedule_is_as_overdue_as_its_oldest_message() {
+        // The state has messages for 2100-01-01 and 2100-01-02, and sources without DELIVER AT.
+        const FIRST: WallTimeUs = 4_102_444_800_000_000;
+        let (state, catalog) = (rich_state(), Catalog::new());
+        for (seconds, late) in [(-5, 0), (0, 0), (5, 5), (200_000, 200_000)] {
+            let found = overdue(&catalog, &*state, FIRST + seconds * 1_000_000).unwrap();
+            let expected = Overdue {
+                table: "demo.child".to_owned(),
+                topic: "demo.events".to_owned(),
+                by: Duration::from_secs(late),
+            };
+            assert_eq!(found, [expected]);
+        }
     }
 }

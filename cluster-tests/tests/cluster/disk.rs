@@ -17,10 +17,10 @@ const NOTICE_MAX: Duration = Duration::from_secs(20);
 /// Longest time to fill a small disk.
 const FILL_MAX: Duration = Duration::from_secs(120);
 /// A reserve larger than any disk, so that the node always reports a full disk.
-const HUGE: &str = "9000000000000000000";
+pub const HUGE: &str = "9000000000000000000";
 
 /// Restarts a node with this reserve in bytes. None means the default.
-async fn restart_with_reserve(cluster: &mut Cluster, node: usize, reserve: Option<&str>) {
+pub async fn restart_with_reserve(cluster: &mut Cluster, node: usize, reserve: Option<&str>) {
     let node = &mut cluster.nodes_mut()[node];
     node.terminate().await;
     let flag = |bytes: &str| vec!["--disk-reserve-bytes".to_owned(), bytes.to_owned()];
@@ -40,7 +40,7 @@ fn is_disk_full(reply: &Reply) {
 }
 
 /// Waits until an INSERT of a new id is refused. Earlier ones may succeed.
-async fn until_refused(user: &User, insert: impl Fn(u64) -> String) -> Reply {
+pub async fn until_refused(user: &User, insert: impl Fn(u64) -> String) -> Reply {
     let mut id = 1_000;
     wait::until("writes that grow are refused", NOTICE_MAX, async || {
         id += 1;

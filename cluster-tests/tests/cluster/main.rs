@@ -73,6 +73,7 @@ mod queues;
 mod reads;
 mod recover;
 mod releases;
+mod restored_rows;
 mod restored_tables;
 mod retention;
 mod row_expiry;

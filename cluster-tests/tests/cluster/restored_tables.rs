@@ -10,17 +10,17 @@ use crate::files::{cell, content, download, form, path, upload};
 const ROWS: u32 = 1_200;
 
 /// Makes a backup, and returns the start of the command that restores it.
-async fn backup(cluster: &Cluster) -> [String; 3] {
+pub async fn backup(cluster: &Cluster) -> [String; 3] {
     let target = format!("file://{}", cluster.directory().join("backups").display());
     cluster.duet_ok(&["backup", "--to", &target]).await;
     ["restore".into(), "--from".into(), target]
 }
 
 /// Restores a table or a namespace. Returns the exit code and the whole output.
-async fn restore(
+pub async fn restore<const N: usize>(
     cluster: &Cluster,
     backup: &[String; 3],
-    what: [&str; 4],
+    what: [&str; N],
 ) -> (Option<i32>, String) {
     let backup = backup.each_ref().map(String::as_str);
     let output = cluster.duet(&[&backup[..], &what].concat()).await;
@@ -30,7 +30,7 @@ async fn restore(
 }
 
 /// Returns the number of messages in a topic.
-async fn messages(root: &User, topic: &str) -> usize {
+pub async fn messages(root: &User, topic: &str) -> usize {
     // A node may return an older state, so the request contains the log index that the node must
     // have applied.
     let index = root.sql("SELECT 1").await.index().to_string();

@@ -14,6 +14,7 @@ use cluster_tests::{Cluster, binary};
 use serde_json::json;
 
 use crate::history::assert_history;
+use crate::restored_tables::{backup, messages, restore};
 
 /// Variable with the path of the older server. The full tier sets it to the latest release.
 const OLD: &str = "DUET_OLD_BIN";
@@ -80,6 +81,39 @@ async fn two_builds_agree_on_everything_that_the_older_one_stores() {
         release.run(&cluster, script).await;
         assert_same_state(&cluster).await;
     }
+}
+
+#[tokio::test]
+async fn an_older_leader_refuses_to_restore_rows_without_messages() {
+    let mut cluster = Cluster::describe(2, &[]);
+    cluster.nodes_mut()[0].set_server(Some(binary::of_full_tier(OLD)));
+    cluster.bootstrap().await;
+    let (root, ids) = (cluster.root().await, cluster.ids().await);
+    assert_eq!(cluster.leader().await, 0);
+    root.ok(
+        "CREATE NAMESPACE s; CREATE TABLE s.t (id INT PRIMARY KEY); INSERT INTO s.t VALUES (1);
+             CREATE TOPIC s.new PARTITIONS 1; ALTER TOPIC s.new ADD SOURCE s.t ON INSERT",
+    )
+    .await;
+    let backup = backup(&cluster).await;
+    root.ok("DELETE FROM s.t").await;
+    let newer = cluster.urls().remove(1);
+    let into = ["--table", "s.t", "--into", "s.t", "--url", newer.as_str()];
+    let (code, said) = restore(&cluster, &backup, into).await;
+    assert!(
+        code == Some(1) && said.contains("upgrade all nodes"),
+        "{said}"
+    );
+    assert_eq!(root.cells("SELECT id FROM s.t").await, json!([]));
+
+    cluster.client().transfer_leader(ids[1]).await.unwrap();
+    let (code, said) = restore(&cluster, &backup, into).await;
+    assert!(
+        code == Some(0) && said.contains("restored 1 rows"),
+        "{said}"
+    );
+    assert_eq!(messages(&root, "s.new").await, 0);
+    assert_same_state(&cluster).await;
 }
 
 /// Inserts a row with the idempotency key of a step. Returns the log index of the first insert with

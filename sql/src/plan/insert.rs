@@ -16,19 +16,22 @@ use sql_syntax::statement::{Insert, InsertSource, InsertValue, Overriding, State
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::{Expr, SelectItem, SetExpr};
 use types::limits::ROWS_PER_STATEMENT_MAX;
-use types::schema::{DefaultExpr, Table};
+use types::schema::{DefaultExpr, Role, Table};
 use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
 use super::changes::{RowChange, too_many_rows};
 use super::columns::{column_position, is_always_identity};
 use super::context::Context;
-use super::draft::Plan;
+use super::draft::{AuditEntry, Plan};
 use super::insert_returning::InsertReturning;
 use super::returning::shows_query;
 use super::rows::RowWriter;
 use super::upsert::{self, Upsert};
 use super::{jobs, references, view_writes};
+
+/// The name of the statement with this clause, in errors and in the audit log.
+const WITHOUT_MESSAGES: &str = "INSERT WITHOUT MESSAGES";
 
 pub(super) async fn plan(context: &Context<'_>, insert: &Insert) -> Result<Plan> {
     let found = context.written(&insert.table)?;
@@ -50,6 +53,10 @@ async fn plan_for(
     is_implied: bool,
 ) -> Result<Plan> {
     let mut writer = RowWriter::new(context, &table, &insert.privileges())?;
+    if insert.without_messages {
+        context.require(Role::Dba, WITHOUT_MESSAGES)?;
+        writer.without_messages = true;
+    }
     if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
         return Ok(plan);
     }
@@ -84,6 +91,16 @@ async fn plan_for(
         return Ok(writer.draft.into_checks(answer));
     }
     let owner = writer.owner;
+    if insert.without_messages {
+        let entry = AuditEntry {
+            action: WITHOUT_MESSAGES,
+            target: &table.record.qualified_name(),
+            details: &format!("{row_count} row(s)"),
+            subject: owner,
+        };
+        let (session, namespace) = (&context.session, table.record.namespace_id);
+        writer.draft.audit_relation(session, namespace, entry);
+    }
     let plan = writer.draft.into_plan(answer)?;
     references::enforce(context, &table.record, owner, changes, plan)
 }

@@ -46,6 +46,8 @@ pub(super) struct RowWriter<'a> {
     /// True if the changes only copy existing rows to other keys. References to files are then not
     /// checked again.
     pub copies_rows: bool,
+    /// True if new rows get no messages, neither now nor at the time of a DELIVER AT.
+    pub without_messages: bool,
     /// True if the transaction has changed the definition of the table.
     pub is_redefined: bool,
     /// True if earlier plans of the statement have removed unique index entries of its rows.
@@ -113,6 +115,7 @@ impl<'a> RowWriter<'a> {
             draft,
             is_full: false,
             copies_rows: false,
+            without_messages: false,
             has_released: false,
             is_redefined: table.version.index == PROVISIONAL_INDEX,
             expiry: Expiry::of(context.snapshot(), &table.record)?,
@@ -610,6 +613,7 @@ impl<'a> RowWriter<'a> {
                 }
                 arrival
             }
+            (None, _) if self.without_messages => None,
             (None, _) => self.event(RowOp::Insert, values, None, &new_row.key)?,
         };
         let row_key = new_row.key.clone();

@@ -156,6 +156,8 @@ impl RowWriter<'_> {
                 if next.is_none() && has_moved {
                     next = self.matching_route(*topic, RowOp::Update, values)?;
                 }
+                // A row without messages must still remove the record of an earlier row.
+                let next = next.filter(|_| !self.without_messages);
                 let next = next.map(|at| self.planned(at, values)).transpose()?;
                 self.reschedule(*topic, key, next.flatten())?;
             }

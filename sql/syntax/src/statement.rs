@@ -222,6 +222,8 @@ pub struct Insert {
     pub columns: Option<Vec<String>>,
     /// OVERRIDING … VALUE.
     pub overriding: Option<Overriding>,
+    /// True for WITHOUT MESSAGES: the sources of topics ignore the insertion of these rows.
+    pub without_messages: bool,
     /// The rows to insert.
     pub source: InsertSource,
     /// The ON CONFLICT clause.

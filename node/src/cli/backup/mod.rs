@@ -1,11 +1,16 @@
 //! `duet backup` and `duet restore`: back up a whole cluster, and restore backups.
 
+mod dropped;
 mod inspect;
+mod into;
+mod loaded;
+mod requests;
 pub mod restore;
 mod rows;
 mod tables;
+mod transaction;
 
-pub(super) use self::rows::persist;
+pub(super) use self::requests::persist;
 use std::io::{self, Write};
 use std::path::PathBuf;
 

@@ -5,7 +5,8 @@
 //! are new, and all leases have ended. So tokens, leases and nodes of the old cluster are not valid
 //! in the new one.
 //!
-//! With `--table` or `--namespace`, it copies tables into a running cluster instead (`tables.rs`).
+//! With `--table` or `--namespace`, it copies tables into a running cluster instead (`tables.rs`),
+//! or with `--into` only the rows that an existing table lacks (`into.rs`).
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -17,7 +18,8 @@ use sql::sequences::split_name;
 use storage::chunks::ChunkStore;
 use tokio::task::block_in_place;
 
-use super::tables;
+use super::loaded::Origin;
+use super::{into, tables};
 use crate::backup::load::{choose, failed, load};
 use crate::backup::manifest::{Backup, Manifest};
 use crate::backup::replay::PointInTime;
@@ -46,14 +48,32 @@ pub struct RestoreArgs {
     )]
     data_dir: Option<PathBuf>,
     /// Copy only this table, such as shop.orders, into the running cluster
-    #[arg(long, requires = "new_name", conflicts_with = "namespace")]
+    #[arg(long, requires = "destination", conflicts_with = "namespace")]
     table: Option<String>,
     /// Copy this namespace with everything in it into the running cluster
     #[arg(long, requires = "new_name")]
     namespace: Option<String>,
     /// New name of the table or the namespace, such as shop.orders_old. It must not exist
-    #[arg(long = "as", value_name = "NAME", conflicts_with = "data_dir")]
+    #[arg(
+        long = "as",
+        value_name = "NAME",
+        group = "destination",
+        conflicts_with = "data_dir"
+    )]
     new_name: Option<String>,
+    /// Existing table, such as shop.orders, that gets those rows of --table which it lacks. They
+    /// send no messages, and its other rows stay as they are
+    #[arg(
+        long,
+        value_name = "TABLE",
+        group = "destination",
+        conflicts_with_all = ["data_dir", "namespace"]
+    )]
+    into: Option<String>,
+    /// With --into, also fill columns that were converted or replaced since the backup. They get
+    /// the old values of the column with the same name, without the USING of ALTER TABLE
+    #[arg(long, conflicts_with_all = ["data_dir", "new_name"])]
+    changed_columns: bool,
     /// Also copy the rows of users who were dropped since. New users with their names can read them
     #[arg(long, conflicts_with = "data_dir")]
     dropped_users: bool,
@@ -79,7 +99,8 @@ impl RestoreArgs {
 
     /// Returns the tables to copy into a running cluster, or none for a new cluster.
     fn selection(&self) -> Result<Option<Selection>, CliError> {
-        Ok(match (&self.table, &self.namespace, &self.new_name) {
+        let to = self.new_name.as_ref().or(self.into.as_ref());
+        Ok(match (&self.table, &self.namespace, to) {
             (Some(from), _, Some(to)) => Some(Selection::Table {
                 from: table_name(from)?,
                 to: table_name(to)?,
@@ -115,16 +136,20 @@ pub async fn run(args: RestoreArgs) -> Result<(), CliError> {
     let target = Target::open(&args.from)?.with_key(args.key_file.as_deref())?;
     match (selection, &args.data_dir) {
         (Some(selection), _) => {
-            let client = args.connection.client()?;
-            tables::run(
-                &client,
-                &target,
-                &selection,
-                args.backup,
-                args.at,
-                args.dropped_users,
-            )
-            .await
+            // The restore repeats requests itself, and its transactions require this.
+            let client = args.connection.builder()?.rounds(1).build()?;
+            let origin = Origin {
+                target,
+                backup: args.backup,
+                at: args.at,
+                with_dropped_users: args.dropped_users,
+            };
+            match &selection {
+                Selection::Table { from, to } if args.into.is_some() => {
+                    into::run(&client, origin, from, to, args.changed_columns).await
+                }
+                _ => tables::run(&client, origin, &selection).await,
+            }
         }
         (None, Some(directory)) => {
             let backup = choose(&target, args.backup, args.at).await?;

@@ -1,11 +1,10 @@
-//! Inserts the rows of a loaded backup into new tables of a running cluster.
+//! Inserts the rows of a loaded backup into tables of a running cluster.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::api::{Param, SqlRequest};
+use client::api::{Param, SqlRequest, SqlResponse};
 use client::{Body, Client, FileReference, RequestOptions, Upload};
 use futures::StreamExt;
 use indicatif::ProgressBar;
@@ -17,7 +16,6 @@ use storage::Snapshot;
 use storage::chunks::{ChunkStore, HEADER_BYTES};
 use storage::keys::{catalog, rows};
 use tokio::task::{block_in_place, spawn_blocking};
-use tokio::time::Instant;
 use types::cell::to_text;
 use types::file::ChunkName;
 use types::limits::{
@@ -26,9 +24,12 @@ use types::limits::{
 use types::value::Value;
 use ulid::Ulid;
 
+use super::dropped::DroppedUsers;
+use super::requests::{Attempts, persist};
+use super::transaction::Transaction;
 use crate::backup::load::failed;
 use crate::backup::progress;
-use crate::cli::error::{CliError, is_temporary};
+use crate::cli::error::CliError;
 use crate::cli::output::hex;
 
 /// Maximum number and size of the rows that are read from the backup at once.
@@ -36,10 +37,9 @@ const CHUNK: ChunkSize = ChunkSize {
     rows: 10_000,
     bytes: 4 << 20,
 };
-/// Time without a successful request after which the restore gives up.
-const OUTAGE_MAX: Duration = Duration::from_secs(120);
-/// Time between two attempts.
-pub const PAUSE: Duration = Duration::from_millis(500);
+/// Maximum number of owners in a transaction. They share one check for dropped users, which reads
+/// the last minutes of the audit log.
+const OWNERS_MAX: usize = 100;
 
 /// Writes to a running cluster. A failed request is repeated, but takes effect only once.
 pub struct Writer<'a> {
@@ -52,8 +52,8 @@ pub struct Writer<'a> {
     id: Ulid,
     requests: u64,
     inserted: usize,
-    /// The users whose rows are left out.
-    dropped: BTreeSet<String>,
+    /// The users whose rows are left out, or none to restore all rows.
+    dropped: Option<DroppedUsers>,
     /// Number of these rows.
     left_out: usize,
     clock: ProgressBar,
@@ -72,21 +72,29 @@ enum Cell {
 }
 
 /// A row to insert.
-struct Row {
+pub struct Row {
     /// The owner of the row, in USER and STREAM tables.
     owner: Option<String>,
     cells: Vec<Cell>,
 }
 
-/// Rows of one owner that are inserted by one request.
+/// Rows that are inserted by one transaction.
 #[derive(Default)]
-struct RowBatch {
+pub struct RowBatch {
+    parts: Vec<Part>,
+    /// Number of the rows.
+    count: usize,
+    /// Size of their parameters, in bytes.
+    bytes: usize,
+}
+
+/// Rows of one owner that are inserted by one statement.
+#[derive(Default)]
+struct Part {
     owner: Option<String>,
     /// Each row as SQL.
     rows: Vec<String>,
     params: Vec<Param>,
-    /// Size of the parameters, in bytes.
-    bytes: usize,
     files: Vec<File>,
 }
 
@@ -96,7 +104,7 @@ impl<'a> Writer<'a> {
         client: &'a Client,
         state: Arc<dyn Snapshot>,
         chunks: ChunkStore,
-        dropped: BTreeSet<String>,
+        dropped: Option<DroppedUsers>,
     ) -> Writer<'a> {
         Writer {
             client,
@@ -121,51 +129,57 @@ impl<'a> Writer<'a> {
         self.inserted
     }
 
-    /// Inserts all rows of a table.
+    /// Returns true if the rows of this owner are not restored, and then counts `rows` of them.
+    pub fn leaves_out(&mut self, owner: Option<&str>, rows: usize) -> bool {
+        let is_dropped = self.is_dropped(owner);
+        if is_dropped {
+            self.left_out += rows;
+        }
+        is_dropped
+    }
+
+    fn is_dropped(&self, owner: Option<&str>) -> bool {
+        let known = self.dropped.as_ref().zip(owner);
+        known.is_some_and(|(dropped, owner)| dropped.contains(owner))
+    }
+
+    /// Inserts all rows of a new table.
     pub async fn copy(&mut self, table: &NewTable) -> Result<(), CliError> {
         let columns: Vec<usize> = table.inserted_columns().collect();
+        let statement = |owner: Option<&str>, rows: &[String]| table.insert(owner, rows);
+        let check = async || Ok::<(), CliError>(());
         let mut start = Vec::new();
         let mut batch = RowBatch::default();
         loop {
             let read = || rows_from(&self.state, &table.original, &start, CHUNK);
             let chunk = block_in_place(read).map_err(failed)?;
             for stored in chunk.rows {
-                let row = self.row(&columns, stored)?;
-                if row
-                    .owner
-                    .as_ref()
-                    .is_some_and(|owner| self.dropped.contains(owner))
-                {
-                    self.left_out += 1;
+                let row = self.row(&columns, &stored)?;
+                if self.leaves_out(row.owner.as_deref(), 1) {
                     continue;
                 }
                 if !batch.has_room(&row) {
-                    self.insert(table, std::mem::take(&mut batch)).await?;
+                    self.insert(std::mem::take(&mut batch), &statement, &check)
+                        .await?;
                 }
                 batch.add(row);
             }
             match chunk.next {
                 Some(next) => start = next,
-                None => return self.insert(table, batch).await,
+                None => return self.insert(batch, &statement, &check).await.map(drop),
             }
         }
     }
 
-    fn row(&self, columns: &[usize], stored: StoredRow) -> Result<Row, CliError> {
-        let (_, owner, _) = rows::split_row(&stored.key).map_err(failed)?;
+    /// Returns the values that a row has in the columns at these positions.
+    pub fn row(&self, columns: &[usize], stored: &StoredRow) -> Result<Row, CliError> {
         let cells = columns.iter().map(|at| match &stored.values[*at] {
             Value::File(cell) => self.file(cell),
-            Value::Null => Ok(Cell::Param(Param::from(Json::Null))),
-            Value::Bytes(bytes) => Ok(Cell::Param(Param::from(Json::from(hex(bytes))))),
-            Value::Array(elements) => {
-                let literal = sql::values::array_text::to_text(elements).map_err(failed)?;
-                Ok(Cell::Param(Param::from(Json::from(literal))))
-            }
-            value => Ok(Cell::Param(Param::from(Json::from(to_text(value))))),
+            value => Ok(Cell::Param(Param::from(parameter(value)?))),
         });
         let cells: Result<Vec<Cell>, CliError> = cells.collect();
         Ok(Row {
-            owner,
+            owner: owner_of(stored)?,
             cells: cells?,
         })
     }
@@ -186,30 +200,93 @@ impl<'a> Writer<'a> {
         }))
     }
 
-    async fn insert(&mut self, table: &NewTable, batch: RowBatch) -> Result<(), CliError> {
-        if batch.rows.is_empty() {
-            return Ok(());
-        }
-        let request = SqlRequest {
-            sql: table.insert(batch.owner.as_deref(), &batch.rows),
-            params: Some(batch.params),
-            ..SqlRequest::default()
+    /// Inserts all rows of a batch or none, except those of dropped users. `statement` returns the
+    /// INSERT for the rows of an owner. Returns the number of rows that these statements skipped.
+    ///
+    /// `check` and the search for dropped users run between the statements and their COMMIT. They
+    /// see every earlier change of the table or of an owner's account, and a later one makes the
+    /// COMMIT fail.
+    pub async fn insert(
+        &mut self,
+        mut batch: RowBatch,
+        statement: &impl Fn(Option<&str>, &[String]) -> String,
+        check: &impl AsyncFn() -> Result<(), CliError>,
+    ) -> Result<usize, CliError> {
+        let (client, mut attempts) = (self.client, Attempts::begin());
+        let inserted = loop {
+            batch
+                .parts
+                .retain(|part| !self.is_dropped(part.owner.as_deref()));
+            if batch.parts.is_empty() {
+                break 0;
+            }
+            let transaction = match Transaction::begin(client).await {
+                Ok(transaction) => transaction,
+                Err(error) => {
+                    attempts.wait(error).await?;
+                    continue;
+                }
+            };
+            // The box keeps the futures of the callers small.
+            let prepared = Box::pin(self.prepare(&transaction, &batch.parts, statement, check));
+            let failure = match prepared.await {
+                Ok(Some(inserted)) => match transaction.commit(&mut attempts).await {
+                    Ok(()) => break inserted,
+                    Err(error) => Some(CliError::Client(error)),
+                },
+                Ok(None) => None,
+                Err(error) => Some(error),
+            };
+            transaction.roll_back().await;
+            match failure {
+                Some(CliError::Client(error)) => attempts.wait(error).await?,
+                Some(error) => return Err(error),
+                None => {}
+            }
         };
-        match batch.files.is_empty() {
-            true => self.execute(&request).await?,
-            false => self.upload(&request, &batch.files).await?,
-        }
-        self.inserted += batch.rows.len();
+        let sent: usize = batch.parts.iter().map(|part| part.rows.len()).sum();
+        self.left_out += batch.count - sent;
+        self.inserted += inserted;
         self.clock.set_message(format!("{} rows", self.inserted));
-        Ok(())
+        Ok(sent.saturating_sub(inserted))
+    }
+
+    /// Does everything before the COMMIT of [`Writer::insert`]. Returns the number of inserted
+    /// rows, or none if one of their owners was dropped.
+    async fn prepare(
+        &mut self,
+        transaction: &Transaction<'_>,
+        parts: &[Part],
+        statement: &impl Fn(Option<&str>, &[String]) -> String,
+        check: &impl AsyncFn() -> Result<(), CliError>,
+    ) -> Result<Option<usize>, CliError> {
+        let mut inserted = 0;
+        for part in parts {
+            let request = SqlRequest {
+                sql: statement(part.owner.as_deref(), &part.rows),
+                params: Some(part.params.clone()),
+                ..SqlRequest::default()
+            };
+            let sent = self.send(transaction, &request, &part.files).await;
+            let response = sent.map_err(|error| CliError::statement(error, &request.sql))?;
+            inserted += response.results.first().map_or(0, |set| set.row_count) as usize;
+        }
+        check().await?;
+        if parts.iter().any(|part| part.owner.is_some())
+            && let Some(dropped) = &mut self.dropped
+        {
+            dropped.update(self.client).await?;
+        }
+        let is_dropped = |part: &Part| self.is_dropped(part.owner.as_deref());
+        Ok((!parts.iter().any(is_dropped)).then_some(inserted))
     }
 
     /// Runs the statements of a request.
-    pub async fn execute(&mut self, request: &SqlRequest) -> Result<(), CliError> {
+    pub async fn execute(&mut self, request: &SqlRequest) -> Result<SqlResponse, CliError> {
         let options = self.next_options();
         let send = async || self.client.execute(request, &options).await;
         let sent = persist(send).await;
-        sent.map(drop)
+        sent.map(|answer| answer.body)
             .map_err(|error| CliError::statement(error, &request.sql))
     }
 
@@ -226,29 +303,27 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Runs a statement that refers to files.
-    async fn upload(&mut self, request: &SqlRequest, files: &[File]) -> Result<(), CliError> {
-        let options = self.next_options();
+    /// Runs a statement in a transaction, with the files that it refers to.
+    async fn send(
+        &self,
+        transaction: &Transaction<'_>,
+        request: &SqlRequest,
+        files: &[File],
+    ) -> Result<SqlResponse, client::Error> {
+        let (client, options) = (&transaction.client, transaction.options.clone());
+        if files.is_empty() {
+            return Ok(client.execute(request, &options).await?.body);
+        }
+        let uploads = files.iter().enumerate();
+        let uploads = uploads.map(|(number, file)| Upload {
+            name: number.to_string(),
+            file_name: file.reference.name.clone(),
+            mime: file.reference.mime.clone(),
+            content: content(&self.chunks, file.chunks.clone()),
+        });
         let options = options.timeout(Duration::from_millis(DEADLINE_MAX_MS));
-        let send = async || {
-            // The upload below is sent only once, to one node. Send this request first, because it
-            // finds a node that responds, and renews an expired token.
-            self.client.query("SELECT 1").await?;
-            let uploads = files.iter().enumerate();
-            let uploads = uploads.map(|(number, file)| Upload {
-                name: number.to_string(),
-                file_name: file.reference.name.clone(),
-                mime: file.reference.mime.clone(),
-                content: content(&self.chunks, file.chunks.clone()),
-            });
-            let uploads = uploads.collect();
-            self.client
-                .execute_with_files(request, uploads, &options)
-                .await
-        };
-        let sent = persist(send).await;
-        sent.map(drop)
-            .map_err(|error| CliError::statement(error, &request.sql))
+        let sent = client.execute_with_files(request, uploads.collect(), &options);
+        Ok(sent.await?.body)
     }
 
     fn next_options(&mut self) -> RequestOptions {
@@ -258,36 +333,72 @@ impl<'a> Writer<'a> {
 }
 
 impl RowBatch {
-    /// Returns true if the row fits into the same request.
-    fn has_room(&self, row: &Row) -> bool {
+    /// Returns true if the row fits into the same transaction.
+    pub fn has_room(&self, row: &Row) -> bool {
+        let Some(last) = self.parts.last() else {
+            return true;
+        };
         let is_file = |cell: &&Cell| matches!(cell, Cell::File(_));
         let files = row.cells.iter().filter(is_file).count();
-        self.rows.is_empty()
-            || (self.owner == row.owner
-                && self.rows.len() < PG_COPY_INSERT_ROWS
-                && self.bytes < PG_COPY_INSERT_BYTES
-                && self.params.len() + row.cells.len() <= PARAMS_MAX
-                && self.files.len() + files <= FILES_PER_REQUEST_MAX)
+        // Only the first statement has files. A transaction that has written would expire during a
+        // long upload.
+        let fits = match last.owner == row.owner {
+            true => {
+                last.params.len() + row.cells.len() <= PARAMS_MAX
+                    && last.files.len() + files <= FILES_PER_REQUEST_MAX
+                    && (files == 0 || self.parts.len() == 1)
+            }
+            false => files == 0 && self.parts.len() < OWNERS_MAX,
+        };
+        fits && self.count < PG_COPY_INSERT_ROWS && self.bytes < PG_COPY_INSERT_BYTES
     }
 
-    fn add(&mut self, row: Row) {
-        self.owner = row.owner;
+    /// Returns the number of rows.
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Adds a row, for which the batch must have room.
+    pub fn add(&mut self, row: Row) {
+        let same_owner = self.parts.pop_if(|last| last.owner == row.owner);
+        let mut part = same_owner.unwrap_or_default();
+        part.owner = row.owner;
         let mut values = Vec::with_capacity(row.cells.len());
         for cell in row.cells {
             values.push(match cell {
                 Cell::Param(param) => {
                     self.bytes += param.json().len();
-                    self.params.push(param);
-                    format!("${}", self.params.len())
+                    part.params.push(param);
+                    format!("${}", part.params.len())
                 }
                 Cell::File(file) => {
-                    self.files.push(file);
-                    format!("FILE('{}')", self.files.len() - 1)
+                    part.files.push(file);
+                    format!("FILE('{}')", part.files.len() - 1)
                 }
             });
         }
-        self.rows.push(format!("({})", values.join(", ")));
+        part.rows.push(format!("({})", values.join(", ")));
+        self.parts.push(part);
+        self.count += 1;
     }
+}
+
+/// Returns the owner of a row, or none in a SHARED table.
+pub fn owner_of(row: &StoredRow) -> Result<Option<String>, CliError> {
+    let (_, owner, _) = rows::split_row(&row.key).map_err(failed)?;
+    Ok(owner)
+}
+
+/// Returns a value as the text of a parameter, or as null.
+pub fn parameter(value: &Value) -> Result<Json, CliError> {
+    Ok(match value {
+        Value::Null => Json::Null,
+        Value::Bytes(bytes) => Json::from(hex(bytes)),
+        Value::Array(elements) => {
+            Json::from(sql::values::array_text::to_text(elements).map_err(failed)?)
+        }
+        value => Json::from(to_text(value)),
+    })
 }
 
 /// Returns the content of a file. It is read while it is sent.
@@ -304,21 +415,6 @@ fn content(chunks: &Arc<ChunkStore>, names: Vec<ChunkName>) -> Body {
         }
     });
     Body::wrap_stream(parts)
-}
-
-/// Repeats a request while the cluster does not respond. Repeating it must be harmless.
-pub async fn persist<T>(
-    mut send: impl AsyncFnMut() -> Result<T, client::Error>,
-) -> Result<T, client::Error> {
-    let until = Instant::now() + OUTAGE_MAX;
-    loop {
-        match send().await {
-            Err(error) if is_temporary(&error) && Instant::now() < until => {
-                tokio::time::sleep(PAUSE).await;
-            }
-            answer => return answer,
-        }
-    }
 }
 
 #[cfg(test)]
@@ -346,17 +442,26 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_has_rows_of_one_owner_within_the_limits() {
+    fn a_batch_has_a_statement_for_each_owner_within_the_limits() {
         let mut batch = RowBatch::default();
         assert!(batch.has_room(&row("ann", FILES_PER_REQUEST_MAX + 1)));
         batch.add(row("ann", 1));
         batch.add(row("ann", 0));
-        assert_eq!(batch.rows, ["($1, FILE('0'))", "($2)"]);
-        assert!(!batch.has_room(&row("bob", 0)));
+        assert_eq!(batch.parts[0].rows, ["($1, FILE('0'))", "($2)"]);
+        assert!(!batch.has_room(&row("bob", 1)));
         assert!(!batch.has_room(&row("ann", FILES_PER_REQUEST_MAX)));
         while batch.has_room(&row("ann", 0)) {
             batch.add(row("ann", 0));
         }
-        assert_eq!(batch.rows.len(), PG_COPY_INSERT_ROWS);
+        assert_eq!(batch.count(), PG_COPY_INSERT_ROWS);
+
+        let mut batch = RowBatch::default();
+        while batch.has_room(&row(&batch.count().to_string(), 0)) {
+            batch.add(row(&batch.count().to_string(), 0));
+        }
+        assert_eq!(batch.parts.len(), OWNERS_MAX);
+        assert_eq!(batch.parts[1].rows, ["($1)"]);
+        let last = (OWNERS_MAX - 1).to_string();
+        assert!(batch.has_room(&row(&last, 0)) && !batch.has_room(&row(&last, 1)));
     }
 }

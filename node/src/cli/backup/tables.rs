@@ -5,26 +5,16 @@
 //! create them in the cluster and insert their rows. The new tables become sources of the new
 //! topics only after that, so the restored rows send no messages.
 
-use std::collections::BTreeSet;
-use std::fs::Permissions;
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 
 use client::api::SqlRequest;
 use client::{Client, RequestOptions};
-use raft::restore::Restore;
 use serde_json::Value;
-use service::auth::founding::ROOT;
-use sql::Catalog;
 use sql::recreate::{NewForeignKey, Recreation, Selection, identifier};
-use storage::chunks::ChunkStore;
-use tokio::task::block_in_place;
-use types::cell::timestamp_text;
 
-use super::rows::{PAUSE, Writer, persist};
-use crate::backup::load::{choose, failed, load, load_tables, selected};
-use crate::backup::replay::PointInTime;
-use crate::backup::target::Target;
+use super::loaded::{Loaded, Origin};
+use super::requests::{PAUSE, persist, repeat_after};
+use super::rows::Writer;
 use crate::cli::error::{CliError, is_temporary};
 use crate::cli::topic::select;
 
@@ -33,48 +23,19 @@ use crate::cli::topic::select;
 const STATEMENTS_AT_ONCE: usize = 20;
 /// Number of attempts to add a foreign key.
 const ATTEMPTS: u32 = 5;
-/// Mode of the temporary directory, which only the user of this command can read.
-const PRIVATE: u32 = 0o700;
 
 /// Copies the selected tables of a backup into a running cluster.
 ///
 /// # Errors
 /// [`CliError::Backup`] if the new name is taken. After an interruption, the incomplete tables must
 /// therefore be dropped before the command is repeated.
-pub async fn run(
-    client: &Client,
-    target: &Target,
-    selection: &Selection,
-    backup: Option<String>,
-    at: Option<PointInTime>,
-    with_dropped_users: bool,
-) -> Result<(), CliError> {
+pub async fn run(client: &Client, origin: Origin, selection: &Selection) -> Result<(), CliError> {
     // Check this first, because loading a backup takes time.
     check_free(client, selection).await?;
-    let backup = choose(target, backup, at).await?;
-    let directory = tempfile::Builder::new()
-        .prefix("duet-restore-")
-        .permissions(Permissions::from_mode(PRIVATE))
-        .tempdir()
-        .map_err(failed)?;
-    let data = directory.path().join("raft");
-    let restore = block_in_place(|| Restore::create(&data)).map_err(failed)?;
-    let chunks = block_in_place(|| ChunkStore::open(directory.path())).map_err(failed)?;
-    let new = match at {
-        None => load_tables(target, &backup.manifest, selection, &restore, &chunks).await?,
-        // The archived log can only be applied to the whole state.
-        Some(_) => {
-            load(target, &backup.manifest, at, &restore, &chunks).await?;
-            selected(&restore, selection)?
-        }
-    };
-    let dropped = match with_dropped_users {
-        true => BTreeSet::new(),
-        false => dropped_users(client, &restore).await?,
-    };
-    let writer = Writer::new(client, restore.state(), chunks, dropped);
-    let (rows, refused) = write(writer, client, selection, &new).await?;
-    let (id, name) = (&backup.id, new_name(selection));
+    let (loaded, writer) = Loaded::load(client, origin, selection).await?;
+    let new = &loaded.tables;
+    let (rows, refused) = write(writer, client, selection, new).await?;
+    let (id, name) = (&loaded.id, new_name(selection));
     writeln!(
         io::stdout(),
         "restored {rows} rows of backup {id} as {name}"
@@ -83,32 +44,6 @@ pub async fn run(
         eprintln!("duet: not restored: {left_out}");
     }
     Ok(())
-}
-
-/// Returns the users in a backup whose accounts the cluster has dropped since.
-async fn dropped_users(client: &Client, restore: &Restore) -> Result<BTreeSet<String>, CliError> {
-    let rows = select(
-        client,
-        "SELECT user_id, created_at FROM system.users",
-        Vec::new(),
-    )
-    .await?;
-    let current: BTreeSet<_> = rows
-        .iter()
-        .map(|row| (row[0].as_str(), row[1].as_str()))
-        .collect();
-    let mut dropped = BTreeSet::new();
-    for found in block_in_place(|| Catalog::new().all_users(&*restore.state())).map_err(failed)? {
-        let (name, created_at) = (&found.record.name, timestamp_text(found.record.created_at));
-        if !current.contains(&(Some(name.as_str()), Some(created_at.as_str()))) {
-            dropped.insert(name.clone());
-        }
-    }
-    // Root is never dropped, so this is an unrelated cluster, in which only the names count.
-    if dropped.contains(ROOT) {
-        dropped.clear();
-    }
-    Ok(dropped)
 }
 
 /// Checks that the new name is free.
@@ -136,9 +71,13 @@ async fn check_free(client: &Client, selection: &Selection) -> Result<(), CliErr
         return Ok(());
     }
     let (name, drop) = (new_name(selection), drop_statement(selection));
+    let into = match selection {
+        Selection::Table { .. } => "--into instead of --as",
+        Selection::Namespace { .. } => "--table and --into for each table",
+    };
     Err(CliError::Backup(format!(
-        "{name} already exists; choose another name. If it is left from an interrupted restore, \
-         run `{drop}` first"
+        "{name} already exists; choose another name, or use {into} to add the missing rows. If it \
+         is left from an interrupted restore, run `{drop}` first"
     )))
 }
 
@@ -198,8 +137,9 @@ async fn write(
     };
     let refused = filled.await.map_err(|error| {
         let (name, drop) = (new_name(selection), drop_statement(selection));
+        let repeat = repeat_after(&error);
         CliError::Transfer(format!(
-            "{error}\n{name} is incomplete; run `{drop}` before you repeat the command"
+            "{error}\n{name} is incomplete; run `{drop}` before you {repeat}"
         ))
     })?;
     Ok((writer.finish(), refused))

@@ -138,6 +138,7 @@ const KEYWORDS: &[&str] = &[
     "VALUES",
     "VARCHAR",
     "WHERE",
+    "WITHOUT MESSAGES",
 ];
 
 /// Words that are followed by the name of a table or topic.

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use storage::keys::Kind;
 use storage::{Batch, Engine};
+use types::ErrorCode;
 use types::command::{CommandKind, Published};
 use types::schema::RowOp;
 
-use super::fixture::{Database, NOW};
+use super::fixture::{Database, NOW, assert_error};
 use crate::plan::{DueMessages, DueSearch, overlay};
 
 const ADD: &str = "ALTER TOPIC e ADD SOURCE t ON INSERT DELIVER AT (due)";
@@ -107,6 +108,43 @@ fn a_transaction_moves_or_cancels_the_message_of_its_earlier_update() {
         assert!(send(&database, 11).is_empty(), "{changes}");
         assert_eq!(send(&database, 4_000), later);
     }
+}
+
+#[test]
+fn rows_without_messages_get_none_now_or_later() {
+    // TRUNCATE leaves the records of its rows behind, which the new rows must not inherit.
+    let database = database(&format!("{ADD}; {TWO_ROWS}; TRUNCATE t"));
+    database.audited();
+    let silent = "INSERT INTO t WITHOUT MESSAGES
+        VALUES (1, now() + interval '10 s', 1), (2, NULL, 2), (3, now() + interval '10 s', 3)";
+    database.ok("root", silent);
+    assert!(database.event_keys().is_empty());
+    assert!(send(&database, 30).is_empty());
+    let line = database.audited().remove(0);
+    let expected = ["INSERT WITHOUT MESSAGES", "demo.t", "3 row(s)"];
+    assert_eq!([line.action, line.target, line.details], expected);
+    database.ok("root", "INSERT INTO t VALUES (4, NULL, 4)");
+    assert_eq!(database.event_keys(), ["insert 4"]);
+}
+
+#[test]
+fn only_a_dba_inserts_without_messages_and_nobody_updates() {
+    let database = database(
+        "CREATE USER worker WITH PASSWORD 'a long secret' ROLE service;
+         CREATE USER admin WITH PASSWORD 'a long secret' ROLE dba",
+    );
+    let silent = "INSERT INTO t (id) WITHOUT MESSAGES VALUES (1)";
+    for statement in [
+        silent.to_owned(),
+        format!("WITH new AS ({silent}) SELECT 1"),
+    ] {
+        let error = database.refused("worker", &statement);
+        assert_error(&error, ErrorCode::PermissionDenied, "requires role dba");
+    }
+    database.ok("admin", silent);
+    let upsert = format!("{silent} ON CONFLICT (id) DO UPDATE SET n = 1");
+    let error = sql_syntax::parse(&upsert).unwrap_err();
+    assert!(error.message.contains("WITHOUT MESSAGES with"), "{error}");
 }
 
 #[test]

@@ -128,6 +128,7 @@ pub(super) fn insert(tokens: &mut Tokens<'_>) -> Result<Statement> {
     };
     let targets = Targets::parse(tokens)?;
     let overriding = overriding(tokens)?;
+    let without_messages = tokens.take_words(&["WITHOUT", "MESSAGES"]);
     let at = tokens.location();
     let mut source = insert_source(tokens)?;
     if let InsertSource::Values(rows) = &source {
@@ -136,12 +137,18 @@ pub(super) fn insert(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let columns = targets.map(|targets| targets.merged(tokens, &mut source, at));
     let columns = columns.transpose()?;
     let on_conflict = on_conflict(tokens, alias.as_ref().unwrap_or(&table.name))?;
+    let updates = |clause: &OnConflict| matches!(clause.action, ConflictAction::Update { .. });
+    if without_messages && on_conflict.as_ref().is_some_and(updates) {
+        let message = "not supported: WITHOUT MESSAGES with ON CONFLICT DO UPDATE";
+        return Err(unsupported(message, at));
+    }
     let returning = returning(tokens)?;
     Ok(Statement::Insert(Box::new(Insert {
         table,
         alias,
         columns,
         overriding,
+        without_messages,
         source,
         on_conflict,
         returning,

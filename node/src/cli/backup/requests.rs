@@ -1,0 +1,107 @@
+//! Sends requests that outlast an outage of the cluster.
+
+use std::time::Duration;
+
+use client::api::SqlRequest;
+use client::{Client, RequestOptions};
+use serde::de::DeserializeOwned;
+use serde_json::Value as Json;
+use tokio::time::Instant;
+use types::ErrorCode;
+
+use crate::cli::error::{CliError, is_temporary};
+use crate::cli::terminal::report;
+
+/// Time without a successful request after which the command gives up.
+const OUTAGE_MAX: Duration = Duration::from_secs(120);
+/// Time between two attempts.
+pub const PAUSE: Duration = Duration::from_millis(500);
+
+/// The attempts of one request or transaction.
+pub struct Attempts {
+    until: Instant,
+    has_reported: bool,
+}
+
+impl Attempts {
+    /// Call this before the first attempt.
+    pub fn begin() -> Attempts {
+        Attempts {
+            until: Instant::now() + OUTAGE_MAX,
+            has_reported: false,
+        }
+    }
+
+    /// Waits for the next attempt, and prints the reason the first time.
+    ///
+    /// # Errors
+    /// The given one, if it is permanent or the time is up.
+    pub async fn wait(&mut self, error: client::Error) -> Result<(), client::Error> {
+        if !is_temporary(&error) || Instant::now() >= self.until {
+            return Err(error);
+        }
+        if !std::mem::replace(&mut self.has_reported, true) {
+            let seconds = OUTAGE_MAX.as_secs();
+            report(format!("duet: retrying for up to {seconds} s: {error}"));
+        }
+        tokio::time::sleep(PAUSE).await;
+        Ok(())
+    }
+}
+
+/// Repeats a request while the cluster does not respond. Repeating it must be harmless.
+pub async fn persist<T>(
+    mut send: impl AsyncFnMut() -> Result<T, client::Error>,
+) -> Result<T, client::Error> {
+    let mut attempts = Attempts::begin();
+    loop {
+        match send().await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => attempts.wait(error).await?,
+        }
+    }
+}
+
+/// Returns the rows of a query, each as a tuple or an array. Waits for a cluster that is down.
+pub async fn query<T: DeserializeOwned>(
+    client: &Client,
+    sql: &str,
+    params: Vec<Json>,
+) -> Result<Vec<T>, CliError> {
+    query_with(client, sql, params, &RequestOptions::read()).await
+}
+
+/// Same as [`query`], with other options.
+pub async fn query_with<T: DeserializeOwned>(
+    client: &Client,
+    sql: &str,
+    params: Vec<Json>,
+    options: &RequestOptions,
+) -> Result<Vec<T>, CliError> {
+    let request = SqlRequest::with_params(sql, params);
+    let answer = persist(async || client.execute(&request, options).await).await?;
+    let rows = answer.body.results.into_iter().find_map(|set| set.rows);
+    let rows = rows.ok_or_else(|| CliError::Answer(format!("no rows from {sql}")))?;
+    let rows = rows.into_iter().map(Json::Array);
+    rows.map(|row| serde_json::from_value(row).map_err(unexpected))
+        .collect()
+}
+
+/// Reads a cell of the type BIGINT or JSON, which a response has as text.
+pub fn parsed<T: DeserializeOwned>(cell: &str) -> Result<T, CliError> {
+    serde_json::from_str(cell).map_err(unexpected)
+}
+
+fn unexpected(error: serde_json::Error) -> CliError {
+    CliError::Answer(error.to_string())
+}
+
+/// Returns the advice to repeat a restore that has ended with this error.
+pub fn repeat_after(error: &CliError) -> &'static str {
+    match error.code() {
+        Some(ErrorCode::PermissionDenied) => {
+            "repeat the command as root, because only role system can write the rows of every user"
+        }
+        _ => "repeat the command",
+    }
+}

@@ -55,7 +55,7 @@ impl Default for Builder {
 
 impl Builder {
     /// Adds a node. The client starts with the first node, and changes the node only if one does
-    /// not respond.
+    /// not respond. Behind a proxy, the URL can have a path, such as `https://example.com/duet`.
     #[must_use]
     pub fn url(mut self, url: impl Into<String>) -> Builder {
         self.urls.push(url.into());
@@ -210,7 +210,7 @@ fn trusting(authorities: Option<&[u8]>, tls: bool) -> Result<reqwest::ClientBuil
     }
 }
 
-/// Normalizes a URL to `http://host:port` or `https://host:port`. The scheme defaults to `http`.
+/// Returns a URL to which the paths of the API can be appended. The scheme defaults to `http`.
 fn base_url(text: &str) -> Result<String, Error> {
     let wrong = |reason: &str| Error::Configuration(format!("invalid node URL {text:?}: {reason}"));
     let text = text.trim();
@@ -226,8 +226,8 @@ fn base_url(text: &str) -> Result<String, Error> {
     if parsed.host_str().is_none() {
         return Err(wrong("the host is missing"));
     }
-    if !matches!(parsed.path(), "" | "/") || parsed.query().is_some() {
-        return Err(wrong("a path is not allowed"));
+    if parsed.query().is_some() || parsed.fragment().is_some() {
+        return Err(wrong("a query or a fragment is not allowed"));
     }
     Ok(with_scheme.trim_end_matches('/').to_owned())
 }
@@ -247,6 +247,9 @@ mod tests {
             "http://localhost:8080"
         );
         assert_eq!(base_url("https://db1:8443/").unwrap(), "https://db1:8443");
+        for text in ["https://h/a/duet", "https://h/a/duet/"] {
+            assert_eq!(base_url(text).unwrap(), "https://h/a/duet");
+        }
     }
 
     #[test]
@@ -281,7 +284,7 @@ mod tests {
 
     #[test]
     fn invalid_urls_are_refused() {
-        for text in ["", "http://", "http://h/path", "http://h?x=1", "ftp://h"] {
+        for text in ["", "http://", "http://h/a#b", "http://h?x=1", "ftp://h"] {
             assert!(base_url(text).is_err(), "{text}");
         }
         assert!(matches!(

@@ -17,7 +17,13 @@ interface Stored {
   nodes: string[];
 }
 
-const KEY = "duet.session";
+/** Returns a URL to which the paths of the API can be appended. */
+export const base = (url: string): string => url.replace(/\/+$/, "");
+
+/** The URL of the page's own node. Behind a proxy, it can have a path. */
+const OWN = base(location.origin + new URL("..", location.href).pathname);
+/** Several clusters can share an origin, and with it the storage. */
+const KEY = `duet.session${OWN.slice(location.origin.length)}`;
 /** With this header, a node responds from its own state, also without a quorum. */
 export const LOCAL = { "Duet-Consistency": "local" };
 /** For changes, which should outlast a failover. */
@@ -32,14 +38,19 @@ export function isAdmin({ role }: Session): boolean {
  * may not reach the members' URLs, so they are left out.
  */
 function nodes(members: string[]): string[] {
-  const plain = (url: string): string => new URL(url.replace("//localhost", "//127.0.0.1")).origin;
+  const plain = (url: string): string =>
+    base(new URL(url.replace("//localhost", "//127.0.0.1")).href);
+  const hasPath = (url: string): boolean => base(new URL(url).pathname) !== "";
+  // Members allow requests from another origin only if neither URL has a path.
+  const mayCall = (url: string): boolean =>
+    new URL(url).origin === location.origin || !(hasPath(url) || hasPath(OWN));
   const valid = members.filter((url) => URL.canParse(url));
-  const others = valid.filter((url) => plain(url) !== plain(location.origin));
-  return [location.origin, ...(others.length < valid.length ? others : [])];
+  const others = valid.filter((url) => plain(url) !== plain(OWN));
+  return [OWN, ...(others.length < valid.length && others.every(mayCall) ? others : [])];
 }
 
 export async function logIn(user: string, password: string): Promise<void> {
-  const db = new Client(location.origin, { user, password, timeoutSeconds: 10, retrySeconds: 0 });
+  const db = new Client(OWN, { user, password, timeoutSeconds: 10, retrySeconds: 0 });
   const login = { body: { user, password }, headers: LOCAL, anonymous: true };
   const tokens = await db.request<Stored>("/v1/api/auth/login", login);
   const health = await db.request<{ nodes: { api_addr: string }[] }>("/v1/api/cluster/health", {

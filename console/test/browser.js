@@ -10,7 +10,10 @@ export async function logIn(page, user = "root", password = process.env.DUET_PAS
 
 /** Opens a node's console. The test fails if the page has an error or violates its policy. */
 export async function open(t, browser, url, user, password) {
-  const context = await browser.newContext({ viewport: { width: 1280, height: 860 } });
+  const context = await browser.newContext({
+    viewport: { width: 1280, height: 860 },
+    ignoreHTTPSErrors: true,
+  });
   const [page, faults] = [await context.newPage(), []];
   page.on("pageerror", (error) => faults.push(error.message));
   page.on(

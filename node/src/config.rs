@@ -4,6 +4,7 @@
 mod backups;
 mod files;
 mod providers;
+mod proxies;
 pub mod sample;
 mod tls;
 
@@ -18,7 +19,7 @@ use self::files::FileLimits;
 use self::tls::{HttpFiles, RpcFiles};
 use crate::backup::schedule::Schedule;
 use crate::data_dir;
-use crate::http::Origins;
+use crate::http::{Origins, TrustedProxies};
 use crate::tls::HttpTls;
 
 /// The options as they are given, by flags and environment variables or by the configuration file.
@@ -109,6 +110,15 @@ pub struct ServeArgs {
         value_delimiter = ','
     )]
     pub cors_origins: Option<Vec<String>>,
+    /// Addresses and CIDR ranges of the HTTP proxies whose X-Forwarded-For header names the client
+    /// [default: no proxy]
+    #[arg(
+        long,
+        env = "DUET_TRUSTED_PROXIES",
+        value_name = "RANGE",
+        value_delimiter = ','
+    )]
+    pub trusted_proxies: Option<Vec<String>>,
     /// Identity providers whose tokens are accepted, each as name=…,issuer=…,audience=… and
     /// optionally jwks=…; use the same on all nodes
     #[arg(
@@ -232,6 +242,8 @@ pub struct Config {
     pub cluster_secret: String,
     /// Web pages that can call this node from a browser.
     pub cors_origins: Origins,
+    /// The proxies that may name their clients.
+    pub trusted_proxies: TrustedProxies,
     /// The identity providers whose tokens are accepted.
     pub providers: Vec<service::auth::providers::Provider>,
     /// Longest time that a consume request may wait for messages, in ms.
@@ -410,6 +422,7 @@ impl Config {
             setup_over_http: setup_over_http.unwrap_or(false),
             cluster_secret: cluster_secret.unwrap_or_default(),
             cors_origins,
+            trusted_proxies: proxies::parse(args.trusted_proxies.or(file.trusted_proxies))?,
             providers: providers::parse(args.oidc.or(file.oidc))?,
             long_poll_max_ms: long_poll_ms(long_poll_max)?,
             disk_reserve_bytes: args.disk_reserve_bytes.or(file.disk_reserve_bytes),

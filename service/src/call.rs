@@ -53,7 +53,7 @@ pub struct Call {
     pub operation: &'static Operation,
     /// The authenticated user, or none if the operation needs no token.
     pub caller: Option<Caller>,
-    /// The client's address, or none if another node forwarded the call.
+    /// The client's address, or none if it is not known.
     pub client: Option<IpAddr>,
     /// True if another node forwarded the call. A forwarded call is never forwarded again.
     pub forwarded: bool,

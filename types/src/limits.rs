@@ -946,6 +946,9 @@ pub const FIRST_REQUEST_MAX_MS: u64 = 15_000;
 /// it is closed. Many clients close idle connections after 90 s. This is longer, so that they do
 /// not send a request on a connection that is being closed.
 pub const NEXT_REQUEST_MAX_MS: u64 = 100_000;
+/// Entries at the end of `X-Forwarded-For` that a node reads. Beyond: they are ignored, and the
+/// last one that was read counts as the client.
+pub const PROXY_HOPS_MAX: usize = 16;
 /// Time between pings on an HTTP/2 connection.
 pub const HTTP2_PING_INTERVAL_MS: u64 = 30_000;
 /// Timeout of the response to an HTTP/2 ping. Beyond: the connection is closed.

@@ -88,7 +88,7 @@ fn lower(pid: u32) -> FileLimit {
 }
 
 /// Sends a request on the connection.
-async fn ask(mut connection: TcpStream) -> TcpStream {
+pub async fn ask(mut connection: TcpStream) -> TcpStream {
     let request = b"GET /ready HTTP/1.1\r\nHost: node\r\n\r\n";
     // The node may have closed the connection.
     drop(connection.write_all(request).await);
@@ -96,7 +96,7 @@ async fn ask(mut connection: TcpStream) -> TcpStream {
 }
 
 /// Returns true if there is a response, and false if the connection was closed.
-async fn is_answered(connection: &mut TcpStream) -> bool {
+pub async fn is_answered(connection: &mut TcpStream) -> bool {
     let mut answer = [0; 8];
     let read = tokio::time::timeout(STEP_MAX, connection.read_exact(&mut answer)).await;
     let read = read.expect("the request is answered, or its connection closed");

@@ -148,6 +148,26 @@ fn flags_win_over_the_file_and_the_file_over_defaults() {
 }
 
 #[test]
+fn only_the_given_proxies_are_trusted() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let path = dir.path().join("duet.toml");
+    std::fs::write(&path, "trusted_proxies = [\"127.0.0.0/8\"]\n").expect("write");
+    let trusts_loopback = |config: Option<PathBuf>, flag: Option<&str>| {
+        let args = ServeArgs {
+            config,
+            trusted_proxies: flag.map(|flag| vec![flag.to_owned()]),
+            ..Default::default()
+        };
+        resolve(args).map(|config| config.trusted_proxies.contain([127, 0, 0, 1].into()))
+    };
+    assert_eq!(trusts_loopback(None, None), Ok(false));
+    assert_eq!(trusts_loopback(Some(path.clone()), None), Ok(true));
+    assert_eq!(trusts_loopback(Some(path), Some("10.0.0.1")), Ok(false));
+    let error = trusts_loopback(None, Some("nginx")).expect_err("must be refused");
+    assert!(error.starts_with("--trusted-proxies: \"nginx\""), "{error}");
+}
+
+#[test]
 fn an_unknown_key_is_reported_with_its_line() {
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().join("duet.toml");

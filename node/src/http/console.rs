@@ -14,6 +14,8 @@ use types::{Error, ErrorCode};
 use super::front::Front;
 
 const PATH: &str = "/console/";
+/// The way from `/` and `/console` to [`PATH`]. It is relative, because a proxy may add a prefix.
+const RELATIVE_PATH: &str = "console/";
 
 /// The page can run only its own script, and cannot turn a text into markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -60,7 +62,7 @@ static FILES: LazyLock<[File; 5]> = LazyLock::new(|| {
 pub fn routes() -> Router<Front> {
     let mut routes = Router::new()
         .route("/", any(root))
-        .route("/console", get(Redirect::temporary(PATH)));
+        .route("/console", get(Redirect::temporary(RELATIVE_PATH)));
     for file in &*FILES {
         let serve = move |State(front): State<Front>, headers: HeaderMap| async move {
             response(file, &front, &headers)
@@ -75,7 +77,7 @@ async fn root(State(front): State<Front>, request: Request) -> Response {
     let accepted = request.headers().get(header::ACCEPT);
     let accepted = accepted.and_then(|value| value.to_str().ok());
     if request.method().is_safe() && accepted.is_some_and(|types| types.contains("text/html")) {
-        return Redirect::temporary(PATH).into_response();
+        return Redirect::temporary(RELATIVE_PATH).into_response();
     }
     let message = format!("unknown path /; the console is at {PATH}");
     let error = Error::new(ErrorCode::NotFound, message);

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use api::headers::Consistency;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
+use axum::http::HeaderValue;
 use axum::response::Response;
 pub use service::admission::Edge;
 use service::admission::{Admission, Arrival, Credential, STARTING};
@@ -260,7 +261,7 @@ impl Front {
             }
             Ok(Admitted::Call {
                 edge, call, slot, ..
-            }) => open(edge, call, slot).await,
+            }) => open(edge, call, slot).await.map(unbuffered),
             Ok(Admitted::Answered(_)) => Err(Error::new(
                 ErrorCode::InternalError,
                 "a stream was not opened",
@@ -304,6 +305,13 @@ impl Front {
     pub fn refuse(&self, error: &Error, shape: ErrorShape) -> Response {
         response(Reply::error(error, shape, 0.0), self.node_id())
     }
+}
+
+/// Tells nginx to pass on each part of a response at once. By default it waits for a full buffer.
+fn unbuffered(mut response: Response) -> Response {
+    let no = HeaderValue::from_static("no");
+    response.headers_mut().insert("x-accel-buffering", no);
+    response
 }
 
 /// The result of admitting a request.

@@ -9,6 +9,7 @@ mod files;
 mod form;
 mod front;
 mod openapi;
+mod proxies;
 mod routes;
 mod rows;
 mod server;
@@ -19,5 +20,6 @@ mod table_stream;
 
 pub use self::cors::Origins;
 pub use self::front::{Edge, Front};
+pub use self::proxies::TrustedProxies;
 pub use self::routes::router;
 pub use self::server::{HttpListener, Serving, bind};

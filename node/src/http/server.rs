@@ -30,6 +30,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Sleep;
 use types::limits;
 
+use super::proxies::TrustedProxies;
 use crate::accept;
 use crate::tls::{Acceptor, TlsStream};
 
@@ -37,6 +38,7 @@ use crate::tls::{Acceptor, TlsStream};
 pub struct HttpListener {
     listener: TcpListener,
     tls: Option<Acceptor>,
+    proxies: TrustedProxies,
 }
 
 /// Binds a listening socket with a long queue: a thousand clients that connect at once must not
@@ -61,6 +63,7 @@ impl HttpListener {
         bind(address).map(|listener| HttpListener {
             listener,
             tls: None,
+            proxies: TrustedProxies::default(),
         })
     }
 
@@ -68,6 +71,12 @@ impl HttpListener {
     #[must_use]
     pub fn with_tls(self, tls: Option<Acceptor>) -> HttpListener {
         HttpListener { tls, ..self }
+    }
+
+    /// Returns the same listener, which lets these proxies name their clients.
+    #[must_use]
+    pub fn trusting(self, proxies: TrustedProxies) -> HttpListener {
+        HttpListener { proxies, ..self }
     }
 
     /// Returns the scheme of the listener's URLs.
@@ -132,7 +141,11 @@ impl Serving {
     }
 
     fn start_with_limits(listener: HttpListener, router: Router, limits: ClientLimits) -> Serving {
-        let HttpListener { listener, tls } = listener;
+        let HttpListener {
+            listener,
+            tls,
+            proxies,
+        } = listener;
         let (phase, _) = watch::channel(Phase::Open);
         let (open, all_ended) = mpsc::channel(1);
         let connections = Connections {
@@ -141,6 +154,7 @@ impl Serving {
                 turns: Turns::new(limits.handshakes, limits.handshakes.div_ceil(2)),
             }),
             by_address: Shares::new(usize::MAX),
+            proxies,
             builder: builder(limits),
             router,
             first_request: limits.first_request,
@@ -190,7 +204,11 @@ async fn serve(
 ) {
     let mut phase = connections.phase.clone();
     let take = |(stream, peer): (TcpStream, SocketAddr)| {
-        let left = accept::files_left(&stream);
+        // The connections of a proxy belong to many clients, each with its own limit of requests.
+        let left = match connections.proxies.contain(peer.ip()) {
+            true => usize::MAX,
+            false => accept::files_left(&stream),
+        };
         match connections
             .by_address
             .take_of(share::address(peer.ip()), left)
@@ -259,6 +277,7 @@ struct Connections {
     first_request: Duration,
     /// Limits the connections of an address to the number of file descriptors that are still free.
     by_address: Shares<IpAddr>,
+    proxies: TrustedProxies,
     phase: watch::Receiver<Phase>,
     /// Every connection holds a clone, so that the channel closes with the last one.
     open: mpsc::Sender<Infallible>,
@@ -328,12 +347,14 @@ impl Connections {
         let multiplexed = Arc::new(AtomicBool::new(false));
         let service = {
             let (has_request, multiplexed) = (Arc::clone(&has_request), Arc::clone(&multiplexed));
-            let router = TowerToHyperService::new(self.router);
+            let (router, proxies) = (TowerToHyperService::new(self.router), self.proxies);
             service_fn(move |request: hyper::Request<Incoming>| {
                 has_request.store(true, Ordering::Relaxed);
                 multiplexed.store(request.version() == Version::HTTP_2, Ordering::Relaxed);
                 let mut request: Request = request.map(Body::new);
-                request.extensions_mut().insert(ConnectInfo(peer));
+                // Handlers get only this address, so all limits and records use the same one.
+                let client = SocketAddr::new(proxies.client(peer.ip(), request.headers()), 0);
+                request.extensions_mut().insert(ConnectInfo(client));
                 if request.headers().contains_key(header::UPGRADE) {
                     request.extensions_mut().insert(open.clone());
                 }

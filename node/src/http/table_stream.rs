@@ -145,8 +145,6 @@ fn response(subscriptions: Vec<Numbered>, index: LogIndex, edge: &Edge) -> Respo
     let fixed = HeaderValue::from_static;
     map.insert(header::CONTENT_TYPE, fixed("text/event-stream"));
     map.insert(header::CACHE_CONTROL, fixed("no-store"));
-    // Otherwise nginx holds events back.
-    map.insert("x-accel-buffering", fixed("no"));
     map.insert(headers::NODE, HeaderValue::from(edge.node_id));
     map.insert(headers::INDEX, HeaderValue::from(index));
     response

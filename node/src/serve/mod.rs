@@ -97,6 +97,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         HttpListener::bind(config.http).map_err(|e| cannot_listen("HTTP", config.http, &e))?;
     let pg = bind_pg(&config, tls.http.clone())?;
     let http = http.with_tls(tls.http);
+    let http = http.trusting(config.trusted_proxies.clone());
     let rpc = http::bind(config.rpc).map_err(|e| cannot_listen("RPC", config.rpc, &e))?;
     let address = http
         .address()

@@ -27,15 +27,19 @@ class Response:
 
 
 @contextmanager
-def proxy(intercept):
+def proxy(intercept, prefix=""):
     """Yields the URL of a proxy, which returns `intercept(path, body, forward)`.
 
-    `forward()` returns the Response of a node. None closes the connection instead.
+    `forward()` returns the Response of a node. None closes the connection instead. The URL
+    has the path `prefix`, which the proxy requires and removes.
     """
 
     class Proxy(BaseHTTPRequestHandler):
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"] or 0))
+            if not self.path.startswith(prefix):
+                return self.send_error(404)
+            self.path = self.path.removeprefix(prefix)
             node = HTTPConnection(URLS[0].removeprefix("http://"), timeout=WAIT)
 
             def forward():
@@ -59,7 +63,7 @@ def proxy(intercept):
     with ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as server:
         threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
         try:
-            yield f"http://127.0.0.1:{server.server_port}"
+            yield f"http://127.0.0.1:{server.server_port}{prefix}"
         finally:
             server.shutdown()
 

@@ -49,12 +49,15 @@ export function watch(t, live) {
 
 /**
  * Starts a proxy for a node. `intercept` gets each request's `url` and `body`, and `response`. It
- * can return a function, which gets the node's response in the place of the client.
+ * can return a function, which gets the node's response in the place of the client. The proxy's URL
+ * has the path `prefix`, which it requires and removes.
  */
-export async function proxy(t, intercept = () => {}, node = URLS[0]) {
+export async function proxy(t, intercept = () => {}, node = URLS[0], prefix = "") {
   const streams = new Set();
   const server = createServer(async (request, response) => {
-    const { url, method, headers } = request;
+    if (!request.url.startsWith(prefix)) return response.writeHead(404).end();
+    const { method, headers } = request;
+    const url = request.url.slice(prefix.length);
     const body = await buffer(request).catch(() => "");
     if (url.includes("/stream")) streams.add(response);
     response.on("close", () => streams.delete(response));
@@ -70,5 +73,5 @@ export async function proxy(t, intercept = () => {}, node = URLS[0]) {
   }).listen(0, "127.0.0.1");
   t.after(() => server.close().closeAllConnections());
   await once(server, "listening");
-  return { url: `http://127.0.0.1:${server.address().port}`, streams };
+  return { url: `http://127.0.0.1:${server.address().port}${prefix}`, streams };
 }

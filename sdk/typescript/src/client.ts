@@ -85,7 +85,7 @@ function urls(url: string | readonly string[]): string[] {
   if (all.length === 0 || !all.every((each) => /^\s*https?:\/\/./.test(each))) {
     throw new TypeError("the first argument must have URLs such as http://127.0.0.1:8080");
   }
-  return all.map((each) => each.trim().replace(/\/$/, ""));
+  return all.map((each) => each.trim().replace(/\/+$/, ""));
 }
 
 function credentials({ user, password, token, ...rest }: Credentials): Credentials {

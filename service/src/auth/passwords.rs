@@ -90,13 +90,12 @@ pub fn verify(password: &str, hash: &str) -> bool {
 pub enum Asker {
     /// A client without a token, identified by its address.
     Address(IpAddr),
-    /// A SQL statement, or a request forwarded by another node.
+    /// A SQL statement, or a request whose client is not known.
     Server,
 }
 
 impl Asker {
-    /// Returns the asker for a client's address, which is none if another node forwarded the
-    /// request.
+    /// Returns the asker for a client's address, which is none if it is not known.
     pub fn at(ip: Option<IpAddr>) -> Asker {
         ip.map_or(Asker::Server, |ip| Asker::Address(share::address(ip)))
     }

@@ -99,6 +99,7 @@ impl Forwarder {
                 .caller
                 .as_ref()
                 .and_then(|c| c.ip.clone())
+                .or_else(|| call.client.map(|ip| ip.to_string()))
                 .unwrap_or_default(),
             remaining_ms: u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX),
             min_index: call.min_index,

@@ -227,6 +227,7 @@ async fn serve(dispatcher: &Dispatcher, forwarded: ForwardedCall) -> Answer {
 
 fn call_of(forwarded: ForwardedCall) -> Option<Call> {
     let operation = operations::by_number(forwarded.operation)?;
+    let client = forwarded.ip.parse().ok();
     let ip = (!forwarded.ip.is_empty()).then_some(forwarded.ip);
     let caller = (!forwarded.user.is_empty()).then_some(Caller {
         user: forwarded.user,
@@ -239,7 +240,7 @@ fn call_of(forwarded: ForwardedCall) -> Option<Call> {
     Some(Call {
         operation,
         caller,
-        client: None,
+        client,
         forwarded: true,
         deadline: Instant::now() + Duration::from_millis(remaining),
         timeout_given: true,

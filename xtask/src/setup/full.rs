@@ -5,7 +5,10 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::{Need, PEER_NEEDS, Packages, ensure_all, on_path, python, succeeds};
+use super::{
+    Need, PEER_NEEDS, Packages, apt_as_root, ensure_all, missing, on_path, python, succeeds,
+};
+use crate::cargo;
 
 /// File with the versions of the programs from PyPI, relative to the workspace.
 const REQUIREMENTS: &str = "cluster-tests/requirements.txt";
@@ -52,9 +55,30 @@ const NEEDS: &[Need] = &[
     },
 ];
 
+const NGINX_NEEDS: &[Need] = &[Need {
+    what: "nginx",
+    why: "tests run deploy/nginx.conf",
+    packages: Packages::named("nginx"),
+    present: || on_path(&["nginx"]) || Path::new("/usr/sbin/nginx").exists(),
+}];
+
 /// Installs missing programs. Returns the directory of those from PyPI, which is not on the path.
 pub fn ensure(root: &Path) -> Result<PathBuf> {
     ensure_all(NEEDS)?;
     ensure_all(PEER_NEEDS)?;
+    ensure_nginx()?;
     python::environment("python", &root.join(REQUIREMENTS))
+}
+
+/// Installs nginx without its service, which Debian's package starts on port 80, also at every
+/// boot. Does not change an existing installation.
+fn ensure_nginx() -> Result<()> {
+    if missing(NGINX_NEEDS).is_empty() {
+        return Ok(());
+    }
+    ensure_all(NGINX_NEEDS)?;
+    let stop = "service nginx stop >&2 && update-rc.d nginx disable >&2";
+    let mut words = apt_as_root().unwrap_or_default().to_vec();
+    words.extend(["sh", "-c", stop]);
+    cargo::run(Command::new(words[0]).args(&words[1..]))
 }

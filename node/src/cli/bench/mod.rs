@@ -90,7 +90,8 @@ pub async fn run(args: BenchArgs) -> Result<(), CliError> {
     measured.and(Err(error.into()))
 }
 
-/// Returns a client for each node that gets requests.
+/// Returns a client for each node that gets requests. If this machine cannot reach the members at
+/// their own URLs, as behind a proxy, the given URLs take their place.
 async fn connect(client: &Client, args: &BenchArgs) -> Result<Vec<Client>, CliError> {
     let status = client.cluster_status().await?.body;
     let is_used = |member: &&Member| match args.nodes {
@@ -110,7 +111,15 @@ async fn connect(client: &Client, args: &BenchArgs) -> Result<Vec<Client>, CliEr
         .map(|node| all.pinned_to(node))
         .collect();
     for node in &nodes {
-        node.ready().await?;
+        match node.ready().await {
+            Ok(_) => {}
+            Err(error @ client::Error::Unreachable { .. }) if matches!(args.nodes, Nodes::All) => {
+                eprintln!("duet: using only --url, because a member's own URL failed: {error}");
+                let given = 0..client.urls().len();
+                return Ok(given.map(|node| client.pinned_to(node)).collect());
+            }
+            Err(error) => return Err(error.into()),
+        }
     }
     // All clients share this token. Otherwise each would begin with a login.
     all.me().await?;

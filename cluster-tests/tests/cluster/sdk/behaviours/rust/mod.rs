@@ -2,6 +2,7 @@
 
 mod faults;
 mod handlers;
+mod urls;
 mod values;
 
 use std::sync::Arc;

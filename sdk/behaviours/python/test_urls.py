@@ -1,0 +1,23 @@
+from contextlib import closing
+
+import pytest
+from helpers import proxy
+
+from duetdb import Client, Upload
+from harness import ASK, REPLY, answers
+
+
+@pytest.mark.parametrize("end", ["", "/"])
+def test_a_url_can_have_a_path(root, ns, end):
+    root.sql("CREATE TABLE t (file FILE)")
+    with (
+        proxy(lambda path, body, forward: forward(), "/a/duet") as url,
+        Client(url + end, namespace=ns) as db,
+        closing(db.live("t")) as live,
+    ):
+        db.sql("INSERT INTO t VALUES (FILE('f'))", files={"f": Upload(b"content")})
+        [row] = next(live)
+        assert db.download("t", row["file"]) == b"content"
+        db.sql(ASK, ["a"])
+        db.worker("questions", "agent", lambda job: job.write(REPLY, [job.key])).run_until_idle()
+        assert answers(db) == ["a"]

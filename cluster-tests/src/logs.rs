@@ -28,12 +28,14 @@ pub fn tail(log: &Path, lines: usize) -> String {
 /// Returns true for ERROR lines of the consensus library that report no fault. One appears when a
 /// message reaches a stopping node, and another one when a node that has just lost leadership gets
 /// a membership change. In both cases the sender gets the error too. A line with "failed to
-/// receive" does not contain its cause. The line before it does, and is checked separately.
+/// receive" or "worker stopped" does not contain its cause. An earlier line does, and is checked
+/// separately.
 fn is_harmless(line: &str) -> bool {
     let ordinary = [
         "raft stopped",
         "failed to receive from RaftCore",
         "has to forward request",
+        "the state machine worker stopped",
     ];
     line.contains("openraft") && ordinary.iter().any(|part| line.contains(part))
 }

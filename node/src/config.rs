@@ -149,13 +149,21 @@ pub struct ServeArgs {
     /// Growth of the log after which a new snapshot is taken, in bytes [default: 268435456]
     #[arg(long, env = "DUET_SNAPSHOT_LOG_BYTES", value_name = "N")]
     pub snapshot_log_bytes: Option<u64>,
-    /// Log entries kept after a snapshot, for followers that lag [default: 10000]
+    /// Highest rate at which a snapshot is sent to another node, in bytes per second
+    /// [default: 33554432]
+    #[arg(long, env = "DUET_SNAPSHOT_BYTES_PER_SECOND", value_name = "N")]
+    pub snapshot_bytes_per_second: Option<u64>,
+    /// Log entries kept after a snapshot even if no member needs them [default: 10000]
     #[arg(long, env = "DUET_LOG_KEEP_ENTRIES", value_name = "N")]
     pub log_keep_entries: Option<u64>,
-    /// Largest size of the log after a snapshot, in bytes; older entries are deleted even if fewer
-    /// than --log-keep-entries remain [default: 268435456]
+    /// Largest size of the log after a snapshot if no member needs more, in bytes; older entries
+    /// are deleted even if fewer than --log-keep-entries remain [default: 268435456]
     #[arg(long, env = "DUET_LOG_KEEP_BYTES", value_name = "N")]
     pub log_keep_bytes: Option<u64>,
+    /// Largest size of the log that is kept for a member that lags, receives a snapshot or was seen
+    /// in the last ten minutes, in bytes; 0 keeps none for them [default: 4294967296]
+    #[arg(long, env = "DUET_LOG_CATCH_UP_BYTES", value_name = "N")]
+    pub log_catch_up_bytes: Option<u64>,
     /// Target of the leader's scheduled backups: file:///DIRECTORY or s3://BUCKET/PATH; use the
     /// same backup options on all nodes
     #[arg(long, env = "DUET_BACKUP_TO", value_name = "TARGET")]
@@ -494,10 +502,16 @@ fn retention(args: &ServeArgs, file: &ServeArgs) -> Result<raft::Retention, Conf
     let snapshot_log_bytes = args.snapshot_log_bytes.or(file.snapshot_log_bytes);
     let keep_entries = args.log_keep_entries.or(file.log_keep_entries);
     let keep_bytes = args.log_keep_bytes.or(file.log_keep_bytes);
+    let catch_up_bytes = args.log_catch_up_bytes.or(file.log_catch_up_bytes);
+    let rate = args
+        .snapshot_bytes_per_second
+        .or(file.snapshot_bytes_per_second);
     let retention = raft::Retention {
         snapshot_log_bytes: snapshot_log_bytes.unwrap_or(usual.snapshot_log_bytes),
         keep_entries: keep_entries.unwrap_or(usual.keep_entries),
         keep_bytes: keep_bytes.unwrap_or(usual.keep_bytes),
+        catch_up_bytes: catch_up_bytes.unwrap_or(usual.catch_up_bytes),
+        snapshot_bytes_per_second: rate.unwrap_or(usual.snapshot_bytes_per_second),
     };
     for (option, given, least) in [
         (
@@ -514,6 +528,11 @@ fn retention(args: &ServeArgs, file: &ServeArgs) -> Result<raft::Retention, Conf
             "log-keep-bytes",
             retention.keep_bytes,
             limits::LOG_KEEP_BYTES_MIN,
+        ),
+        (
+            "snapshot-bytes-per-second",
+            retention.snapshot_bytes_per_second,
+            limits::SNAPSHOT_SEND_BYTES_PER_SECOND_MIN,
         ),
     ] {
         if given < least {

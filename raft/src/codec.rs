@@ -207,10 +207,15 @@ impl MembershipRecord {
         }
     }
 
-    /// Converts the record back. Returns an error if a voter is not among the members.
+    /// Converts the record back. Returns an error if a set of voters is empty, or if a voter is not
+    /// among the members.
     pub fn to_membership(&self) -> Result<Membership, MalformedEntry> {
         if self.configs.is_empty() && self.nodes.is_empty() {
             return Ok(Membership::default());
+        }
+        if self.configs.iter().any(|set| set.voters.is_empty()) {
+            let why = "a set of voters is empty";
+            return Err(MalformedEntry::Membership(why.to_owned()));
         }
         let configs = self
             .configs
@@ -329,6 +334,17 @@ mod tests {
                     "{len} bytes"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn a_membership_needs_voters_that_are_members() {
+        for (voters, is_valid) in [(vec![1], true), (vec![2], false), (vec![], false)] {
+            let record = MembershipRecord {
+                configs: vec![VoterSetRecord { voters }],
+                nodes: BTreeMap::from([(1, Member::default())]),
+            };
+            assert_eq!(record.to_membership().is_ok(), is_valid, "{record:?}");
         }
     }
 

@@ -1,5 +1,7 @@
 //! Decides when to take a snapshot, and which log entries to purge after it.
 
+mod members;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,24 +17,25 @@ use crate::error::Stopped;
 use crate::log_store::LogHandle;
 use crate::options::Retention;
 
+pub(crate) use self::members::MemberNeeds;
+
 /// Time between two checks of the log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which [`take_snapshot`] repeats its request.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Takes a snapshot when the log has grown enough since the last one, or when the last one is old.
-/// Then purges log entries that the snapshot contains, down to the limits of `retention`. While the
-/// disk is full, it takes a snapshot only if that allows a purge, since a snapshot keeps old files
-/// on the disk. Returns when the core ends.
+/// Then purges log entries that the snapshot contains, down to the limits of `retention`, except
+/// those that the archiver or a member still needs. While the disk is full, it takes a snapshot
+/// only if that allows a purge, since a snapshot keeps old files on the disk. Returns when the core
+/// ends.
 ///
-/// openraft's own policies are switched off, because openraft asserts that its purge position never
-/// decreases. If this function has purged more because of the limit of bytes, openraft's limit of
-/// entries would give a lower position.
+/// openraft's own policies are switched off, because they count only entries.
 pub(crate) async fn run(
     core: Core,
     log: LogHandle,
     disk: watch::Receiver<Disk>,
-    archiver: Arc<ArchiverNeeds>,
+    (archiver, mut members): (Arc<ArchiverNeeds>, MemberNeeds),
     retention: Retention,
 ) {
     let mut interval = tokio::time::interval(CHECK_INTERVAL);
@@ -62,10 +65,18 @@ pub(crate) async fn run(
         {
             last = last.min(log.last_before(ARCHIVER_LOG_MAX_BYTES).max(Some(archived)));
         }
-        if let Some(index) = last.filter(|_| last > purged)
-            && core.trigger().purge_log(index).await.is_err()
+        let max_bytes = members::max_bytes(retention.catch_up_bytes, *disk.borrow());
+        if last > purged
+            && max_bytes > 0
+            && let Some(unneeded) = members.last_unneeded().await
         {
-            return;
+            last = last.min(log.last_before(max_bytes).max(Some(unneeded)));
+        }
+        if let Some(index) = last.filter(|_| last > purged) {
+            if core.trigger().purge_log(index).await.is_err() {
+                return;
+            }
+            members.give_up(index);
         }
     }
 }

@@ -13,8 +13,9 @@
 //!   applied that one, the index is the end of its log. This is also the case after a restart,
 //!   because a restarted node leads only if it is elected again.
 //!
-//! The leader's metrics name the voters. They can lag behind its core by one change of the voters.
-//! That does no harm, because the quorums before and after a change always overlap.
+//! The leader's metrics name the voters. They can lag behind its core by one change of the voters,
+//! because `membership.rs` bases each change on the metrics. That does no harm, because the quorums
+//! before and after a change always overlap.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

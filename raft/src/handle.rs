@@ -72,9 +72,10 @@ impl Raft {
             RaftError::APIError(CoreInitializeError::NotAllowed(_)) => {
                 InitializeError::AlreadyInitialized
             }
-            RaftError::APIError(CoreInitializeError::NotInMembers(_)) | RaftError::Fatal(_) => {
-                Stopped.into()
-            }
+            RaftError::APIError(
+                CoreInitializeError::NotInMembers(_) | CoreInitializeError::InvalidMembership(_),
+            )
+            | RaftError::Fatal(_) => Stopped.into(),
         })
     }
 

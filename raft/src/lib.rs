@@ -11,8 +11,8 @@
 //! 3. **Network**: [`rpc`] defines the calls between nodes, and [`network`] makes them.
 //! 4. **Consensus**: `consensus` is openraft's core with the parts above.
 //! 5. **Tasks around the core**: `leadership`, `batcher` (writes), `confirmation` and `read_index`
-//!    (reads), `transfer`, `membership`, `compaction`, `reclaim`, `clock_check`, and `monitor`
-//!    with the leader's checks.
+//!    (reads), `transfer`, `membership`, `compaction`, `backlog`, `reclaim`, `clock_check`, and
+//!    `monitor` with the leader's checks.
 //! 6. **Replica**: `replica` connects all of these.
 //! 7. **Members**: [`join`], `admission`, `add`, `announce` and `removal` let nodes come and go.
 //! 8. **Edges**: `handle` serves this node, and `server` serves the other nodes.
@@ -26,6 +26,7 @@ mod announce;
 mod applied;
 pub mod apply;
 pub mod archive;
+mod backlog;
 mod batcher;
 pub mod check;
 pub mod clock;

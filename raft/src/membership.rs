@@ -3,6 +3,8 @@
 //! - One change runs at a time. Callers on this node take turns, and each change is proposed on the
 //!   condition that the membership is still the one it was decided on. If another leader has
 //!   changed it meanwhile, the change fails and overwrites nothing.
+//! - A change adds or removes at most one voter, so it is one log entry. The leaders of earlier
+//!   releases take two, of which the first makes the membership joint.
 //! - A node joins as a learner. If the membership says that it should vote, the leader makes it a
 //!   voter once it has caught up. A new leader continues with that, and completes a change that its
 //!   predecessor left half done.
@@ -20,6 +22,7 @@ use types::ids::{LogIndex, NodeId};
 
 use crate::consensus::{Core, Metrics, read_metrics, replication_lag, wait_for};
 use crate::error::{MembershipError, Stopped};
+use crate::leadership::own_leadership;
 use crate::members::Members;
 use crate::network::peers::Peers;
 use crate::own_status::OwnStatus;
@@ -292,12 +295,20 @@ impl MembershipChanges {
     ///
     /// # Errors
     /// [`MembershipError::InProgress`] if the membership is no longer `decided_on`, or is still
-    /// joint afterwards.
+    /// joint afterwards. [`MembershipError::NotLeader`] if this leader has committed nothing yet.
     async fn change(
         &self,
         change: ChangeMembers<NodeId, Member>,
         decided_on: &StoredMembership,
     ) -> Result<()> {
+        // The core refuses a change until the leader has committed an entry of its own.
+        let has_committed = |metrics: &Metrics| {
+            let committed = metrics.cluster_committed.map(|log_id| log_id.leader_id);
+            own_leadership(metrics).is_none_or(|own| Some(own) == committed)
+        };
+        if !self.members.wait_until(has_committed).await? {
+            return Err(MembershipError::NotLeader { leader: None });
+        }
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: *decided_on.log_id(),
         };
@@ -376,7 +387,10 @@ impl MembershipChanges {
                 .get_node(node_id)
                 .is_some_and(|member| member.voter_wanted)
         };
-        let learners = stored.membership().learner_ids().filter(should_vote);
+        let learners = stored
+            .membership()
+            .non_write_voter_ids()
+            .filter(should_vote);
         // Take the lowest id above `copying`, or the lowest of all if there is none.
         let next = learners
             .filter(|id| is_ready(*id))
@@ -430,6 +444,9 @@ impl From<RaftError<TypeConfig, ClientWriteError<TypeConfig>>> for MembershipErr
             ClientWriteError::PreconditionFailed(_) => MembershipError::InProgress,
             ClientWriteError::ChangeMembershipError(error) => match error {
                 ChangeMembershipError::InProgress(_) => MembershipError::InProgress,
+                ChangeMembershipError::UncommittedLeaderLog(_) => {
+                    MembershipError::NotLeader { leader: None }
+                }
                 ChangeMembershipError::LearnerNotFound(error) => {
                     MembershipError::UnknownNode(error.node_id)
                 }

@@ -26,7 +26,7 @@ pub struct Observed {
     pub voters: u64,
     /// Number of learners.
     pub learners: u64,
-    /// True while the membership is joint: the voters before and after a change both decide.
+    /// True while a change of the voters is not committed, or the membership is joint.
     pub membership_changing: bool,
     /// Index of the last entry in the log.
     pub last_log_index: LogIndex,
@@ -123,14 +123,16 @@ fn of_core(metrics: &Metrics, applied: LogIndex) -> Observed {
             let acknowledged = matching.as_ref().map_or(0, |log_id| log_id.index);
             (*node_id, last_log_index.saturating_sub(acknowledged))
         });
+    let voter_sets = membership.get_joint_config();
+    let committed_sets = metrics.committed_membership_config.get_joint_config();
     Observed {
         node_id: metrics.id,
         term: metrics.current_term,
         leader: metrics.current_leader,
         is_leader,
         voters: membership.voter_ids().count() as u64,
-        learners: membership.learner_ids().count() as u64,
-        membership_changing: membership.get_joint_config().len() > 1,
+        learners: membership.non_write_voter_ids().count() as u64,
+        membership_changing: voter_sets.len() > 1 || voter_sets != committed_sets,
         last_log_index,
         committed: committed_index(metrics).max(applied),
         applied,

@@ -47,8 +47,8 @@ pub struct Options {
     pub files_complete_at: Option<watch::Receiver<LogIndex>>,
     /// The node's report for operators. The node updates it.
     pub report: watch::Receiver<Report>,
-    /// The runtime for consensus and replication. It must have one thread, and nothing else should
-    /// run on it.
+    /// The runtime for consensus and replication. One thread is enough, and nothing else should run
+    /// on it.
     pub runtime: tokio::runtime::Handle,
 }
 
@@ -88,15 +88,7 @@ impl Options {
                 "the node's id and its cluster must be set".into(),
             ));
         }
-        // A replication task checks that its leader still leads, and then reads the commit index.
-        // If the core ran in between, a follower could commit an entry that a later leader has
-        // replaced (openraft #2245).
-        if self.runtime.metrics().num_workers() > 1 {
-            return Err(StartError::Options(
-                "the runtime for consensus must have a single thread".into(),
-            ));
-        }
-        config(&self.cluster_id, self.timing, self.retention)
+        config(&self.cluster_id, self.timing)
     }
 }
 
@@ -167,8 +159,9 @@ impl Default for Timing {
     }
 }
 
-/// Limits for taking snapshots and purging the log. Some entries of a snapshot stay in the log for
-/// followers that are slightly behind. Followers that are further behind get the snapshot.
+/// Limits for taking and sending snapshots, and for purging the log. Some entries of a snapshot
+/// always stay in the log, and more while a member needs them. A member that lacks purged entries
+/// gets the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// Growth of the log after which a new snapshot is taken, in bytes.
@@ -178,6 +171,10 @@ pub struct Retention {
     /// Maximum size of the log in bytes. Above it, entries of a snapshot are purged even if there
     /// are fewer than `keep_entries`.
     pub keep_bytes: u64,
+    /// Maximum size of the log in bytes while a member needs more than the limits above keep.
+    pub catch_up_bytes: u64,
+    /// Highest rate at which a snapshot is sent to one node.
+    pub snapshot_bytes_per_second: u64,
 }
 
 impl Default for Retention {
@@ -186,21 +183,15 @@ impl Default for Retention {
             snapshot_log_bytes: limits::SNAPSHOT_LOG_BYTES,
             keep_entries: limits::LOG_KEEP_ENTRIES,
             keep_bytes: limits::LOG_KEEP_BYTES,
+            catch_up_bytes: limits::LOG_CATCH_UP_BYTES,
+            snapshot_bytes_per_second: limits::SNAPSHOT_SEND_BYTES_PER_SECOND,
         }
     }
 }
 
 /// The configuration of openraft. It names every option, so that no default is used by accident.
-fn config(
-    cluster_id: &str,
-    timing: Timing,
-    retention: Retention,
-) -> Result<openraft::Config, StartError> {
+fn config(cluster_id: &str, timing: Timing) -> Result<openraft::Config, StartError> {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    #[expect(
-        deprecated,
-        reason = "the struct has one deprecated field, and all are named"
-    )]
     let config = openraft::Config {
         cluster_name: cluster_id.to_owned(),
         heartbeat_interval: ms(timing.heartbeat),
@@ -210,41 +201,45 @@ fn config(
         election_timeout_max: ms(timing.election_max),
         // This only appears in errors. The sender of a snapshot has its own timeouts.
         install_snapshot_timeout: limits::SNAPSHOT_STALL_MAX_MS,
-        send_snapshot_timeout: 0,
         snapshot_max_chunk_size: limits::SNAPSHOT_CHUNK_BYTES as u64,
         // The log reader also limits the bytes of a message.
         max_payload_entries: 512,
         max_append_entries: Some(4_096),
-        replication_lag_threshold: retention.keep_entries,
+        // Only `add_learner` reads this, and `membership.rs` does not call it.
+        replication_lag_threshold: 0,
         // `compaction.rs` takes snapshots and purges the log.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 256,
         api_channel_size: Some(65_536),
-        api_batch_capacity: 4_096,
-        api_batch_linger_ms: 0,
+        api_batch_capacity: Some(4_096),
+        api_batch_linger_ms: Some(0),
         notification_channel_size: Some(65_536),
         // A full channel would block the core and its heartbeats. The batcher refuses writes long
         // before.
         state_machine_channel_size: Some(65_536),
+        enable_unbounded_state_machine_buffer: Some(false),
         log_stage_capacity: None,
         broadcast_submitted_on_append: None,
         enable_tick: true,
         enable_heartbeat: true,
         enable_elect: true,
+        // Reads use `read_index.rs`.
+        enable_local_lease_read: Some(false),
+        enable_relaxed_read: Some(false),
         removed_leader_step_down: StepDownPolicy::After(ms(timing.heartbeat)),
-        // A leader without a quorum pauses its heartbeats from time to time. Otherwise its
-        // followers could not elect another leader (openraft #2080).
+        // A leader without a quorum pauses its heartbeats, entries and snapshots from time to time.
+        // Otherwise its followers could not elect another leader (openraft #2080).
         quorum_loss_probe_interval: Some(2 * ms(timing.election_max)),
         enable_pre_vote: Some(true),
-        backoff: "50ms 100ms 200ms ...1s".to_owned(),
+        backoff: Some("50ms 100ms 200ms ...1s".to_owned()),
         reset_backoff_on_transfer_leader: Some(true),
         // A disk can lose the very end of a follower's log without the marker revealing it. The
         // leader then sends the entries again. If this were forbidden, the leader would stop, and
         // it may be the only node that has them.
         allow_log_reversion: Some(true),
-        // A restarted leader has to be elected again. Otherwise it could serve reads before it has
-        // recovered its state, and return read indexes that miss acknowledged writes.
+        // A restarted leader waits for its election timeout. Otherwise it would start an election
+        // without a pre-vote, which can depose the leader that was elected meanwhile.
         enable_leader_restore: Some(false),
     };
     config
@@ -258,32 +253,18 @@ mod tests {
 
     #[test]
     fn the_default_timing_is_valid_and_a_contradictory_one_is_not() {
-        let config = config("c", Timing::default(), Retention::default()).unwrap();
+        let config = config("c", Timing::default()).unwrap();
         assert!(config.enable_pre_vote == Some(true));
-        // Read indexes depend on it, see `confirmation.rs`.
-        assert_eq!(config.enable_leader_restore, Some(false));
-        // The core asserts that the purge position never decreases. If it computed its own position
-        // too, that one could be lower than ours while a purge waits for a follower.
+        // Otherwise the core would purge entries that `compaction.rs` keeps.
         assert_eq!(config.max_in_snapshot_log_to_keep, u64::MAX);
         let contradictory = Timing {
             election_min: Duration::from_secs(5),
             ..Timing::default()
         };
         assert!(matches!(
-            super::config("c", contradictory, Retention::default()),
+            super::config("c", contradictory),
             Err(StartError::Options(_))
         ));
-    }
-
-    #[test]
-    fn consensus_runs_on_a_single_thread() {
-        for (threads, is_accepted) in [(1, true), (2, false)] {
-            let mut builder = tokio::runtime::Builder::new_multi_thread();
-            let runtime = builder.worker_threads(threads).build().unwrap();
-            let (member, handle) = (Member::default(), runtime.handle().clone());
-            let options = Options::new(1, "c", "data", member, Secret::default(), handle);
-            assert_eq!(options.config().is_ok(), is_accepted, "{threads} threads");
-        }
     }
 
     #[test]

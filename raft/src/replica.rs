@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use openraft::errors::Fatal as CoreFatal;
+use openraft::ConfigError;
+use openraft::errors::{Fatal as CoreFatal, RaftError};
 use storage::keys::catalog;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -15,6 +16,7 @@ use crate::archive::ArchiverNeeds;
 use crate::batcher::Batcher;
 use crate::clock::Clock;
 use crate::clock_check::ClockCheck;
+use crate::compaction::MemberNeeds;
 use crate::confirmation::OwnVote;
 use crate::consensus::{Core, committed_index, read_metrics};
 use crate::data_dir;
@@ -107,10 +109,10 @@ impl Replica {
         };
         let peers = Peers::new(identity, runtime);
         let (events, findings) = (Arc::<EventCounters>::default(), Arc::<Findings>::default());
-        let network = Network::new(node_id, peers.clone(), events.clone());
+        let network = Network::new(node_id, peers.clone(), events.clone(), retention);
         let core = Core::new(node_id, Arc::new(config), network, log_store, state_machine)
             .await
-            .map_err(|fatal| Fatal::from(&fatal))?;
+            .map_err(start_error)?;
 
         let clock = Arc::new(Clock::new(clock));
         let (leadership, leadership_task) =
@@ -136,8 +138,8 @@ impl Replica {
         });
         let (failure, reclaim_task) = reclaim::start(&core, &log, &store, &disk);
         let archiver = Arc::new(ArchiverNeeds::new(store.clone(), clock.clone()));
-        let compaction =
-            compaction::run(core.clone(), log.clone(), disk, archiver.clone(), retention);
+        let needs = (archiver.clone(), MemberNeeds::new(&members, &peers));
+        let compaction = compaction::run(core.clone(), log.clone(), disk, needs, retention);
         let changes = Arc::new(MembershipChanges::new(own.clone(), peers.clone()));
         let monitor = Monitor::new(&own, &peers, &batcher, &changes, &findings);
         let tasks = vec![
@@ -256,6 +258,12 @@ impl Replica {
             Some(fatal) = failed => return fatal,
         }
         match read_metrics(&self.core, |metrics| metrics.running_state.clone().err()) {
+            // The core reports no cause if it finds the state machine gone before it reads the
+            // error.
+            Some(CoreFatal::Stopped) => match self.machine.failure() {
+                Some(why) => Fatal::Storage(why.to_owned()),
+                None => Fatal::Stopped,
+            },
             Some(fatal) => with_log_failure(Fatal::from(&fatal), self.log.failure()),
             None => Fatal::Core("its metrics channel closed".into()),
         }
@@ -301,6 +309,13 @@ async fn open_data(
 async fn maintain_membership(changes: Arc<MembershipChanges>) {
     // `maintain` returns only when the core has ended. The core itself reports the reason.
     let Err(Stopped) = changes.maintain().await;
+}
+
+fn start_error(error: RaftError<TypeConfig, ConfigError>) -> StartError {
+    match error {
+        RaftError::APIError(invalid) => StartError::Options(invalid.to_string()),
+        RaftError::Fatal(fatal) => Fatal::from(&fatal).into(),
+    }
 }
 
 impl From<&CoreFatal<TypeConfig>> for Fatal {

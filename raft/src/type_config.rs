@@ -23,6 +23,8 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = Term;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, Member>;
     type Payload = Payload;
     type Entry = LogEntry;
     type AsyncRuntime = TokioRuntime;
@@ -44,15 +46,15 @@ pub type LogId = openraft::LogId<LeaderId>;
 /// A vote for a leader. It is committed once a quorum has granted it.
 pub type Vote = openraft::Vote<LeaderId>;
 /// The content of a log entry.
-pub type Payload = openraft::EntryPayload<Proposal, NodeId, Member>;
+pub type Payload = openraft::EntryPayload<Proposal, Membership>;
 /// A log entry.
 pub type LogEntry = openraft::Entry<LeaderId, Payload>;
 /// The voters and learners of a cluster.
 pub type Membership = openraft::Membership<NodeId, Member>;
 /// A membership, with the position of the log entry that holds it.
-pub type StoredMembership = openraft::StoredMembership<LeaderId, NodeId, Member>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 /// The last entry in a snapshot, and the membership at that entry.
-pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, NodeId, Member>;
+pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 
 /// The attributes of a node in the membership.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]

@@ -662,6 +662,9 @@ pub const BATCHER_QUEUE_MAX: usize = 16_384;
 pub const BATCHER_QUEUE_MAX_BYTES: usize = 64 * MIB;
 /// Entries that may be committed and not yet applied. Beyond: new writes get 503 `OVERLOADED`.
 pub const APPLY_LAG_MAX_ENTRIES: u64 = 20_000;
+/// Size of the entries that a follower has committed and not yet applied. Beyond: further entries
+/// from the leader wait.
+pub const APPLY_BACKLOG_MAX_BYTES: u64 = 128 * MIB as u64;
 /// Maximum number of entries that apply processes in one run. A run is one storage batch.
 pub const APPLY_RUN_MAX_ENTRIES: usize = 1_000;
 /// Maximum size of the entries that apply processes in one run.
@@ -699,9 +702,12 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = MIB;
 /// Bytes of a received file after which it is synced. Syncing more at once would delay other users
 /// of the disk.
 pub const SNAPSHOT_SYNC_BYTES: u64 = 4 * MIB as u64;
-/// Highest rate at which a snapshot is sent to one node, so that log entries and requests are not
+/// Default rate at which a snapshot is sent to one node, so that log entries and requests are not
 /// delayed.
 pub const SNAPSHOT_SEND_BYTES_PER_SECOND: u64 = 32 * MIB as u64;
+/// Lowest value that can be configured for [`SNAPSHOT_SEND_BYTES_PER_SECOND`], at which a transfer
+/// does not count as stalled. Below: the node does not start.
+pub const SNAPSHOT_SEND_BYTES_PER_SECOND_MIN: u64 = 256 * KIB as u64;
 /// Longest time without progress in a snapshot transfer. Beyond: the transfer is interrupted and
 /// started again. Files that are complete are not sent again.
 pub const SNAPSHOT_STALL_MAX_MS: u64 = 30_000;
@@ -714,10 +720,7 @@ pub const SNAPSHOT_LOG_BYTES_MIN: u64 = 64 * KIB as u64;
 /// Age of the last snapshot after which a new one is taken if there are new entries. It limits the
 /// number of entries that a node applies again when it starts.
 pub const SNAPSHOT_MAX_AGE_MS: u64 = 3_600_000;
-/// Default number of entries that stay in the log after a snapshot, for followers that are slightly
-/// behind. Followers that are further behind get the snapshot. If the log has been purged beyond
-/// that snapshot before it is installed, they get another one. A node that installs snapshots more
-/// slowly than the log grows never catches up, but does not delay others.
+/// Default number of entries that stay in the log after a snapshot even if no member needs them.
 pub const LOG_KEEP_ENTRIES: u64 = 10_000;
 /// Lowest value that can be configured for [`LOG_KEEP_ENTRIES`]. Below: the node does not start.
 pub const LOG_KEEP_ENTRIES_MIN: u64 = 100;
@@ -726,6 +729,11 @@ pub const LOG_KEEP_ENTRIES_MIN: u64 = 100;
 pub const LOG_KEEP_BYTES: u64 = 256 * MIB as u64;
 /// Lowest value that can be configured for [`LOG_KEEP_BYTES`]. Below: the node does not start.
 pub const LOG_KEEP_BYTES_MIN: u64 = 64 * KIB as u64;
+/// Default size up to which the log is kept for members that are behind, receive a snapshot, or do
+/// not respond. Beyond: the oldest entries are purged, and such a member needs a further snapshot.
+pub const LOG_CATCH_UP_BYTES: u64 = 4_096 * MIB as u64;
+/// Time for which the log is kept for a member that does not respond. Beyond: it needs a snapshot.
+pub const MEMBER_SILENCE_MAX_MS: u64 = 600_000;
 /// Time after an archiver's last request or report for which a node keeps the entries that it still
 /// needs. Beyond: they can be purged, and the archive gets a gap.
 pub const ARCHIVER_SILENCE_MAX_MS: u64 = 600_000;

@@ -17,10 +17,11 @@ use crate::{User, sound, wait};
 const DISK_MIB: u32 = 2_048;
 /// Environment variables for frequent snapshots and a short log, so that a node that was down for a
 /// few seconds already needs a snapshot.
-const LITTLE_LOG: [(&str, &str); 3] = [
+const LITTLE_LOG: [(&str, &str); 4] = [
     ("DUET_SNAPSHOT_LOG_BYTES", "262144"),
     ("DUET_LOG_KEEP_ENTRIES", "500"),
     ("DUET_LOG_KEEP_BYTES", "262144"),
+    ("DUET_LOG_CATCH_UP_BYTES", "131072"),
 ];
 /// Number of clients that write rows.
 const WRITERS: u32 = 6;

@@ -209,6 +209,7 @@ impl Behind {
             for (name, _) in KEEP {
                 node.set_variable(name, None);
             }
+            node.set_variable("DUET_LOG_CATCH_UP_BYTES", Some("0"));
         }
         self.cluster.restart(&self.others).await;
         let leader = self.cluster.leader().await;

@@ -14,6 +14,7 @@ mod array_params;
 mod backup;
 mod backup_faults;
 mod bad_input;
+mod catch_up;
 mod chaos;
 mod client_commands;
 mod clocks;

@@ -16,11 +16,12 @@ const DROP_MAX: Duration = Duration::from_secs(60);
 /// Longest time for a node to catch up under load.
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
 
-/// The smallest values that the configuration allows.
-const LITTLE_LOG: [(&str, &str); 3] = [
+/// The smallest values that the configuration allows, and as little for the node that is down.
+const LITTLE_LOG: [(&str, &str); 4] = [
     ("DUET_SNAPSHOT_LOG_BYTES", "65536"),
     ("DUET_LOG_KEEP_ENTRIES", "100"),
     ("DUET_LOG_KEEP_BYTES", "65536"),
+    ("DUET_LOG_CATCH_UP_BYTES", "65536"),
 ];
 
 const APPLIED: &str = "duet_raft_applied_index";

@@ -204,37 +204,40 @@ fn errors_for_invalid_values_name_the_option() {
 fn log_limits_have_minimum_values() {
     let config = resolve(ServeArgs::default()).expect("resolves");
     assert_eq!(config.retention, raft::Retention::default());
-    let args = |snapshot, entries, bytes| ServeArgs {
+    let args = |[snapshot, entries, bytes, rate]: [u64; 4]| ServeArgs {
         snapshot_log_bytes: Some(snapshot),
         log_keep_entries: Some(entries),
         log_keep_bytes: Some(bytes),
+        log_catch_up_bytes: Some(0),
+        snapshot_bytes_per_second: Some(rate),
         ..Default::default()
     };
     let least = [
         limits::SNAPSHOT_LOG_BYTES_MIN,
         limits::LOG_KEEP_ENTRIES_MIN,
         limits::LOG_KEEP_BYTES_MIN,
+        limits::SNAPSHOT_SEND_BYTES_PER_SECOND_MIN,
     ];
-    let [snapshot_log_bytes, keep_entries, keep_bytes] = least;
-    let config = resolve(args(snapshot_log_bytes, keep_entries, keep_bytes));
+    let [snapshot_log_bytes, keep_entries, keep_bytes, rate] = least;
+    let config = resolve(args(least));
     let wanted = raft::Retention {
         snapshot_log_bytes,
         keep_entries,
         keep_bytes,
+        catch_up_bytes: 0,
+        snapshot_bytes_per_second: rate,
     };
     assert_eq!(config.expect("resolves").retention, wanted);
     let options = [
         "--snapshot-log-bytes",
         "--log-keep-entries",
         "--log-keep-bytes",
+        "--snapshot-bytes-per-second",
     ];
     for (at, option) in options.iter().enumerate() {
         let mut given = least;
         given[at] -= 1;
-        let [snapshot, entries, bytes] = given;
-        let error = resolve(args(snapshot, entries, bytes))
-            .err()
-            .expect("refused");
+        let error = resolve(args(given)).err().expect("refused");
         assert!(error.contains(option), "{error}");
     }
 }

@@ -25,7 +25,7 @@ const VOTERS: Family = Family::gauge("duet_raft_voters", "Number of voters.");
 const LEARNERS: Family = Family::gauge("duet_raft_learners", "Number of learners.");
 const CHANGING: Family = Family::gauge(
     "duet_raft_membership_changing",
-    "1 while a membership change needs a quorum of both the old and the new voters.",
+    "1 while a change of the voters is not complete.",
 );
 const LAST_LOG: Family = Family::gauge("duet_raft_last_log_index", "Last index in the node's log.");
 const COMMIT: Family = Family::gauge(

@@ -72,7 +72,7 @@ fn end_at_once() -> ! {
 fn start_runtimes(config: Config) -> Result<(), ServeError> {
     let threads = |e: io::Error| ServeError::new(format!("cannot start threads: {e}"));
     // Consensus must not wait for queries, because heartbeats are due every 150 ms. It has one
-    // thread (docs/adr/0001); the log writer and apply have threads of their own.
+    // thread; the log writer and apply have threads of their own.
     let raft = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .thread_name("raft")

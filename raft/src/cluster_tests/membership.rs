@@ -305,9 +305,11 @@ async fn nodes_that_all_moved_find_each_other_through_one_seed() {
     let nodes = three().await;
     nodes[0].set("key", "1").await.unwrap();
     let mut dirs = Vec::new();
-    for node in nodes {
+    // The leader ends last. Otherwise the others could elect a new one, and then the seed could not
+    // win an election.
+    for node in nodes.into_iter().rev() {
         let (id, _, dir) = node.kill();
-        dirs.push((id, dir));
+        dirs.insert(0, (id, dir));
     }
     let mut moved = Vec::new();
     for (id, dir) in dirs {

@@ -1,5 +1,6 @@
 //! Tests of whole clusters in one process, with real disks, sockets and elections.
 
+mod assumptions;
 mod harness;
 mod membership;
 mod monitor;

@@ -9,7 +9,6 @@ use futures::{StreamExt, stream};
 use openraft::network::{NetSnapshot, RPCOption, RaftNetworkFactory};
 
 use super::harness::{Node, TEST_TIMEOUT, in_time, member};
-use crate::Fatal;
 use crate::network::Network;
 use crate::network::peers::Lane;
 use crate::rpc::messages::{
@@ -18,6 +17,7 @@ use crate::rpc::messages::{
 use crate::rpc::path;
 use crate::snapshot::{Snapshot, SnapshotDir};
 use crate::type_config::Vote;
+use crate::{Fatal, Retention};
 
 /// Takes a snapshot and purges the log below it, so that a joining node needs the snapshot.
 async fn snapshot_and_purge(node: &Node) {
@@ -159,7 +159,7 @@ async fn an_interrupted_transfer_continues_with_the_files_that_are_missing() {
 
     // The next transfer sends the other files.
     let meta = snapshot.meta().unwrap();
-    let mut client = Network::new(1, peers, Arc::default())
+    let mut client = Network::new(1, peers, Arc::default(), Retention::default())
         .new_snapshot_client(2, &member(second.address))
         .await;
     let never_cancelled = std::future::pending();

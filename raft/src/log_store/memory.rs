@@ -254,8 +254,9 @@ impl Growth {
     fn last_before(&self, bytes: u64) -> Option<LogIndex> {
         let fits = |(_, before): &(LogIndex, u64)| self.total - before <= bytes;
         let at = self.samples.partition_point(|sample| !fits(sample));
-        // If no sample fits, the last entry alone is larger than `bytes`, and is kept. If the first
-        // sample fits, the whole log fits.
+        // If no sample fits, the last entries alone are larger than `bytes`, and are kept. If the
+        // first sample fits, the whole log fits.
+        let at = at.min(self.samples.len().saturating_sub(1));
         match self.samples.get(at) {
             Some((index, _)) if at > 0 => index.checked_sub(1),
             _ => None,
@@ -280,6 +281,16 @@ impl Growth {
 mod tests {
     use super::*;
     use crate::type_config::{LeaderId, Payload};
+
+    #[test]
+    fn entries_that_are_larger_than_the_limit_are_purged_except_the_last() {
+        let mut growth = Growth::default();
+        assert_eq!(growth.last_before(LOG_BYTES_STEP), None);
+        for index in 1..=5 {
+            growth.add(index, 2 * LOG_BYTES_STEP);
+        }
+        assert_eq!(growth.last_before(LOG_BYTES_STEP), Some(4));
+    }
 
     #[test]
     fn the_tail_keeps_a_limited_number_of_small_entries() {

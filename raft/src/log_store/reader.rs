@@ -164,8 +164,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
         start: LogIndex,
         end: LogIndex,
     ) -> io::Result<Vec<LogEntry>> {
-        // After an empty result, the core sends the follower a snapshot. An error would stop this
-        // node, although only the follower is too far behind.
+        // The core purges no entries that it is sending. If it did, an error would stop this node,
+        // although only the follower is too far behind.
         self.read_without_blocking(
             start,
             end,

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -24,8 +24,8 @@ use crate::rpc::messages::{AppendRequest, AppendResponse};
 use crate::rpc::path;
 use crate::type_config::TypeConfig;
 
-/// Timeout of a response. It is long enough for a slow fsync of a large request. Heartbeats detect
-/// dead nodes earlier.
+/// Timeout of a response. It is long enough for a slow fsync of a large request. The core has no
+/// timeout of its own, and sends no further heartbeat to a node while it waits for a response.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum timeout for opening a stream. The core's own timeout fits a heartbeat and is too short.
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ const COMMIT_DELAY: Duration = Duration::from_millis(5);
 /// Maximum number of encoded requests that wait for the connection.
 const ENCODED_MAX: usize = 4;
 
-type Response = Result<StreamAppendResult<TypeConfig>, Status>;
+type Response = Result<AppendResult<TypeConfig>, Status>;
 
 /// An open stream.
 struct AppendStream {
@@ -44,8 +44,8 @@ struct AppendStream {
     shared: Arc<Shared>,
     /// Number of responses received so far.
     answered: u64,
-    /// Stops the sending task when the stream is dropped. The core opens the next stream only after
-    /// the task has ended, and the connection alone may notice the end late.
+    /// Stops the sending task when the stream is dropped. The task may be waiting for room in the
+    /// queue, and the connection alone may notice the end late.
     _sending: AbortOnDrop,
 }
 

@@ -28,7 +28,7 @@ use openraft::network::{
     RPCTypes, RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::TypeConfigExt;
@@ -40,6 +40,7 @@ pub(crate) use self::confirm::VoterStream;
 use self::peers::{Lane, Peer, Peers};
 use self::snapshot::SendError;
 use crate::events::EventCounters;
+use crate::options::Retention;
 use crate::rpc::{convert, messages, path};
 use crate::snapshot::{Snapshot, SnapshotDir};
 use crate::type_config::{Member, TypeConfig, Vote};
@@ -49,14 +50,21 @@ pub(crate) struct Network {
     node_id: NodeId,
     peers: Peers,
     events: Arc<EventCounters>,
+    snapshot_bytes_per_second: u64,
 }
 
 impl Network {
-    pub(crate) fn new(node_id: NodeId, peers: Peers, events: Arc<EventCounters>) -> Network {
+    pub(crate) fn new(
+        node_id: NodeId,
+        peers: Peers,
+        events: Arc<EventCounters>,
+        retention: Retention,
+    ) -> Network {
         Network {
             node_id,
             peers,
             events,
+            snapshot_bytes_per_second: retention.snapshot_bytes_per_second,
         }
     }
 
@@ -68,7 +76,7 @@ impl Network {
             lane,
             peers: self.peers.clone(),
             events: Arc::clone(&self.events),
-            failed_opens: 0,
+            snapshot_bytes_per_second: self.snapshot_bytes_per_second,
         }
     }
 }
@@ -98,29 +106,10 @@ pub(crate) struct Connection {
     lane: Lane,
     peers: Peers,
     events: Arc<EventCounters>,
-    /// Number of consecutive streams that could not be opened.
-    failed_opens: u32,
+    snapshot_bytes_per_second: u64,
 }
 
-/// Pause after the first stream that could not be opened. It doubles with each further one.
-const REOPEN_PAUSE_MIN: Duration = Duration::from_millis(25);
-/// Longest pause before another attempt to open a stream.
-const REOPEN_PAUSE_MAX: Duration = Duration::from_millis(400);
-
 impl Connection {
-    /// The pause before the next attempt to open a stream. The core's own backoff does not apply
-    /// here, since it starts only when a stream accepts its first request.
-    ///
-    /// Heartbeats never pause. The core gives each heartbeat a timeout of one heartbeat interval,
-    /// so a pause would make all of them time out.
-    fn reopen_pause(&self) -> Duration {
-        match self.failed_opens {
-            _ if self.lane == Lane::Control => Duration::ZERO,
-            0 => Duration::ZERO,
-            failed => (REOPEN_PAUSE_MIN * 2_u32.pow(failed.min(8) - 1)).min(REOPEN_PAUSE_MAX),
-        }
-    }
-
     /// The node at its current address, on the connection for this kind of call.
     fn peer(&self) -> Result<Peer, RPCError<TypeConfig>> {
         self.peer_on(self.lane)
@@ -150,6 +139,25 @@ impl Connection {
             });
         }
         unreachable(status)
+    }
+
+    /// Ends the stream of entries to a follower that lacks some which are to be purged, so that it
+    /// gets a snapshot. The core purges nothing while it sends such entries, so a follower that is
+    /// slower than the writes would make the log grow without a limit.
+    fn unless_too_far_behind(
+        &self,
+        answer: AppendResult<TypeConfig>,
+    ) -> Result<AppendResult<TypeConfig>, Status> {
+        match answer {
+            Ok(Some(matching))
+                if self.lane == Lane::Append && matching.index < self.peers.purge_target() =>
+            {
+                Err(Status::aborted(
+                    "the follower lacks entries that are purged",
+                ))
+            }
+            answer => Ok(answer),
+        }
     }
 
     async fn ask_vote(
@@ -221,7 +229,7 @@ impl NetStreamAppend<TypeConfig> for Connection {
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
+            BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>,
             RPCError<TypeConfig>,
         >,
     >
@@ -229,21 +237,17 @@ impl NetStreamAppend<TypeConfig> for Connection {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            tokio::time::sleep(self.reopen_pause()).await;
             let peers = self.peers.clone();
             let requests = requests.inspect(move |request| {
                 peers.report_committed(request.leader_commit.as_ref());
             });
             let answers = append::open(&self.peer()?, requests, option.soft_ttl()).await;
-            self.failed_opens = match &answers {
-                Ok(_) => 0,
-                Err(_) => self.failed_opens.saturating_add(1),
-            };
             let timeout = append::ANSWER_TIMEOUT;
             let connection = &*self;
             let answers = answers
                 .map_err(|status| connection.error(RPCTypes::AppendEntries, timeout, &status))?;
             let mapped = answers.map(move |answer| {
+                let answer = answer.and_then(|answer| connection.unless_too_far_behind(answer));
                 answer.map_err(|status| connection.error(RPCTypes::AppendEntries, timeout, &status))
             });
             Ok(Box::pin(mapped) as BoxStream<'s, _>)
@@ -265,10 +269,11 @@ impl NetSnapshot<TypeConfig> for Connection {
         self.peers
             .report_committed(snapshot.meta.last_log_id.as_ref());
         let signature = snapshot.meta.signature();
+        let rate = self.snapshot_bytes_per_second;
         // The transfer has no deadline, because a snapshot can have any size. It ends if it stalls.
         let answer = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            answer = snapshot::send(&peer, vote, snapshot) => answer,
+            answer = snapshot::send(&peer, vote, snapshot, rate) => answer,
         };
         let timeout = option.soft_ttl();
         match &answer {

@@ -72,6 +72,8 @@ struct PeersShared {
     addresses: Addresses,
     /// See [`Peers::reported_committed`].
     reported_committed: AtomicU64,
+    /// See [`Peers::set_purge_target`].
+    purge_target: AtomicU64,
     channels: Mutex<BTreeMap<(NodeId, Lane), Link>>,
     sessions: Mutex<BTreeMap<NodeId, (String, Arc<SessionSlot>)>>,
 }
@@ -116,6 +118,7 @@ impl Peers {
                 runtime,
                 addresses: Addresses::default(),
                 reported_committed: AtomicU64::new(0),
+                purge_target: AtomicU64::new(0),
                 channels,
                 sessions,
             }),
@@ -162,6 +165,16 @@ impl Peers {
     /// other node. The others apply no later entry. 0 if there is none.
     pub(crate) fn reported_committed(&self) -> LogIndex {
         self.shared.reported_committed.load(Ordering::SeqCst)
+    }
+
+    /// Records that the core was told to purge the log up to this entry.
+    pub(crate) fn set_purge_target(&self, index: LogIndex) {
+        self.shared.purge_target.fetch_max(index, Ordering::SeqCst);
+    }
+
+    /// The last entry that the core was told to purge; 0 if there is none.
+    pub(super) fn purge_target(&self) -> LogIndex {
+        self.shared.purge_target.load(Ordering::SeqCst)
     }
 
     fn channel(&self, target: NodeId, address: &str, lane: Lane) -> Result<Channel, Status> {

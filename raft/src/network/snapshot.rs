@@ -9,10 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
-use types::limits::{
-    SNAPSHOT_CHUNK_BYTES, SNAPSHOT_INSTALL_MAX_MS, SNAPSHOT_SEND_BYTES_PER_SECOND,
-    SNAPSHOT_STALL_MAX_MS,
-};
+use types::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_INSTALL_MAX_MS, SNAPSHOT_STALL_MAX_MS};
 
 use super::peers::Peer;
 use crate::rpc::messages::{
@@ -46,7 +43,12 @@ impl From<Status> for SendError {
 /// Sends a snapshot, and waits until the follower has installed or refused it. Returns the
 /// follower's vote, which is later than `vote` if it has refused. Files from an interrupted
 /// transfer are not sent again.
-pub(super) async fn send(peer: &Peer, vote: Vote, snapshot: Snapshot) -> Result<Vote, SendError> {
+pub(super) async fn send(
+    peer: &Peer,
+    vote: Vote,
+    snapshot: Snapshot,
+    bytes_per_second: u64,
+) -> Result<Vote, SendError> {
     // This is dropped after all other clones. Another snapshot may have replaced this one by then.
     let _kept = KeptSnapshot::new(&snapshot.snapshot);
     let dir = snapshot.snapshot;
@@ -69,7 +71,7 @@ pub(super) async fn send(peer: &Peer, vote: Vote, snapshot: Snapshot) -> Result<
         // This thread ends when the receiver of the chunks is dropped.
         tokio::task::spawn_blocking(move || read(&dir, vote, received.files, &chunks))
     };
-    match transmit(peer, ReceiverStream::new(queue)).await {
+    match transmit(peer, ReceiverStream::new(queue), bytes_per_second).await {
         Ok(answer) => {
             let vote = answer.vote.map(Vote::from);
             let none = || Status::invalid_argument("the response to a snapshot has no vote");
@@ -102,6 +104,7 @@ async fn verify(dir: SnapshotDir) -> Result<(), SendError> {
 async fn transmit(
     peer: &Peer,
     parts: impl Stream<Item = SnapshotRequest> + Send + 'static,
+    bytes_per_second: u64,
 ) -> Result<SnapshotResponse, Status> {
     const ALL_SENT: u64 = u64::MAX;
     let sent = Arc::new(AtomicU64::new(0));
@@ -113,7 +116,7 @@ async fn transmit(
         std::task::Poll::Ready(None)
     });
     let pace = Pace {
-        bytes_per_second: SNAPSHOT_SEND_BYTES_PER_SECOND,
+        bytes_per_second,
         due: Instant::now(),
     };
     let parts = paced(parts, pace)

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tonic::Status;
 
@@ -62,13 +62,13 @@ impl TryFrom<AppendRequest> for AppendEntriesRequest<TypeConfig> {
     }
 }
 
-impl From<StreamAppendResult<TypeConfig>> for AppendResponse {
-    fn from(result: StreamAppendResult<TypeConfig>) -> AppendResponse {
+impl From<AppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: AppendResult<TypeConfig>) -> AppendResponse {
         let outcome = match &result {
             Ok(Some(matching)) => AppendOutcome::Matching(matching.into()),
             Ok(None) => AppendOutcome::MatchingEmpty(true),
-            Err(StreamAppendError::Conflict(at)) => AppendOutcome::Conflict(at.into()),
-            Err(StreamAppendError::HigherVote(vote)) => AppendOutcome::HigherVote(vote.into()),
+            Err(AppendError::Conflict { log_id, .. }) => AppendOutcome::Conflict(log_id.into()),
+            Err(AppendError::HigherVote(vote)) => AppendOutcome::HigherVote(vote.into()),
         };
         AppendResponse {
             outcome: Some(outcome),
@@ -77,16 +77,20 @@ impl From<StreamAppendResult<TypeConfig>> for AppendResponse {
     }
 }
 
+/// A conflict without a hint, so that the leader searches for the last common entry. An empty hint
+/// would mean that the follower's log is empty.
+fn conflict(log_id: LogId) -> AppendError<TypeConfig> {
+    AppendError::Conflict { log_id, hint: None }
+}
+
 /// Converts a follower's response to an append request.
-pub(crate) fn append_result(
-    response: AppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, Status> {
+pub(crate) fn append_result(response: AppendResponse) -> Result<AppendResult<TypeConfig>, Status> {
     Ok(
         match response.outcome.ok_or_else(|| incomplete("outcome"))? {
             AppendOutcome::Matching(matching) => Ok(Some(LogId::from(&matching))),
             AppendOutcome::MatchingEmpty(_) => Ok(None),
-            AppendOutcome::Conflict(at) => Err(StreamAppendError::Conflict(LogId::from(&at))),
-            AppendOutcome::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+            AppendOutcome::Conflict(at) => Err(conflict(LogId::from(&at))),
+            AppendOutcome::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
         },
     )
 }
@@ -99,20 +103,25 @@ pub(crate) fn vote_message(
     messages::VoteRequest {
         vote: Some(VoteRecord::from(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(LogIdRecord::from),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
         pre_vote,
     }
 }
 
-impl TryFrom<messages::VoteRequest> for VoteRequest<TypeConfig> {
-    type Error = Status;
-
-    fn try_from(message: messages::VoteRequest) -> Result<Self, Status> {
-        let mut request =
-            VoteRequest::new(vote(message.vote)?, log_id(message.last_log_id.as_ref()));
-        request.leadership_transfer = message.leadership_transfer;
-        Ok(request)
-    }
+/// Converts a vote request for a voter whose vote is `own`.
+///
+/// In a transfer, the core ignores its lease only if the request names the leader that it follows.
+/// The message names none, so this names the voter's own leader. That is safe, because leases only
+/// prevent needless elections, and no read depends on them.
+pub(crate) fn vote_request(
+    message: &messages::VoteRequest,
+    own: Option<Vote>,
+) -> Result<VoteRequest<TypeConfig>, Status> {
+    Ok(VoteRequest {
+        vote: vote(message.vote)?,
+        last_log_id: log_id(message.last_log_id.as_ref()),
+        leadership_transfer_from: own.filter(|_| message.leadership_transfer),
+    })
 }
 
 impl From<VoteResponse<TypeConfig>> for messages::VoteResponse {
@@ -251,8 +260,8 @@ mod tests {
         for result in [
             Ok(Some(id(3))),
             Ok(None),
-            Err(StreamAppendError::Conflict(id(2))),
-            Err(StreamAppendError::HigherVote(a_vote())),
+            Err(conflict(id(2))),
+            Err(AppendError::HigherVote(a_vote())),
         ] {
             assert_eq!(append_result(result.clone().into()).unwrap(), result);
         }
@@ -283,11 +292,12 @@ mod tests {
     #[test]
     fn vote_and_transfer_messages_convert_back_to_the_same_request() {
         let mut request = VoteRequest::<TypeConfig>::new(a_vote(), Some(id(8)));
-        request.leadership_transfer = true;
-        assert_eq!(
-            VoteRequest::try_from(vote_message(&request, false)).unwrap(),
-            request
-        );
+        let leader = Some(Vote::new_committed(4, 2));
+        for transfer_from in [None, leader] {
+            request.leadership_transfer_from = transfer_from;
+            let message = vote_message(&request, false);
+            assert_eq!(vote_request(&message, leader).unwrap(), request);
+        }
         let response = VoteResponse::<TypeConfig>::new(a_vote(), Some(id(8)), true);
         let message = messages::VoteResponse::from(response.clone());
         assert_eq!(VoteResponse::try_from(message).unwrap(), response);

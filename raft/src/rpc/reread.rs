@@ -1,13 +1,13 @@
 //! Decodes arbitrary bytes as a message and encodes the result again. Fuzzing uses this to find
 //! bytes that a node misunderstands.
 
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteResponse};
 use prost::Message;
 use tonic::Status;
 
 use super::convert;
 use super::messages::{self, AppendRequest, AppendResponse, SnapshotRequest, TransferRequest};
-use crate::type_config::TypeConfig;
+use crate::type_config::{TypeConfig, Vote};
 
 /// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,9 +58,8 @@ pub fn reread(kind: MessageKind, bytes: &[u8]) -> Result<Vec<u8>, Status> {
         }
         MessageKind::Vote => {
             let message: messages::VoteRequest = read(bytes)?;
-            let pre_vote = message.pre_vote;
-            let request = VoteRequest::try_from(message)?;
-            convert::vote_message(&request, pre_vote).encode_to_vec()
+            let request = convert::vote_request(&message, Some(Vote::new_committed(1, 1)))?;
+            convert::vote_message(&request, message.pre_vote).encode_to_vec()
         }
         MessageKind::Voted => {
             let response = VoteResponse::try_from(read::<messages::VoteResponse>(bytes)?)?;

@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use futures::StreamExt;
-use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::raft::TransferLeaderRequest;
 use prost::Message;
 use tokio::sync::watch;
 use tonic::body::Body;
@@ -36,7 +36,7 @@ use crate::rpc::messages::{
     HelloRequest, HelloResponse, InviteRequest, InviteResponse, JoinRequest, ReadIndexRequest,
     ReadIndexResponse, StatusRequest, TransferRequest, TransferResponse,
 };
-use crate::rpc::path;
+use crate::rpc::{convert, path};
 
 /// The gRPC service for other nodes. Cheap to clone.
 #[derive(Clone)]
@@ -163,13 +163,12 @@ impl RpcService {
         self,
         request: Request<messages::VoteRequest>,
     ) -> Result<messages::VoteResponse, Status> {
-        let core = &self.for_member(request.metadata())?.core;
+        let replica = self.for_member(request.metadata())?;
         let message = request.into_inner();
-        let pre_vote = message.pre_vote;
-        let vote = VoteRequest::try_from(message)?;
-        let answer = match pre_vote {
-            true => core.pre_vote(vote).await,
-            false => core.vote(vote).await,
+        let vote = convert::vote_request(&message, replica.log.vote())?;
+        let answer = match message.pre_vote {
+            true => replica.core.pre_vote(vote).await,
+            false => replica.core.vote(vote).await,
         };
         let answer = answer.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(answer.into())

@@ -8,14 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
-use types::ids::NodeId;
 
 use super::manifest::{FileRecord, Manifest};
 use super::{Result, SnapshotError, remove_dir};
-use crate::type_config::{LeaderId, Member, SnapshotMeta};
+use crate::type_config::{LeaderId, Membership, SnapshotMeta};
 
 /// A snapshot as openraft passes it around: its directory, and its position in the log.
-pub type Snapshot = openraft::Snapshot<LeaderId, NodeId, Member, SnapshotDir>;
+pub type Snapshot = openraft::Snapshot<LeaderId, Membership, SnapshotDir>;
 
 /// The directory of a snapshot. Cheap to clone. A retired directory is removed when the last clone
 /// is dropped.

@@ -26,7 +26,7 @@ mod store;
 mod topic_watch;
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use futures::{Stream, StreamExt};
@@ -52,6 +52,7 @@ use crate::type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 pub struct StateMachine {
     store: Arc<StateStore>,
     counters: Arc<Counters>,
+    failure: Arc<OnceLock<String>>,
     durable_end: watch::Receiver<LogIndex>,
     /// None only while the state machine is dropped.
     jobs: Option<mpsc::Sender<Job>>,
@@ -63,6 +64,7 @@ pub struct StateMachine {
 pub struct StateHandle {
     store: Arc<StateStore>,
     counters: Arc<Counters>,
+    failure: Arc<OnceLock<String>>,
 }
 
 impl StateHandle {
@@ -74,6 +76,11 @@ impl StateHandle {
     /// Applied entries and snapshots since the process started.
     pub fn counters(&self) -> ApplyCounters {
         self.counters.read()
+    }
+
+    /// The reason why an entry could not be applied or a snapshot could not be installed, if so.
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
     }
 }
 
@@ -93,6 +100,7 @@ impl StateMachine {
         Ok(StateMachine {
             store,
             counters,
+            failure: Arc::default(),
             durable_end,
             jobs: Some(jobs),
             thread: Some(thread),
@@ -104,6 +112,7 @@ impl StateMachine {
         StateHandle {
             store: Arc::clone(&self.store),
             counters: Arc::clone(&self.counters),
+            failure: Arc::clone(&self.failure),
         }
     }
 
@@ -127,7 +136,10 @@ impl StateMachine {
         jobs.send(job(done))
             .await
             .map_err(|_closed| StateMachineError::Stopped)?;
-        finished.await.unwrap_or(Err(StateMachineError::Stopped))
+        let result = finished.await.unwrap_or(Err(StateMachineError::Stopped));
+        result.inspect_err(|error| {
+            self.failure.get_or_init(|| error.to_string());
+        })
     }
 }
 

@@ -10,7 +10,10 @@ use crate::{Cluster, wait};
 
 const VARIABLE: &str = "DUET_CRASH";
 /// Keeps few log entries, so that a node needs a snapshot after a short absence.
-const KEEP: (&str, &str) = ("DUET_LOG_KEEP_ENTRIES", "100");
+const KEEP: [(&str, &str); 2] = [
+    ("DUET_LOG_KEEP_ENTRIES", "100"),
+    ("DUET_LOG_CATCH_UP_BYTES", "0"),
+];
 /// A process crashes when it reaches the crash point for the n-th time. Each repetition of the test
 /// uses the next n of this list.
 const PASSES: [u32; 5] = [1, 6, 25, 2, 60];
@@ -61,7 +64,7 @@ const POINTS: [(&str, Drive); 13] = [
 
 /// Crashes a process `times` times at each point. Returns the violations and the number of crashes.
 pub async fn all(times: u32, mut tell: impl FnMut(String)) -> (Vec<String>, u32) {
-    let mut cluster = Scenario::clean().lab_with(&[KEEP]).await;
+    let mut cluster = Scenario::clean().lab_with(&KEEP).await;
     let root = cluster.root().await;
     let (table, mut load) = scenario::write(&cluster, &root).await;
     let groups = scenario::start("W2-groups", &cluster, &root).await;

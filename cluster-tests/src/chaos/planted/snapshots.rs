@@ -11,7 +11,10 @@ use super::{Scenario, examine};
 use crate::{Cluster, User, wait};
 
 /// Keeps few log entries, so that a node that misses [`WRITES`] needs a snapshot.
-const KEEP: (&str, &str) = ("DUET_LOG_KEEP_ENTRIES", "100");
+const KEEP: [(&str, &str); 2] = [
+    ("DUET_LOG_KEEP_ENTRIES", "100"),
+    ("DUET_LOG_CATCH_UP_BYTES", "0"),
+];
 const WRITES: u32 = 300;
 /// Index of the node that is down for a while.
 const AWAY: usize = 2;
@@ -25,7 +28,7 @@ const STEP_MAX: Duration = Duration::from_secs(60);
 
 /// Checks that a consumer group has the same position on every node.
 pub(super) async fn positions(scenario: Scenario) -> Vec<String> {
-    let mut cluster = scenario.plain(&[KEEP]).await;
+    let mut cluster = scenario.plain(&KEEP).await;
     let root = prepared(&cluster).await;
     for number in 0..KEYS {
         root.ok(&insert(&format!("job-{number}"))).await;
@@ -55,7 +58,7 @@ pub(super) async fn positions(scenario: Scenario) -> Vec<String> {
 /// Checks that a repeated request with the same idempotency key gets the same response as at first,
 /// even from a leader that got the keys in a snapshot.
 pub(super) async fn answers(scenario: Scenario) -> Vec<String> {
-    let mut cluster = scenario.plain(&[KEEP]).await;
+    let mut cluster = scenario.plain(&KEEP).await;
     let root = prepared(&cluster).await;
     let mut first = Vec::new();
     for number in 0..KEYS {

@@ -287,7 +287,7 @@ impl StateCheck {
 /// Response of `GET /v1/api/cluster/health`, in the form that KalamDB's tools read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterHealth {
-    /// `healthy`, `degraded` (a member is missing) or `unhealthy` (no leader).
+    /// `healthy`, `degraded` (a member is missing) or `unhealthy` (no leader with a quorum).
     pub status: String,
     /// Version of the server.
     pub version: String,

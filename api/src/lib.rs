@@ -13,6 +13,7 @@ pub mod error;
 pub mod headers;
 pub mod paths;
 pub mod sql;
+pub mod status;
 pub mod topics;
 pub mod workers;
 

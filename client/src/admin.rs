@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use api::backup::FinishedBackup;
 use api::cluster::{
-    AddMemberRequest, ClusterHealth, ClusterStatus, DigestQuery, DigestResponse, DrainRequest,
-    HealthResponse, ReadyResponse, SnapshotResponse, StateCheck, TransferLeaderRequest,
+    AddMemberRequest, ClusterHealth, ClusterStatus, Diagnosis, DigestQuery, DigestResponse,
+    DrainRequest, HealthResponse, ReadyResponse, SnapshotResponse, StateCheck,
+    TransferLeaderRequest,
 };
 use api::paths;
+use api::status::ClusterReport;
 use reqwest::Method;
 
 use crate::options::{Answer, RequestOptions};
@@ -18,6 +20,18 @@ impl Client {
     /// Returns the members, the leader and the term.
     pub async fn cluster_status(&self) -> Result<Answer<ClusterStatus>, Error> {
         self.get(paths::CLUSTER, true, &self.inner.status_options())
+            .await
+    }
+
+    /// Like [`Client::cluster_status`], with the quorum and the errors of the members.
+    pub async fn cluster_report(&self) -> Result<Answer<ClusterReport>, Error> {
+        self.get(paths::CLUSTER, true, &self.inner.status_options())
+            .await
+    }
+
+    /// Returns the problems of the cluster and its last backup. Needs the role `dba`.
+    pub async fn cluster_diagnosis(&self) -> Result<Answer<Diagnosis>, Error> {
+        self.get(paths::CLUSTER_DOCTOR, true, &self.inner.status_options())
             .await
     }
 

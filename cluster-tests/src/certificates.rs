@@ -68,14 +68,27 @@ impl Authority {
         name: &str,
         trusted: &Authority,
     ) -> Files {
+        self.issue_with(directory, name, trusted, |params| {
+            params.not_after = (SystemTime::now() + lasts).into();
+        })
+    }
+
+    /// Issues a certificate whose parameters `change` has adjusted.
+    pub fn issue_with(
+        &self,
+        directory: &Path,
+        name: &str,
+        trusted: &Authority,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Files {
         let names = NAMES.map(str::to_owned);
         let mut params = CertificateParams::new(names).expect("the host names are valid");
         params.distinguished_name.push(DnType::CommonName, name);
-        params.not_after = (SystemTime::now() + lasts).into();
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
+        change(&mut params);
         let key = KeyPair::generate().expect("a key can be generated");
         let certificate = params
             .signed_by(&key, &self.issuer)
@@ -94,6 +107,17 @@ impl Authority {
 }
 
 impl Files {
+    /// Overwrites these files with the contents of `other`.
+    pub fn overwrite_with(&self, other: &Files) {
+        for (from, to) in [
+            (&other.certificate, &self.certificate),
+            (&other.key, &self.key),
+            (&other.authorities, &self.authorities),
+        ] {
+            std::fs::copy(from, to).expect("the temporary directory is writable");
+        }
+    }
+
     /// Returns the environment variables for mutual TLS between nodes.
     pub fn rpc(&self) -> Vec<(String, String)> {
         let files = [

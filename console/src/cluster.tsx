@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useCallback } from "preact/hooks";
 
-import { isAdmin, LOCAL, PATIENT, type Session } from "./session";
+import { base, isAdmin, LOCAL, PATIENT, type Session } from "./session";
 import { bytes, count, duration, time } from "./text";
 import { Action } from "./ui/action";
 import { usePoll } from "./ui/poll";
@@ -20,6 +20,7 @@ interface Member {
   version: string | null;
   disk_free_bytes: number | null;
   disk_full: boolean | null;
+  connection_error?: string;
 }
 
 interface Status {
@@ -27,6 +28,8 @@ interface Status {
   term: number;
   members: Member[];
   archived_seconds_ago?: number;
+  /** Missing if a node of an earlier release has responded. */
+  quorum?: { leader_id: number | null; voters: number; responding: number; needed: number };
 }
 
 interface Finding {
@@ -39,18 +42,12 @@ interface Diagnosis {
   last_backup: { finished_at: string; bytes: number } | null;
 }
 
-function votes({ members }: Status): { voters: number; answering: number; quorum: number } {
-  const voters = members.filter((member) => member.voter);
-  const quorum = Math.floor(voters.length / 2) + 1;
-  return { voters: voters.length, answering: voters.filter(responds).length, quorum };
-}
-
 const responds = (member: Member): boolean => member.role !== "unreachable";
 
 /** Asks a member whether it is ready, as a load balancer would. */
 async function readiness({ node_id, http }: Member): Promise<Finding[]> {
   try {
-    const response = await fetch(`${http}/ready`, { signal: AbortSignal.timeout(1_000) });
+    const response = await fetch(`${base(http)}/ready`, { signal: AbortSignal.timeout(1_000) });
     const { reason } = (await response.json()) as { reason?: string };
     const todo = "wait until it has caught up; if it does not, read its log";
     return reason ? [{ what: `node ${node_id} is not ready: ${reason}`, todo }] : [];
@@ -73,12 +70,11 @@ async function loadCluster(
     const asked = status.members.filter((member) => responds(member) && !member.draining);
     diagnosis.findings.push(...(await Promise.all(asked.map(readiness))).flat());
   }
-  const { answering, quorum } = votes(status);
-  if (answering < quorum) {
-    // A leader keeps its role when it loses the quorum, but it cannot act as one.
-    status.leader_id = null;
-    for (const member of status.members)
-      if (member.role === "leader") member.role = "former leader";
+  // A leader keeps its role when it loses the quorum, but it cannot act as one.
+  if (status.quorum) status.leader_id = status.quorum.leader_id;
+  for (const member of status.members) {
+    if (member.node_id === status.leader_id) member.role = "leader";
+    else if (member.role === "leader") member.role = "former leader";
   }
   return { status, diagnosis };
 }
@@ -140,6 +136,10 @@ function adminColumns({ db }: Session, onDone: () => void): Column<Member>[] {
     },
     { title: "Version", cell: (member) => member.version },
     {
+      title: "Connection error",
+      cell: ({ connection_error: error }) => error && <span class="text">{error}</span>,
+    },
+    {
       title: "Actions",
       kind: "actions",
       cell: (of) => responds(of) && !of.draining && actions(of),
@@ -158,7 +158,7 @@ function Figure({ title, value, note }: { title: string; value: string; note: st
 }
 
 function Figures({ status, diagnosis }: { status: Status; diagnosis?: Diagnosis }): VNode {
-  const { voters, answering, quorum } = votes(status);
+  const { quorum } = status;
   const [backup, archived] = [diagnosis?.last_backup, status.archived_seconds_ago];
   const archive = archived === undefined ? "" : `; log archived ${duration(archived * 1000)} ago`;
   return (
@@ -170,8 +170,8 @@ function Figures({ status, diagnosis }: { status: Status; diagnosis?: Diagnosis 
       />
       <Figure
         title="Voters that respond"
-        value={`${answering} of ${voters}`}
-        note={`A write needs ${quorum}`}
+        value={quorum ? `${quorum.responding} of ${quorum.voters}` : "Unknown"}
+        note={quorum ? `A write needs ${quorum.needed}` : "The node runs an earlier release"}
       />
       {diagnosis && (
         <Figure
@@ -188,11 +188,10 @@ function Findings({ diagnosis }: { diagnosis?: Diagnosis }): VNode {
   if (!diagnosis)
     return <Empty>Log in with the role dba to see problems, disks and backups.</Empty>;
   if (diagnosis.findings.length === 0) {
-    return (
-      <p class="notice good">
-        There is no problem with votes, reachability, lag, disks, files, certificates, versions or
-        clocks, and no backup has failed.
-      </p>
+    return diagnosis.last_backup ? (
+      <p class="notice good">The doctor has found no problem.</p>
+    ) : (
+      <p class="notice warn">No backup was made. The doctor has found no other problem.</p>
     );
   }
   return (

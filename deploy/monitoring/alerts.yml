@@ -32,8 +32,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not respond"
           description: >-
-            A cluster of three nodes tolerates one failure. Restart or replace the node
-            (docs/operations.md, "A node is lost").
+            A cluster of three nodes tolerates one failure. Start the node with its data. If that is
+            lost, `duet cluster doctor` says what to do (docs/operations.md, "A node is lost").
 
       # If the targets vanish from service discovery, this fires for one day.
       - alert: DuetAllNodesDown
@@ -76,8 +76,8 @@ groups:
         annotations:
           summary: "{{ $labels.job }} does not tolerate another failure"
           description: >-
-            Only just enough nodes for a quorum are ready. The next failure stops writes, so start
-            or replace the missing node now.
+            No more nodes are ready than a quorum needs, so writes have stopped or the next failure
+            stops them. Start the missing nodes with their data, and run `duet cluster doctor`.
 
       - alert: DuetLeaderChanges
         expr: max by (job) (increase(duet_raft_leader_changes_total[15m])) > 4
@@ -157,8 +157,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its new certificate files"
           description: >-
-            It keeps the old certificate of its {{ $labels.listener }} listener. Its log names the
-            problem.
+            Its {{ $labels.listener }} listener still works, but may not after a restart. Its log and
+            `duet cluster doctor` name the problem.
 
       - alert: DuetBackupOld
         expr: >-

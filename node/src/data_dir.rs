@@ -35,9 +35,9 @@ const PRIVATE: u32 = 0o600;
 const IDENTITY_VERSION: u32 = 1;
 
 /// Advice for an operator whose data directory has lost its identity.
-const REPLACING: &str = "if the other members are running, start a new node with --join and an \
-                         empty data directory, then run `duet cluster replace OLD_ID`; `duet \
-                         cluster status` shows the id of the lost node";
+const REPLACING: &str = "if the other members still have a quorum, start a new node with --join \
+                         and an empty data directory, then run `duet cluster replace OLD_ID`; \
+                         `duet cluster status` shows the quorum and the id of the lost node";
 
 /// The identity of a node. Only `duet cluster recover` changes it, when it turns the node into the
 /// first one of a new cluster.

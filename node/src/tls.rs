@@ -7,7 +7,10 @@
 //! while the node runs.
 
 mod expiry;
+mod fitness;
 pub mod reload;
+mod rotation;
+mod trial;
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,6 +25,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -99,19 +103,10 @@ impl Acceptor {
             private_key("--rpc-tls-key", &tls.key)?,
         );
         let not_after_s = expiry::not_after_s(&chain);
-        let mut roots = RootCertStore::empty();
-        for authority in certificates("--rpc-tls-ca", &tls.authorities)? {
-            roots
-                .add(authority)
-                .map_err(|e| TlsError(format!("--rpc-tls-ca: {e}")))?;
-        }
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider())
-            .build()
-            .map_err(|e| TlsError(format!("--rpc-tls-ca: {e}")))?;
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|e| TlsError(format!("TLS: {e}")))?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(verifier(&tls.authorities)?)
             .with_single_cert(chain, key)
             .map_err(|e| TlsError(format!("{what}: {e}")))?;
         config.alpn_protocols = vec![b"h2".to_vec()];
@@ -147,19 +142,10 @@ impl Acceptor {
         self.kept.lock().not_after_s
     }
 
-    /// Uses the TLS configuration of `new` from now on, in all clones too. Returns the time at
-    /// which its first certificate expires, in seconds since 1970.
-    ///
-    /// # Errors
-    /// If a certificate has already expired. The current configuration then stays.
-    pub fn replace(&self, new: Acceptor) -> Result<Option<i64>, TlsError> {
+    /// Uses the TLS configuration of `new` from now on, in all clones too.
+    pub fn replace(&self, new: &Acceptor) {
         let new = new.kept.lock().clone();
-        let not_after_s = new.not_after_s;
-        if not_after_s.is_some_and(|until| until < chrono::Utc::now().timestamp()) {
-            return Err(TlsError("the certificate has expired".into()));
-        }
         *self.kept.lock() = new;
-        Ok(not_after_s)
     }
 
     /// Logs a failed handshake, at most once per [`LOG_INTERVAL`]. Any client can cause this
@@ -245,6 +231,23 @@ fn scram(certificate: &CertificateDer<'_>) -> Option<ScramServerAuth> {
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
+}
+
+fn roots(authorities: &[u8]) -> Result<RootCertStore, TlsError> {
+    let mut roots = RootCertStore::empty();
+    for authority in certificates("--rpc-tls-ca", authorities)? {
+        roots
+            .add(authority)
+            .map_err(|e| TlsError(format!("--rpc-tls-ca: {e}")))?;
+    }
+    Ok(roots)
+}
+
+/// Returns the check for the certificates of nodes that call this one.
+fn verifier(authorities: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+    WebPkiClientVerifier::builder_with_provider(Arc::new(roots(authorities)?), provider())
+        .build()
+        .map_err(|e| TlsError(format!("--rpc-tls-ca: {e}")))
 }
 
 fn certificates(option: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {

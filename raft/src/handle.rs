@@ -314,7 +314,7 @@ impl Raft {
         self.replica.own.files_wanted.notified().await;
     }
 
-    /// Returns true if this node leads and a majority of the voters has answered it recently.
+    /// Returns true if this node leads and a quorum has answered it recently.
     pub fn quorum_answers(&self) -> bool {
         self.replica.members.has_quorum()
     }
@@ -472,7 +472,7 @@ impl Raft {
 
     /// The certificates that this node presents.
     pub fn certificates(&self) -> Certificates {
-        *self.replica.own.certificates.borrow()
+        self.replica.own.certificates.borrow().clone()
     }
 
     /// This node's consensus metrics. Returns almost at once.

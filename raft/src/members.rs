@@ -103,15 +103,15 @@ impl Members {
         read_metrics(&self.core, |metrics| self.answers(metrics, node_id))
     }
 
-    /// Returns true if this node leads and a majority of the voters has answered it recently.
+    /// Returns true if this node leads and a quorum has answered it recently.
     pub(crate) fn has_quorum(&self) -> bool {
         read_metrics(&self.core, |metrics| {
-            let voters: Vec<NodeId> = metrics.membership_config.voter_ids().collect();
-            let answering = voters
-                .iter()
-                .filter(|id| self.answers(metrics, **id))
-                .count();
-            metrics.state.is_leader() && answering > voters.len() / 2
+            let has_majority = |voters: &BTreeSet<NodeId>| {
+                let answering = voters.iter().filter(|id| self.answers(metrics, **id));
+                answering.count() > voters.len() / 2
+            };
+            let voter_sets = metrics.membership_config.membership().get_joint_config();
+            metrics.state.is_leader() && voter_sets.iter().all(has_majority)
         })
     }
 

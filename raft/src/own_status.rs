@@ -9,7 +9,9 @@ use crate::clock::Clock;
 use crate::consensus::{Core, committed_index, read_metrics};
 use crate::disk::Disk;
 use crate::log_store::LogHandle;
-use crate::report::Report;
+use crate::members::Members;
+use crate::network::peers::Peers;
+use crate::report::{Report, one_line};
 use crate::rpc::messages::{StatusRequest, StatusResponse};
 use crate::state_machine::StateStore;
 use crate::tls::Certificates;
@@ -21,6 +23,8 @@ pub(crate) struct OwnStatus {
     pub core: Core,
     pub store: Arc<StateStore>,
     pub member: Member,
+    pub members: Members,
+    pub peers: Peers,
     pub disk: watch::Receiver<Disk>,
     pub log: LogHandle,
     pub certificates: watch::Receiver<Certificates>,
@@ -40,7 +44,9 @@ impl OwnStatus {
         }
         let applied = self.store.applied().index();
         let disk = *self.disk.borrow();
-        let certificates = *self.certificates.borrow();
+        let certificates = self.certificates.borrow().clone();
+        let leads_quorum = Some(self.members.has_quorum());
+        let rejections = self.peers.failures().rejections();
         let log_write_ms = self.log.current_write_duration().as_millis();
         let files_complete_at = self.files_complete_at.as_ref();
         read_metrics(&self.core, |metrics| StatusResponse {
@@ -62,10 +68,14 @@ impl OwnStatus {
             apply_version: self.member.apply_version,
             disk_reserve_bytes: disk.reserve_bytes,
             certificate_expires_in_s: certificates.expire_in_s(self.clock.wall()),
-            certificate_refused: certificates.refused(),
+            certificate_refused: certificates.refusal().is_some(),
+            certificate_refusal: certificates.refusal().map(one_line),
             log_write_ms: log_write_ms.try_into().unwrap_or(u64::MAX),
             files_complete_at: files_complete_at.map(|index| *index.borrow()),
             report: Some(self.report.borrow().clone()),
+            purged_index: metrics.purged.map_or(0, |log_id| log_id.index),
+            leads_quorum,
+            rejections,
         })
     }
 }

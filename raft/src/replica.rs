@@ -127,6 +127,8 @@ impl Replica {
             core: core.clone(),
             store: store.clone(),
             member,
+            members: members.clone(),
+            peers: peers.clone(),
             disk: disk.clone(),
             log: log.clone(),
             certificates,

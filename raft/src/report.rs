@@ -1,6 +1,7 @@
 //! Problems that other parts of a node report to operators, as a part of the cluster's status.
 
 use prost::Message;
+use types::limits::STATUS_ERROR_MAX_CHARS;
 
 /// The state of a node's files and scheduled backups.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -14,4 +15,25 @@ pub struct Report {
     /// The error of the last attempt to archive the log, if it has failed.
     #[prost(string, optional, tag = "3")]
     pub archive_failure: Option<String>,
+}
+
+/// The reason why a node has not responded to another one.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ConnectionError {
+    /// The node that was called.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The error, in one line.
+    #[prost(string, tag = "2")]
+    pub message: String,
+    /// True if the node runs, but one of the two does not accept the other's certificate or secret.
+    #[prost(bool, tag = "3")]
+    pub rejected: bool,
+}
+
+/// Shortens an error for the status, and replaces its control characters with spaces.
+pub(crate) fn one_line(error: &str) -> String {
+    let start = error.chars().take(STATUS_ERROR_MAX_CHARS);
+    let printable = start.map(|c| if c.is_control() { ' ' } else { c });
+    printable.collect()
 }

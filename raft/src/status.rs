@@ -7,8 +7,9 @@ use types::ids::{LogIndex, NodeId, Term, WallTimeUs};
 
 use crate::consensus::{Core, Metrics, committed_index, read_metrics};
 use crate::disk::Disk;
+use crate::network::is_closed;
 use crate::network::peers::{Lane, Peers};
-use crate::report::Report;
+use crate::report::{ConnectionError, Report, one_line};
 use crate::rpc::messages::{StatusRequest, StatusResponse};
 use crate::rpc::path;
 
@@ -19,14 +20,29 @@ pub struct Status {
     pub cluster_id: String,
     /// The node that collected this status.
     pub node_id: NodeId,
-    /// The leader, if known.
+    /// The last leader that this node has known, if any. It may no longer lead.
     pub leader: Option<NodeId>,
+    /// The member that has answered that it leads the latest term, if any.
+    pub claim: Option<LeaderClaim>,
+    /// The voters. There are two sets while they change.
+    pub voter_sets: Vec<BTreeSet<NodeId>>,
     /// Current term of the node that collected this status.
     pub term: Term,
     /// Index of the last entry that is known to be committed.
     pub committed: LogIndex,
     /// All members, ordered by node id.
     pub members: Vec<MemberStatus>,
+}
+
+/// A member's answer that it is the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaderClaim {
+    /// Node id of the member.
+    pub node_id: NodeId,
+    /// True if a quorum has answered it recently. None from older builds.
+    pub has_quorum: Option<bool>,
+    /// The last entry that it has purged. A member whose log ends before it needs a snapshot.
+    pub purged: LogIndex,
 }
 
 /// The status of one member. If the member did not answer, its log indexes are those that the
@@ -64,6 +80,11 @@ pub struct MemberStatus {
     pub certificate_expires_in_s: Option<i64>,
     /// True if newer certificate files exist but cannot be used.
     pub certificate_refused: bool,
+    /// The reason for `certificate_refused`, unless the member has an older build.
+    pub certificate_refusal: Option<String>,
+    /// The reason why the member did not answer. If it did: a rejected connection to it that
+    /// another member reports.
+    pub connection_error: Option<ConnectionError>,
     /// Milliseconds by which the member's clock is ahead of the clock of the node that collected
     /// this status, accurate to within the round trip. None if not known.
     pub clock_ahead_ms: Option<i64>,
@@ -124,33 +145,67 @@ pub(crate) async fn collect(
     let node_id = status.node_id;
     let asked = status.members.iter().map(|member| async {
         if member.node_id == node_id {
-            return Some((own.clone(), Some(0)));
+            return Ok((own.clone(), Some(0)));
         }
         let before = wall();
-        let answer = ask(peers, member.node_id, &member.rpc, StatusRequest::default()).await?;
+        let request = StatusRequest::default();
+        let answer = try_ask(peers, member.node_id, &member.rpc, request).await?;
         let after = wall();
         // Older builds do not send their time, which is then 0.
         let their_time = Some(answer.wall_time).filter(|wall_time| *wall_time != 0);
         let ahead_ms = their_time.map(|time| (time - before.midpoint(after)) / 1_000);
-        Some((answer, ahead_ms))
+        Ok::<Answer, ConnectionError>((answer, ahead_ms))
     });
-    let answers: Vec<Option<Answer>> = futures::future::join_all(asked).await;
-    let highest = answers
-        .iter()
-        .flatten()
-        .map(|(answer, _)| answer.committed)
-        .max();
+    let answers = futures::future::join_all(asked).await;
+    let responses: Vec<(NodeId, &StatusResponse)> = (status.members.iter().zip(&answers))
+        .filter_map(|(member, answer)| Some((member.node_id, &answer.as_ref().ok()?.0)))
+        .collect();
+    let highest = responses.iter().map(|(_, answer)| answer.committed).max();
     status.committed = status.committed.max(highest.unwrap_or(0));
+    status.claim = claim(&responses);
+    let mut rejections = rejections(&responses, node_id);
     for (member, answer) in status.members.iter_mut().zip(answers) {
         match answer {
-            Some(answer) => fill_in(member, answer, status.committed, status.leader),
-            None => {
+            Ok(answer) => {
+                fill_in(member, answer, status.committed, status.leader);
+                member.connection_error = rejections.remove(&member.node_id);
+            }
+            Err(error) => {
                 member.last_log_index = acknowledged.get(&member.node_id).copied().unwrap_or(0);
                 member.lag = status.committed.saturating_sub(member.last_log_index);
+                member.connection_error = Some(error);
             }
         }
     }
     status
+}
+
+/// Returns the member that says that it leads, unless another one knows a later term.
+fn claim(responses: &[(NodeId, &StatusResponse)]) -> Option<LeaderClaim> {
+    let term = responses.iter().map(|(_, answer)| answer.term).max()?;
+    let mut latest = responses.iter().filter(|(_, answer)| answer.term == term);
+    let (node_id, answer) = latest.find(|(node_id, answer)| answer.leader == *node_id)?;
+    Some(LeaderClaim {
+        node_id: *node_id,
+        has_quorum: answer.leads_quorum,
+        purged: answer.purged_index,
+    })
+}
+
+/// Returns the rejected connections that the members other than `own` report, by the node that
+/// they have called.
+fn rejections(
+    responses: &[(NodeId, &StatusResponse)],
+    own: NodeId,
+) -> BTreeMap<NodeId, ConnectionError> {
+    let mut rejections = BTreeMap::new();
+    for (from, answer) in responses.iter().filter(|(from, _)| *from != own) {
+        for mut error in answer.rejections.iter().cloned() {
+            error.message = one_line(&format!("from node {from}: {}", error.message));
+            rejections.insert(error.node_id, error);
+        }
+    }
+    rejections
 }
 
 /// Asks another node for its status. Returns none if it does not answer within a second.
@@ -160,11 +215,36 @@ pub(crate) async fn ask(
     rpc: &str,
     request: StatusRequest,
 ) -> Option<StatusResponse> {
-    let peer = peers.peer(node_id, rpc, Lane::Requests).ok()?;
-    let answer = peer.unary(path::STATUS, request, ANSWER_TIMEOUT).await;
-    answer
-        .inspect_err(|status| tracing::debug!(node = node_id, %status, "status request failed"))
-        .ok()
+    try_ask(peers, node_id, rpc, request).await.ok()
+}
+
+/// Like [`ask`], but returns the reason why there is no answer.
+async fn try_ask(
+    peers: &Peers,
+    node_id: NodeId,
+    rpc: &str,
+    request: StatusRequest,
+) -> Result<StatusResponse, ConnectionError> {
+    let call = || async move {
+        let peer = peers.peer(node_id, rpc, Lane::Requests)?;
+        peer.unary(path::STATUS, request, ANSWER_TIMEOUT).await
+    };
+    let answer = match call().await {
+        // Only a new connection tells whether the node has stopped or rejects this one.
+        Err(status) if is_closed(status.message()) => call().await,
+        answer => answer,
+    };
+    let failures = peers.failures();
+    match answer {
+        Ok(answer) => {
+            failures.clear(node_id);
+            Ok(answer)
+        }
+        Err(status) => {
+            tracing::debug!(node = node_id, %status, "status request failed");
+            Err(failures.record(node_id, status.message(), peers.has_tls()))
+        }
+    }
 }
 
 fn fill_in(
@@ -191,6 +271,7 @@ fn fill_in(
     member.draining = answer.draining;
     member.certificate_expires_in_s = answer.certificate_expires_in_s;
     member.certificate_refused = answer.certificate_refused;
+    member.certificate_refusal = answer.certificate_refusal;
     member.clock_ahead_ms = clock_ahead_ms;
     member.report = answer.report.unwrap_or_default();
 }
@@ -215,6 +296,8 @@ fn without_answers(metrics: &Metrics, cluster_id: &str) -> Status {
         draining: false,
         certificate_expires_in_s: None,
         certificate_refused: false,
+        certificate_refusal: None,
+        connection_error: None,
         clock_ahead_ms: None,
         report: Report::default(),
     });
@@ -222,6 +305,8 @@ fn without_answers(metrics: &Metrics, cluster_id: &str) -> Status {
         cluster_id: cluster_id.to_owned(),
         node_id: metrics.id,
         leader: metrics.current_leader,
+        claim: None,
+        voter_sets: membership.get_joint_config().clone(),
         term: metrics.current_term,
         committed: committed_index(metrics),
         members: members.collect(),

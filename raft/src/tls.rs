@@ -53,19 +53,19 @@ impl SharedTls {
 }
 
 /// The status of one of this node's certificates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     /// Expiry time of the certificate or of an intermediate one, whichever comes first, in seconds
     /// since 1970. None if not known.
     pub not_after_s: Option<i64>,
     /// Number of times that it was replaced since the node started.
     pub replaced: u64,
-    /// True if its files are newer but cannot be used.
-    pub refused: bool,
+    /// The reason why its newer files cannot be used, if there are any.
+    pub refusal: Option<String>,
 }
 
 /// The certificates of this node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Certificates {
     /// The certificate for clients.
     pub http: Option<Certificate>,
@@ -74,8 +74,8 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    fn all(&self) -> impl Iterator<Item = Certificate> {
-        [self.http, self.rpc].into_iter().flatten()
+    fn all(&self) -> impl Iterator<Item = &Certificate> {
+        self.http.iter().chain(&self.rpc)
     }
 
     /// Seconds until the first certificate expires. Negative if it has expired, none without
@@ -85,9 +85,9 @@ impl Certificates {
         Some(first.saturating_sub(now.div_euclid(1_000_000)))
     }
 
-    /// Returns true if a certificate has newer files that cannot be used.
-    pub fn refused(&self) -> bool {
-        self.all().any(|certificate| certificate.refused)
+    /// Returns the reason why the newer files of a certificate cannot be used, if there are any.
+    pub fn refusal(&self) -> Option<&str> {
+        self.all().find_map(|it| it.refusal.as_deref())
     }
 }
 
@@ -97,21 +97,20 @@ mod tests {
 
     #[test]
     fn the_first_certificate_to_expire_is_reported() {
-        let until = |s| {
+        let until = |s: i64| {
             Some(Certificate {
                 not_after_s: Some(s),
                 replaced: 0,
-                refused: s == 9,
+                refusal: (s == 9).then(|| "expired".to_owned()),
             })
         };
         let none = Certificates::default();
-        assert_eq!((none.expire_in_s(0), none.refused()), (None, false));
+        assert_eq!((none.expire_in_s(0), none.refusal()), (None, None));
         let (http, rpc) = (until(12), until(9));
         let both = Certificates { http, rpc };
         assert_eq!(both.expire_in_s(5_999_999), Some(4));
         assert_eq!(both.expire_in_s(10_000_000), Some(-1));
-        assert!(both.refused());
-        let rpc = None;
-        assert!(!Certificates { http, rpc }.refused());
+        assert_eq!(both.refusal(), Some("expired"));
+        assert_eq!(Certificates { rpc: None, ..both }.refusal(), None);
     }
 }

@@ -1,8 +1,11 @@
 //! The members of the cluster and the operations that change them.
 
+mod report;
+
 use api::cluster as wire;
 use api::paths;
-use raft::{MemberStatus, MembershipError, Raft};
+use api::status::ClusterReport;
+use raft::{MembershipError, Raft};
 use types::cell::timestamp_text;
 use types::ids::NodeId;
 use types::schema::Role;
@@ -13,6 +16,7 @@ use super::consensus::{Consensus, stopping, too_late};
 use super::findings::findings;
 use super::handler::{CallContext, ClientRequest, Handler, HandlerResult, Json, NoBody, Request};
 use super::operation::{Access, BodyFrom, Operation, Retry, Route, ServedBy};
+use super::quorum;
 
 const ADMIN: Access = Access::Role(Role::Dba, "administer the cluster");
 
@@ -36,13 +40,13 @@ impl Handler for ClusterStatus {
     };
     type Service = ClusterService;
     type Request = NoBody;
-    type Reply = wire::ClusterStatus;
+    type Reply = ClusterReport;
 
     async fn run(
         service: &ClusterService,
         _: NoBody,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::ClusterStatus> {
+    ) -> HandlerResult<ClusterReport> {
         Ok(service.status(context.account()?.role).await?)
     }
 }
@@ -71,12 +75,10 @@ impl Handler for ClusterHealth {
     ) -> HandlerResult<wire::ClusterHealth> {
         let raft = service.raft();
         let status = raft.status().await;
-        let is_leader = status.leader == Some(status.node_id);
-        let all_there = status
-            .members
-            .iter()
-            .all(|m| m.role != raft::Role::Unreachable);
-        let health = match (status.leader, all_there) {
+        let leader = quorum::of_node(&status).leader_id;
+        let is_leader = leader == Some(status.node_id);
+        let all_there = status.members.iter().all(|m| m.connection_error.is_none());
+        let health = match (leader, all_there) {
             (None, _) => "unhealthy",
             (Some(_), false) => "degraded",
             (Some(_), true) => "healthy",
@@ -92,7 +94,7 @@ impl Handler for ClusterHealth {
             .into(),
             api_addr: m.http.clone(),
             is_self: m.node_id == status.node_id,
-            is_leader: Some(m.node_id) == status.leader,
+            is_leader: Some(m.node_id) == leader,
             replication_lag: (m.role != raft::Role::Unreachable).then_some(m.lag),
             catchup_progress_pct: None,
         });
@@ -136,7 +138,7 @@ impl Handler for Doctor {
         _: NoBody,
         _: CallContext<'_>,
     ) -> HandlerResult<wire::Diagnosis> {
-        let findings = findings(&service.report(Role::Dba).await?);
+        let findings = findings(&service.report(Role::Dba).await?, &[]);
         let view = service.consensus.local_view();
         let last = service
             .consensus
@@ -169,13 +171,13 @@ impl Handler for AddMember {
     };
     type Service = ClusterService;
     type Request = Json<wire::AddMemberRequest>;
-    type Reply = wire::ClusterStatus;
+    type Reply = ClusterReport;
 
     async fn run(
         service: &ClusterService,
         Json(request): Json<wire::AddMemberRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::ClusterStatus> {
+    ) -> HandlerResult<ClusterReport> {
         if request.node_id == Some(0) {
             return Err(input("node_id must be 1 or higher").into());
         }
@@ -206,13 +208,13 @@ impl Handler for Promote {
     };
     type Service = ClusterService;
     type Request = MemberInPath;
-    type Reply = wire::ClusterStatus;
+    type Reply = ClusterReport;
 
     async fn run(
         service: &ClusterService,
         MemberInPath(node_id): MemberInPath,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::ClusterStatus> {
+    ) -> HandlerResult<ClusterReport> {
         let raft = service.raft().clone();
         let step = async move { raft.promote(node_id).await };
         service.step(context.call, step).await
@@ -234,13 +236,13 @@ impl Handler for RemoveMember {
     };
     type Service = ClusterService;
     type Request = MemberInPath;
-    type Reply = wire::ClusterStatus;
+    type Reply = ClusterReport;
 
     async fn run(
         service: &ClusterService,
         MemberInPath(node_id): MemberInPath,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::ClusterStatus> {
+    ) -> HandlerResult<ClusterReport> {
         let raft = service.raft().clone();
         let step = async move { raft.remove(node_id).await };
         service.step(context.call, step).await
@@ -262,13 +264,13 @@ impl Handler for TransferLeader {
     };
     type Service = ClusterService;
     type Request = Json<wire::TransferLeaderRequest>;
-    type Reply = wire::ClusterStatus;
+    type Reply = ClusterReport;
 
     async fn run(
         service: &ClusterService,
         Json(request): Json<wire::TransferLeaderRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::ClusterStatus> {
+    ) -> HandlerResult<ClusterReport> {
         let raft = service.raft().clone();
         let step = async move { raft.transfer_leader(request.node_id).await };
         service.step(context.call, step).await
@@ -290,13 +292,13 @@ impl Handler for Drain {
     };
     type Service = ClusterService;
     type Request = Json<wire::DrainRequest>;
-    type Reply = wire::ClusterStatus;
+    type Reply = ClusterReport;
 
     async fn run(
         service: &ClusterService,
         Json(request): Json<wire::DrainRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::ClusterStatus> {
+    ) -> HandlerResult<ClusterReport> {
         let raft = service.raft().clone();
         match request.node_id.filter(|id| *id != raft.node_id()) {
             // Only a node itself can drain it, so forward the call to that node.
@@ -377,17 +379,13 @@ impl ClusterService {
         self.consensus.raft()
     }
 
-    async fn status(&self, role: Role) -> Result<Reply<wire::ClusterStatus>> {
+    async fn status(&self, role: Role) -> Result<Reply<ClusterReport>> {
         Reply::json(&self.report(role).await?, self.raft().applied())
     }
 
     /// Returns the cluster's status as far as a user with this role may see it.
-    async fn report(&self, role: Role) -> Result<wire::ClusterStatus> {
+    async fn report(&self, role: Role) -> Result<ClusterReport> {
         let status = self.raft().status().await;
-        let shown = match role {
-            Role::User | Role::Service => client_member,
-            Role::Dba | Role::System => member,
-        };
         let archive = crate::backup::archive(&*self.consensus.local_view().state);
         let archive = self
             .consensus
@@ -395,13 +393,8 @@ impl ClusterService {
             .filter(|_| role >= Role::Dba);
         let now = self.raft().now().wall_time;
         let age_s = |at: i64| u64::try_from(now.saturating_sub(at) / 1_000_000).unwrap_or(0);
-        Ok(wire::ClusterStatus {
-            cluster_id: status.cluster_id,
-            leader_id: status.leader,
-            term: status.term,
-            members: status.members.iter().map(shown).collect(),
-            archived_seconds_ago: archive.map(|record| age_s(record.finished_at)),
-        })
+        let archived_seconds_ago = archive.map(|record| age_s(record.finished_at));
+        Ok(report::of(&status, role, archived_seconds_ago))
     }
 
     /// Runs a membership change and waits for it until the call's deadline. A change that has
@@ -410,7 +403,7 @@ impl ClusterService {
         &self,
         call: &Call,
         step: impl Future<Output = Result<(), MembershipError>> + Send + 'static,
-    ) -> HandlerResult<wire::ClusterStatus> {
+    ) -> HandlerResult<ClusterReport> {
         let step = tokio::spawn(step);
         match tokio::time::timeout_at(call.deadline.into(), step).await {
             Ok(Ok(taken)) => taken.map_err(refusal)?,
@@ -445,58 +438,6 @@ pub fn health_before_start() -> Result<Reply<wire::ClusterHealth>> {
 
 fn input(message: &str) -> Error {
     Error::new(ErrorCode::InvalidInput, message)
-}
-
-fn member(m: &MemberStatus) -> wire::Member {
-    let role = match m.role {
-        raft::Role::Leader => wire::MemberRole::Leader,
-        raft::Role::Follower => wire::MemberRole::Follower,
-        raft::Role::Learner => wire::MemberRole::Learner,
-        raft::Role::Candidate => wire::MemberRole::Candidate,
-        raft::Role::Unreachable => wire::MemberRole::Unreachable,
-    };
-    let there = m.role != raft::Role::Unreachable;
-    wire::Member {
-        node_id: m.node_id,
-        role,
-        http: m.http.clone(),
-        rpc: m.rpc.clone(),
-        last_log_index: there.then_some(m.last_log_index),
-        applied_index: there.then_some(m.applied),
-        lag: there.then_some(m.lag),
-        version: there.then(|| m.version.clone()),
-        disk_free_bytes: m.disk.free_bytes.filter(|_| there),
-        disk_reserve_bytes: m.disk.reserve_bytes.filter(|_| there),
-        disk_full: there.then_some(m.disk.full),
-        voter: m.voter,
-        voter_wanted: m.voter || m.voter_wanted,
-        draining: m.draining,
-        clock_ahead_ms: m.clock_ahead_ms,
-        certificate_expires_in_seconds: m.certificate_expires_in_s.filter(|_| there),
-        certificate_refused: there.then_some(m.certificate_refused),
-        missing_file_parts: Some(m.report.missing_chunks).filter(|count| *count > 0),
-        backup_failure: m.report.backup_failure.clone(),
-        archive_failure: m.report.archive_failure.clone(),
-    }
-}
-
-/// Returns only the fields of a member that clients need. The others are for operators, as in
-/// `system.cluster`.
-fn client_member(m: &MemberStatus) -> wire::Member {
-    wire::Member {
-        rpc: String::new(),
-        version: None,
-        disk_free_bytes: None,
-        disk_reserve_bytes: None,
-        disk_full: None,
-        clock_ahead_ms: None,
-        certificate_expires_in_seconds: None,
-        certificate_refused: None,
-        missing_file_parts: None,
-        backup_failure: None,
-        archive_failure: None,
-        ..member(m)
-    }
 }
 
 fn refusal(error: MembershipError) -> CallFailure {

@@ -42,8 +42,9 @@ pub fn record<T: DeserializeOwned>(
 /// Returns advice for an operator on how to replace a node that cannot start.
 pub fn replacing(node_id: NodeId) -> String {
     format!(
-        "if the other members are running, start a new node with --join and an empty data \
-         directory, then run `duet cluster replace {node_id}`"
+        "if the other members still have a quorum, start a new node with --join and an empty data \
+         directory, then run `duet cluster replace {node_id}`; otherwise keep this directory \
+         (docs/operations.md, \"The quorum is lost\")"
     )
 }
 

@@ -1,9 +1,16 @@
 //! Problems of a cluster, each with the steps that solve it.
+//!
+//! Changes of the members and of the data need a leader with a quorum. Without one, no step names
+//! them.
 
 use std::ops::Range;
 
-use api::cluster::{ClusterStatus, Finding, Member, MemberRole};
+use api::cluster::{Finding, Member};
+use api::status::{ClusterReport, MemberReport, Quorum};
+use types::ids::NodeId;
 use types::units::in_units;
+
+use crate::quorum;
 
 /// Lag above which a member is reported, in log entries. Such a member may need a snapshot.
 pub const LAG_MAX: u64 = 10_000;
@@ -30,116 +37,153 @@ fn finding(what: impl Into<String>, todo: impl Into<String>) -> Finding {
     }
 }
 
-/// Votes of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Votes {
-    /// Number of voters.
-    pub voters: usize,
-    /// Number of voters that respond.
-    pub answer: usize,
-    /// Number of votes that every write needs.
-    pub quorum: usize,
-}
-
-impl Votes {
-    /// Counts the votes of a cluster.
-    pub fn of(status: &ClusterStatus) -> Votes {
-        let voters = status.members.iter().filter(|member| member.voter);
-        let (answer, silent): (Vec<_>, Vec<_>) = voters.partition(|member| answers(member));
-        let voters = answer.len() + silent.len();
-        Votes {
-            voters,
-            answer: answer.len(),
-            quorum: voters / 2 + 1,
+/// Returns all problems, the worst first. `running` are members that are known to run, although
+/// they may not respond to the node that was asked.
+pub fn findings(status: &ClusterReport, running: &[NodeId]) -> Vec<Finding> {
+    let quorum = quorum::of_report(status);
+    let can_write = quorum.leader_id.is_some();
+    let members = || status.members.iter().map(|report| &report.member);
+    let runs = |it: &MemberReport| it.connection_rejected || running.contains(&it.node_id);
+    let mut silent_voters = status
+        .members
+        .iter()
+        .filter(|it| it.voter && !it.responds());
+    let mut found = Vec::new();
+    found.extend(votes(&quorum, silent_voters.any(runs)));
+    for member in &status.members {
+        if !member.responds() && !runs(member) {
+            found.push(silent(status, member, can_write));
+        } else if !member.responds() || member.connection_rejected {
+            found.push(disconnected(member));
         }
     }
-
-    /// Returns how many more voters may fail, or none if there is no quorum.
-    pub fn spare(self) -> Option<usize> {
-        self.answer.checked_sub(self.quorum)
-    }
-}
-
-/// Returns all problems, the worst first.
-pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
-    let mut found = Vec::new();
-    found.extend(quorum(status));
-    found.extend(silent(status));
-    found.extend(growth(status));
-    found.extend(status.members.iter().filter_map(disk));
-    found.extend(status.members.iter().filter_map(missing_files));
-    found.extend(status.members.iter().flat_map(failed_backups));
+    found.extend(growth(status, &quorum).filter(|_| can_write));
+    found.extend(members().filter_map(|member| disk(member, can_write)));
+    found.extend(members().filter_map(missing_files));
+    found.extend(members().flat_map(failed_backups));
     found.extend(silent_archiver(status));
-    found.extend(even(status));
-    found.extend(status.members.iter().flat_map(lagging_or_draining));
+    found.extend(even(&quorum).filter(|_| can_write));
+    found.extend(members().flat_map(lagging_or_draining));
     found.extend(status.members.iter().flat_map(certificates));
     found.extend(versions(status));
     found.extend(clocks(status));
     found
 }
 
-fn answers(member: &Member) -> bool {
-    member.role != MemberRole::Unreachable
+/// `silent_voter_runs` is true if a voter that does not respond is known to run.
+fn votes(quorum: &Quorum, silent_voter_runs: bool) -> Option<Finding> {
+    let (voters, responding, needed) = (quorum.voters, quorum.responding, quorum.needed);
+    if voters == 0 {
+        return Some(finding(
+            "the node that was asked has not received the list of members yet",
+            "ask another node with --url",
+        ));
+    }
+    if !quorum.reached {
+        let mut what =
+            format!("only {responding} of {voters} voters respond, but every write needs {needed}");
+        if quorum.changing {
+            what.push_str(" of them until the change of the voters is complete");
+        }
+        let todo = match silent_voter_runs {
+            true => {
+                "connect the nodes that run, and start any others with their data. They may have \
+                 a quorum without the node that was asked, so ask them too, with --url"
+            }
+            false => {
+                "start the nodes that do not respond, with their data. If they are running, check \
+                 the network and ask them with --url. Only if their data is lost for good, the \
+                 last resort is `duet cluster recover` (docs/operations.md, \"The quorum is lost\")"
+            }
+        };
+        return Some(finding(what, todo));
+    }
+    if quorum.awaits_snapshot {
+        return Some(finding(
+            "writes wait until a voter that was far behind has received a snapshot",
+            "keep the leader running, and bring back the nodes that do not respond",
+        ));
+    }
+    if quorum.leader_id.is_none() {
+        return Some(finding(
+            "no leader with a quorum responds: writes wait until there is one",
+            "check again in a few seconds; if nothing has changed, check the connections between \
+             the nodes and read their logs",
+        ));
+    }
+    (quorum.spare() == Some(0) && responding < voters).then(|| {
+        finding(
+            "one more lost node stops writes",
+            "bring back the nodes that do not respond",
+        )
+    })
 }
 
-fn quorum(status: &ClusterStatus) -> Option<Finding> {
-    let votes = Votes::of(status);
-    let Votes {
-        voters,
-        answer,
-        quorum,
-    } = votes;
-    match votes.spare() {
-        None => Some(finding(
-            format!("only {answer} of {voters} voters respond, but every write needs {quorum}"),
-            "start the nodes that do not respond; if their data is lost, only `duet cluster \
-             recover` helps (docs/operations.md, \"The quorum is lost\")",
-        )),
-        Some(_) if status.leader_id.is_none() => Some(finding(
-            "there is no leader: writes wait until one is elected",
-            "check again in a few seconds; if there is still no leader, read the nodes' logs",
-        )),
-        Some(0) if voters > answer => Some(finding(
-            "one more lost node stops writes",
-            "start or replace the nodes that do not respond",
-        )),
-        Some(_) => None,
+/// Returns the finding for a member that runs, but to which a node cannot connect.
+fn disconnected(member: &MemberReport) -> Finding {
+    let (node, error) = (named(member), after_colon(&member.connection_error));
+    match member.connection_rejected {
+        true => finding(
+            format!("{node} runs, but a connection to it is rejected{error}"),
+            "correct the certificates or the cluster secret of the two nodes \
+             (docs/operations.md, \"Certificates and secrets\")",
+        ),
+        false => finding(
+            format!("{node} runs, but does not respond to the node that was asked{error}"),
+            "check the network between the two nodes, their certificates and their cluster secret",
+        ),
     }
 }
 
-fn silent(status: &ClusterStatus) -> Vec<Finding> {
-    let silent = status.members.iter().filter(|member| !answers(member));
-    let one = |member: &Member| {
-        let id = member.node_id;
-        let mut others = status.members.iter();
-        let successor = others.find(|other| other.node_id != id && other.rpc == member.rpc);
-        match successor {
-            Some(other) => finding(
-                format!(
-                    "node {id} does not respond; its address {} now belongs to node {}",
-                    member.rpc, other.node_id
-                ),
-                format!("duet cluster replace {id} {}", other.node_id),
-            ),
-            None => finding(
-                format!("node {id} ({}) does not respond", member.rpc),
-                format!(
-                    "start it again; if its data is lost, start a new node with --join, then run \
-                     `duet cluster replace {id}`"
-                ),
-            ),
+/// Returns the finding for a member that does not respond and may have stopped.
+fn silent(status: &ClusterReport, member: &MemberReport, can_write: bool) -> Finding {
+    let id = member.node_id;
+    // Users other than administrators get no addresses.
+    let mut others = status.members.iter().filter(|it| !it.rpc.is_empty());
+    let successor = others.find(|other| other.responds() && other.rpc == member.rpc);
+    let what = match successor {
+        Some(other) => format!(
+            "node {id} does not respond; its address {} now belongs to node {}",
+            member.rpc, other.node_id
+        ),
+        None => {
+            let error = after_colon(&member.connection_error);
+            format!("{} does not respond{error}", named(member))
         }
     };
-    silent.map(one).collect()
+    let todo = match successor {
+        _ if !can_write => "start it again with its data, or check the network".to_owned(),
+        _ if !member.voter => {
+            format!("start it again; if its data is lost, run `duet cluster remove {id}`")
+        }
+        Some(other) => format!("duet cluster replace {id} {}", other.node_id),
+        None => format!(
+            "start it again; if its data is lost, start a new node with --join, then run \
+             `duet cluster replace {id}`"
+        ),
+    };
+    finding(what, todo)
+}
+
+fn named(member: &Member) -> String {
+    match member.rpc.as_str() {
+        "" => format!("node {}", member.node_id),
+        rpc => format!("node {} ({rpc})", member.node_id),
+    }
+}
+
+fn after_colon(error: &Option<String>) -> String {
+    let error = error.as_ref();
+    error.map_or_else(String::new, |error| format!(": {error}"))
 }
 
 /// Returns a finding if too few voters have free disk space, so that writes that need space are
 /// refused.
-fn growth(status: &ClusterStatus) -> Option<Finding> {
-    let Votes { voters, quorum, .. } = Votes::of(status);
-    let full = |member: &&Member| member.voter && member.disk_full == Some(true);
+fn growth(status: &ClusterReport, quorum: &Quorum) -> Option<Finding> {
+    let voters = quorum.voters;
+    let full = |member: &&MemberReport| member.voter && member.disk_full == Some(true);
     let full = status.members.iter().filter(full).count();
-    (full > 0 && voters - full < quorum).then(|| {
+    (full > 0 && voters.saturating_sub(full) < quorum.needed).then(|| {
         finding(
             format!(
                 "{full} of {voters} voters have full disks: writes that need space are refused \
@@ -150,7 +194,11 @@ fn growth(status: &ClusterStatus) -> Option<Finding> {
     })
 }
 
-fn disk(member: &Member) -> Option<Finding> {
+fn disk(member: &Member, can_write: bool) -> Option<Finding> {
+    let todo = match can_write {
+        true => MAKE_ROOM,
+        false => "enlarge the disk, or delete other programs' files on it",
+    };
     let (id, free) = (member.node_id, member.disk_free_bytes?);
     let reserve = member.disk_reserve_bytes.unwrap_or(0);
     let room = format!(
@@ -160,13 +208,13 @@ fn disk(member: &Member) -> Option<Finding> {
     );
     if member.disk_full == Some(true) {
         let what = format!("the disk of node {id} is full: {room}");
-        return Some(finding(what, MAKE_ROOM));
+        return Some(finding(what, todo));
     }
     let nearly = free < reserve.saturating_mul(NEARLY_FULL_RESERVES);
     nearly.then(|| {
         finding(
             format!("the disk of node {id} is nearly full: {room}"),
-            MAKE_ROOM,
+            todo,
         )
     })
 }
@@ -175,7 +223,7 @@ fn missing_files(member: &Member) -> Option<Finding> {
     let (id, count) = (member.node_id, member.missing_file_parts?);
     Some(finding(
         format!("node {id} lacks {count} parts of files"),
-        "remove no node while it copies them; if the number does not fall, start all nodes and \
+        "keep all nodes while it copies them; if the number does not fall, start all nodes and \
          check their disks (docs/operations.md, \"Backup\")",
     ))
 }
@@ -193,7 +241,7 @@ fn failed_backups(member: &Member) -> impl Iterator<Item = Finding> {
     })
 }
 
-fn silent_archiver(status: &ClusterStatus) -> Option<Finding> {
+fn silent_archiver(status: &ClusterReport) -> Option<Finding> {
     let seconds = status.archived_seconds_ago?;
     ARCHIVER_SILENT_S.contains(&seconds).then(|| {
         finding(
@@ -204,9 +252,9 @@ fn silent_archiver(status: &ClusterStatus) -> Option<Finding> {
     })
 }
 
-fn even(status: &ClusterStatus) -> Option<Finding> {
-    let voters = Votes::of(status).voters;
-    if voters == 0 || voters % 2 == 1 {
+fn even(quorum: &Quorum) -> Option<Finding> {
+    let voters = quorum.voters;
+    if quorum.changing || voters == 0 || voters % 2 == 1 {
         return None;
     }
     let lost = (voters - 1) / 2;
@@ -231,19 +279,22 @@ fn lagging_or_draining(member: &Member) -> Vec<Finding> {
     if member.draining {
         found.push(finding(
             format!("node {id} is draining"),
-            "restart it to end the drain, or remove it",
+            "restart it to end the drain",
         ));
     }
     found
 }
 
-fn certificates(member: &Member) -> Vec<Finding> {
+fn certificates(member: &MemberReport) -> Vec<Finding> {
     let mut found = Vec::new();
     let id = member.node_id;
     if member.certificate_refused == Some(true) {
+        let error = after_colon(&member.certificate_error);
         found.push(finding(
-            format!("node {id} cannot use its new certificate files and keeps the old certificate"),
-            "correct the files; its log names the error, and it reads them again automatically",
+            format!("node {id} cannot use its new certificate files{error}"),
+            "correct the files, or those of the other nodes; it tries them again automatically, \
+             and its log names the error. It may already trust their authorities too. Do not \
+             restart it with these files",
         ));
     }
     let left = member.certificate_expires_in_seconds;
@@ -255,14 +306,14 @@ fn certificates(member: &Member) -> Vec<Finding> {
                 left as f64 / DAY_S
             ),
         };
-        let todo = "replace the certificate files; the node reads them automatically \
+        let todo = "renew the certificate; the node reads its files automatically \
                     (docs/operations.md, \"Certificates and secrets\")";
         found.push(finding(what, todo));
     }
     found
 }
 
-fn versions(status: &ClusterStatus) -> Option<Finding> {
+fn versions(status: &ClusterReport) -> Option<Finding> {
     let mut versions: Vec<&str> = status
         .members
         .iter()
@@ -278,7 +329,7 @@ fn versions(status: &ClusterStatus) -> Option<Finding> {
     })
 }
 
-fn clocks(status: &ClusterStatus) -> Option<Finding> {
+fn clocks(status: &ClusterReport) -> Option<Finding> {
     let clocks = status.members.iter();
     let clocks = clocks.filter_map(|member| Some((member.clock_ahead_ms?, member.node_id)));
     let (first, last) = (clocks.clone().min()?, clocks.max()?);

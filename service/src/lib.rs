@@ -35,6 +35,7 @@ pub mod jobs;
 pub mod live;
 pub mod operation;
 pub mod operations;
+pub mod quorum;
 pub mod readiness;
 mod services;
 pub mod session;

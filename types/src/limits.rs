@@ -916,6 +916,12 @@ pub const QUERY_PRIORITY_MS: u64 = 1_000;
 /// Interval at which a node checks whether its certificate files were replaced. New files are used
 /// once two checks in a row have found the same content.
 pub const TLS_FILES_LOOK_INTERVAL_MS: u64 = 5_000;
+/// Time for which a node waits for each step of a connection on which it tries new certificate
+/// files. Beyond: the other member counts as stopped.
+pub const TLS_TRIAL_STEP_MAX_MS: u64 = 2_000;
+/// Length of the error of a connection or a certificate in the cluster's status. Beyond: the text
+/// is cut.
+pub const STATUS_ERROR_MAX_CHARS: usize = 500;
 /// Concurrent TLS handshakes on each listener. One client address can have at most half of them.
 /// Beyond: connections wait.
 pub const TLS_HANDSHAKES_MAX: usize = 512;

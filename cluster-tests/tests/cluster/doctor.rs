@@ -19,6 +19,9 @@ async fn problems(cluster: &Cluster) -> Option<String> {
 async fn the_status_needs_no_quorum() {
     const NO_QUORUM: &str = "only 1 of 3 voters respond";
     let mut cluster = Cluster::start(3).await;
+    let fine = cluster.duet_ok(&["cluster", "doctor"]).await;
+    assert!(fine.contains("note: no backup was made"), "{fine}");
+    assert!(!fine.contains("backups"), "{fine}");
     for node in [1, 2] {
         cluster.nodes_mut()[node].kill9();
     }
@@ -36,6 +39,15 @@ async fn the_status_needs_no_quorum() {
         assert!(status.contains(NO_QUORUM), "{status}");
         let found = problems(&cluster).await.unwrap();
         assert!(found.contains(NO_QUORUM), "{found}");
+        for said in [status, found] {
+            assert!(said.contains("leader   none"), "{said}");
+            assert!(said.contains("Connection refused"), "{said}");
+            assert!(!said.contains("replace"), "{said}");
+        }
+        let health = cluster.client().pinned_to(0).cluster_health().await;
+        let health = health.unwrap().body;
+        assert_eq!(health.status, "unhealthy");
+        assert!(!health.is_leader);
     }
     let wrong = ["cluster", "status", "--password", "not the password"];
     let refused = cluster.duet(&wrong).await;

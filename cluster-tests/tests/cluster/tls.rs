@@ -5,11 +5,13 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use cluster_tests::certificates::Authority;
+use cluster_tests::certificates::{Authority, Files};
 use cluster_tests::cluster::Ask;
 use cluster_tests::metrics::Metrics;
 use cluster_tests::node::Node;
 use cluster_tests::{Api, Cluster, ROOT_PASSWORD, wait};
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{CertificateParams, date_time_ymd};
 
 /// Longest time until a refused node reports the reason and stops.
 const REFUSED_MAX: Duration = Duration::from_secs(40);
@@ -324,4 +326,141 @@ async fn invalid_certificate_files_keep_the_old_certificate() {
     shows(&api, &url, "the files are used", is).await;
     let (code, said) = doctor().await;
     assert_eq!(code, Some(0), "{said}");
+}
+
+/// Starts three nodes with mutual TLS, each with files of its own.
+async fn start_with_own_files(authority: &Authority) -> (Cluster, Vec<Files>) {
+    let mut cluster = Cluster::describe(3, &[]);
+    let mut all = Vec::new();
+    for node in 0..3 {
+        let files = authority.issue(cluster.directory(), &format!("own-{node}"), authority);
+        for (name, value) in files.rpc() {
+            cluster.nodes_mut()[node].set(&name, &value);
+        }
+        all.push(files);
+    }
+    cluster.bootstrap().await;
+    (cluster, all)
+}
+
+/// Waits until the output of `duet cluster ARGS` at a node contains `text`, and returns it.
+async fn until_said(cluster: &Cluster, node: usize, args: &[&str], text: &str) -> String {
+    let (url, args) = (
+        cluster.nodes()[node].url(),
+        [["cluster"].as_slice(), args].concat(),
+    );
+    wait::until(text, NOTICED_MAX, async || {
+        let output = cluster
+            .duet_with(&args, &[("DUET_URL", url.as_str())])
+            .await;
+        let said = String::from_utf8(output.stdout).unwrap();
+        said.contains(text).then_some(said)
+    })
+    .await
+}
+
+async fn until_replaced(cluster: &Cluster, node: usize, times: f64) {
+    let series = "duet_tls_certificate_replacements_total{listener=\"rpc\"}";
+    let is = |metrics: &Metrics| metrics.find(series) == Some(times);
+    let url = cluster.nodes()[node].url();
+    shows(&cluster.api(), &url, "the files are used", is).await;
+}
+
+async fn until_health(cluster: &Cluster, node: usize, expected: &str) {
+    let client = cluster.client().pinned_to(node);
+    wait::until(expected, NOTICED_MAX, async || {
+        let health = client.cluster_health().await.ok()?;
+        (health.status == expected).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn files_that_other_nodes_would_refuse_wait_until_they_are_ready() {
+    let (ours, other) = (Authority::new("ours"), Authority::new("another"));
+    let (cluster, files) = start_with_own_files(&ours).await;
+    let directory = cluster.directory();
+    let faulty = |name: &str, change: fn(&mut CertificateParams)| {
+        ours.issue_with(directory, name, &ours, change)
+    };
+    let theirs = other.issue(directory, "theirs", &other);
+    let cases = [
+        (
+            faulty("host", |it| drop(it.subject_alt_names.remove(0))),
+            "does not name this node",
+        ),
+        (
+            faulty("expired", |it| it.not_after = date_time_ymd(2001, 1, 1)),
+            "has expired at",
+        ),
+        (
+            faulty("early", |it| it.not_before = date_time_ymd(3001, 1, 1)),
+            "is not valid before",
+        ),
+        (
+            faulty("server", |it| it.extended_key_usages = vec![ServerAuth]),
+            "usage clientAuth",
+        ),
+        (
+            faulty("client", |it| it.extended_key_usages = vec![ClientAuth]),
+            "usage serverAuth",
+        ),
+        (
+            ours.issue(directory, "distrusting", &other),
+            "do not trust node",
+        ),
+        (theirs.clone(), "refuses the new certificate"),
+    ];
+    for (bad, reason) in cases {
+        files[2].overwrite_with(&bad);
+        cluster.nodes()[2].reload();
+        until_said(&cluster, 0, &["status"], reason).await;
+    }
+    until_replaced(&cluster, 2, 0.0).await;
+    until_health(&cluster, 2, "healthy").await;
+
+    // All nodes now have only the other authority. They must get there without a further signal.
+    for node in [0, 1] {
+        files[node].overwrite_with(&theirs);
+        cluster.nodes()[node].reload();
+    }
+    for node in 0..3 {
+        until_replaced(&cluster, node, 1.0).await;
+    }
+    until_said(&cluster, 0, &["doctor"], "are fine").await;
+}
+
+#[tokio::test]
+async fn a_rejected_node_is_not_reported_as_lost_and_takes_good_files() {
+    let (ours, other) = (Authority::new("ours"), Authority::new("another"));
+    let (mut cluster, files) = start_with_own_files(&ours).await;
+    cluster.nodes_mut()[2].terminate().await;
+    files[2].overwrite_with(&other.issue(cluster.directory(), "forged", &ours));
+    cluster.nodes_mut()[2].spawn(&[]);
+    let json = until_said(&cluster, 0, &["status", "--json"], "UnknownIssuer").await;
+    assert!(json.contains(r#""connection_rejected":true"#), "{json}");
+    for node in [0, 2] {
+        for command in ["status", "doctor"] {
+            let said = until_said(&cluster, node, &[command], "is rejected: ").await;
+            assert!(!said.contains("cluster recover"), "{said}");
+            assert!(!said.contains("cluster replace"), "{said}");
+        }
+    }
+    until_health(&cluster, 0, "degraded").await;
+    until_health(&cluster, 2, "unhealthy").await;
+
+    files[2].overwrite_with(&ours.issue(cluster.directory(), "good", &ours));
+    cluster.nodes()[2].reload();
+    until_health(&cluster, 2, "healthy").await;
+
+    // Without the other nodes, the authorities in use decide.
+    for node in [0, 1] {
+        cluster.nodes_mut()[node].kill9();
+    }
+    files[2].overwrite_with(&other.issue(cluster.directory(), "theirs", &other));
+    cluster.nodes()[2].reload();
+    until_said(&cluster, 2, &["status"], "no other member has accepted").await;
+    files[2].overwrite_with(&ours.issue(cluster.directory(), "renewed", &ours));
+    cluster.nodes()[2].reload();
+    until_replaced(&cluster, 2, 2.0).await;
 }

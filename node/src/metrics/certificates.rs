@@ -19,10 +19,10 @@ const REFUSED: Family = Family::gauge(
 
 /// Writes the metrics of listeners with TLS.
 pub fn render(text: &mut Text, certificates: &Certificates) {
-    let listeners = [("http", certificates.http), ("rpc", certificates.rpc)];
+    let listeners = [("http", &certificates.http), ("rpc", &certificates.rpc)];
     let shown = || {
         let shown = listeners.into_iter();
-        shown.filter_map(|(listener, certificate)| Some((listener, certificate?)))
+        shown.filter_map(|(listener, certificate)| Some((listener, certificate.as_ref()?)))
     };
     if shown().next().is_none() {
         return;
@@ -39,6 +39,7 @@ pub fn render(text: &mut Text, certificates: &Certificates) {
     }
     let mut refused = text.family(&REFUSED);
     for (listener, certificate) in shown() {
-        refused.add(&[("listener", listener)], u64::from(certificate.refused));
+        let is_refused = certificate.refusal.is_some();
+        refused.add(&[("listener", listener)], u64::from(is_refused));
     }
 }

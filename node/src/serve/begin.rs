@@ -130,7 +130,7 @@ fn accept(options: &mut JoinOptions, invitation: Invitation) {
 fn replace_hint(node_id: NodeId, start: &str) -> String {
     format!(
         "if node {node_id} lost its data, start this one {start}, so that it joins as a new node, \
-         then run `duet cluster replace {node_id}`"
+         then run `duet cluster replace {node_id}`; both steps need a quorum of the other members"
     )
 }
 

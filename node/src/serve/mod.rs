@@ -117,7 +117,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         let admission = Arc::clone(front.admission());
         tokio::spawn(pg.serve(admission, config.pg_without_tls, stopping.subscribe()));
     }
-    tls.reload.start().map_err(|e| signals(&e))?;
+    let raft_for_tls = tls.reload.start(member.clone()).map_err(|e| signals(&e))?;
     // Other nodes may ask for this node's identity before it belongs to a cluster.
     let rpc_service = RpcService::new(config.secret());
     let forwarded = Forwarded::default();
@@ -129,6 +129,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
     let (tls, files) = (tls.certificates, &settings.files);
     let report = files.report.clone();
     let raft = start_raft(&config, &dir, &identity, member, tls, files, handle).await?;
+    raft_for_tls.get_or_init(|| raft.clone());
     let (fatal, mut failures) = FatalReporter::new();
     let consensus = Consensus::new(raft.clone(), fatal);
     let catalog = Catalog::new();

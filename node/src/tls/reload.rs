@@ -1,22 +1,25 @@
 //! Replaces TLS certificates while the node runs.
 //!
 //! The node reads the certificate files every few seconds, and on SIGHUP. A new certificate applies
-//! to new connections; existing ones continue. If the new files cannot be used, the node logs that
-//! and keeps the current certificate.
+//! to new connections; existing ones continue. If the new files cannot be used, the node reports
+//! why, keeps the current certificate, and tries them again at each read.
 //!
 //! A certificate and its key are two files that cannot be replaced at the same moment. Without a
 //! signal, new files are therefore used only after two consecutive reads have returned the same
 //! content.
 
 use std::io;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use raft::{Certificate, Certificates};
+use raft::{Certificate, Certificates, Member, Raft, Tls};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use types::limits::TLS_FILES_LOOK_INTERVAL_MS;
 
-use super::{Acceptor, TlsError};
+use super::fitness::{self, Purpose};
+use super::rotation::{self, Addresses};
+use super::{Acceptor, HttpTls, TlsError};
 use crate::config::{Config, ConfigError};
 
 /// The TLS configuration of both listeners, and the task that updates it.
@@ -48,13 +51,15 @@ impl Listeners {
             let (acceptor, files) = (acceptor.clone(), files.clone());
             kept.push(Box::new(Kept {
                 listener: "http",
-                not_after_s: acceptor.not_after_s(),
+                acceptor: acceptor.clone(),
                 in_force: tls.clone(),
                 seen: None,
                 replaced: 0,
-                refused: false,
+                refusal: None,
                 read: Box::new(move || files.read()),
-                replace: Box::new(move |tls| acceptor.replace(Acceptor::http(tls)?)),
+                replace: Box::new(move |new: &HttpTls, old: &HttpTls, addresses: &Addresses| {
+                    replace_http(&acceptor, new, old, &addresses.http)
+                }),
                 slot: |shown| &mut shown.http,
             }));
         }
@@ -66,16 +71,14 @@ impl Listeners {
             let (acceptor, files, shared) = (acceptor.clone(), files.clone(), shared.clone());
             kept.push(Box::new(Kept {
                 listener: "rpc",
-                not_after_s: acceptor.not_after_s(),
-                in_force: raft::Tls::clone(&shared.current()),
+                acceptor: acceptor.clone(),
+                in_force: Tls::clone(&shared.current()),
                 seen: None,
                 replaced: 0,
-                refused: false,
+                refusal: None,
                 read: Box::new(move || files.read()),
-                replace: Box::new(move |tls: &raft::Tls| {
-                    let not_after_s = acceptor.replace(Acceptor::rpc(tls)?)?;
-                    shared.replace(tls.clone());
-                    Ok(not_after_s)
+                replace: Box::new(move |new: &Tls, old: &Tls, addresses: &Addresses| {
+                    rotation::advance(&acceptor, &shared, new, old, addresses)
                 }),
                 slot: |shown| &mut shown.rpc,
             }));
@@ -92,18 +95,55 @@ impl Listeners {
     }
 }
 
+/// Uses the certificate `new` for clients, unless they would refuse it whichever authorities they
+/// trust. `url` is this node's URL.
+fn replace_http(
+    acceptor: &Acceptor,
+    new: &HttpTls,
+    old: &HttpTls,
+    url: &str,
+) -> Result<(), TlsError> {
+    if new == old {
+        return Ok(());
+    }
+    let next = Acceptor::http(new)?;
+    fitness::check(Purpose::Http, &new.certificate)?;
+    // If the old certificate does not name the host, clients use another name.
+    if fitness::check_name(Purpose::Http, &old.certificate, url).is_ok() {
+        fitness::check_name(Purpose::Http, &new.certificate, url)?;
+    }
+    acceptor.replace(&next);
+    Ok(())
+}
+
+/// Returns the addresses of this node, and those of the other members once it has a replica.
+fn addresses(own: &Member, raft: Option<&Raft>) -> Addresses {
+    let others = raft.map(|raft| {
+        let mut members = raft.member_addresses();
+        members.remove(&raft.node_id());
+        members
+    });
+    Addresses {
+        http: own.http.clone(),
+        rpc: own.rpc.clone(),
+        others: others.into_iter().flatten().collect(),
+    }
+}
+
 impl Reload {
-    /// Starts the task. It also handles SIGHUP, which would otherwise end the process.
+    /// Starts the task. It also handles SIGHUP, which would otherwise end the process. Returns the
+    /// place for this node's replica, from which the task learns the other members.
     ///
     /// # Errors
     /// If the operating system cannot deliver signals.
-    pub fn start(self) -> io::Result<()> {
+    pub fn start(self, own: Member) -> io::Result<Arc<OnceLock<Raft>>> {
         let hangup = signal(SignalKind::hangup())?;
-        tokio::spawn(self.run(hangup));
-        Ok(())
+        let raft = Arc::new(OnceLock::new());
+        tokio::spawn(self.run(hangup, own, Arc::clone(&raft)));
+        Ok(raft)
     }
 
-    async fn run(mut self, mut hangup: Signal) {
+    async fn run(mut self, mut hangup: Signal, own: Member, raft: Arc<OnceLock<Raft>>) {
         let mut every = tokio::time::interval(Duration::from_millis(TLS_FILES_LOOK_INTERVAL_MS));
         every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -117,8 +157,9 @@ impl Reload {
                 }
                 _ = every.tick() => false,
             };
+            let addresses = addresses(&own, raft.get());
             let looking = tokio::task::spawn_blocking(move || {
-                self.look(signalled);
+                self.look(signalled, &addresses);
                 self
             });
             // The task panicked, or the process is ending.
@@ -127,10 +168,10 @@ impl Reload {
         }
     }
 
-    /// Reads all files. Blocks on the disk.
-    fn look(&mut self, signalled: bool) {
+    /// Reads all files. Blocks on the disk and the network.
+    fn look(&mut self, signalled: bool, addresses: &Addresses) {
         for kept in &mut self.kept {
-            kept.look(signalled);
+            kept.look(signalled, addresses);
         }
         self.show();
     }
@@ -147,82 +188,86 @@ impl Reload {
 /// The certificate of a listener, which is replaced when its files change.
 trait Keep {
     /// Reads the files, and uses a new certificate. `signalled` is true after SIGHUP.
-    fn look(&mut self, signalled: bool);
+    fn look(&mut self, signalled: bool, addresses: &Addresses);
     /// Writes the state of the certificate to its field in `shown`.
     fn show(&self, shown: &mut Certificates);
 }
 
 type Read<T> = Box<dyn Fn() -> Result<T, ConfigError> + Send>;
-type Replace<T> = Box<dyn Fn(&T) -> Result<Option<i64>, TlsError> + Send>;
+type Replace<T> = Box<dyn Fn(&T, &T, &Addresses) -> Result<(), TlsError> + Send>;
 
 /// The certificate of one listener.
 struct Kept<T> {
     /// Name of the listener, for log lines.
     listener: &'static str,
+    acceptor: Acceptor,
+    /// The last files that were used in full.
     in_force: T,
-    not_after_s: Option<i64>,
     /// Result of the last read, if it differs from the certificate in use.
     seen: Option<Result<T, ConfigError>>,
     /// Number of replacements.
     replaced: u64,
-    /// True if the new files cannot be used and that was logged.
-    refused: bool,
+    /// The reason why the last files that were tried cannot be used.
+    refusal: Option<String>,
     read: Read<T>,
-    /// Switches to a new certificate and returns its expiry.
+    /// Switches to the files in its first argument from those in its second.
     replace: Replace<T>,
     slot: fn(&mut Certificates) -> &mut Option<Certificate>,
 }
 
 impl<T: PartialEq> Keep for Kept<T> {
-    fn look(&mut self, signalled: bool) {
+    fn look(&mut self, signalled: bool, addresses: &Addresses) {
         let found = (self.read)();
-        if found.as_ref().is_ok_and(|found| *found == self.in_force) {
-            (self.seen, self.refused) = (None, false);
+        let is_in_force = found.as_ref().is_ok_and(|found| *found == self.in_force);
+        // Refused files may have been used in part, which the return to the old ones must undo.
+        if is_in_force && self.refusal.is_none() {
+            self.seen = None;
             return;
         }
         let settled = self.seen.as_ref() == Some(&found);
-        self.refused &= settled;
-        if !signalled && (!settled || self.refused) {
+        if !(signalled || settled || is_in_force) {
             self.seen = Some(found);
             return;
         }
         let listener = self.listener;
         let used = match &found {
-            Ok(tls) => (self.replace)(tls).map_err(|error| error.to_string()),
+            Ok(tls) => (self.replace)(tls, &self.in_force, addresses).map_err(|e| e.to_string()),
             Err(error) => Err(error.to_string()),
         };
         match (used, found) {
-            (Ok(not_after_s), Ok(tls)) => {
+            (Ok(()), Ok(tls)) if !is_in_force => {
+                let not_after_s = self.acceptor.not_after_s();
                 tracing::info!(listener, not_after_s, "replaced the certificate");
-                (self.in_force, self.not_after_s) = (tls, not_after_s);
-                (self.seen, self.refused) = (None, false);
+                (self.in_force, self.seen, self.refusal) = (tls, None, None);
                 self.replaced += 1;
             }
+            (Ok(()), _) => (self.seen, self.refusal) = (None, None),
             (Err(error), found) => {
-                tracing::warn!(
-                    listener,
-                    error,
-                    "cannot use the new certificate files; keeping the current certificate"
-                );
-                (self.seen, self.refused) = (Some(found), true);
+                // The numbers in an error may be times, which differ at each attempt.
+                let words = |text: &str| text.replace(char::is_numeric, "");
+                if signalled || self.refusal.as_deref().map(words) != Some(words(&error)) {
+                    tracing::warn!(
+                        listener,
+                        error,
+                        "cannot use the new certificate files; trying them again regularly"
+                    );
+                }
+                (self.seen, self.refusal) = (Some(found), Some(error));
             }
-            (Ok(_), Err(_)) => {}
         }
     }
 
     fn show(&self, shown: &mut Certificates) {
         *(self.slot)(shown) = Some(Certificate {
-            not_after_s: self.not_after_s,
+            not_after_s: self.acceptor.not_after_s(),
             replaced: self.replaced,
-            refused: self.refused,
+            refusal: self.refusal.clone(),
         });
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use parking_lot::Mutex;
 
     use super::*;
@@ -243,17 +288,17 @@ mod tests {
             let kept = Kept {
                 listener: "test",
                 in_force: 0,
-                not_after_s: None,
+                acceptor: Acceptor::http(&crate::tls::tests::certificate().0).unwrap(),
                 seen: None,
                 replaced: 0,
-                refused: false,
+                refusal: None,
                 read: Box::new(move || on_disk.lock().ok_or_else(missing)),
-                replace: Box::new(move |number: &i64| {
+                replace: Box::new(move |number: &i64, _: &i64, _: &Addresses| {
                     if number % 2 != 0 {
                         return Err(TlsError("it is odd".into()));
                     }
                     uses.lock().push(*number);
-                    Ok(Some(*number))
+                    Ok(())
                 }),
                 slot: |shown| &mut shown.http,
             };
@@ -264,10 +309,10 @@ mod tests {
         /// Returns the certificate in use, and whether the files were refused.
         fn look(&mut self, found: Option<i64>, signalled: bool) -> (i64, bool) {
             *self.file.lock() = found;
-            self.kept.look(signalled);
+            self.kept.look(signalled, &Addresses::default());
             let mut shown = Certificates::default();
             self.kept.show(&mut shown);
-            let refused = shown.http.is_some_and(|certificate| certificate.refused);
+            let refused = shown.http.is_some_and(|it| it.refusal.is_some());
             (self.kept.in_force, refused)
         }
     }
@@ -311,7 +356,7 @@ mod tests {
         for _again in 0..2 {
             assert_eq!(fixture.look(Some(1), false), (0, true));
         }
-        assert_eq!(fixture.look(None, false), (0, false), "a new problem");
+        assert_eq!(fixture.look(None, false), (0, true), "not tried yet");
         assert_eq!(fixture.look(None, false), (0, true), "missing files");
         assert_eq!(fixture.look(Some(3), true), (0, true), "after a signal");
         assert_eq!(fixture.look(Some(0), false), (0, false), "the old files");

@@ -2,6 +2,7 @@
 //!
 //! - [`peers`] holds the connections and authenticates this node.
 //! - [`addresses`] knows the current address of every node.
+//! - [`failures`] remembers why nodes have not responded.
 //! - [`append`] sends log entries, and [`snapshot`] sends snapshots.
 //! - [`confirm`] asks voters for their votes.
 //!
@@ -13,6 +14,7 @@ pub mod peers;
 mod addresses;
 mod append;
 mod confirm;
+mod failures;
 mod snapshot;
 
 use std::future::Future;
@@ -36,6 +38,7 @@ use tonic::{Code, Status};
 use types::ids::NodeId;
 
 pub(crate) use self::confirm::VoterStream;
+pub(crate) use self::failures::is_closed;
 
 use self::peers::{Lane, Peer, Peers};
 use self::snapshot::SendError;

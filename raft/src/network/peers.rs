@@ -18,6 +18,7 @@ use types::ids::{LogIndex, NodeId};
 use types::limits::RPC_MESSAGE_MAX_BYTES;
 
 use super::addresses::Addresses;
+use super::failures::{Failures, is_tls_failure};
 use crate::rpc::auth::{HandshakeRequest, HandshakeResponse, Identity, SESSION_KEY};
 use crate::rpc::path;
 use crate::tls::Tls;
@@ -70,6 +71,7 @@ struct PeersShared {
     identity: Identity,
     runtime: Handle,
     addresses: Addresses,
+    failures: Failures,
     /// See [`Peers::reported_committed`].
     reported_committed: AtomicU64,
     /// See [`Peers::set_purge_target`].
@@ -117,6 +119,7 @@ impl Peers {
                 identity,
                 runtime,
                 addresses: Addresses::default(),
+                failures: Failures::default(),
                 reported_committed: AtomicU64::new(0),
                 purge_target: AtomicU64::new(0),
                 channels,
@@ -151,6 +154,16 @@ impl Peers {
     /// The current addresses of the nodes.
     pub(crate) fn addresses(&self) -> &Addresses {
         &self.shared.addresses
+    }
+
+    /// The reasons why nodes have not responded to status requests.
+    pub(crate) fn failures(&self) -> &Failures {
+        &self.shared.failures
+    }
+
+    /// Returns true if the connections use TLS.
+    pub(crate) fn has_tls(&self) -> bool {
+        self.shared.identity.secret.tls().is_some()
     }
 
     /// Must be called before this node, as the leader, reports to another node that the entry is
@@ -455,18 +468,6 @@ fn chain(error: &dyn std::error::Error) -> String {
         next = cause.source();
     }
     text
-}
-
-/// Returns true for the message of a rustls error: one side does not trust the other, or does not
-/// use TLS. The error itself is hidden inside HTTP/2 errors, so this has to compare texts.
-fn is_tls_failure(cause: &str) -> bool {
-    [
-        "invalid peer certificate",
-        "received fatal alert",
-        "received corrupt message",
-    ]
-    .iter()
-    .any(|message| cause.contains(message))
 }
 
 fn timed_out(timeout: Duration) -> Status {

@@ -265,6 +265,18 @@ pub struct StatusResponse {
     /// The node's report for operators. None from older builds.
     #[prost(message, optional, tag = "29")]
     pub report: Option<crate::report::Report>,
+    /// True if the node leads and a quorum has answered it recently. None from older builds.
+    #[prost(bool, optional, tag = "30")]
+    pub leads_quorum: Option<bool>,
+    /// The nodes that run, but with which this node's connections are rejected.
+    #[prost(message, repeated, tag = "31")]
+    pub rejections: Vec<crate::report::ConnectionError>,
+    /// The reason for `certificate_refused`. None from older builds.
+    #[prost(string, optional, tag = "32")]
+    pub certificate_refusal: Option<String>,
+    /// Index of the last entry that was purged from the node's log. 0 from older builds.
+    #[prost(uint64, tag = "33")]
+    pub purged_index: u64,
 }
 
 impl From<&StatusResponse> for Disk {

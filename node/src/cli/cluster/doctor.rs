@@ -3,52 +3,97 @@
 use std::io::Write;
 use std::time::Duration;
 
-use client::api::cluster::{ClusterStatus, Finding, MemberRole};
+use client::api::cluster::{Finding, Member};
+use client::api::status::ClusterReport;
 use client::{Client, Error};
 use service::findings::findings;
 
 use super::screen;
 use crate::cli::error::CliError;
+use crate::cli::terminal::escaped;
 
-/// Timeout of the request that asks a node whether it is ready.
+/// Timeout of the request that asks a node whether it runs or is ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs all checks. Returns an error if there is a problem. `authorities` are the trusted
 /// certificates for nodes with TLS.
 pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), CliError> {
-    let status = client.cluster_status().await?.body;
-    let (mut found, notes) = readiness(&status, authorities.as_ref()).await;
-    found.splice(0..0, findings(&status));
+    let status = client.cluster_report().await?.body;
+    let ((not_ready, mut notes), running, backups) = tokio::join!(
+        readiness(&status, authorities.as_ref()),
+        running(&status, authorities.as_ref()),
+        backups(client, &status)
+    );
+    notes.push(backups);
+    let mut found = findings(&status, &running);
+    found.extend(not_ready);
     let mut out = std::io::stdout().lock();
     screen::heading(&mut out, &status)?;
     for note in notes {
-        writeln!(out, "note: {note}")?;
+        writeln!(out, "note: {}", escaped(&note))?;
     }
     if found.is_empty() {
-        writeln!(
-            out,
-            "votes, reachability, lag, disks, files, backups, certificates, versions and clocks \
-             are fine"
-        )?;
+        writeln!(out, "{} are fine", checked(&status))?;
         return Ok(());
     }
     for Finding { what, todo } in &found {
-        writeln!(out, "- {what}\n  {todo}")?;
+        writeln!(out, "- {}\n  {todo}", escaped(what))?;
     }
     Err(CliError::Unhealthy(found.len()))
+}
+
+/// Returns true if the status has the fields that only administrators get.
+fn is_complete(status: &ClusterReport) -> bool {
+    status.members.iter().all(|member| !member.rpc.is_empty())
+}
+
+/// Lists the subjects about which the status says enough for a check.
+fn checked(status: &ClusterReport) -> String {
+    let known = |has: fn(&Member) -> bool| status.members.iter().all(|it| has(&it.member));
+    let has_certificates = known(|it| it.certificate_expires_in_seconds.is_some());
+    let subjects = [
+        ("disks", known(|it| it.disk_free_bytes.is_some())),
+        ("files", is_complete(status)),
+        ("certificates", has_certificates),
+        ("versions", known(|it| it.version.is_some())),
+        ("clocks", known(|it| it.clock_ahead_ms.is_some())),
+    ];
+    let (mut text, mut last) = ("votes, reachability".to_owned(), "lag");
+    for (subject, _) in subjects.into_iter().filter(|(_, is_known)| *is_known) {
+        text = format!("{text}, {last}");
+        last = subject;
+    }
+    format!("{text} and {last}")
+}
+
+/// Returns a note about the last backup. Only the operator knows how old it may be, and whether the
+/// cluster needs one.
+async fn backups(client: &Client, status: &ClusterReport) -> String {
+    if !is_complete(status) {
+        return "only the role dba can check disks, files, backups, certificates, versions and \
+                clocks"
+            .to_owned();
+    }
+    match client.cluster_diagnosis().await {
+        Ok(diagnosis) => match diagnosis.body.last_backup {
+            Some(last) => format!("the last backup was complete at {}", last.finished_at),
+            None => "no backup was made (docs/operations.md, \"Backup\")".to_owned(),
+        },
+        Err(error) => format!("cannot tell whether there is a backup: {error}"),
+    }
 }
 
 /// Asks each running node whether it is ready, over HTTP like a client. If this machine cannot
 /// reach a node, that is only a note, because clients may run on machines that can.
 async fn readiness(
-    status: &ClusterStatus,
+    status: &ClusterReport,
     authorities: Option<&Vec<u8>>,
 ) -> (Vec<Finding>, Vec<String>) {
     let (mut found, mut notes) = (Vec::new(), Vec::new());
     let there = status
         .members
         .iter()
-        .filter(|member| member.role != MemberRole::Unreachable && !member.draining);
+        .filter(|member| member.responds() && !member.draining);
     for member in there {
         let id = member.node_id;
         match ready(&member.http, authorities).await {
@@ -66,6 +111,23 @@ async fn readiness(
 }
 
 async fn ready(url: &str, authorities: Option<&Vec<u8>>) -> Result<(), Error> {
+    client_of(url, authorities)?.ready().await.map(drop)
+}
+
+/// Returns the members that respond to this command, although not to the node that it has asked.
+async fn running(status: &ClusterReport, authorities: Option<&Vec<u8>>) -> Vec<u64> {
+    let silent = status.members.iter().filter(|member| !member.responds());
+    let asked = silent.map(|member| async move {
+        let node = client_of(&member.http, authorities).ok()?;
+        let health = node.cluster_health().await.ok()?.body;
+        let is_member = health.cluster_id == status.cluster_id && health.node_id == member.node_id;
+        is_member.then_some(member.node_id)
+    });
+    let answers = futures::future::join_all(asked).await;
+    answers.into_iter().flatten().collect()
+}
+
+fn client_of(url: &str, authorities: Option<&Vec<u8>>) -> Result<Client, Error> {
     let mut node = Client::builder()
         .url(url)
         .rounds(1)
@@ -74,35 +136,41 @@ async fn ready(url: &str, authorities: Option<&Vec<u8>>) -> Result<(), Error> {
     if let Some(pem) = authorities {
         node = node.authorities(pem.clone());
     }
-    node.build()?.ready().await.map(drop)
+    node.build()
 }
 
 #[cfg(test)]
 mod tests {
-    use service::findings::{CERTIFICATE_LEFT_MIN_S, CLOCKS_APART_MAX_MS, LAG_MAX, Votes};
+    use service::findings::{CERTIFICATE_LEFT_MIN_S, CLOCKS_APART_MAX_MS, LAG_MAX};
+    use service::quorum;
 
     use super::*;
     use crate::cli::cluster::fixture::{cluster, gone, learner, voter};
 
-    fn texts(status: &ClusterStatus) -> Vec<String> {
-        findings(status)
+    fn texts(status: &ClusterReport) -> Vec<String> {
+        findings(status, &[])
             .into_iter()
             .map(|found| found.what)
             .collect()
+    }
+
+    fn advice(status: &ClusterReport, running: &[u64]) -> String {
+        let found = findings(status, running).into_iter();
+        found.map(|it| it.todo).collect::<Vec<_>>().join("\n")
     }
 
     #[test]
     fn healthy_clusters_have_no_findings() {
         let three = cluster(vec![voter(1), voter(2), voter(3)]);
         assert_eq!(texts(&three), [""; 0]);
-        assert_eq!(Votes::of(&three).spare(), Some(1));
+        assert_eq!(quorum::of_report(&three).spare(), Some(1));
         assert_eq!(texts(&cluster(vec![voter(1)])), [""; 0]);
     }
 
     #[test]
     fn a_lost_voter_is_reported_with_the_solution() {
         let status = cluster(vec![voter(1), voter(2), gone(3)]);
-        let found = findings(&status);
+        let found = findings(&status, &[]);
         assert_eq!(found[0].what, "one more lost node stops writes");
         assert!(found[1].what.starts_with("node 3 "), "{found:?}");
         assert!(
@@ -118,11 +186,53 @@ mod tests {
         let mut old = gone(2);
         old.rpc = voter(4).rpc;
         let status = cluster(vec![voter(1), old, voter(3), voter(4)]);
-        let todo: Vec<String> = findings(&status).into_iter().map(|it| it.todo).collect();
-        assert!(
-            todo.contains(&"duet cluster replace 2 4".to_owned()),
-            "{todo:?}"
+        let todo = advice(&status, &[]);
+        assert!(todo.contains("duet cluster replace 2 4"), "{todo}");
+    }
+
+    #[test]
+    fn hidden_addresses_name_no_successor_and_hidden_values_are_not_fine() {
+        let hidden = |member: Member| Member {
+            rpc: String::new(),
+            disk_free_bytes: None,
+            version: None,
+            clock_ahead_ms: None,
+            ..member
+        };
+        let status = cluster([voter(1), voter(2), gone(3)].map(hidden).to_vec());
+        let todo = advice(&status, &[]);
+        assert!(todo.contains("`duet cluster replace 3`"), "{todo}");
+        let status = cluster(vec![hidden(voter(1))]);
+        assert_eq!(checked(&status), "votes, reachability and lag");
+        assert_eq!(
+            checked(&cluster(vec![voter(1)])),
+            "votes, reachability, lag, disks, files, versions and clocks"
         );
+    }
+
+    #[test]
+    fn without_a_quorum_no_advice_needs_one() {
+        let mut last = voter(1);
+        (last.draining, last.disk_full) = (true, Some(true));
+        let mut successor = learner(5);
+        successor.rpc = gone(2).rpc;
+        let status = cluster(vec![last, gone(2), gone(3), gone(4), successor]);
+        let todo = advice(&status, &[]);
+        for word in ["replace", "remove", "add a node", "--join", "delete rows"] {
+            assert!(!todo.contains(word), "{word}: {todo}");
+        }
+        assert!(todo.starts_with("start the nodes"), "{todo}");
+        assert!(todo.contains("last resort is `duet cluster recover`"));
+    }
+
+    #[test]
+    fn nodes_that_run_are_neither_recovered_nor_replaced() {
+        let mut status = cluster(vec![voter(1), gone(2), gone(3)]);
+        assert!(!advice(&status, &[2]).contains("recover"));
+        status.members[1].connection_rejected = true;
+        assert!(!advice(&status, &[]).contains("recover"));
+        let status = cluster(vec![voter(1), voter(2), gone(3)]);
+        assert!(!advice(&status, &[3]).contains("replace"));
     }
 
     #[test]
@@ -157,7 +267,7 @@ mod tests {
         (full.disk_full, full.disk_free_bytes) = (Some(true), Some(9 << 30));
         let mut nearly = voter(3);
         nearly.disk_free_bytes = Some((20 << 30) - 1);
-        let found = findings(&cluster(vec![voter(1), full.clone(), nearly.clone()]));
+        let found = findings(&cluster(vec![voter(1), full.clone(), nearly.clone()]), &[]);
         let whats: Vec<&str> = found.iter().map(|found| found.what.as_str()).collect();
         assert_eq!(
             whats,
@@ -194,7 +304,7 @@ mod tests {
             texts,
             [
                 "a certificate of node 2 expires in 1.5 days",
-                "node 3 cannot use its new certificate files and keeps the old certificate",
+                "node 3 cannot use its new certificate files",
                 "a certificate of node 3 has expired",
             ]
         );

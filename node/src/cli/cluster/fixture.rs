@@ -1,15 +1,16 @@
 //! Sample clusters for the tests of this module.
 
 use client::api::cluster::{ClusterStatus, Member, MemberRole};
+use client::api::status::ClusterReport;
 
-pub fn cluster(members: Vec<Member>) -> ClusterStatus {
-    ClusterStatus {
+pub fn cluster(members: Vec<Member>) -> ClusterReport {
+    ClusterReport::from(ClusterStatus {
         cluster_id: "C".into(),
         leader_id: Some(1),
         term: 4,
         members,
         archived_seconds_ago: None,
-    }
+    })
 }
 
 pub fn voter(node_id: u64) -> Member {

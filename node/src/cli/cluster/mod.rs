@@ -12,6 +12,7 @@ use std::io::{self, Write};
 use clap::{Args, Subcommand};
 use client::Client;
 use client::api::cluster::{AddMemberRequest, ClusterStatus};
+use client::api::status::ClusterReport;
 use serde::Serialize;
 
 use self::recover::RecoverArgs;
@@ -103,6 +104,7 @@ pub async fn run(args: ClusterArgs) -> Result<(), CliError> {
         return recover::run(args, yes).await;
     }
     let client = args.connection.builder()?.without_quorum().build()?;
+    let changed = |status: ClusterStatus| show(&ClusterReport::from(status), json, members);
     match args.command {
         ClusterCommand::Status { watch: true } => screen::watch(&client).await,
         ClusterCommand::Status { watch: false } => {
@@ -121,22 +123,19 @@ pub async fn run(args: ClusterArgs) -> Result<(), CliError> {
                 http,
                 voter: !learner,
             };
-            show(&client.add_member(&request).await?.body, json, members)
+            changed(client.add_member(&request).await?.body)
         }
-        ClusterCommand::Promote { id } => {
-            show(&client.promote_member(id).await?.body, json, members)
-        }
+        ClusterCommand::Promote { id } => changed(client.promote_member(id).await?.body),
         ClusterCommand::Remove { id } => {
             ask_to_remove(&client, id, yes).await?;
-            show(&client.remove_member(id).await?.body, json, members)
+            changed(client.remove_member(id).await?.body)
         }
-        ClusterCommand::Replace(args) => {
-            show(&replace::run(&client, &args, yes).await?, json, members)
-        }
+        ClusterCommand::Replace(args) => changed(replace::run(&client, &args, yes).await?),
         ClusterCommand::TransferLeader { id } => {
-            show(&client.transfer_leader(id).await?.body, json, heading)
+            let status = client.transfer_leader(id).await?.body;
+            show(&ClusterReport::from(status), json, heading)
         }
-        ClusterCommand::Drain { id } => show(&client.drain(id).await?.body, json, members),
+        ClusterCommand::Drain { id } => changed(client.drain(id).await?.body),
         ClusterCommand::Doctor => {
             let authorities = args.connection.authorities()?;
             doctor::run(&client, authorities).await
@@ -165,8 +164,8 @@ async fn check(client: &Client, json: bool) -> Result<(), CliError> {
     }
 }
 
-async fn status(client: &Client) -> Result<ClusterStatus, CliError> {
-    Ok(client.cluster_status().await?.body)
+async fn status(client: &Client) -> Result<ClusterReport, CliError> {
+    Ok(client.cluster_report().await?.body)
 }
 
 /// Asks for confirmation, naming the node. Does not ask if the node is no member. The server then

@@ -9,6 +9,8 @@ use std::time::Duration;
 use clap::Args;
 use client::Client;
 use client::api::cluster::{ClusterStatus, Member, MemberRole};
+use client::api::status::ClusterReport;
+use service::quorum;
 use tokio::time::Instant;
 
 use crate::cli::ask::confirm;
@@ -16,6 +18,9 @@ use crate::cli::error::CliError;
 
 /// Interval between two status requests.
 const POLL: Duration = Duration::from_millis(200);
+/// The progress while too few voters respond.
+const NO_QUORUM: &str = "waiting for a quorum, without which the members cannot change: start the \
+                         stopped nodes with their data, or see `duet cluster doctor`";
 
 #[derive(Args, Debug)]
 pub struct ReplaceArgs {
@@ -36,7 +41,7 @@ pub async fn run(
 ) -> Result<ClusterStatus, CliError> {
     let old = args.old;
     let deadline = Instant::now() + Duration::from_secs(args.timeout);
-    let status = client.cluster_status().await?.body;
+    let status = client.cluster_report().await?.body;
     if args.new == Some(old) {
         return Err(CliError::Usage("a node cannot replace itself".into()));
     }
@@ -73,8 +78,10 @@ async fn wait_for_vote(
 ) -> Result<u64, CliError> {
     let mut said = String::new();
     loop {
-        let status = client.cluster_status().await?.body;
+        let status = client.cluster_report().await?.body;
+        let has_quorum = quorum::of_report(&status).reached;
         let progress = match successor(&status, args)? {
+            _ if !has_quorum => NO_QUORUM.to_owned(),
             Some(member) if votes(member) => return Ok(member.node_id),
             Some(member) => match member.lag.filter(|lag| *lag > 0) {
                 Some(_) => format!("node {} is catching up", member.node_id),
@@ -89,7 +96,7 @@ async fn wait_for_vote(
             eprintln!("{progress}");
             said = progress;
         }
-        if let Some(learner) = successor(&status, args)?.filter(|it| !votes(it)) {
+        if let Some(learner) = successor(&status, args)?.filter(|it| has_quorum && !votes(it)) {
             // A permanent learner never becomes a voter by itself. The server refuses a learner
             // that lags, and the next iteration tries again.
             promote(client, learner).await?;
@@ -106,7 +113,7 @@ async fn wait_for_vote(
 
 /// Returns what the command is waiting for. A permanent learner replaces a voter only if the user
 /// names it, because it may serve reads.
-fn waiting(status: &ClusterStatus, old: u64) -> String {
+fn waiting(status: &ClusterReport, old: u64) -> String {
     let copies = status
         .members
         .iter()
@@ -139,13 +146,13 @@ async fn promote(client: &Client, learner: &Member) -> Result<(), CliError> {
 /// may already be a voter. An even number of voters shows that, because clusters normally have an
 /// odd number. The new node is then the voter that joined last.
 fn successor<'a>(
-    status: &'a ClusterStatus,
+    status: &'a ClusterReport,
     args: &ReplaceArgs,
 ) -> Result<Option<&'a Member>, CliError> {
     if let Some(new) = args.new {
         return Ok(find(status, new));
     }
-    let others = || status.members.iter().filter(|it| it.node_id != args.old);
+    let others = || members(status).filter(|it| it.node_id != args.old);
     let joins = |member: &&Member| !member.voter && !is_permanent_learner(member);
     let learners: Vec<&Member> = others().filter(joins).collect();
     match learners.as_slice() {
@@ -166,9 +173,12 @@ fn successor<'a>(
     Ok(last.filter(|last| voters.is_multiple_of(2) && last.node_id > args.old))
 }
 
-fn find(status: &ClusterStatus, node_id: u64) -> Option<&Member> {
-    let mut members = status.members.iter();
-    members.find(|member| member.node_id == node_id)
+fn find(status: &ClusterReport, node_id: u64) -> Option<&Member> {
+    members(status).find(|member| member.node_id == node_id)
+}
+
+fn members(status: &ClusterReport) -> impl Iterator<Item = &Member> {
+    status.members.iter().map(|report| &report.member)
 }
 
 fn is_permanent_learner(member: &Member) -> bool {

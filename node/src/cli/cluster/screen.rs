@@ -4,11 +4,13 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use client::Client;
-use client::api::cluster::{ClusterStatus, Member};
-use service::findings::{Votes, findings};
+use client::api::status::{ClusterReport, MemberReport};
+use service::findings::findings;
+use service::quorum;
 
 use crate::cli::error::CliError;
 use crate::cli::output::{Cell, in_units, table};
+use crate::cli::terminal::escaped;
 
 /// Interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,7 +22,7 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 pub async fn watch(client: &Client) -> Result<(), CliError> {
     loop {
         let mut screen = Vec::new();
-        match client.cluster_status().await {
+        match client.cluster_report().await {
             Ok(status) => show(&mut screen, &status)?,
             Err(error) => writeln!(screen, "{error}")?,
         }
@@ -34,40 +36,44 @@ pub async fn watch(client: &Client) -> Result<(), CliError> {
 }
 
 /// Shows the leader, the votes, the members and any problems.
-pub fn show(out: &mut dyn Write, status: &ClusterStatus) -> io::Result<()> {
+pub fn show(out: &mut dyn Write, status: &ClusterReport) -> io::Result<()> {
     heading(out, status)?;
     members(out, status)?;
-    let found = findings(status);
+    let found = findings(status, &[]);
     if !found.is_empty() {
         writeln!(out)?;
     }
     for found in found {
-        writeln!(out, "! {}: {}", found.what, found.todo)?;
+        writeln!(out, "! {}: {}", escaped(&found.what), found.todo)?;
     }
     Ok(())
 }
 
 /// Shows the leader and the votes.
-pub fn heading(out: &mut dyn Write, status: &ClusterStatus) -> io::Result<()> {
+pub fn heading(out: &mut dyn Write, status: &ClusterReport) -> io::Result<()> {
     writeln!(out, "cluster  {}", status.cluster_id)?;
-    match status.leader() {
-        Some(leader) => writeln!(out, "leader   node {} ({})", leader.node_id, leader.http)?,
-        None => writeln!(out, "leader   none: writes wait until one is elected")?,
+    let quorum = quorum::of_report(status);
+    let mut members = status.members.iter();
+    let leader = members.find(|member| Some(member.node_id) == quorum.leader_id);
+    match (leader, status.leader_id) {
+        (Some(leader), _) => writeln!(out, "leader   node {} ({})", leader.node_id, leader.http)?,
+        (None, Some(last)) => writeln!(out, "leader   none with a quorum; last known: {last}")?,
+        (None, None) => writeln!(out, "leader   none: writes wait until one is elected")?,
     }
     writeln!(out, "term     {}", status.term)?;
-    let votes = Votes::of(status);
-    let Votes { voters, answer, .. } = votes;
-    let survives = match votes.spare() {
+    let survives = match quorum.spare() {
+        None if quorum.reached => "but the leader reaches a quorum".to_owned(),
         None => "no quorum".to_owned(),
         Some(0) => "none may fail".to_owned(),
         Some(1) => "one may fail".to_owned(),
         Some(spare) => format!("{spare} may fail"),
     };
+    let (voters, answer) = (quorum.voters, quorum.responding);
     writeln!(out, "votes    {answer} of {voters} respond, {survives}\n")
 }
 
 /// Shows the members as a table.
-pub fn members(out: &mut dyn Write, status: &ClusterStatus) -> io::Result<()> {
+pub fn members(out: &mut dyn Write, status: &ClusterReport) -> io::Result<()> {
     let headers = [
         "node",
         "role",
@@ -84,7 +90,7 @@ pub fn members(out: &mut dyn Write, status: &ClusterStatus) -> io::Result<()> {
     table(out, &headers.map(Cell::left), &rows)
 }
 
-fn member(member: &Member) -> Vec<Cell> {
+fn member(member: &MemberReport) -> Vec<Cell> {
     let number =
         |value: Option<u64>| Cell::right(value.map_or_else(|| "?".into(), |n| n.to_string()));
     let role = match member.draining {
@@ -110,7 +116,7 @@ mod tests {
     use super::*;
     use crate::cli::cluster::fixture::{cluster, gone, learner, voter};
 
-    fn text(status: &ClusterStatus) -> String {
+    fn text(status: &ClusterReport) -> String {
         let mut out = Vec::new();
         show(&mut out, status).unwrap();
         String::from_utf8(out).unwrap()
@@ -155,6 +161,13 @@ mod tests {
             "{text}"
         );
         assert!(!text.contains('!'), "{text}");
+    }
+
+    #[test]
+    fn a_leader_without_a_quorum_is_not_shown_as_the_leader() {
+        let text = text(&cluster(vec![voter(1), gone(2), gone(3), learner(4)]));
+        assert!(text.contains("leader   none with a quorum"), "{text}");
+        assert!(text.contains("1 of 3 respond, no quorum"), "{text}");
     }
 
     #[test]

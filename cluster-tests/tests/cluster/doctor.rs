@@ -43,6 +43,7 @@ async fn the_status_needs_no_quorum() {
             assert!(said.contains("leader   none"), "{said}");
             assert!(said.contains("Connection refused"), "{said}");
             assert!(!said.contains("replace"), "{said}");
+            assert!(!said.contains("caught up"), "{said}");
         }
         let health = cluster.client().pinned_to(0).cluster_health().await;
         let health = health.unwrap().body;

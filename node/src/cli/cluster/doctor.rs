@@ -26,7 +26,10 @@ pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), Cl
     );
     notes.push(backups);
     let mut found = findings(&status, &running);
-    found.extend(not_ready);
+    // Without a leader no node is ready, and waiting does not help.
+    if service::quorum::of_report(&status).leader_id.is_some() {
+        found.extend(not_ready);
+    }
     let mut out = std::io::stdout().lock();
     screen::heading(&mut out, &status)?;
     for note in notes {

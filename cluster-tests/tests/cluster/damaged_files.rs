@@ -194,7 +194,14 @@ async fn any_damaged_file_is_repaired_or_reported() {
     let mut fates = BTreeMap::new();
     for part in Part::ALL {
         // In one cluster for all parts, each new node would have more to copy than the last.
-        let (mut cluster, root, table, mut load) = cluster_with_files(WHICH).await;
+        let mut cluster = Cluster::start(3).await;
+        let root = cluster.root().await;
+        let table = Table::create(&root, "shop").await;
+        // Writers without pauses would take the CPU time that replacing nodes needs.
+        let others = [0, 2].map(|node| cluster.client().pinned_to(node));
+        let mut load = Load::steady(others.to_vec(), &table, Duration::from_millis(50));
+        load.progress(BEFORE).await;
+        fill_files(&mut cluster, &mut load, WHICH).await;
         for damage in [
             Damage::Flip(0),
             Damage::Flip(500),

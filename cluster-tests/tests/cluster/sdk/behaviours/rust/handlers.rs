@@ -1,4 +1,4 @@
-//! What handlers can do, and how they can fail.
+//! The methods and the failures of a worker's handlers.
 
 use std::fmt;
 use std::future::pending;

@@ -8,7 +8,7 @@ default:
 demo *args:
     cargo xtask demo {{args}}
 
-# Build, then run every test.
+# Build, then run the tests of the gate; `just test --full` runs every test.
 test *args:
     cargo xtask test {{args}}
 

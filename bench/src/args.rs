@@ -190,7 +190,7 @@ pub struct CompareArgs {
     /// Path of pgmq.sql, from PGMQ's package for Python; without it, jobs leave out PGMQ
     #[arg(long, value_name = "PATH")]
     pub pgmq: Option<PathBuf>,
-    /// Directory for performance.md, performance.json and performance.svg. The table between the
+    /// Directory for comparison.md, performance.json and performance.svg. The table between the
     /// performance markers of ../README.md is updated too, if there are any
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,

@@ -33,7 +33,8 @@ groups:
           summary: "{{ $labels.instance }} does not respond"
           description: >-
             A cluster of three nodes tolerates one failure. Start the node with its data. If that is
-            lost, `duet cluster doctor` says what to do (docs/operations.md, "A node is lost").
+            lost, `duet cluster doctor` says what to do
+            (docs/operations/failures.md, "A node is lost").
 
       # If the targets vanish from service discovery, this fires for one day.
       - alert: DuetAllNodesDown
@@ -44,7 +45,7 @@ groups:
           summary: "No node of {{ $labels.job }} responds"
           description: >-
             Check that the nodes are running, and that Prometheus lists and reaches them. Start
-            stopped nodes with their data (docs/operations.md, "The quorum is lost").
+            stopped nodes with their data (docs/operations/failures.md, "The quorum is lost").
 
       - alert: DuetNotReady
         expr: duet_ready == 0
@@ -64,7 +65,7 @@ groups:
           summary: "{{ $labels.job }} has no leader"
           description: >-
             Writes are impossible. Is a majority of the voters running, and can they reach each other?
-            (docs/operations.md, "The quorum is lost")
+            (docs/operations/failures.md, "The quorum is lost")
 
       - alert: DuetQuorumAtRisk
         expr: >-
@@ -138,7 +139,7 @@ groups:
           summary: "The free disk space of {{ $labels.instance }} is below the reserve"
           description: >-
             While too many disks are full, writes that need space are refused. A node whose log
-            cannot be written stops. docs/operations.md, "A disk is getting full".
+            cannot be written stops. docs/operations/failures.md, "A disk is getting full".
 
       - alert: DuetCertificateEnds
         expr: duet_tls_certificate_not_after_seconds - time() < 14 * 86400
@@ -148,7 +149,7 @@ groups:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: >-
             Replace the files for the {{ $labels.listener }} listener; the node reads them
-            automatically. docs/operations.md, "Certificates and secrets".
+            automatically. docs/operations/security.md, "Certificates and secrets".
 
       - alert: DuetCertificateRefused
         expr: duet_tls_certificate_refused == 1
@@ -258,7 +259,7 @@ groups:
           description: >-
             The leader should append a message within a second of its DELIVER AT. Search its log for
             "scheduled messages wait", and check for full disks. If the value falls, the leader is
-            working through a backlog (docs/operations.md, "Alerts").
+            working through a backlog (docs/operations/monitoring.md, "Alerts").
 
       # The counters of groups are replicated, so the next two rules compare the highest value of
       # all nodes with that of 15 minutes ago. Unlike increase(), this notices a series that begins
@@ -303,7 +304,7 @@ groups:
           description: >-
             A new node may still be copying them. If the number does not fall, the node's disk is
             full or no reachable node has them. Run `duet cluster doctor`, and remove no node
-            meanwhile (docs/operations.md, "Remove a node").
+            meanwhile (docs/operations/cluster.md, "Remove a node").
 
       - alert: DuetSnapshotsFail
         expr: increase(duet_raft_snapshot_send_failures_total[30m]) > 2

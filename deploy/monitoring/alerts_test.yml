@@ -302,7 +302,7 @@ tests:
               description: >-
                 The leader should append a message within a second of its DELIVER AT. Search its log for
                 "scheduled messages wait", and check for full disks. If the value falls, the leader is
-                working through a backlog (docs/operations.md, "Alerts").
+                working through a backlog (docs/operations/monitoring.md, "Alerts").
       - {alertname: DuetSchedulesOverdue, eval_time: 14m, exp_alerts: []}
 
   - name: new dead letters fire, but old ones do not after a restart or on a new node

@@ -45,7 +45,7 @@ usage: cargo xtask COMMAND
   subscribers [ARGS]    build, then measure idle subscribers and streamed answers; --idle N,
                         --answers N
   bench [ARGS]          build a release, compare Duet with PostgreSQL, etcd and NATS, and write
-                        docs/performance.md and the table in README.md; takes an hour. A trial with
+                        docs/comparison.md and the table in README.md; takes an hour. A trial with
                         ARGS writes to target/bench: --seconds N, --systems duet,nats,
                         --parts files,backup, --gib N, --rows-millions N, --clients 1,64,
                         --rounds N, --out DIR

@@ -45,7 +45,7 @@ use self::results::{BASELINE_JOBS, DUET, JOBS, Results};
 const FLOOR_DURATION: Duration = Duration::from_secs(1);
 const ROUND_TRIP_DURATION: Duration = Duration::from_millis(200);
 /// Names of the written files.
-const PAGE: &str = "performance.md";
+const PAGE: &str = "comparison.md";
 const DATA: &str = "performance.json";
 const PLOT: &str = "performance.svg";
 /// Path of the README from the directory of the written files.

@@ -1,4 +1,4 @@
-//! Writes the results as the Markdown page docs/performance.md.
+//! Writes the results as the Markdown page docs/comparison.md.
 
 use super::results::{
     BATCH, BackupTimes, Delivery, FileRates, MESSAGES, NodeMemory, Operation, Results, Row,
@@ -116,7 +116,7 @@ pub fn write(results: &Results, rows: &[Row]) -> String {
 fn introduction(results: &Results) -> String {
     format!(
         "\
-# Performance
+# Comparison with other systems
 
 This page compares Duet with systems that are often used in its place. On {}, this command measured
 them and wrote the page:
@@ -135,8 +135,8 @@ them and wrote the page:
 - **CPU**: time per operation, of all servers together and of the clients.
 - **Written**: bytes per operation that all servers together write to disks.
 
-[bench/README.md](../bench/README.md#reading-the-comparison) says how far the values can be
-compared, and what limits Duet's speed.
+[Performance](performance.md#reading-the-comparison) says how far the values can be compared and
+what limits Duet's speed, and has all other measurements.
 ",
         results.date,
         results.command,
@@ -269,9 +269,9 @@ fn memory(memory: &NodeMemory) -> String {
     let mut section = format!(
         "
 After these statements, each node of Duet had used at most {} MB of resident memory. The following
-queries need texts of 400 MB at once, but the queries of a user can only have 256 MiB. A node writes
-the texts to its disk, or refuses the query if it cannot do that. The last column is the highest
-memory of a node until then.
+queries need texts of 400 MB at once, but the sorts, joins and groups of a user can only have
+256 MiB. A node writes the texts to its disk, or refuses the query if it cannot do that. The last
+column is the highest memory of a node until then.
 
 | query | result | memory |
 |---|---|---|
@@ -386,23 +386,22 @@ pub fn rates(rows: &[&Row]) -> String {
     table
 }
 
-/// Returns a table of all values, followed by the failed requests.
+/// Returns a table of the other values, followed by the failed requests.
 fn details(rows: &[&Row]) -> String {
     let mut rows = rows.to_vec();
     // The sort is stable, so the systems keep their order.
     rows.sort_by_key(|row| row.clients);
     let mut table = "\
-| clients | system | rate | p50 ms | p99 ms | server CPU µs | client CPU µs | written bytes |
-|---|---|---|---|---|---|---|---|
+| clients | system | p50 ms | p99 ms | server CPU µs | client CPU µs | written bytes |
+|---|---|---|---|---|---|---|
 "
     .to_owned();
     for row in &rows {
         let figures = row.figures;
         table += &format!(
-            "| {} | {} | {}/s | {:.2} | {:.2} | {} | {} | {} |\n",
+            "| {} | {} | {:.2} | {:.2} | {} | {} | {} |\n",
             row.clients,
             row.subject,
-            thousands(figures.per_second),
             figures.p50_ms,
             figures.p99_ms,
             thousands(figures.server_cpu_us),
@@ -453,8 +452,8 @@ mod tests {
             "medians of 3 rounds",
             "| clients | Duet, at the leader | etcd |\n|---|---|---|\n| 1 | 200/s | 200/s |\n\
              | 16 | 3,200/s | 3,200/s |\n",
-            "| 1 | etcd | 200/s | 1.25 | 12.50 | 330 | 20 | 12,346 |\n\
-             | 16 | Duet, at the leader | 3,200/s |",
+            "| 1 | etcd | 1.25 | 12.50 | 330 | 20 | 12,346 |\n\
+             | 16 | Duet, at the leader |",
             "these took 0.50 ms (p50) and 1.50 ms\n(p99) in the same run. The round trip alone took \
              0.025 ms (p50).\n",
             "### Duet 1.2.3\n\nDefaults.\n",

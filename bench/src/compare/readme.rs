@@ -19,8 +19,8 @@ pub fn update(readme: &str, results: &Results, rows: &[Row]) -> Option<String> {
     Some(format!(
         "{before}{START}\n{table}\n\
          {title}, measured on {date} with {machine}.\n\
-         [docs/performance.md](docs/performance.md) has all other measurements and the \
-         settings.\n\n\
+         [docs/comparison.md](docs/comparison.md) has the settings and the other \
+         workloads.\n\n\
          {END}{after}"
     ))
 }

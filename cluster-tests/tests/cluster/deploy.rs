@@ -155,7 +155,7 @@ async fn published_ports_admit_postgres_clients_in_the_lab() {
 
 /// Returns the code block of the runbook that begins with this text.
 fn commands(begin: &str) -> String {
-    let text = std::fs::read_to_string(repository().join("docs/operations.md")).unwrap();
+    let text = std::fs::read_to_string(repository().join("docs/operations/security.md")).unwrap();
     let mut blocks = text.split("```\n").skip(1).step_by(2);
     let block = blocks.find(|block| block.starts_with(begin));
     block

@@ -1,5 +1,5 @@
-//! Tests the steps of docs/operations.md that no other file tests, and checks that each section has
-//! a test.
+//! Tests the steps of the runbook (docs/operations.md and its pages) that no other file tests, and
+//! checks that each section has a test.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -123,9 +123,30 @@ fn tests() -> BTreeSet<String> {
         .collect()
 }
 
+/// Returns the titles of the sections of all pages in docs/operations.
+fn sections() -> BTreeSet<String> {
+    let mut titles = BTreeSet::new();
+    for page in std::fs::read_dir(repository().join("docs/operations")).unwrap() {
+        let text = read(page.unwrap().path());
+        let found = text.lines().filter_map(|line| line.strip_prefix("## "));
+        titles.extend(found.map(str::to_owned));
+    }
+    titles
+}
+
+/// The messages of released binaries name docs/operations.md and the title of a section.
+#[test]
+fn the_entry_page_of_the_runbook_links_to_each_section() {
+    let entry = read("docs/operations.md");
+    for title in sections() {
+        let link = format!("[{title}](operations/");
+        assert!(entry.contains(&link), "docs/operations.md lacks {title:?}");
+    }
+}
+
 #[test]
 fn each_section_of_the_runbook_has_a_test() {
-    let (runbook, testing) = (read("docs/operations.md"), read("docs/testing.md"));
+    let testing = read("docs/testing/promises.md");
     let (_, table) = testing.split_once("\n## The runbook\n").expect("a table");
     let table = table.split("\n## ").next().unwrap_or_default();
     let rows = table.lines().filter(|line| line.starts_with("| *"));
@@ -140,13 +161,5 @@ fn each_section_of_the_runbook_has_a_test() {
             assert!(known, "the test {name} does not exist");
         }
     }
-    // These sections contain no actions.
-    let read = ["What must be true", "Metrics"];
-    let items = runbook.lines().filter_map(|line| line.strip_prefix("## "));
-    for item in items.filter(|item| !read.contains(item)) {
-        assert!(
-            played.contains(item),
-            "no test covers the section {item:?}: see docs/testing.md"
-        );
-    }
+    assert_eq!(played, sections(), "see docs/testing/promises.md");
 }

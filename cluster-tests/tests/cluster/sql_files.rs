@@ -57,12 +57,30 @@ async fn check_part(name: &str) {
     check(scripts).await;
 }
 
+/// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
+const PAGES: [&str; 13] = [
+    "docs/data-model.md",
+    "docs/files.md",
+    "docs/permissions.md",
+    "docs/sql/clients.md",
+    "docs/sql/functions.md",
+    "docs/sql/queries.md",
+    "docs/sql/schema.md",
+    "docs/sql/topic-statements.md",
+    "docs/sql/transactions.md",
+    "docs/sql/types.md",
+    "docs/topics.md",
+    "docs/sources.md",
+    "docs/live.md",
+];
+
 #[tokio::test]
 async fn examples_of_the_sql_reference_have_their_results() {
-    let scripts = ["docs/sql.md", "docs/topics.md", "docs/live.md"].map(|name| {
+    let scripts = PAGES.map(|name| {
         let script = examples(&std::fs::read_to_string(repository().join(name)).unwrap());
         assert!(!script.is_empty(), "{name} has no examples");
-        (name.to_owned(), script)
+        // The name becomes that of the script's schema.
+        (name.replace('-', "_"), script)
     });
     check(scripts.into()).await;
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 /// Files that refer to metrics.
-const READERS: [(&str, &str); 3] = [
+const READERS: [(&str, &str); 7] = [
     (
         "deploy/monitoring/dashboard.json",
         include_str!("../../../deploy/monitoring/dashboard.json"),
@@ -12,9 +12,22 @@ const READERS: [(&str, &str); 3] = [
         "deploy/monitoring/alerts.yml",
         include_str!("../../../deploy/monitoring/alerts.yml"),
     ),
+    ("docs/metrics.md", include_str!("../../../docs/metrics.md")),
     (
-        "docs/operations.md",
-        include_str!("../../../docs/operations.md"),
+        "docs/operations/backup.md",
+        include_str!("../../../docs/operations/backup.md"),
+    ),
+    (
+        "docs/operations/cluster.md",
+        include_str!("../../../docs/operations/cluster.md"),
+    ),
+    (
+        "docs/operations/failures.md",
+        include_str!("../../../docs/operations/failures.md"),
+    ),
+    (
+        "docs/operations/security.md",
+        include_str!("../../../docs/operations/security.md"),
     ),
 ];
 
@@ -80,7 +93,7 @@ fn every_metric_is_documented() {
     {
         assert!(
             explained.contains(name),
-            "docs/operations.md does not describe {name}"
+            "docs/metrics.md does not describe {name}"
         );
     }
 }

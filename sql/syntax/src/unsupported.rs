@@ -1,5 +1,5 @@
 //! PostgreSQL's features that do not exist here, and what to use instead. `unsupported.txt` lists
-//! them for the parser and the planner, and `docs/sql.md` for users.
+//! them for the parser and the planner, and `docs/sql/unsupported.md` for users.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_all_features() {
-        let page = include_str!("../../../docs/sql.md").replace('`', "");
+        let page = include_str!("../../../docs/sql/unsupported.md").replace('`', "");
         for feature in FEATURES.iter() {
             let (name, instead) = feature.text.split_once("; ").unwrap_or((feature.text, ""));
             let (start, end) = (format!("| {name}"), format!("| {instead}"));

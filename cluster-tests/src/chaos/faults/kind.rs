@@ -12,7 +12,8 @@ pub struct Fault(pub(super) &'static Kind);
 
 /// Definition of a fault.
 pub(super) struct Kind {
-    /// Code and name, as on the command line and in the report. `docs/testing.md` lists the codes.
+    /// Code and name, as on the command line and in the report. `docs/testing/chaos.md` lists
+    /// the codes.
     pub(super) name: &'static str,
     /// True if another leader must be elected, provided that the fault lasts long enough.
     pub(super) changes_leader: bool,

@@ -1,6 +1,6 @@
 //! Tests whether the checks of this crate find bugs. Each case plants a bug in the server, runs a
 //! scenario, and names the check that must fail. Without the bug, no check may fail in the same
-//! scenario. `docs/testing.md` explains the codes of faults (F1) and workloads (W1).
+//! scenario. `docs/testing/chaos.md` explains the codes of faults (F1) and workloads (W1).
 //!
 //! The bugs are in `types/src/planted.rs`, and only in builds with the feature `planted`. The
 //! scenarios are in [`power`], [`crashes`], [`reads`], [`retries`], [`groups`], [`snapshots`],

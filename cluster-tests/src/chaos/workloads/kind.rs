@@ -8,7 +8,7 @@ use crate::{Cluster, User};
 
 /// Definition of a workload.
 pub(super) struct Kind {
-    /// Name of the workload, as on the command line and in `docs/testing.md`.
+    /// Name of the workload, as on the command line and in `docs/testing/chaos.md`.
     pub(super) name: &'static str,
     /// Creates the data and starts the clients.
     pub(super) start: for<'a> fn(&'a Cluster, &'a User, &'a History) -> Task<'a, Box<dyn Running>>,

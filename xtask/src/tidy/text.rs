@@ -9,6 +9,8 @@ const FILE_LINES_GOAL: usize = 500;
 /// The list of all limits. It may have any length, because limits must be in one place.
 const LIMITS: &str = "types/src/limits.rs";
 const LINE_COLUMNS_MAX: usize = 100;
+/// Largest page of the manual.
+const PAGE_MAX_BYTES: usize = 20_000;
 
 /// Texts that mark unfinished work. This file is exempt, because it contains them.
 const UNFINISHED: &[&str] = &["todo!", "unimplemented!", "dbg!", "FIXME", "XXX", "HACK"];
@@ -25,6 +27,21 @@ const NOT_IN_APPLY: &[&str] = &[
     "async fn",
     ".await",
 ];
+/// The only module that reads stored rows for the SQL layer.
+const ROW_READER: &str = "sql/query/src/tables/row_reader.rs";
+/// Names that lead to the values of stored rows past a caller's `RowAccess`, each with the starts
+/// of the other paths that may use it. `rewrite.rs` decodes parameters, and the sweep ids of files.
+const ROW_DOORS: &[(&str, &[&str])] = &[
+    ("row::decode", &["sql/src/plan/rewrite.rs", SWEEP]),
+    ("decode_columns", &[SWEEP]),
+    ("row::{", &[SWEEP]),
+    ("row::*", &[]),
+    ("types::row as", &[]),
+    ("take_value", &[]),
+    ("row_of_entry", &[]),
+    ("SystemReason::", &["sql/src/", "node/src/cli/backup/"]),
+];
+const SWEEP: &str = "service/src/files/sweep.rs";
 
 pub fn check(file: &File) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -33,6 +50,7 @@ pub fn check(file: &File) -> Vec<Finding> {
         return findings;
     }
     machine_paths(file, &mut findings);
+    page_size(file, &mut findings);
     if is_code(file) {
         columns(file, &mut findings);
         unfinished(file, &mut findings);
@@ -43,6 +61,7 @@ pub fn check(file: &File) -> Vec<Finding> {
         sleeps(file, &mut findings);
         discarded_results(file, &mut findings);
         apply(file, &mut findings);
+        row_doors(file, &mut findings);
     }
     findings
 }
@@ -87,6 +106,14 @@ fn machine_paths(file: &File, findings: &mut Vec<Finding>) {
                 findings.push(file.finding(number, format!("{path} exists only on one machine")));
             }
         }
+    }
+}
+
+fn page_size(file: &File, findings: &mut Vec<Finding>) {
+    let bytes = file.text.len();
+    if file.top() == "docs" && file.path.ends_with(".md") && bytes > PAGE_MAX_BYTES {
+        let message = format!("{bytes} bytes; the limit is {PAGE_MAX_BYTES}: split the page");
+        findings.push(file.finding(0, message));
     }
 }
 
@@ -198,6 +225,23 @@ fn apply(file: &File, findings: &mut Vec<Finding>) {
     }
 }
 
+/// Finds code that reads rows past [`ROW_READER`], and so would show hidden ones.
+fn row_doors(file: &File, findings: &mut Vec<Finding>) {
+    let is_checked = ["sql", "service", "node"].contains(&file.top());
+    if !is_checked || is_test_file(file) || file.path == ROW_READER {
+        return;
+    }
+    let end = file.test_start().unwrap_or(usize::MAX);
+    for (number, line) in file.lines().take_while(|(number, _)| *number < end) {
+        for (name, paths) in ROW_DOORS {
+            if contains_word(line, name) && !paths.iter().any(|of| file.path.starts_with(of)) {
+                let message = format!("`{name}` can reach hidden rows; read with {ROW_READER}");
+                findings.push(file.finding(number, message));
+            }
+        }
+    }
+}
+
 /// Returns true if the whole file contains tests.
 fn is_test_file(file: &File) -> bool {
     file.top() == "cluster-tests"
@@ -236,6 +280,15 @@ mod tests {
             ],
         );
         assert_findings(&check_text("sql/tests/golden/a.txt", "a \n"), &[]);
+    }
+
+    #[test]
+    fn large_pages_of_the_manual_are_found() {
+        let page = |bytes: usize| "\n".repeat(bytes);
+        assert_findings(&check_text("docs/sql/a.md", &page(20_000)), &[]);
+        assert_findings(&check_text("CHANGELOG.md", &page(20_001)), &[]);
+        let findings = check_text("docs/sql/a.md", &page(20_001));
+        assert_findings(&findings, &["docs/sql/a.md: 20001 bytes"]);
     }
 
     #[test]
@@ -334,6 +387,15 @@ mod tests {
             &check_text("a/b.rs", text),
             &["b.rs:1: discarded", "b.rs:5: discarded"],
         );
+    }
+
+    #[test]
+    fn other_readers_of_rows() {
+        let text = "row::decode(a);\nuse by_row::{A};\nopen(SystemReason::Job);\n";
+        let says = ["a.rs:1: `row::decode` can", "a.rs:3: `SystemReason::`"];
+        assert_findings(&check_text("sql/query/src/a.rs", text), &says);
+        assert_findings(&check_text("sql/src/a.rs", text), &says[..1]);
+        assert_findings(&check_text(ROW_READER, text), &[]);
     }
 
     #[test]

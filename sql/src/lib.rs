@@ -36,8 +36,8 @@ pub use sql_functions::values::numbers::number;
 pub use sql_functions::{settings, time_zone, values};
 pub use sql_query as query;
 pub use sql_query::{
-    ArrowWriter, LiveFilter, LiveKeys, LiveQuery, LiveRow, LiveSelect, Portion, QueryDisk,
-    QueryEngine, RowStream,
+    ArrowWriter, LiveKeys, LiveQuery, LiveRow, LiveSelect, Portion, QueryDisk, QueryEngine,
+    RowStream,
 };
 pub use sql_syntax::erased::Erased;
 pub use sql_syntax::parse::{Parsed, ParsedText, StatementCache, file_names, split};

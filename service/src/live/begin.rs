@@ -154,9 +154,9 @@ impl Wanted {
             Wanted::All => by.ranges(query, state),
             Wanted::LastKeys(count) => by.last(query, state, *count),
             Wanted::Written(versions, last) => {
-                let (filter, mut keys) = (query.filter()?, BTreeMap::new());
+                let mut keys = BTreeMap::new();
                 for range in by.ranges(query, state)? {
-                    filter.scan(state, &range, |key, row| {
+                    query.scan(state, &range, |key, row| {
                         if let Some(row) = row.filter(|row| versions.contains(&row.version)) {
                             keys.insert(row.version, key);
                         }

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use sql::{LiveFilter, LiveQuery};
+use sql::LiveQuery;
+use sql::query::RowReader;
 use storage::{KeyRange, Read};
 use topics::changes::{self, ChangeLog, Changes, RowChange};
 use types::ids::Version;
@@ -92,7 +93,7 @@ impl Found {
 impl Followed {
     /// Returns the next of the first rows, and those that are left.
     pub fn rows(&self, rows: &FirstRows) -> sql::Result<(Found, Option<FirstRows>)> {
-        let (filter, mut found) = (self.query.filter()?, Found::default());
+        let mut found = Found::default();
         let (first, mut last) = rows.next.clone();
         for (at, range) in rows.ranges.iter().enumerate().skip(first) {
             let mut range = range.clone();
@@ -103,7 +104,7 @@ impl Followed {
                 continue;
             }
             let state = &*rows.view.state;
-            let has_ended = filter.scan(state, &range, |key, row| {
+            let has_ended = self.query.scan(state, &range, |key, row| {
                 let id = self.query.row_id(&key)?;
                 let event = row.map(|row| Event::Row(Row::new(id, &row, &self.columns)));
                 last = Some(key);
@@ -134,7 +135,7 @@ impl Followed {
         position: Version,
         searched: Option<Version>,
     ) -> sql::Result<(Found, Reached)> {
-        let (filter, mut found) = (self.query.filter()?, Found::default());
+        let (reader, mut found) = (self.query.changes(), Found::default());
         let Some(changes) = self.unsearched(state, log, position, searched)? else {
             return Ok((found, Reached::Reset(TOO_OLD)));
         };
@@ -157,7 +158,7 @@ impl Followed {
                 }
                 _ => {}
             }
-            let event = self.event(&filter, at, &change)?;
+            let event = self.event(&reader, at, &change)?;
             if event.is_some() {
                 if !has_room {
                     found.is_unfinished = true;
@@ -180,7 +181,7 @@ impl Followed {
         position: Version,
         searched: Option<Version>,
     ) -> storage::Result<Option<Changes<'a>>> {
-        let after = |position| changes::after(state, log, self.query.owner.as_deref(), position);
+        let after = |position| changes::after(state, log, self.query.access.owner(), position);
         let Some(searched) = searched else {
             return after(position);
         };
@@ -192,13 +193,13 @@ impl Followed {
     /// nor after it.
     fn event(
         &self,
-        filter: &LiveFilter<'_>,
+        reader: &RowReader,
         at: Version,
         change: &RowChange,
     ) -> sql::Result<Option<Event>> {
         let id = self.query.row_id(&change.key)?;
         let row = |stored: Option<&[u8]>| -> sql::Result<Option<Row>> {
-            let row = stored.map(|stored| filter.row(&change.key, stored));
+            let row = stored.map(|stored| self.query.row(reader, &change.key, stored));
             let row = row.transpose()?.flatten();
             Ok(row.map(|row| Row::new(id, &row, &self.columns)))
         };

@@ -129,7 +129,7 @@ impl Subscriber {
             view = service.planning.counted(view);
         };
         let table = &query.table;
-        let owner = query.owner.as_deref();
+        let owner = query.access.owner();
         let mut keys = vec![
             change_keys::last_change(table.record.storage_id(), owner),
             table.key.clone(),
@@ -240,7 +240,7 @@ impl Subscriber {
         valid_from: Version,
         followed: &Followed,
     ) -> Result<Version> {
-        let last = changes::last(&*view.state, log.table, followed.query.owner.as_deref());
+        let last = changes::last(&*view.state, log.table, followed.query.access.owner());
         let last = self.service.consensus.stored(last)?;
         let started = log.was_stopped().then(|| log.started());
         Ok(last

@@ -46,6 +46,18 @@ impl<T> Found<T> {
     }
 }
 
+impl Found<Table> {
+    /// Returns a definition that is not stored yet. No plan expects its provisional version.
+    pub fn provisional(table: Table) -> Found<Table> {
+        let (index, ordinal) = (PROVISIONAL_INDEX, 0);
+        Found {
+            key: keys::table(table.id),
+            version: Version { index, ordinal },
+            record: Arc::new(table),
+        }
+    }
+}
+
 /// Returns the expectation that `key` still has `version` when the plan is applied. Returns `None`
 /// if the current transaction wrote the value.
 pub fn unchanged(key: &[u8], version: Version) -> Option<Expectation> {

@@ -6,7 +6,6 @@
 pub mod answer;
 pub mod audit;
 pub mod catalog;
-pub mod expiry;
 pub mod failure;
 pub mod locks;
 pub mod permissions;

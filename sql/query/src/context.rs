@@ -17,7 +17,6 @@ use datafusion::logical_expr::{
     AggregateUDF, Expr, HigherOrderUDF, ScalarUDF, TableSource, Volatility, WindowUDF,
 };
 use sql_catalog::catalog::Catalog;
-use sql_catalog::permissions::Permissions;
 use sql_catalog::session::{Entropy, Session};
 use sql_catalog::user_types::UserTypes;
 use sql_catalog::{temporary, work};
@@ -48,7 +47,8 @@ use super::pg_catalog::{self, PG_CATALOG, PgCatalog};
 use super::system::{self, SystemFacts, sequence_row};
 use super::tables::keys::TableKeys;
 use super::tables::provider::StoredTable;
-use super::tables::stored_rows::{ROW_ID, owner, with_ctid, with_row_ids};
+use super::tables::row_reader::RowAccess;
+use super::tables::stored_rows::{ROW_ID, with_ctid, with_row_ids};
 use super::views::{self, PlannedViews};
 use crate::corrections::failure::{boxed, storage_error};
 use crate::corrections::grouped_keys::{self, KeyContext};
@@ -326,29 +326,26 @@ impl<'a> QueryContext<'a> {
         name: &TableReference,
         table: Arc<Table>,
     ) -> Result<Arc<dyn TableProvider>> {
-        let permissions = Permissions::new(source.read.as_ref(), source.catalog, self.session);
-        permissions
-            .require(&table, &[Privilege::Select])
-            .map_err(boxed)?;
+        let mut extended = match name.catalog() {
+            Some(_) => Arc::new(with_row_ids(&table)),
+            None => Arc::clone(&table),
+        };
+        if source.has_ctid {
+            extended = Arc::new(with_ctid(&extended));
+        }
+        let (read, catalog, select) = (&*source.read, source.catalog, &[Privilege::Select]);
+        let access = RowAccess::for_caller(read, catalog, self.session, extended, select);
+        let access = access.map_err(boxed)?;
         if let Some(view) = &table.view {
             return self.view(&table, view);
         }
         let keys = (source.keys)(&table).map_err(|e| DataFusionError::External(Box::new(e)))?;
-        let table = match name.catalog() {
-            Some(_) => Arc::new(with_row_ids(&table)),
-            None => table,
-        };
-        let table = match source.has_ctid {
-            true => Arc::new(with_ctid(&table)),
-            false => table,
-        };
-        let owner = owner(&table, self.session).map(str::to_owned);
         let key = match self.has_keys.load(Ordering::Relaxed) && self.without_key != Some(table.id)
         {
-            true => grouped_keys::of(&table),
+            true => grouped_keys::of(access.table()),
             false => None,
         };
-        let table = StoredTable::new(Arc::clone(&source.read), table, keys, owner)?;
+        let table = StoredTable::new(Arc::clone(&source.read), access, keys);
         let table = table.with_constraints(key);
         Ok(Arc::new(match source.is_recursive {
             true => table.without_flags(),

@@ -40,7 +40,7 @@ pub use pg_catalog::{
 };
 pub use pg_catalog::{array_of as pg_array_of, element_of as pg_element_of};
 pub use select::explained::plan_as_rows;
-pub use select::live::{LiveFilter, LiveKeys, LiveQuery, LiveRow, LiveSelect};
+pub use select::live::{LiveKeys, LiveQuery, LiveRow, LiveSelect};
 pub use select::locked_tables::LockedTable;
 pub use select::new_tables::Declared;
 pub use select::streamed::{ArrowWriter, Portion, RowStream};
@@ -51,11 +51,12 @@ pub use system::{
     table_names,
 };
 pub use tables::keys::key_of_result;
-pub use tables::stored_rows::{corrupt, owner};
+pub use tables::row_reader::{RowAccess, RowReader, SystemReason, row_key_of_entry, rows_from};
+pub use tables::stored_rows::{Chunk, ChunkSize, StoredRow, corrupt, owner};
 pub use writes::eval::CompiledExpr;
 pub use writes::joined::{Joined, JoinedColumns, JoinedRow, has_window};
 pub use writes::over_rows::Relation;
-pub use writes::scan::{Chunk, ChunkSize, Keep, StoredRow, TargetRows, found_key, rows_from};
+pub use writes::scan::{Keep, TargetRows, found_key, found_rows};
 pub use writes::with_tables::WithTables;
 
 #[cfg(test)]

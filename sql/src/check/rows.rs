@@ -3,9 +3,8 @@
 use std::mem::discriminant;
 
 use sql_catalog::catalog::Found;
-use sql_catalog::expiry::Expiry;
 use sql_catalog::failure::Result;
-use sql_query::StoredRow;
+use sql_query::{RowReader, StoredRow, row_key_of_entry};
 use storage::check::{Fields, versioned, violation};
 use storage::ensure;
 use storage::keys::schedules::ScheduleKeys;
@@ -24,7 +23,7 @@ use super::tables::version;
 fn table_of<'s>(
     state: &'s State<'_>,
     storage: TableId,
-) -> storage::Result<Option<&'s (Found<Table>, Expiry)>> {
+) -> storage::Result<Option<&'s (Found<Table>, RowReader)>> {
     match state.storages.get(&storage) {
         Some(Storage::Current(id)) => state.found(*id).map(Some),
         Some(Storage::Unfinished) => Ok(None),
@@ -35,14 +34,13 @@ fn table_of<'s>(
 pub(super) fn row(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let mut fields = Fields::of(key);
     let storage = fields.u32()?;
-    let Some((found, expiry)) = table_of(state, storage)? else {
+    let Some((found, reader)) = table_of(state, storage)? else {
         return Ok(());
     };
     let (table, in_table) = (&*found.record, fields.rest());
-    let (owner, row) = (
-        fields.owner()?,
-        StoredRow::decode(table, key.to_vec(), stored)?,
-    );
+    let owner = fields.owner()?;
+    let row = reader.row(state.read, (key.to_vec(), stored.to_vec()))?;
+    let row = row.ok_or_else(|| violation("the row is hidden from the checker"))?;
     let owner = owner.as_deref();
     place(state, table, owner, &row)?;
     let damaged = |_| violation("the row is damaged");
@@ -59,7 +57,7 @@ pub(super) fn row(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
         );
     }
     // New indexes and constraints ignore the rows that have expired.
-    if expiry.has_expired(stored) {
+    if reader.has_expired(&row.row) {
         return Ok(());
     }
     let indexes = table.indexes.iter().enumerate();
@@ -139,7 +137,7 @@ fn file(state: &State<'_>, table: &Table, owner: Option<&str>, cell: &str) -> Re
 pub(super) fn index_entry(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let mut fields = Fields::of(key);
     let (storage, id) = (fields.u32()?, fields.u32()?);
-    let Some((found, _)) = table_of(state, storage)? else {
+    let Some((found, reader)) = table_of(state, storage)? else {
         return Ok(());
     };
     let (table, is_unique) = (&*found.record, Kind::of(key) == Some(Kind::UniqueIndex));
@@ -147,16 +145,11 @@ pub(super) fn index_entry(state: &State<'_>, key: &[u8], stored: &[u8]) -> Resul
     let number = indexes.position(|index| (index.id, index.unique) == (id, is_unique));
     let missing = || violation(format!("{} has no index {id}", table.qualified_name()));
     let number = number.ok_or_else(missing)?;
-    let (index, (_, value)) = (&table.indexes[number], versioned(stored)?);
-    let mut row_key = match index.all_owners {
-        true => keys::table_prefix(storage),
-        false => keys::owner_prefix(storage, fields.owner()?.as_deref()),
-    };
-    row_key.extend_from_slice(value);
+    let index = &table.indexes[number];
+    let row_key = row_key_of_entry(table, key, stored)?;
     let missing = || violation(format!("index {} has an entry without a row", index.name));
-    let row = state.read.get(&row_key)?.ok_or_else(missing)?;
-    let (_, owner, _) = keys::split_row(&row_key).map_err(|error| violation(error.to_string()))?;
-    let row = StoredRow::decode(table, row_key, &row)?;
+    let row = reader.get(state.read, &row_key)?.ok_or_else(missing)?;
+    let owner = row.owner(table)?;
     let entry = state.rules.entry(found, number, owner.as_deref(), &row)?;
     let is_own = entry.is_some_and(|(own, _)| own == key);
     ensure!(

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use sql_catalog::catalog::{Catalog, Found, decode};
-use sql_catalog::expiry::Expiry;
 use sql_catalog::failure::Result;
+use sql_query::{RowAccess, RowReader, SystemReason};
 use storage::check::{Fields, under, versioned, violation};
 use storage::keys::{Kind, catalog as keys};
 use storage::{Read, Snapshot, ensure};
@@ -33,7 +33,7 @@ pub(super) struct State<'a> {
     pub namespaces: BTreeMap<NamespaceId, Namespace>,
     pub types: BTreeMap<TypeId, TypeRecord>,
     pub storages: BTreeMap<TableId, Storage>,
-    tables: BTreeMap<TableId, (Found<Table>, Expiry)>,
+    tables: BTreeMap<TableId, (Found<Table>, RowReader)>,
 }
 
 impl<'a> State<'a> {
@@ -52,8 +52,9 @@ impl<'a> State<'a> {
             if let Some(rewrite) = found.record.rewrite {
                 storages.insert(rewrite.storage_id, Storage::Unfinished);
             }
-            let expiry = Expiry::of(read, &found.record).unwrap_or_default();
-            tables.insert(id, (found, expiry));
+            let rows = RowAccess::for_system(SystemReason::Check, Arc::clone(&found.record), None);
+            let reader = rows.clone().reader(read).unwrap_or(rows.with_expired());
+            tables.insert(id, (found, reader));
         }
         for job in all(read, Kind::Job, |job: &Job| job.id)?.into_values() {
             if job.is_running() && matches!(job.work, JobWork::Load { .. }) {
@@ -92,8 +93,8 @@ impl<'a> State<'a> {
         Ok(&self.found(id)?.0.record)
     }
 
-    /// Same as [`State::table`], with the version of the record and the expiry of the rows.
-    pub fn found(&self, id: TableId) -> storage::Result<&(Found<Table>, Expiry)> {
+    /// Same as [`State::table`], with the version of the record and the reader of the rows.
+    pub fn found(&self, id: TableId) -> storage::Result<&(Found<Table>, RowReader)> {
         let found = self.tables.get(&id);
         found.ok_or_else(|| violation(format!("table {id} does not exist")))
     }

@@ -11,14 +11,13 @@
 use std::sync::Arc;
 
 use prost::Message;
-use sql_catalog::catalog::{Catalog, Found, PROVISIONAL_INDEX, unchanged};
+use sql_catalog::catalog::{Catalog, Found, unchanged};
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::work;
-use sql_query::{Chunk, ChunkSize, StoredRow, corrupt, rows_from};
+use sql_query::{Chunk, ChunkSize, StoredRow, SystemReason, rows_from};
 use storage::Read;
-use storage::keys::{catalog as keys, rows};
 use types::command::{CommandKind, Publish, Published};
-use types::ids::{JobId, Version};
+use types::ids::JobId;
 use types::job::{Job, JobWork};
 use types::limits::{JOB_CHECK_ROWS, JOB_STEP_BYTES, SENT_ROWS_MAX, SENT_ROWS_MAX_BYTES};
 use types::schema::{RowOp, Table, Topic};
@@ -48,17 +47,9 @@ pub(super) fn begin(
         table.routes[at].awaits_check = true;
         return Ok(());
     };
-    // The record with the new route is not stored yet.
-    let found = Found {
-        key: keys::table(table.id),
-        version: Version {
-            index: PROVISIONAL_INDEX,
-            ordinal: 0,
-        },
-        record: Arc::new(table.clone()),
-    };
+    let found = Found::provisional(table.clone());
     let owners = owners(table, &rows)?;
-    let mut writer = RowWriter::unchecked(context, &found)?;
+    let mut writer = RowWriter::unchecked(context, &found, SystemReason::Job)?;
     let mut messages = Vec::new();
     for (row, owner) in rows.iter().zip(&owners) {
         work::step(work::WRITE_STEPS)?;
@@ -105,8 +96,9 @@ fn check_next(
         rows: JOB_CHECK_ROWS,
         bytes: JOB_STEP_BYTES,
     };
-    let Chunk { rows, next } = rows_from(&context.read, &found.record, next, size)?;
-    let writer = RowWriter::unchecked(context, found)?;
+    let Chunk { rows, next } =
+        rows_from(SystemReason::Job, &*context.read, &found.record, next, size)?;
+    let writer = RowWriter::unchecked(context, found, SystemReason::Job)?;
     for row in &rows {
         if writer.check_message(at, &row.values)? {
             writer.image(row)?;
@@ -161,9 +153,9 @@ fn send_next(
         rows: SENT_ROWS_MAX,
         bytes: SENT_ROWS_MAX_BYTES,
     };
-    let Chunk { rows, mut next } = rows_from(&context.read, table, next, size)?;
+    let Chunk { rows, mut next } = rows_from(SystemReason::Job, &*context.read, table, next, size)?;
     let (owners, topic) = (owners(table, &rows)?, table.routes[at].topic_id);
-    let mut writer = RowWriter::unchecked(context, found)?;
+    let mut writer = RowWriter::unchecked(context, found, SystemReason::Job)?;
     let (mut messages, mut sent, mut bytes, mut done) = (Vec::new(), Vec::new(), 0, 0);
     for (row, owner) in rows.iter().zip(&owners) {
         if bytes >= SENT_ROWS_MAX_BYTES {
@@ -231,11 +223,7 @@ pub(super) fn unlist(
 
 /// Returns the owner of each row.
 pub(super) fn owners(table: &Table, rows: &[StoredRow]) -> storage::Result<Vec<Option<String>>> {
-    let owner = |row: &StoredRow| match rows::split_row(&row.key) {
-        Ok((_, owner, _)) => Ok(owner),
-        Err(_) => Err(corrupt(table, &row.key)),
-    };
-    rows.iter().map(owner).collect()
+    rows.iter().map(|row| row.owner(table)).collect()
 }
 
 /// Returns the message of an existing row for the route at position `at`, unless the route does not

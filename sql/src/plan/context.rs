@@ -127,6 +127,17 @@ impl Context<'_> {
         }
     }
 
+    /// Returns the context in which a `RowWriter` changes the rows of `owner`.
+    pub fn for_owner<'o>(&'o self, owner: Option<&'o str>) -> Context<'o> {
+        let mut session: Session<'o> = self.session;
+        session.effective_user = owner.unwrap_or(session.effective_user);
+        Context {
+            read: Arc::clone(&self.read),
+            session,
+            ..*self
+        }
+    }
+
     /// Returns the state for a query. The plan does not expect the definitions that it reads.
     pub fn for_query(&self) -> Arc<dyn Snapshot> {
         Arc::new(Unexpected(Reason::Query, Arc::clone(&self.read)))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
-use sql_query::StoredRow;
+use sql_query::{StoredRow, SystemReason};
 use types::cell::to_text;
 use types::command::Change;
 use types::schema::{Route, RowOp, Table};
@@ -45,7 +45,7 @@ pub(super) fn add_messages(
             version: target.version,
             record,
         };
-        RowWriter::unchecked(context, &found)
+        RowWriter::unchecked(context, &found, SystemReason::Job)
     };
     let (old, new) = (sender(before)?, sender(&target.record)?);
     let (mut deletions, mut repeated) = (Draft::default(), Draft::default());

@@ -74,7 +74,7 @@ pub(super) async fn plan(context: &Context<'_>, create: &CreateTableAs) -> Resul
         in_transaction: context.in_transaction,
     };
     let found = after.table(&target)?;
-    let mut writer = RowWriter::unchecked(&after, &found)?;
+    let mut writer = RowWriter::new(&after, &found, &[])?;
     let all: Vec<usize> = (0..found.record.columns.len()).collect();
     let mut changes = Vec::with_capacity(rows.len());
     for row in rows {

@@ -46,8 +46,7 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -
     let (alias, returning) = (delete.alias.as_deref(), delete.returning.as_deref());
     let returning = Returning::new(context, &table.record, alias, returning)?;
     let target = TargetRows {
-        table: &table.record,
-        owner: writer.owner,
+        access: &writer.reader.access,
         selection: delete.selection.as_ref(),
         keep: needed(&table.record, returning.as_ref()),
     };

@@ -8,15 +8,15 @@
 use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
-use sql_catalog::catalog::{Found, PROVISIONAL_INDEX, corrupt, unchanged, versioned};
+use sql_catalog::catalog::{Found, corrupt, unchanged, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
-use sql_query::StoredRow;
+use sql_query::{RowAccess, SystemReason};
 use storage::keys::rows::table_prefix;
 use storage::keys::schedules::{ScheduleKeys, dropped_sources};
 use storage::{Direction, KeyRange, Read};
-use types::ids::{TopicId, Version};
+use types::ids::TopicId;
 use types::schema::Table;
 
 use super::changes::RowChange;
@@ -64,31 +64,20 @@ fn topics(context: &Context<'_>, table: &Table) -> storage::Result<Vec<TopicId>>
 
 /// Gives the messages of the rows that have changed since DROP SOURCE the times of the table's last
 /// route, which is not stored yet. A DELIVER AT that depends on `now()` leaves them as they are.
-pub(super) fn resume(
-    context: &Context<'_>,
-    draft: &mut Draft,
-    found: &Found<Table>,
-    table: &Table,
-) -> Result<()> {
+pub(super) fn resume(context: &Context<'_>, draft: &mut Draft, table: &Table) -> Result<()> {
     let at = table.routes.len() - 1;
     let (route, read) = (&table.routes[at], context.unexpected(Reason::Schedule));
     if !topics(context, table)?.contains(&route.topic_id) {
         return Ok(());
     }
-    let found = Found {
-        key: found.key.clone(),
-        version: Version {
-            index: PROVISIONAL_INDEX,
-            ordinal: 0,
-        },
-        record: Arc::new(table.clone()),
-    };
-    let mut writer = RowWriter::unchecked(context, &found)?;
+    let found = Found::provisional(table.clone());
+    let mut writer = RowWriter::unchecked(context, &found, SystemReason::Schedule)?;
     if writer.prepared.routes[at].deliver_at.is_none() {
         return Ok(());
     }
     let (keys, now) = (keys_of(table, route.topic_id), context.session.now);
     let marks = keys.changed(&[]);
+    let reader = RowAccess::for_system(SystemReason::Schedule, table, None).with_expired();
     for pair in read.scan(&KeyRange::prefix(&marks), Direction::Forward) {
         work::step(work::WRITE_STEPS)?;
         let (mark, _) = pair?;
@@ -96,10 +85,9 @@ pub(super) fn resume(
         let key = [&table_prefix(table.storage_id()), row].concat();
         let pending = writer.pending(keys, row)?;
         let pending = pending.filter(|pending| pending.op == route.op);
-        let Some((pending, stored)) = pending.zip(read.get(&key)?) else {
+        let Some((pending, stored)) = pending.zip(reader.get(&read, &key)?) else {
             continue;
         };
-        let stored = StoredRow::decode(table, key, &stored)?;
         let due_at = writer.later(at, &stored.values)?.unwrap_or(now);
         if due_at != pending.due_at.max(now) {
             let expected = unchanged(&keys.pending(row), pending.version);

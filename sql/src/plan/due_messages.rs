@@ -9,7 +9,7 @@ use sql_catalog::catalog::{Found, unchanged, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
 use sql_catalog::user_types::UserTypes;
-use sql_query::{StoredRow, corrupt};
+use sql_query::{SystemReason, corrupt};
 use storage::keys::rows::{split_row, table_prefix};
 use storage::{Direction, KeyRange, Pair, Snapshot};
 use types::Error;
@@ -114,7 +114,7 @@ impl Planner {
             params: &[],
             in_transaction: false,
         };
-        let mut writer = RowWriter::unchecked(&context, &search.table)?;
+        let mut writer = RowWriter::unchecked(&context, &search.table, SystemReason::Schedule)?;
         let (mut messages, mut bytes) = (Vec::new(), 0);
         for due in &all {
             writer.owner = due.owner.as_deref();
@@ -154,11 +154,9 @@ fn take(
         writer.draft.expect(unchanged(&key, pending.version));
         writer.draft.delete(key);
     }
-    let stored = read.get(&due.row_key)?;
-    let Some(stored) = stored.filter(|row| !writer.expiry.has_expired(row)) else {
+    let Some(row) = writer.reader.get(read, &due.row_key)? else {
         return Ok(None);
     };
-    let row = StoredRow::decode(table, due.row_key.clone(), &stored)?;
     let ops = pending.map(|pending| pending.op).into_iter();
     let ops = ops.chain(due.is_shared.then_some(RowOp::Update));
     let mut routes = ops.filter_map(|op| scheduled_route(table, search.topic, op));

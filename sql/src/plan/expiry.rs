@@ -1,10 +1,10 @@
 //! Removes the rows of tables with a TTL after they have expired.
 //!
-//! Readers do not see expired rows ([`sql_catalog::expiry`]), so their removal only frees space. It
-//! sends no messages. The write time of each row is also stored under a key of its own. These keys
-//! sort by time, so a search reads only the oldest ones. DROP USER and TRUNCATE delete the rows of
-//! a user, but not their times. The time of a deleted row is removed when the row would have
-//! expired.
+//! Readers do not see expired rows ([`sql_query::RowReader`]), so their removal only frees space.
+//! It sends no messages. The write time of each row is also stored under a key of its own. These
+//! keys sort by time, so a search reads only the oldest ones. DROP USER and TRUNCATE delete the
+//! rows of a user, but not their times. The time of a deleted row is removed when the row would
+//! have expired.
 //!
 //! RocksDB keeps the tombstones of removed times until compaction, and a search reads all of them.
 //! Each search therefore begins where the one before it ended.
@@ -17,11 +17,11 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::session::Session;
 use sql_catalog::user_types::UserTypes;
-use sql_query::{StoredRow, corrupt};
+use sql_query::{RowAccess, StoredRow, SystemReason, corrupt};
 use storage::keys::rows as keys;
 use storage::{Direction, KeyRange, Snapshot};
 use types::ErrorCode;
-use types::ids::{Version, WallTimeUs};
+use types::ids::WallTimeUs;
 use types::limits::{EXPIRED_ROWS_AT_ONCE_MAX, EXPIRED_ROWS_AT_ONCE_MAX_BYTES, TRANSACTION_MAX_MS};
 use types::row;
 use types::schema::Table;
@@ -104,6 +104,7 @@ impl Planner {
         let mut times = read.scan(&times, Direction::Forward);
         let (mut due, mut bytes) = (Vec::new(), 0);
         let mut first_left = None;
+        let rows = RowAccess::for_system(SystemReason::Expiry, &*table.record, None).with_expired();
         while due.len() < EXPIRED_ROWS_AT_ONCE_MAX && bytes < EXPIRED_ROWS_AT_ONCE_MAX_BYTES {
             let Some((key, _)) = times.next().transpose()? else {
                 break;
@@ -114,7 +115,8 @@ impl Planner {
                 first_left = Some(written_at);
                 break;
             }
-            let row = written_then(read, &table.record, written_at, row)?;
+            let row = rows.get(&**read, &[&keys::table_prefix(id), row].concat())?;
+            let row = row.filter(|found| row::written_at(&found.row) == Ok(Some(written_at)));
             bytes += row.as_ref().map_or(0, |row| row.row.len());
             due.push(Due { key, row });
         }
@@ -174,9 +176,7 @@ impl Planner {
                 draft.delete(due.key.clone());
                 continue;
             };
-            let damaged = |_| corrupt(&table.record, &before.key);
-            let (_, owner, _) = keys::split_row(&before.key).map_err(damaged)?;
-            let changes = owned.entry(owner).or_default();
+            let changes = owned.entry(before.owner(&table.record)?).or_default();
             changes.push(RowChange::Expire { before });
         }
         let types = UserTypes::new(read, self.engine.catalog());
@@ -191,30 +191,10 @@ impl Planner {
                 params: &[],
                 in_transaction: false,
             };
-            let mut writer = RowWriter::unchecked(&context, table)?;
+            let mut writer = RowWriter::unchecked(&context, table, SystemReason::Expiry)?;
             writer.write(&changes)?;
             draft.append(writer.draft);
         }
         lookups.complete(draft.into_plan(Answer::done(""))?)
-    }
-}
-
-/// Returns a row if its last write was at `written_at`. `row` is the part of its key after the
-/// table.
-fn written_then(
-    read: &Arc<dyn Snapshot>,
-    table: &Table,
-    written_at: WallTimeUs,
-    row: &[u8],
-) -> Result<Option<StoredRow>> {
-    let mut key = keys::table_prefix(table.storage_id());
-    key.extend_from_slice(row);
-    let Some(stored) = read.get(&key)? else {
-        return Ok(None);
-    };
-    let time = row::written_at(stored.get(Version::LEN..).unwrap_or_default());
-    match time.unwrap_or_default() == Some(written_at) {
-        true => Ok(Some(StoredRow::decode(table, key, &stored)?)),
-        false => Ok(None),
     }
 }

@@ -353,12 +353,8 @@ impl IndexBuilder<'_> {
     /// # Errors
     /// `VALUE_TOO_LARGE` if a key is too long.
     pub fn entries(&self, rows: &[StoredRow]) -> Result<Vec<Option<NewEntry>>> {
-        let mut owners = Vec::with_capacity(rows.len());
-        for row in rows {
-            let damaged = |_| sql_query::corrupt(self.table, &row.key);
-            let (_, owner, _) = row_keys::split_row(&row.key).map_err(damaged)?;
-            owners.push(owner);
-        }
+        let owners = rows.iter().map(|row| row.owner(self.table));
+        let owners = owners.collect::<storage::Result<Vec<_>>>()?;
         let indexed = rows.iter().zip(&owners).map(|(row, owner)| IndexedRow {
             owner: owner.as_deref(),
             values: &row.values,

@@ -11,7 +11,7 @@ use sql_catalog::sequences::SequenceSession;
 use sql_catalog::session::Session;
 use sql_catalog::user_types::UserTypes;
 use sql_functions::time_zone::TimeZone;
-use sql_query::{Chunk, ChunkSize, rows_from};
+use sql_query::{Chunk, ChunkSize, SystemReason, rows_from};
 use storage::Snapshot;
 use storage::keys::catalog as keys;
 use types::command::BuiltEntry;
@@ -276,7 +276,8 @@ fn build(
         let Some(next) = result.next.take() else {
             break;
         };
-        let Chunk { rows, next } = rows_from(&context.read, table, &next, size)?;
+        let Chunk { rows, next } =
+            rows_from(SystemReason::Job, &*context.read, table, &next, size)?;
         result.next = next;
         let entries = builder.entries(&rows)?;
         for (row, entry) in rows.into_iter().zip(entries) {
@@ -322,7 +323,7 @@ fn check_not_null(
         rows: JOB_CHECK_ROWS,
         bytes: JOB_STEP_BYTES,
     };
-    let Chunk { rows, next } = rows_from(read, table, next, size)?;
+    let Chunk { rows, next } = rows_from(SystemReason::Job, &**read, table, next, size)?;
     if rows.iter().any(|row| row.values[at].is_null()) {
         return Err(constraints::contains_null_error(table, &table.columns[at].name).into());
     }
@@ -343,7 +344,7 @@ fn check_constraint(
         rows: JOB_CHECK_ROWS,
         bytes: JOB_STEP_BYTES,
     };
-    let Chunk { rows, next } = rows_from(&context.read, table, next, size)?;
+    let Chunk { rows, next } = rows_from(SystemReason::Job, &*context.read, table, next, size)?;
     let (mut checks, mut keys) = (table.checks.iter(), table.foreign_keys.iter());
     if let Some(check) = checks.find(|check| check.checked_by == Some(job)) {
         let condition = compile_stored_check(context, table, check)?;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
-use sql_query::{Joined, JoinedRow, StoredRow, found_key, has_window, uses_ctid};
+use sql_query::{Joined, JoinedRow, Keep, StoredRow, found_key, found_rows, has_window, uses_ctid};
 use sql_syntax::statement::{Delete, InsertValue, Update};
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::{Expr, SelectItem, TableWithJoins};
@@ -209,7 +209,7 @@ impl TargetRows<'_> {
                 first.push(row);
             }
         }
-        let stored = engine.stored_rows(&context.read, table, row_keys)?;
+        let stored = found_rows(&context.read, &writer.reader.access, row_keys, Keep::Rows)?;
         Ok(AffectedRows {
             rows: stored.into_iter().zip(first).collect(),
             returning: returning.transpose()?,

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
-use sql_query::{CompiledExpr, Joined, JoinedColumns, JoinedRow, StoredRow, found_key, params};
+use sql_query::{
+    CompiledExpr, Joined, JoinedColumns, JoinedRow, Keep, StoredRow, found_key, found_rows, params,
+};
 use sql_syntax::statement::{InsertValue, Merge, MergeAction, MergeClause};
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::Expr;
@@ -149,8 +151,7 @@ impl Pairs {
         let is_matched = |row: &JoinedRow| !row.key.iter().any(Value::is_null);
         let matched = rows.iter().filter(|row| is_matched(row));
         let keys = matched.map(|row| found_key(table, writer.owner, &row.key));
-        let engine = &context.planner.engine;
-        let stored = engine.stored_rows(&context.read, table, keys.collect())?;
+        let stored = found_rows(&context.read, &writer.reader.access, keys, Keep::Rows)?;
         let mut stored = stored.into_iter();
         let pair = |(at, row): (usize, JoinedRow)| {
             let before = match is_matched(&row) {

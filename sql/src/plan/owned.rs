@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
-use sql_catalog::session::Session;
-use sql_query::{Keep, TargetRows};
+use sql_query::{Keep, SystemReason, TargetRows};
 use storage::keys::{Kind, catalog, rows as keys};
 use storage::{Direction, KeyRange};
 use types::command::Expectation;
@@ -47,16 +46,8 @@ pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str
             // A row that the user inserts meanwhile would remain.
             let id = table.record.storage_id();
             draft.expect([rows_unchanged(context.snapshot(), id, Some(owner))?]);
-            let as_owner = Context {
-                planner: context.planner,
-                read: Arc::clone(&context.read),
-                session: Session {
-                    effective_user: owner,
-                    ..context.session
-                },
-                params: &[],
-                in_transaction: context.in_transaction,
-            };
+            let mut as_owner = context.for_owner(Some(owner));
+            as_owner.params = &[];
             delete_each(&as_owner, draft, &table).await?;
         } else if has_rows || (context.in_transaction && !is_one_by_one) {
             draft.expect_unchanged(&table);
@@ -90,10 +81,9 @@ pub(super) async fn delete_each(
     draft: &mut Draft,
     table: &Found<Table>,
 ) -> Result<()> {
-    let mut writer = RowWriter::unchecked(context, table)?;
+    let mut writer = RowWriter::unchecked(context, table, SystemReason::Job)?;
     let target = TargetRows {
-        table: &table.record,
-        owner: writer.owner,
+        access: &writer.reader.access,
         selection: None,
         keep: Keep::Rows,
     };

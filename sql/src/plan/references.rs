@@ -17,18 +17,16 @@ use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::{Found, versioned};
-use sql_catalog::expiry::Expiry;
 use sql_catalog::failure::{Failure, Result};
-use sql_catalog::session::Session;
 use sql_catalog::work;
 use sql_functions::values::cast;
-use sql_query::{StoredRow, corrupt};
+use sql_query::{RowAccess, StoredRow, SystemReason};
 use storage::keys::rows as keys;
 use storage::{Batch, Direction, KeyRange, Read, Snapshot};
 use types::command::Expectation;
 use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::planted::{self, Bug};
-use types::schema::{ForeignKey, Index, ReferenceAction, Table};
+use types::schema::{ForeignKey, ReferenceAction, Table};
 use types::value::Value;
 use types::{Error, ErrorCode};
 
@@ -246,8 +244,7 @@ impl<'a> Enforcer<'a> {
             }
             self.expectations.push(same);
             for row in rows {
-                let (_, owner, _) =
-                    keys::split_row(&row.key).map_err(|_| corrupt(&child.record, &row.key))?;
+                let owner = row.owner(&child.record)?;
                 affected.entry(owner).or_default().push((row, key));
             }
         }
@@ -271,38 +268,20 @@ impl<'a> Enforcer<'a> {
         owner: Option<&str>,
         values: &[Value],
     ) -> Result<(Vec<StoredRow>, Expectation)> {
-        let Reference { child, .. } = reference;
-        let (prefix, index) = reference.child_prefix(owner, values);
-        let expiry = Expiry::of(&*self.state, child)?;
+        let (state, prefix) = (&*self.state, reference.child_prefix(owner, values));
+        let access = RowAccess::for_system(SystemReason::ForeignKey, reference.child, None);
+        let reader = access.reader(state)?;
         let (mut rows, mut newest, mut count) = (Vec::new(), 0, 0);
-        for pair in self
-            .state
-            .scan(&KeyRange::prefix(&prefix), Direction::Forward)
-        {
+        for pair in state.scan(&KeyRange::prefix(&prefix), Direction::Forward) {
             let (key, stored) = pair?;
-            let (version, row) = versioned(&key, &stored)?;
+            let (version, _) = versioned(&key, &stored)?;
             newest = newest.max(version.index);
             count += 1;
             if self.rows + rows.len() >= ROWS_PER_STATEMENT_MAX {
                 return Err(Error::new(ErrorCode::ValueTooLarge, too_many_rows()).into());
             }
             work::step(1)?;
-            let (key, stored) = match index {
-                None => (key, stored),
-                Some(index) => {
-                    let mut row_key = match index.all_owners {
-                        true => keys::table_prefix(child.storage_id()),
-                        false => keys::owner_prefix(child.storage_id(), owner),
-                    };
-                    row_key.extend_from_slice(row);
-                    let stored = self.state.get(&row_key)?;
-                    let stored = stored.ok_or_else(|| corrupt(child, &row_key))?;
-                    (row_key, stored)
-                }
-            };
-            if !expiry.has_expired(&stored) {
-                rows.push(StoredRow::decode(child, key, &stored)?);
-            }
+            rows.extend(reader.row(state, (key, stored))?);
         }
         Ok((rows, Expectation::prefix_unchanged(prefix, newest, count)))
     }
@@ -315,19 +294,10 @@ impl<'a> Enforcer<'a> {
         owner: Option<String>,
         rows: Vec<(StoredRow, &LostKey)>,
     ) -> Result<()> {
-        let read = Arc::clone(&self.state);
-        let session = &self.context.session;
-        let context = Context {
-            planner: self.context.planner,
-            read,
-            session: Session {
-                effective_user: owner.as_deref().unwrap_or(session.effective_user),
-                ..*session
-            },
-            params: &[],
-            in_transaction: self.context.in_transaction,
-        };
-        let mut writer = RowWriter::unchecked(&context, child)?;
+        let mut context = self.context.for_owner(owner.as_deref());
+        context.read = self.state();
+        context.params = &[];
+        let mut writer = RowWriter::unchecked(&context, child, SystemReason::ForeignKey)?;
         let mut changes = Vec::with_capacity(rows.len());
         for (before, key) in rows {
             let action = reference.action(key);
@@ -448,7 +418,7 @@ impl<'a> Enforcer<'a> {
         if !step.table.has_primary_key() {
             // The step does not contain the row ids of new rows, so look for any row with this
             // reference.
-            let (prefix, _) = reference.child_prefix(step.owner.as_deref(), key);
+            let prefix = reference.child_prefix(step.owner.as_deref(), key);
             let range = KeyRange::prefix(&prefix);
             let first = self.state.scan(&range, Direction::Forward).next();
             return Ok(first.transpose()?.is_some());
@@ -459,11 +429,9 @@ impl<'a> Enforcer<'a> {
             step.owner.as_deref(),
             primary_key.iter().map(|at| &values[*at]),
         );
-        let Some(stored) = self.state.get(&key)? else {
-            return Ok(false);
-        };
-        let row = StoredRow::decode(&step.table, key, &stored)?;
-        Ok(reference.has_same_key(&row.values, values))
+        let access = RowAccess::for_system(SystemReason::ForeignKey, &*step.table, None);
+        let row = access.with_expired().get(&*self.state, &key)?;
+        Ok(row.is_some_and(|row| reference.has_same_key(&row.values, values)))
     }
 }
 
@@ -589,19 +557,17 @@ impl<'a> Reference<'a> {
 
     /// Returns the prefix of the storage keys of all rows that reference these values. They are
     /// keys of index entries or of the rows themselves.
-    fn child_prefix(&self, owner: Option<&str>, values: &[Value]) -> (Vec<u8>, Option<&'a Index>) {
+    fn child_prefix(&self, owner: Option<&str>, values: &[Value]) -> Vec<u8> {
         let values = converted(values, self.child, &self.child_columns);
         let storage_id = self.child.storage_id();
         let mut indexes = self.child.indexes.iter();
-        let index = indexes.find(|index| Some(index.id) == self.key.index);
-        let prefix = match index {
+        match indexes.find(|index| Some(index.id) == self.key.index) {
             None => keys::row(storage_id, owner, &values),
             Some(index) => {
                 let owner = owner.filter(|_| !index.all_owners);
                 keys::index_entry(storage_id, index.id, index.unique, owner, &values, &[])
             }
-        };
-        (prefix, index)
+        }
     }
 
     /// Returns the error for a reference without a parent row, see [`Enforcer::defer`]. It shows
@@ -727,8 +693,7 @@ pub(super) fn check_rows(
         let Some(values) = reference.referenced(&row.values) else {
             continue;
         };
-        let (_, owner, _) = keys::split_row(&row.key).map_err(|_| corrupt(table, &row.key))?;
-        let parent_key = reference.parent_key(owner.as_deref(), &values);
+        let parent_key = reference.parent_key(row.owner(table)?.as_deref(), &values);
         if !parents.contains(&parent_key) && context.snapshot().get(&parent_key)?.is_none() {
             let key = detail(table, &reference.child_columns, &values);
             return Err(reference.missing_parent(&key).into());

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
-use sql_catalog::catalog::{Found, PROVISIONAL_INDEX};
+use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_catalog::rounds::Rounds;
 use sql_catalog::sequences::SequenceSession;
@@ -18,13 +18,13 @@ use sql_catalog::session::{Param, Session};
 use sql_catalog::user_types::UserTypes;
 use sql_functions::time_zone;
 use sql_query::params::with_declared;
-use sql_query::{ChunkSize, StoredRow, rows_from};
+use sql_query::{ChunkSize, StoredRow, SystemReason, rows_from};
 use sql_syntax::parse::{expression, expression_text};
 use sql_syntax::statement::{Assignment, Delete, InsertValue, Update};
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::Expr;
-use storage::keys::{catalog as keys, rows as row_keys};
-use types::ids::{ColumnId, TableId, Version, WallTimeUs};
+use storage::keys::catalog as keys;
+use types::ids::{ColumnId, TableId, WallTimeUs};
 use types::job::{Job, JobWork, Rewrite, TIME_ZONE_VERSION};
 use types::limits::{
     DEADLINE_MAX_MS, JOB_CHECK_ROWS, JOB_REWRITE_BYTES, JOB_REWRITE_ROWS, JOB_STATEMENT_MAX_BYTES,
@@ -316,7 +316,7 @@ pub(super) fn step(
         },
     };
     loop {
-        let chunk = rows_from(&context.read, table, next, size)?;
+        let chunk = rows_from(SystemReason::Job, &*context.read, table, next, size)?;
         let rows = chunk.rows.len();
         let mut is_full = false;
         match copy(context, table, &target, rewrite, chunk.rows, &mut is_full) {
@@ -341,21 +341,13 @@ pub(super) fn step(
     }
 }
 
-/// Returns the table as it will be after the job. This record is not stored yet, so it has a
-/// provisional version and no plan expects it.
+/// Returns the table as it will be after the job.
 pub(super) fn target(table: &Table, rewrite: &Rewrite, storage_id: TableId) -> Found<Table> {
-    Found {
-        key: keys::table(table.id),
-        version: Version {
-            index: PROVISIONAL_INDEX,
-            ordinal: 0,
-        },
-        record: Arc::new(Table {
-            storage_id: Some(storage_id),
-            routes: Vec::new(),
-            ..definition_after(table, rewrite)
-        }),
-    }
+    Found::provisional(Table {
+        storage_id: Some(storage_id),
+        routes: Vec::new(),
+        ..definition_after(table, rewrite)
+    })
 }
 
 /// Returns the definition of a table after the job.
@@ -440,8 +432,7 @@ pub(super) fn copy(
     // Group the rows by owner, because a `RowWriter` writes only rows of one owner.
     let mut owned: Vec<(Option<String>, Vec<StoredRow>)> = Vec::new();
     for row in rows {
-        let damaged = |_| sql_query::corrupt(table, &row.key);
-        let (_, owner, _) = row_keys::split_row(&row.key).map_err(damaged)?;
+        let owner = row.owner(table)?;
         match owned.last_mut() {
             Some((last, rows)) if *last == owner => rows.push(row),
             _ => owned.push((owner, vec![row])),
@@ -453,17 +444,12 @@ pub(super) fn copy(
     };
     let sends = table.rewrite.is_none() && !conversions::routes_of_copies(table).is_empty();
     for (owner, rows) in owned {
-        let as_owner = Context {
-            planner: context.planner,
-            read: Arc::clone(&context.read),
-            session: Session {
-                effective_user: owner.as_deref().unwrap_or(context.session.effective_user),
-                ..context.session
-            },
-            params: context.params,
-            in_transaction: context.in_transaction,
+        let as_owner = context.for_owner(owner.as_deref());
+        let mut writer = match rewrite.changes_definition() {
+            true => RowWriter::unchecked(&as_owner, target, SystemReason::Job)?,
+            // UPDATE and DELETE act for their user, whose privileges were checked at the start.
+            false => RowWriter::new(&as_owner, target, &[])?,
         };
-        let mut writer = RowWriter::unchecked(&as_owner, target)?;
         writer.copies_rows = true;
         let originals = sends.then(|| rows.clone());
         // A transaction copies all rows, and may have dropped a source whose messages wait.
@@ -489,19 +475,25 @@ fn rewritten(
     writer: &RowWriter<'_>,
     table: &Table,
     rewrite: &Rewrite,
-    rows: Vec<StoredRow>,
+    mut rows: Vec<StoredRow>,
 ) -> Result<(Vec<RowChange>, u64)> {
     let engine = &context.planner.engine;
     let compile = |expr: &_| engine.compile(table, expr, &context.session, context.params);
     let written_at = |stored: &StoredRow| row::written_at(&stored.row).unwrap_or_default();
+    // The statement does not run on rows that its user cannot see. They are only copied.
+    let hidden = rows.extract_if(.., |row| !writer.reader.sees(row));
+    let copy = |row: StoredRow| RowChange::Copy {
+        written_at: written_at(&row),
+        values: row.values,
+    };
+    let mut kept: Vec<RowChange> = hidden.map(copy).collect();
     let times: Vec<Option<WallTimeUs>> = rows.iter().map(written_at).collect();
     let rows: Vec<Vec<Value>> = rows.into_iter().map(|row| row.values).collect();
     let is_affected = match &rewrite.selection {
         Some(text) => compile(&expression(text)?)?.eval(&rows)?,
         None => vec![Value::Boolean(true); rows.len()],
     };
-    let (mut affected, mut kept) = (Vec::new(), Vec::new());
-    let mut affected_times = Vec::new();
+    let (mut affected, mut affected_times) = (Vec::new(), Vec::new());
     for ((values, is_affected), written_at) in rows.into_iter().zip(is_affected).zip(times) {
         match is_affected {
             Value::Boolean(true) => {

@@ -81,7 +81,7 @@ pub(super) fn add(context: &Context<'_>, add: &AddSource) -> Result<Plan> {
     }
     match add.backfills {
         true => backfill::begin(context, &mut draft, &mut table, &topic)?,
-        false => dropped_sources::resume(context, &mut draft, &found_table, &table)?,
+        false => dropped_sources::resume(context, &mut draft, &table)?,
     }
     let (topic, table) = ((found_topic, topic), (found_table, table));
     finish(context, draft, topic, table, "ADD SOURCE")

@@ -9,13 +9,12 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use sql_catalog::catalog::{Found, PROVISIONAL_INDEX, unchanged, versioned};
-use sql_catalog::expiry::Expiry;
 use sql_catalog::failure::Result;
 use sql_catalog::work;
 use sql_functions::time_zone::TimeZone;
 use sql_functions::values::assignment::assign;
 use sql_functions::values::datetime;
-use sql_query::{CompiledExpr, StoredRow, owner};
+use sql_query::{CompiledExpr, RowAccess, RowReader, StoredRow, SystemReason, owner};
 use storage::keys::{catalog, rows as keys};
 use types::command::{Change, Expectation, RowEvent};
 use types::grant::Privilege;
@@ -52,7 +51,8 @@ pub(super) struct RowWriter<'a> {
     pub is_redefined: bool,
     /// True if earlier plans of the statement have removed unique index entries of its rows.
     pub has_released: bool,
-    pub expiry: Expiry,
+    /// Reads the table for the caller or the reason for which it is written.
+    pub reader: RowReader,
     /// The DELIVER AT of the routes whose expressions depend on the time, by their positions. Each
     /// is compiled when it is first needed.
     pub times: Mutex<BTreeMap<usize, CompiledExpr>>,
@@ -93,14 +93,24 @@ impl<'a> RowWriter<'a> {
         table: &Found<Table>,
         privileges: &[Privilege],
     ) -> Result<RowWriter<'a>> {
-        context.permissions().require(&table.record, privileges)?;
-        RowWriter::unchecked(context, table)
+        let (read, catalog, session) = (context.snapshot(), context.catalog(), &context.session);
+        let record = Arc::clone(&table.record);
+        let access = RowAccess::for_caller(read, catalog, session, record, privileges)?;
+        RowWriter::open(context, table, access)
     }
 
-    /// Does the same as [`RowWriter::new`], but without checking permissions. This is for changes
-    /// that a foreign key causes, which need no permission in PostgreSQL either, and for changes
-    /// that were permitted earlier.
-    pub fn unchecked(context: &'a Context<'a>, table: &Found<Table>) -> Result<RowWriter<'a>> {
+    /// Does the same as [`RowWriter::new`] for the system, which needs no privileges.
+    pub fn unchecked(
+        context: &'a Context<'a>,
+        table: &Found<Table>,
+        reason: SystemReason,
+    ) -> Result<RowWriter<'a>> {
+        let owner = owner(&table.record, &context.session);
+        let access = RowAccess::for_system(reason, Arc::clone(&table.record), owner);
+        RowWriter::open(context, table, access)
+    }
+
+    fn open(context: &'a Context<'a>, table: &Found<Table>, access: RowAccess) -> Result<Self> {
         let prepared = prepared(context, table)?;
         let mut draft = Draft::default();
         draft.expect_unchanged(table);
@@ -118,7 +128,7 @@ impl<'a> RowWriter<'a> {
             without_messages: false,
             has_released: false,
             is_redefined: table.version.index == PROVISIONAL_INDEX,
-            expiry: Expiry::of(context.snapshot(), &table.record)?,
+            reader: access.reader(context.snapshot())?,
             times: Mutex::default(),
             bytes: 0,
             defaults: OnceLock::new(),

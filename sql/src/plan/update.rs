@@ -57,8 +57,7 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -
     let (alias, returning) = (update.alias.as_deref(), update.returning.as_deref());
     let returning = Returning::new(context, &table.record, alias, returning)?;
     let target = TargetRows {
-        table: &table.record,
-        owner: writer.owner,
+        access: &writer.reader.access,
         selection: update.selection.as_ref(),
         keep: Keep::Rows,
     };

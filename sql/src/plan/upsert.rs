@@ -42,14 +42,6 @@ struct Update {
     subqueries: Subqueries,
 }
 
-/// An existing row that has the same key as a new row.
-struct Conflict {
-    /// The unique index with the conflicting key. `None` stands for the primary key.
-    index: Option<usize>,
-    /// The conflicting key.
-    key: Vec<u8>,
-}
-
 impl Upsert {
     /// Compiles the clause. `alias` is the alias of the table in the statement.
     pub fn new(
@@ -119,9 +111,9 @@ impl Upsert {
         };
         let (mut places, mut both) = (Vec::new(), Vec::new());
         for (at, values) in rows.iter().enumerate() {
-            for (index, key) in candidate_keys(writer, self, values)? {
-                if writer.is_taken(index, &key)? {
-                    let mut row = stored(writer, &Conflict { index, key })?.values;
+            for key in candidate_keys(writer, self, values)? {
+                if writer.reader.is_taken(context.snapshot(), &key)? {
+                    let mut row = stored(writer, &key)?.values;
                     row.extend(values.iter().cloned());
                     places.push(at);
                     both.push(row);
@@ -256,21 +248,15 @@ pub(super) fn resolve(
         let found = found.next().unwrap_or_default();
         let own_keys = candidate_keys(writer, upsert, &values)?;
         let mut conflict = None;
-        for (index, key) in &own_keys {
+        for key in &own_keys {
             let in_statement = taken.contains(key);
-            if in_statement || writer.is_taken(*index, key)? {
-                conflict = Some((
-                    Conflict {
-                        index: *index,
-                        key: key.clone(),
-                    },
-                    in_statement,
-                ));
+            if in_statement || writer.reader.is_taken(writer.context.snapshot(), key)? {
+                conflict = Some((key.clone(), in_statement));
                 break;
             }
         }
-        let Some((conflict, in_statement)) = conflict else {
-            taken.extend(own_keys.into_iter().map(|(_, key)| key));
+        let Some((key, in_statement)) = conflict else {
+            taken.extend(own_keys);
             changes.push(RowChange::Insert { values });
             continue;
         };
@@ -278,10 +264,10 @@ pub(super) fn resolve(
             None if in_statement => {}
             // The new row is skipped only if the existing one still exists when the plan is
             // applied.
-            None => writer.draft.expect([Expectation::exists(conflict.key)]),
+            None => writer.draft.expect([Expectation::exists(key)]),
             Some(_) if in_statement => return Err(affected_twice().into()),
             Some(update) => {
-                let before = stored(writer, &conflict)?;
+                let before = stored(writer, &key)?;
                 let row_key = before.key.clone();
                 if taken.contains(&row_key) {
                     return Err(affected_twice().into());
@@ -290,7 +276,7 @@ pub(super) fn resolve(
                 // may conflict with several new rows.
                 let excluded = values.into_iter().chain(found);
                 if let Some(change) = updated(writer, update, before, excluded)? {
-                    taken.extend([row_key, conflict.key]);
+                    taken.extend([row_key, key]);
                     changes.push(change);
                 }
             }
@@ -304,7 +290,7 @@ fn candidate_keys(
     writer: &RowWriter<'_>,
     upsert: &Upsert,
     values: &[Value],
-) -> types::Result<Vec<(Option<usize>, Vec<u8>)>> {
+) -> types::Result<Vec<Vec<u8>>> {
     let key = writer.key(values)?;
     let unique = writer.unique_keys(values, &key)?;
     let primary = writer.prepared.table.has_primary_key().then_some(key);
@@ -312,12 +298,13 @@ fn candidate_keys(
     let all = primary.into_iter().map(|key| (None, key)).chain(unique);
     Ok(all
         .filter(|(index, _)| upsert.target.is_none_or(|target| target == *index))
+        .map(|(_, key)| key)
         .collect())
 }
 
-/// Returns the existing row of a conflict.
-fn stored(writer: &RowWriter<'_>, conflict: &Conflict) -> Result<StoredRow> {
-    let stored = writer.stored(conflict.index, &conflict.key)?;
+/// Returns the existing row that has a conflicting key.
+fn stored(writer: &RowWriter<'_>, key: &[u8]) -> Result<StoredRow> {
+    let stored = writer.reader.get(writer.context.snapshot(), key)?;
     let missing = || Error::new(ErrorCode::InternalError, "the conflicting row is missing");
     Ok(stored.ok_or_else(missing)?)
 }

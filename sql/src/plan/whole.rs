@@ -2,7 +2,7 @@
 
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::work;
-use sql_query::{ChunkSize, StoredRow, rows_from};
+use sql_query::{ChunkSize, StoredRow, SystemReason, rows_from};
 use storage::keys::rows as keys;
 use types::ErrorCode;
 use types::command::Expectation;
@@ -63,7 +63,7 @@ pub(super) fn few_rows(
     draft: &mut Draft,
     table: &Table,
 ) -> Result<Option<Vec<StoredRow>>> {
-    let first = rows_from(&context.read, table, &[], SMALL)?;
+    let first = rows_from(SystemReason::Job, &*context.read, table, &[], SMALL)?;
     work::step(first.rows.len())?;
     let is_all = first.next.is_none() && expect_unchanged(context, draft, table, &first.rows)?;
     Ok(is_all.then_some(first.rows))
@@ -88,7 +88,7 @@ pub(super) fn rows_at_once(
     let (mut rows, mut bytes, mut next) = (Vec::new(), 0, Some(Vec::new()));
     // Read the rows in parts, so that the statement stops soon if it holds too much memory.
     while let Some(start) = next {
-        let chunk = rows_from(&context.read, table, &start, SMALL)?;
+        let chunk = rows_from(SystemReason::Job, &*context.read, table, &start, SMALL)?;
         work::step(chunk.rows.len().max(1))?;
         bytes += chunk.rows.iter().map(|row| row.row.len()).sum::<usize>();
         rows.extend(chunk.rows);

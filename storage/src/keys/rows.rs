@@ -1,7 +1,7 @@
 //! Keys of rows, of index entries and of the times at which rows were written.
 
 use types::ids::{IndexId, TableId, WallTimeUs};
-use types::schema::KeyOrder;
+use types::schema::{KeyOrder, Table};
 use types::value::Value;
 
 use super::Kind;
@@ -42,12 +42,27 @@ pub fn split_row(key: &[u8]) -> Result<(TableId, Option<String>, &[u8]), Malform
         .strip_prefix(Kind::Row.prefix().as_slice())
         .ok_or(MalformedKey)?;
     let table = take_u32(&mut rest)?;
-    let owner = match take_fixed(&mut rest)? {
-        [0] => None,
-        [1] => Some(take_name(&mut rest)?),
-        _ => return Err(MalformedKey),
-    };
+    let owner = take_owner(&mut rest)?;
     Ok((table, owner, rest))
+}
+
+/// Returns the key of the row that an index entry refers to. `value` lacks its version.
+pub fn row_of_entry(table: &Table, key: &[u8], value: &[u8]) -> Result<Vec<u8>, MalformedKey> {
+    // The raft group, the kind, the table and the index come first.
+    let prefix = match take_owner(&mut key.get(11..).ok_or(MalformedKey)?)? {
+        // An index over all owners has the owner in the value.
+        None if table.kind.has_owner() => table_prefix(table.storage_id()),
+        owner => owner_prefix(table.storage_id(), owner.as_deref()),
+    };
+    Ok([prefix.as_slice(), value].concat())
+}
+
+fn take_owner(rest: &mut &[u8]) -> Result<Option<String>, MalformedKey> {
+    match take_fixed(rest)? {
+        [0] => Ok(None),
+        [1] => take_name(rest).map(Some),
+        _ => Err(MalformedKey),
+    }
 }
 
 /// Returns the table id in the key of a row, of an index entry or of a row's time. Returns `None`

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use client::Client;
 use client::api::ReceivedError;
 use serde_json::Value as Json;
-use sql::query::{ChunkSize, StoredRow, rows_from};
+use sql::query::{ChunkSize, RowAccess, StoredRow, SystemReason, rows_from};
 use sql::recreate::{FullName, Selection};
 use storage::Snapshot;
 use tokio::task::block_in_place;
@@ -143,7 +143,8 @@ impl Refill<'_> {
     async fn all_rows(&mut self) -> Result<(), CliError> {
         let (mut start, mut owner, mut missing) = (Some(Vec::new()), None, Vec::new());
         while let Some(from) = start {
-            let read = || rows_from(&self.state, self.backup, &from, CHUNK);
+            let (reason, state) = (SystemReason::Restore, &*self.state);
+            let read = || rows_from(reason, state, self.backup, &from, CHUNK);
             let chunk = block_in_place(read).map_err(failed)?;
             let is_same = |a: &StoredRow, b: &StoredRow| owner_of(a).ok() == owner_of(b).ok();
             for rows in chunk.rows.chunk_by(is_same) {
@@ -305,9 +306,9 @@ impl Refill<'_> {
     }
 
     fn stored(&self, key: &[u8]) -> Result<StoredRow, CliError> {
-        let stored = block_in_place(|| self.state.get(key)).map_err(failed)?;
-        let stored = stored.ok_or_else(|| failed("a row of the loaded backup is missing"))?;
-        Ok(StoredRow::decode(self.backup, key.to_vec(), &stored).map_err(failed)?)
+        let rows = RowAccess::for_system(SystemReason::Restore, self.backup, None).with_expired();
+        let row = block_in_place(|| rows.get(&*self.state, key)).map_err(failed)?;
+        Ok(row.ok_or_else(|| failed("a row of the loaded backup is missing"))?)
     }
 }
 

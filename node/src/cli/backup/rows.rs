@@ -10,7 +10,7 @@ use futures::StreamExt;
 use indicatif::ProgressBar;
 use serde_json::Value as Json;
 use service::files::chunks_of;
-use sql::query::{ChunkSize, StoredRow, rows_from};
+use sql::query::{ChunkSize, StoredRow, SystemReason, rows_from};
 use sql::recreate::NewTable;
 use storage::Snapshot;
 use storage::chunks::{ChunkStore, HEADER_BYTES};
@@ -151,7 +151,8 @@ impl<'a> Writer<'a> {
         let mut start = Vec::new();
         let mut batch = RowBatch::default();
         loop {
-            let read = || rows_from(&self.state, &table.original, &start, CHUNK);
+            let (reason, state) = (SystemReason::Restore, &*self.state);
+            let read = || rows_from(reason, state, &table.original, &start, CHUNK);
             let chunk = block_in_place(read).map_err(failed)?;
             for stored in chunk.rows {
                 let row = self.row(&columns, &stored)?;

@@ -15,13 +15,13 @@ use sqlparser::ast::{
     BinaryOperator, CastKind, DataType as SqlType, Expr, UnaryOperator, Value as Literal,
 };
 use storage::keys::encoding::put_value;
-use storage::keys::rows;
 use types::Result;
 use types::schema::{Column, Table, TextLength};
 use types::value::{DataType, Value};
 
 use crate::corrections::syntax::literal;
 use crate::tables::keys::has_sort_key;
+use crate::tables::row_reader::RowAccess;
 
 /// Maximum number of rows that are looked up by their keys one after the other, and of values in a
 /// list. The planner prepares longer lists for a fast search.
@@ -264,18 +264,15 @@ fn comparison(op: &BinaryOperator) -> Option<Operator> {
     })
 }
 
-/// Returns the storage keys of all rows of `owner` that can satisfy the conditions, in order.
+/// Returns the storage keys of all rows of the owner that can satisfy the conditions, in order.
 /// Returns None unless the conditions list all values of the primary key, as in `id IN (1, 2)`, and
 /// at most [`ROW_KEYS_MAX`].
-pub fn row_keys(
-    table: &Table,
-    owner: Option<&str>,
-    conditions: &[Condition<'_>],
-) -> Option<Vec<Vec<u8>>> {
+pub fn row_keys(access: &RowAccess, conditions: &[Condition<'_>]) -> Option<Vec<Vec<u8>>> {
+    let table = access.table();
     if !table.has_primary_key() {
         return None;
     }
-    let mut keys = vec![rows::owner_prefix(table.storage_id(), owner)];
+    let mut keys = vec![access.prefix()];
     for id in &table.primary_key {
         let mut of_column = conditions.iter().filter(|of| of.column.id == *id);
         let values = of_column.find_map(Condition::listed_keys)?;

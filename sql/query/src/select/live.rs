@@ -3,14 +3,13 @@
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
+use std::slice;
 use std::sync::Arc;
 
 use datafusion::logical_expr::Expr as Filter;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use sql_catalog::catalog::Found;
-use sql_catalog::expiry::Expiry;
 use sql_catalog::failure::Result;
-use sql_catalog::permissions::Permissions;
 use sql_catalog::session::Session;
 use sql_catalog::user_types::UserTypes;
 use sql_catalog::work;
@@ -34,10 +33,10 @@ use crate::corrections::failure::{Phase, refusal};
 use crate::engine::QueryEngine;
 use crate::tables::keys::{TableKeys, bare};
 use crate::tables::ranges;
-use crate::tables::stored_rows::{corrupt, owner};
+use crate::tables::row_reader::{RowAccess, RowReader};
+use crate::tables::stored_rows::corrupt;
 use crate::writes::eval::CompiledExpr;
 use crate::writes::expressions::Scope;
-use crate::writes::scan::Decoder;
 
 const ONE_SELECT: &str = "a subscription needs one SELECT * | columns FROM namespace.table \
                           [WHERE …], without aliases, joins, groups, ORDER BY or LIMIT";
@@ -70,8 +69,8 @@ struct Parsed {
 pub struct LiveQuery {
     /// The table.
     pub table: Found<Table>,
-    /// The user whose rows are followed, or none in a SHARED table.
-    pub owner: Option<String>,
+    /// The subscriber's access to its rows.
+    pub access: RowAccess,
     /// The positions in the table of the selected columns.
     pub selected: Vec<usize>,
     condition: Option<CompiledExpr>,
@@ -174,13 +173,14 @@ impl QueryEngine {
         let parsed = select.parse()?;
         let found = self.live_table(&**read, &parsed.table)?;
         let table = &found.record;
-        Permissions::new(&**read, &self.catalog, session).require(table, &[Privilege::Select])?;
+        let (record, privileges) = (Arc::clone(table), &[Privilege::Select]);
+        let access = RowAccess::for_caller(&**read, &self.catalog, session, record, privileges)?;
         if table.view.is_some() {
             let message = format!("{} is a view; only tables can be followed", parsed.table);
             return Err(Error::new(ErrorCode::InvalidInput, message).into());
         }
         let selected = positions(table, parsed.columns)?;
-        let (types, owner) = (UserTypes::new(read, &self.catalog), owner(table, session));
+        let types = UserTypes::new(read, &self.catalog);
         let session = &Session {
             types: Some(&types),
             ..session.within(&table.namespace)
@@ -206,7 +206,7 @@ impl QueryEngine {
         }
         let keys = self.keys_of(table, session)?;
         let query = LiveQuery {
-            owner: owner.map(str::to_owned),
+            access,
             table: found,
             selected,
             condition,
@@ -269,30 +269,28 @@ impl LiveKeys {
     /// # Errors
     /// If the storage fails, and those of the limits on work.
     pub fn ranges(&self, query: &LiveQuery, read: &dyn Snapshot) -> Result<Vec<KeyRange>> {
-        let (table, owner) = (&query.table.record, query.owner.as_deref());
-        Ok(ranges::row_ranges(read, table, &self.keys, owner, &self.filters)?.ranges)
+        Ok(ranges::row_ranges(read, &query.access, &self.keys, &self.filters)?.ranges)
     }
 
     /// Returns the keys of the last `count` matching rows, in ascending order.
     ///
     /// # Errors
-    /// Those of [`LiveKeys::ranges`] and of [`LiveFilter::row`].
+    /// Those of [`LiveKeys::ranges`] and of [`LiveQuery::row`].
     pub fn last(
         &self,
         query: &LiveQuery,
         read: &dyn Snapshot,
         count: usize,
     ) -> Result<Vec<KeyRange>> {
-        let (table, owner) = (&query.table.record, query.owner.as_deref());
-        let (filter, expiry) = (query.filter()?, Expiry::of(read, table)?);
+        let reader = query.access.clone().reader(read)?;
         let mut last: BTreeSet<Vec<u8>> = BTreeSet::new();
-        for path in ranges::descending_paths(read, table, &self.keys, owner, &self.filters)? {
-            for pair in path.rows_in(read, table) {
+        for path in ranges::descending_paths(read, &query.access, &self.keys, &self.filters)? {
+            for pair in query.access.scan(read, &path.ranges, path.direction) {
                 let (key, stored) = pair?;
                 if last.len() == count && last.first().is_none_or(|first| key < *first) {
                     break;
                 }
-                if filter.selected(&expiry, &key, &stored)?.is_some() {
+                if query.row(&reader, &key, &stored)?.is_some() {
                     last.insert(key);
                 }
                 if last.len() > count {
@@ -304,23 +302,32 @@ impl LiveKeys {
     }
 }
 
-/// Tests the stored rows of one [`LiveQuery`].
-pub struct LiveFilter<'a> {
-    query: &'a LiveQuery,
-    decoder: Decoder<'a>,
-}
-
 impl LiveQuery {
-    /// Returns the test for rows.
+    /// Returns the reader of the rows before and after changes, for [`LiveQuery::row`].
+    pub fn changes(&self) -> RowReader {
+        self.access.clone().with_expired()
+    }
+
+    /// Calls `visit` with the key of each row in a range, and with the row if SELECT would return
+    /// it, until `visit` returns false. Returns true if the range has ended.
     ///
     /// # Errors
-    /// If the definition of the table is damaged.
-    pub fn filter(&self) -> Result<LiveFilter<'_>> {
-        let table = &self.table.record;
-        Ok(LiveFilter {
-            query: self,
-            decoder: Decoder::of_columns(table, (0..table.columns.len()).collect())?,
-        })
+    /// Those of `visit` and of [`LiveQuery::row`].
+    pub fn scan(
+        &self,
+        read: &dyn Read,
+        range: &KeyRange,
+        mut visit: impl FnMut(Vec<u8>, Option<LiveRow>) -> Result<bool>,
+    ) -> Result<bool> {
+        let (reader, ranges) = (self.access.clone().reader(read)?, slice::from_ref(range));
+        for pair in self.access.scan(read, ranges, Direction::Forward) {
+            let (key, stored) = pair?;
+            let row = self.row(&reader, &key, &stored)?;
+            if !visit(key, row)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Returns the part of a row's key that identifies it among the rows of its owner.
@@ -331,18 +338,19 @@ impl LiveQuery {
         let parts = rows::split_row(key).map_err(|_| corrupt(&self.table.record, key))?;
         Ok(parts.2)
     }
-}
 
-impl LiveFilter<'_> {
-    /// Returns a stored row if it satisfies the condition.
+    /// Returns a stored row if it is visible and satisfies the condition.
     ///
     /// # Errors
     /// Those of the condition, and those of the limits on work.
-    pub fn row(&self, key: &[u8], stored: &[u8]) -> Result<Option<LiveRow>> {
-        let table = &self.query.table.record;
+    pub fn row(&self, reader: &RowReader, key: &[u8], stored: &[u8]) -> Result<Option<LiveRow>> {
+        let table = &self.table.record;
+        let Some(row) = reader.visible(key, stored) else {
+            return Ok(work::step(1).map(|()| None)?);
+        };
         work::step(1 + stored.len() / 1_024)?;
-        let mut values = self.decoder.values(key, stored)?;
-        if let Some(condition) = &self.query.condition
+        let (version, mut values) = reader.values(&row)?;
+        if let Some(condition) = &self.condition
             && !condition.matches(&values)?
         {
             return Ok(None);
@@ -353,37 +361,6 @@ impl LiveFilter<'_> {
                 *text = padded(text, length);
             }
         }
-        let (version, _) = Version::split(stored).ok_or_else(|| corrupt(table, key))?;
         Ok(Some(LiveRow { version, values }))
-    }
-
-    /// Returns a stored row if SELECT would return it.
-    fn selected(&self, expiry: &Expiry, key: &[u8], stored: &[u8]) -> Result<Option<LiveRow>> {
-        match expiry.has_expired(stored) {
-            true => Ok(work::step(1).map(|()| None)?),
-            false => self.row(key, stored),
-        }
-    }
-
-    /// Calls `visit` with the key of each row in a range, and with the row if SELECT would return
-    /// it, until `visit` returns false. Returns true if the range has ended.
-    ///
-    /// # Errors
-    /// Those of `visit` and of [`LiveFilter::row`].
-    pub fn scan(
-        &self,
-        read: &dyn Read,
-        range: &KeyRange,
-        mut visit: impl FnMut(Vec<u8>, Option<LiveRow>) -> Result<bool>,
-    ) -> Result<bool> {
-        let expiry = Expiry::of(read, &self.query.table.record)?;
-        for pair in read.scan(range, Direction::Forward) {
-            let (key, stored) = pair?;
-            let row = self.selected(&expiry, &key, &stored)?;
-            if !visit(key, row)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::answer::Rows;
+use sql_catalog::catalog::Catalog;
 use sql_catalog::failure::Result;
 use sql_catalog::locks::{IfLocked, RowLock, RowLocks};
 use sql_catalog::session::{Param, Session};
@@ -15,14 +16,13 @@ use sqlparser::ast::{
     DataType as SqlType, Expr, Ident, LimitClause, Query, SelectItem, SetExpr, Value as Literal,
 };
 use storage::Snapshot;
-use types::ids::Version;
 use types::value::Value;
 
 use super::locked_tables::{self, LockedTable};
 use crate::corrections::syntax::ordered_sets::cast;
 use crate::corrections::syntax::row_limit::{RowLimit, limit_and_offset, row_count};
 use crate::engine::QueryEngine;
-use crate::tables::stored_rows::{corrupt, owner};
+use crate::tables::row_reader::RowAccess;
 use crate::writes::scan::found_key;
 
 /// Number of rows that a query with SKIP LOCKED reads beyond its LIMIT, because some may be locked.
@@ -71,7 +71,7 @@ impl QueryEngine {
                 }
             };
             let count = rows.rows.len();
-            let mut found = found_rows(read, &tables, &mut rows, session)?;
+            let mut found = found_rows(read, &self.catalog, &tables, &mut rows, session)?;
             if let Some(window) = window {
                 let is_free =
                     |row: &FoundRow| row.locks.iter().all(|lock| is_selected(locks, lock));
@@ -171,6 +171,7 @@ fn extended(query: &Query, tables: &[LockedTable], limit: Option<Option<usize>>)
 /// Moves the rows out of a result, and splits off the additional columns with the primary keys.
 fn found_rows(
     read: &Arc<dyn Snapshot>,
+    catalog: &Catalog,
     tables: &[LockedTable],
     rows: &mut Rows,
     session: &Session<'_>,
@@ -178,18 +179,21 @@ fn found_rows(
     let added: usize = tables.iter().map(|t| t.key_columns().count()).sum();
     let width = rows.columns.len().saturating_sub(added);
     rows.columns.truncate(width);
+    let mut readers = Vec::with_capacity(tables.len());
+    for locked in tables {
+        // `locked_tables` has checked the privileges.
+        let access = RowAccess::for_caller(&**read, catalog, session, &*locked.table, &[])?;
+        readers.push(access.with_expired().only(Vec::new())?);
+    }
     let mut found = Vec::with_capacity(rows.rows.len());
     for mut values in std::mem::take(&mut rows.rows) {
         let mut rest = values.split_off(width.min(values.len()));
         let (mut keys, mut locks) = (Vec::new(), Vec::new());
-        for locked in tables {
-            let table = &*locked.table;
+        for (locked, reader) in tables.iter().zip(&readers) {
             let others = rest.split_off(locked.key_columns().count().min(rest.len()));
             let values = std::mem::replace(&mut rest, others);
-            let key = found_key(table, owner(table, session), &values);
-            let stored = read.get(&key)?;
-            let version = stored.as_deref().and_then(Version::split);
-            let (version, _) = version.ok_or_else(|| corrupt(table, &key))?;
+            let key = found_key(&locked.table, reader.access.owner(), &values);
+            let version = reader.found(&**read, &key)?.version;
             locks.push(RowLock {
                 key,
                 version,

@@ -11,16 +11,14 @@ use datafusion::logical_expr::Expr as Filter;
 use datafusion::logical_expr::expr::Sort;
 use sql_catalog::answer::{ResultColumn, Rows};
 use sql_catalog::catalog::{Catalog, Found};
-use sql_catalog::expiry::Expiry;
 use sql_catalog::failure::Result;
-use sql_catalog::permissions::Permissions;
 use sql_catalog::session::{Param, Session};
 use sql_catalog::work;
 use sql_functions::values::wire_types;
 use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE};
 use sqlparser::ast::{ObjectName, Query};
 use storage::keys::encoding;
-use storage::{Pair, Snapshot};
+use storage::{Direction, Pair, Snapshot};
 use types::grant::Privilege;
 use types::schema::Table;
 use types::value::{DataType, Value};
@@ -33,9 +31,7 @@ use crate::system::table_names;
 use crate::tables::index_order::Wanted;
 use crate::tables::keys::{TableKeys, compared};
 use crate::tables::ranges;
-use crate::tables::reader::Path;
-use crate::tables::stored_rows::owner;
-use crate::writes::scan::Decoder;
+use crate::tables::row_reader::RowAccess;
 
 /// Maximum number of rows that are read without DataFusion. Reading more takes longer than planning
 /// the query.
@@ -54,7 +50,7 @@ impl QueryEngine {
     ) -> Result<Option<Rows>> {
         self.with_lookup(read, query, session, params, |lookup| {
             let (table, conditions) = (lookup.table, &lookup.selected.conditions);
-            let rows = match conditions::row_keys(table, lookup.owner, conditions) {
+            let rows = match conditions::row_keys(&lookup.access, conditions) {
                 Some(keys) => lookup.by_row_keys(keys)?,
                 // The statement has its own thread, because this lookup took too long on a shared
                 // one, or because the rows are returned piece by piece.
@@ -111,12 +107,11 @@ impl QueryEngine {
         let Some(selected) = plain.selected(&table, params) else {
             return Ok(None);
         };
-        let permissions = Permissions::new(read.as_ref(), &self.catalog, session);
-        permissions.require(&table, &[Privilege::Select])?;
+        let (catalog, select) = (&self.catalog, &[Privilege::Select]);
         answer(&Lookup {
             read: read.as_ref(),
             table: &table,
-            owner: owner(&table, session),
+            access: RowAccess::for_caller(&**read, catalog, session, Arc::clone(&table), select)?,
             selected,
         })
     }
@@ -126,8 +121,7 @@ impl QueryEngine {
 struct Lookup<'a> {
     read: &'a dyn Snapshot,
     table: &'a Arc<Table>,
-    /// The owner of the rows, or None if rows of the table have no owner.
-    owner: Option<&'a str>,
+    access: RowAccess,
     selected: Selected<'a>,
 }
 
@@ -142,7 +136,7 @@ impl Lookup<'_> {
 
     /// Finds the rows by the primary key or by an index, or reads the whole table.
     fn by_any_key(&self, keys: &TableKeys) -> Result<Option<Vec<Vec<Value>>>> {
-        let (table, owner, selected) = (self.table, self.owner, &self.selected);
+        let (table, access, selected) = (self.table, &self.access, &self.selected);
         let filters = selected.conditions.iter().map(Condition::filter);
         let Some(filters) = filters.collect::<Option<Vec<Filter>>>() else {
             return Ok(None);
@@ -161,13 +155,15 @@ impl Lookup<'_> {
                 filters: filters.clone(),
                 limit,
             };
-            if let Some(found) = wanted.path(table, keys, owner) {
-                return self.rows(found.path.rows_in(self.read, table), true);
+            if let Some(found) = wanted.path(access, keys) {
+                let (ranges, direction) = (&found.path.ranges, found.path.direction);
+                return self.rows(access.scan(self.read, ranges, direction), true);
             }
         }
-        let found = ranges::row_ranges(self.read, table, keys, owner, &filters)?;
+        let found = ranges::row_ranges(self.read, access, keys, &filters)?;
+        let pairs = access.scan(self.read, &found.ranges, Direction::Forward);
         match found.ranges.len() <= ROWS_MAX {
-            true => self.rows(Path::rows(found.ranges).rows_in(self.read, table), false),
+            true => self.rows(pairs, false),
             false => Ok(None),
         }
     }
@@ -185,8 +181,8 @@ impl Lookup<'_> {
             order,
             limit,
         } = &self.selected;
-        let decoder = Decoder::of_columns(self.table, self.positions())?;
-        let expiry = Expiry::of(self.read, self.table)?;
+        let reader = self.access.clone().reader(self.read)?;
+        let reader = reader.only(self.positions())?;
         // If the rows come in the right order, the first ones are enough.
         let most = match is_sorted || order.is_empty() {
             true => limit.end(),
@@ -203,10 +199,10 @@ impl Lookup<'_> {
                 return Ok(None);
             }
             work::step(1)?;
-            if expiry.has_expired(&stored) {
+            let Some(row) = reader.visible(&key, &stored) else {
                 continue;
-            }
-            let values = decoder.values(&key, &stored)?;
+            };
+            let (_, values) = reader.values(&row)?;
             if conditions::all_hold(conditions, &values)? {
                 let mut place = Vec::new();
                 for (at, order) in order {

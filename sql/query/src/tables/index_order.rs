@@ -14,7 +14,6 @@ use datafusion::logical_expr::expr::Sort as Term;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, Limit, LogicalPlan, Sort, lit};
 use sql_functions::values::convert;
-use storage::keys::rows;
 use storage::{Direction, KeyRange};
 use types::schema::Table;
 use types::value::Value;
@@ -24,6 +23,7 @@ use super::keys::{IndexKeys, KeyPart, TableKeys, bare, has_sort_key};
 use super::provider::StoredTable;
 use super::ranges::{self, Allowed, Bound};
 use super::reader::{BATCH_ROWS_MAX, OrderedPath, Path};
+use super::row_reader::RowAccess;
 use crate::plan_visitors::transform_plan;
 
 /// The largest LIMIT for which rows are read in the order of a key. For more rows, looking each of
@@ -103,8 +103,8 @@ fn sorted(plan: &LogicalPlan, wanted: Wanted) -> Result<Option<LogicalPlan>> {
             let Some(stored) = provider.downcast_ref::<StoredTable>() else {
                 return Ok(None);
             };
-            let (table, owner) = (&*stored.table, stored.owner.as_deref());
-            let Some(path) = wanted.bare(table)?.path(table, &stored.keys, owner) else {
+            let wanted = wanted.bare(&stored.table)?;
+            let Some(path) = wanted.path(&stored.access, &stored.keys) else {
                 return Ok(None);
             };
             let mut node = node.clone();
@@ -163,21 +163,15 @@ impl Wanted {
         self.map(|expr| bare(expr, table))
     }
 
-    /// Returns the path that reads the rows of `owner` in the wanted order, and few other rows, if
+    /// Returns the path that reads the owner's rows in the wanted order, and few other rows, if
     /// there is one. The expressions must not contain the table's name; see [`bare`].
-    pub fn path(
-        &self,
-        table: &Table,
-        keys: &TableKeys,
-        owner: Option<&str>,
-    ) -> Option<OrderedPath> {
-        let rows_prefix = rows::owner_prefix(table.storage_id(), owner);
+    pub fn path(&self, access: &RowAccess, keys: &TableKeys) -> Option<OrderedPath> {
         let by_rows = Key::new(&keys.primary_key, keys, &self.filters);
         let suits = |filter: &Expr| by_rows.covers(filter) || by_rows.is_better(filter);
         if self.filters.iter().all(suits)
-            && let Some((ranges, direction)) = by_rows.sorted(&rows_prefix, self)
+            && let Some((ranges, direction)) = by_rows.sorted(&access.prefix(), self)
         {
-            return Some(self.ordered(ranges, direction, None, None));
+            return Some(self.ordered(ranges, direction, None));
         }
         let by_index = |index: &IndexKeys| {
             if !implied::all(&index.condition, &self.filters) {
@@ -194,10 +188,10 @@ impl Wanted {
             if !self.filters.iter().all(suits) {
                 return None;
             }
-            let prefix = ranges::entries_prefix(table, index, owner);
+            let prefix = ranges::entries_prefix(access, index);
             let (ranges, direction) = key.sorted(&prefix, self)?;
             let name = Some(index.name.clone());
-            Some(self.ordered(ranges, direction, Some(rows_prefix.clone()), name))
+            Some(self.ordered(ranges, direction, name))
         };
         keys.indexes.iter().find_map(by_index)
     }
@@ -206,14 +200,12 @@ impl Wanted {
         &self,
         ranges: Vec<KeyRange>,
         direction: Direction,
-        entries_of: Option<Vec<u8>>,
         index: Option<String>,
     ) -> OrderedPath {
         OrderedPath {
             path: Path {
                 ranges,
                 direction,
-                entries_of,
                 batch_rows: self.limit.clamp(1, BATCH_ROWS_MAX),
             },
             index,

@@ -21,13 +21,13 @@ use datafusion::physical_plan::{
 };
 use sql_functions::operator_without_expressions;
 use sql_functions::values::convert;
-use storage::keys::rows;
 use storage::{Direction, KeyRange, Snapshot};
 use types::schema::Table;
 
 use super::keys::{TableKeys, bare};
 use super::ranges::{self, RowRanges};
 use super::reader::{OrderedPath, Path, Reader};
+use super::row_reader::RowAccess;
 use super::stored_rows::schema_of;
 use crate::corrections::failure::boxed;
 
@@ -37,7 +37,7 @@ pub struct StoredTable {
     pub(super) read: Arc<dyn Snapshot>,
     pub(super) table: Arc<Table>,
     pub(super) keys: Arc<TableKeys>,
-    pub(super) owner: Option<String>,
+    pub(super) access: RowAccess,
     schema: SchemaRef,
     /// The path of all scans, if the query depends on the order of the rows.
     ordered: Option<OrderedPath>,
@@ -46,30 +46,17 @@ pub struct StoredTable {
 }
 
 impl StoredTable {
-    /// Creates the provider. `owner` is set if and only if the table's rows have owners, as in USER
-    /// and STREAM tables.
-    pub fn new(
-        read: Arc<dyn Snapshot>,
-        table: Arc<Table>,
-        keys: Arc<TableKeys>,
-        owner: Option<String>,
-    ) -> Result<StoredTable> {
-        if table.kind.has_owner() != owner.is_some() {
-            return internal_err!(
-                "the kind of table {} does not match its owner",
-                table.qualified_name()
-            );
-        }
-        let schema = Arc::new(schema_of(&table));
-        Ok(StoredTable {
+    /// Creates the provider.
+    pub fn new(read: Arc<dyn Snapshot>, access: RowAccess, keys: Arc<TableKeys>) -> StoredTable {
+        StoredTable {
             read,
-            table,
+            table: Arc::clone(access.table()),
             keys,
-            owner,
-            schema,
+            schema: Arc::new(schema_of(access.table())),
+            access,
             ordered: None,
             constraints: None,
-        })
+        }
     }
 
     /// Returns the definition of the table.
@@ -99,8 +86,7 @@ impl StoredTable {
 
     /// Returns the keys of all rows that may pass the filters, in ascending order.
     fn path(&self, filters: &[Expr]) -> Result<OrderedPath> {
-        let owner = self.owner.as_deref();
-        let found = ranges::row_ranges(&*self.read, &self.table, &self.keys, owner, filters);
+        let found = ranges::row_ranges(&*self.read, &self.access, &self.keys, filters);
         let RowRanges { ranges, index } = found.map_err(boxed)?;
         Ok(OrderedPath {
             path: Path::rows(ranges),
@@ -111,8 +97,7 @@ impl StoredTable {
 
     /// Returns true if a path contains all rows.
     fn is_whole(&self, path: &Path) -> bool {
-        let prefix = rows::owner_prefix(self.table.storage_id(), self.owner.as_deref());
-        path.ranges == [KeyRange::prefix(&prefix)]
+        path.ranges == [KeyRange::prefix(&self.access.prefix())]
     }
 }
 
@@ -290,12 +275,10 @@ impl TableScan {
     }
 
     fn reader(&self) -> Result<Reader> {
-        let columns = self.projection.iter();
-        let columns = columns.map(|at| self.stored.table.columns[*at].clone());
         Reader::new(
             Arc::clone(&self.stored.read),
-            Arc::clone(&self.stored.table),
-            &columns.collect::<Vec<_>>(),
+            self.stored.access.clone(),
+            self.projection.clone(),
             self.path.path.clone(),
             self.limit,
             Arc::clone(&self.schema),

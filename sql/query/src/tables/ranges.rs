@@ -8,7 +8,6 @@ use std::cmp::Ordering;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Between, InList, Like};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
-use sql_catalog::catalog::versioned;
 use sql_catalog::failure::Result;
 use sql_catalog::work;
 use sql_functions::values::convert;
@@ -16,12 +15,13 @@ use storage::keys::{Kind, encoding, rows};
 use storage::{Direction, KeyRange, Snapshot};
 use types::interval::Interval;
 use types::numeric::Numeric;
-use types::schema::{KeyOrder, Table};
+use types::schema::KeyOrder;
 use types::value::{DataType, Value};
 
 use super::implied;
 use super::keys::{IndexKeys, KeyPart, TableKeys, key_of_result};
 use super::reader::Path;
+use super::row_reader::{RowAccess, row_key_of_entry};
 
 /// Maximum number of key ranges for the filters of a query. Filters that would need more ranges do
 /// not narrow a scan further.
@@ -83,44 +83,41 @@ pub fn leads(keys: &TableKeys, filter: &Expr) -> bool {
     })
 }
 
-/// Returns the keys of every row of `owner` that passes all `filters`. Uses an index unless the
+/// Returns the keys of every row of the owner that passes all `filters`. Uses an index unless the
 /// filters determine the first column of the primary key.
 ///
 /// # Errors
 /// If the storage fails, or the statement takes too long.
 pub fn row_ranges(
     read: &dyn Snapshot,
-    table: &Table,
+    access: &RowAccess,
     keys: &TableKeys,
-    owner: Option<&str>,
     filters: &[Expr],
 ) -> Result<RowRanges> {
     let by_key = all_bounds(&keys.primary_key, filters);
     if let Some(lookup) = lookups(keys, &by_key, filters).pop()
-        && let Some(ranges) = lookup.rows(read, table, owner)?
+        && let Some(ranges) = lookup.rows(read, access)?
     {
         return Ok(RowRanges {
             ranges,
             index: Some(lookup.index.name.clone()),
         });
     }
-    let prefix = rows::owner_prefix(table.storage_id(), owner);
     Ok(RowRanges {
-        ranges: key_ranges(prefix, &keys.primary_key, &by_key),
+        ranges: key_ranges(access.prefix(), &keys.primary_key, &by_key),
         index: None,
     })
 }
 
-/// Returns paths that together have every row of `owner` that passes all `filters`. Each has its
+/// Returns paths that together have every row of the owner that passes all `filters`. Each has its
 /// rows in descending order of their keys, so that the last rows are found without the others.
 ///
 /// # Errors
 /// Those of [`row_ranges`].
 pub fn descending_paths(
     read: &dyn Snapshot,
-    table: &Table,
+    access: &RowAccess,
     keys: &TableKeys,
-    owner: Option<&str>,
     filters: &[Expr],
 ) -> Result<Vec<Path>> {
     let lookups = lookups(keys, &all_bounds(&keys.primary_key, filters), filters);
@@ -128,15 +125,14 @@ pub fn descending_paths(
     let mut best = lookups.iter().filter(|lookup| Some(lookup.rank()) == best);
     let ordered = best.find_map(|lookup| Some((lookup, lookup.descending(&keys.primary_key)?)));
     let Some((lookup, direction)) = ordered else {
-        let found = row_ranges(read, table, keys, owner, filters)?;
+        let found = row_ranges(read, access, keys, filters)?;
         return Ok(vec![Path::rows(found.ranges).reversed()]);
     };
     let path = |range| Path {
         direction,
-        entries_of: Some(rows::owner_prefix(table.storage_id(), owner)),
         ..Path::rows(vec![range])
     };
-    let prefix = entries_prefix(table, lookup.index, owner);
+    let prefix = entries_prefix(access, lookup.index);
     let ranges = key_ranges(prefix, &lookup.index.parts, &lookup.bounds);
     Ok(ranges.into_iter().map(path).collect())
 }
@@ -229,15 +225,10 @@ impl<'a> Lookup<'a> {
 
     /// Finds the rows in the index, and returns a range for each. Returns `None` if there are so
     /// many that reading the whole table is faster.
-    fn rows(
-        &self,
-        read: &dyn Snapshot,
-        table: &Table,
-        owner: Option<&str>,
-    ) -> Result<Option<Vec<KeyRange>>> {
-        let rows_prefix = rows::owner_prefix(table.storage_id(), owner);
+    fn rows(&self, read: &dyn Snapshot, access: &RowAccess) -> Result<Option<Vec<KeyRange>>> {
+        let (table, rows_prefix) = (access.table(), access.prefix());
         let mut found = Vec::new();
-        let prefix = entries_prefix(table, self.index, owner);
+        let prefix = entries_prefix(access, self.index);
         for range in key_ranges(prefix, &self.index.parts, &self.bounds) {
             for pair in read.scan(&range, Direction::Forward) {
                 let (key, stored) = pair?;
@@ -245,9 +236,7 @@ impl<'a> Lookup<'a> {
                     return Ok(None);
                 }
                 work::step(1)?;
-                let (_, primary_key) = versioned(&key, &stored)?;
-                let row = [rows_prefix.as_slice(), primary_key].concat();
-                found.push(KeyRange::only(row));
+                found.push(KeyRange::only(row_key_of_entry(table, &key, &stored)?));
             }
         }
         if found.len() > RANGES_MAX && !has_rows(read, &rows_prefix, found.len() * ROWS_PER_LOOKUP)?
@@ -277,12 +266,12 @@ fn has_rows(read: &dyn Snapshot, prefix: &[u8], count: usize) -> Result<bool> {
 }
 
 /// Returns the prefix of the entries of an index for the rows of one owner.
-pub fn entries_prefix(table: &Table, index: &IndexKeys, owner: Option<&str>) -> Vec<u8> {
+pub fn entries_prefix(access: &RowAccess, index: &IndexKeys) -> Vec<u8> {
     let kind = match index.unique {
         true => Kind::UniqueIndex,
         false => Kind::Index,
     };
-    rows::index_owner_prefix(kind, table.storage_id(), index.id, owner)
+    rows::index_owner_prefix(kind, access.table().storage_id(), index.id, access.owner())
 }
 
 /// Returns ranges of keys that start with `prefix`, followed by values within all `bounds`. They

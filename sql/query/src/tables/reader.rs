@@ -1,25 +1,20 @@
 //! Reads stored rows in batches for DataFusion.
 
+use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::{DataFusionError, Result};
-use sql_catalog::catalog::versioned;
-use sql_catalog::expiry::Expiry;
 use sql_catalog::work;
 use sql_functions::values::convert::ColumnBuilder;
 use sql_functions::values::lists;
-use storage::keys::rows;
-use storage::{Direction, KeyRange, Pair, Snapshot};
-use types::enum_type::{EnumType, add_label};
-use types::ids::{ColumnId, Version};
-use types::row;
-use types::schema::{Column, Table};
-use types::value::{DataType, Value};
+use storage::{Direction, KeyRange, Snapshot};
+use types::value::Value;
 
-use super::stored_rows::{corrupt, is_from_key, missing_value};
+use super::row_reader::{RowAccess, RowReader};
+use super::stored_rows::corrupt;
 
 /// Maximum number of rows in a batch.
 pub const BATCH_ROWS_MAX: usize = 8_192;
@@ -29,24 +24,20 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 /// The keys that a scan reads.
 #[derive(Clone, Debug)]
 pub struct Path {
-    /// The ranges, in the order in which they are read.
+    /// The ranges of rows or of index entries, in the order in which they are read.
     pub ranges: Vec<KeyRange>,
     pub direction: Direction,
-    /// If the ranges contain index entries, this is the prefix of the keys of the rows that they
-    /// refer to. None if the ranges contain the rows themselves.
-    pub entries_of: Option<Vec<u8>>,
     /// Maximum number of rows in the first batch. Each further batch is larger, because a query
     /// that needs so many rows probably needs more.
     pub batch_rows: usize,
 }
 
 impl Path {
-    /// Returns the path that reads these ranges of rows in the order of their keys.
+    /// Returns the path that reads these ranges in the order of their keys.
     pub fn rows(ranges: Vec<KeyRange>) -> Path {
         Path {
             ranges,
             direction: Direction::Forward,
-            entries_of: None,
             batch_rows: BATCH_ROWS_MAX,
         }
     }
@@ -60,39 +51,6 @@ impl Path {
             Direction::Reverse => Direction::Forward,
         };
         path
-    }
-
-    /// Reads the rows on the path, in its order.
-    pub fn rows_in<'a>(
-        &'a self,
-        read: &'a dyn Snapshot,
-        table: &'a Table,
-    ) -> impl Iterator<Item = storage::Result<Pair>> + 'a {
-        let ranges = self.ranges.iter();
-        let found = ranges.flat_map(move |range| read.scan(range, self.direction));
-        found.map(move |found| {
-            let found = found?;
-            match &self.entries_of {
-                Some(prefix) => row_of_entry(read, table, prefix, (&found.0, &found.1)),
-                None => Ok(found),
-            }
-        })
-    }
-}
-
-/// Returns the key and the value of the row that an index entry refers to. `prefix` is the prefix
-/// of the keys of rows.
-fn row_of_entry(
-    read: &dyn Snapshot,
-    table: &Table,
-    prefix: &[u8],
-    (key, stored): (&[u8], &[u8]),
-) -> storage::Result<Pair> {
-    let (_, primary_key) = versioned(key, stored)?;
-    let key = [prefix, primary_key].concat();
-    match read.get(&key)? {
-        Some(stored) => Ok((key, stored)),
-        None => Err(corrupt(table, &key)),
     }
 }
 
@@ -109,19 +67,9 @@ pub struct OrderedPath {
 /// Reads the rows on a path, in order.
 pub struct Reader {
     read: Arc<dyn Snapshot>,
-    table: Arc<Table>,
-    expiry: Expiry,
-    types: Vec<DataType>,
-    /// For each column, its type if that is an enum type.
-    enum_types: Vec<Option<Arc<EnumType>>>,
-    /// For each column, its value in rows that are older than the column.
-    missing: Vec<Value>,
-    /// Positions in the batch of the columns that come from the row's key.
-    from_key_at: Vec<usize>,
-    /// Ids of the other projected columns, in ascending order.
-    wanted_ids: Vec<ColumnId>,
-    /// Position in the batch for each column in `wanted_ids`.
-    wanted_at: Vec<usize>,
+    rows: RowReader,
+    /// Positions in the table of the columns of the batches.
+    projection: Vec<usize>,
     /// The path. The next range to read is last.
     path: Path,
     /// Number of rows that the limit still allows.
@@ -138,36 +86,18 @@ impl Reader {
     /// If the storage fails, or the definition of the table is damaged.
     pub fn new(
         read: Arc<dyn Snapshot>,
-        table: Arc<Table>,
-        columns: &[Column],
+        access: RowAccess,
+        projection: Vec<usize>,
         mut path: Path,
         limit: Option<usize>,
         schema: SchemaRef,
     ) -> Result<Reader> {
         path.ranges.reverse();
-        let mut wanted: Vec<(ColumnId, usize)> = columns
-            .iter()
-            .enumerate()
-            .map(|(at, column)| (column.id, at))
-            .collect();
-        wanted.sort_unstable();
-        let missing: Result<Vec<Value>, _> = columns.iter().map(missing_value).collect();
-        let missing = missing.map_err(|e| {
-            let what = format!("definition of {}: {e}", table.qualified_name());
-            DataFusionError::External(Box::new(storage::Error::Corrupt { what }))
-        })?;
+        let rows = access.reader(&*read).map_err(external)?;
         Ok(Reader {
-            expiry: Expiry::of(&*read, &table).map_err(external)?,
             read,
-            table,
-            types: columns.iter().map(|column| column.data_type).collect(),
-            enum_types: columns.iter().map(|c| c.enum_type.clone()).collect(),
-            missing,
-            from_key_at: (0..columns.len())
-                .filter(|at| is_from_key(&columns[*at]))
-                .collect(),
-            wanted_ids: wanted.iter().map(|(id, _)| *id).collect(),
-            wanted_at: wanted.iter().map(|(_, at)| *at).collect(),
+            rows: rows.only(projection.clone()).map_err(external)?,
+            projection,
             path,
             limit_left: limit.unwrap_or(usize::MAX),
             scanned_bytes: 0,
@@ -177,13 +107,11 @@ impl Reader {
 
     /// Returns the next batch, or None at the end.
     pub fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
+        let columns = &self.rows.access.table().columns;
+        let builder = |at: &usize| ColumnBuilder::new(columns[*at].data_type);
         let mut batch = Batch {
-            builders: self
-                .types
-                .iter()
-                .map(|of| ColumnBuilder::new(*of))
-                .collect(),
-            values: self.missing.clone(),
+            builders: self.projection.iter().map(builder).collect(),
+            values: vec![Value::Null; columns.len()],
             rows: 0,
             bytes: 0,
             rows_max: self.path.batch_rows.min(self.limit_left),
@@ -242,50 +170,21 @@ impl Reader {
         outcome
     }
 
-    /// Adds a row to the batch, unless it has expired. The pair is the row itself or its index
-    /// entry.
+    /// Adds a row to the batch if it is visible. The pair is the row itself or its index entry.
     fn add_found(&self, key: &[u8], stored: &[u8], batch: &mut Batch) -> Result<()> {
-        let Some(prefix) = &self.path.entries_of else {
-            return self.add_row(key, stored, batch);
-        };
-        let row = row_of_entry(&*self.read, &self.table, prefix, (key, stored));
-        let (key, stored) = row.map_err(external)?;
-        self.add_row(&key, &stored, batch)
-    }
-
-    fn add_row(&self, key: &[u8], stored: &[u8], batch: &mut Batch) -> Result<()> {
-        if self.expiry.has_expired(stored) {
+        let (rows, pair) = (&self.rows, (Cow::Borrowed(key), Cow::Borrowed(stored)));
+        let (key, stored) = rows.access.row_at(&*self.read, pair).map_err(external)?;
+        let Some(row) = rows.visible(&key, &stored) else {
             return work::step(1).map_err(|error| DataFusionError::External(Box::new(error)));
-        }
-        self.decode(key, stored, &mut batch.values)?;
-        for (builder, value) in batch.builders.iter_mut().zip(&batch.values) {
+        };
+        rows.decode(&row, &mut batch.values).map_err(external)?;
+        for (builder, at) in batch.builders.iter_mut().zip(&self.projection) {
             builder
-                .push(value)
-                .map_err(|_| external(corrupt(&self.table, key)))?;
+                .push(&batch.values[*at])
+                .map_err(|_| external(corrupt(rows.access.table(), &key)))?;
         }
         batch.rows += 1;
         batch.bytes += stored.len();
-        Ok(())
-    }
-
-    fn decode(&self, key: &[u8], stored: &[u8], values: &mut [Value]) -> Result<()> {
-        let corrupted_row = || external(corrupt(&self.table, key));
-        let (_, row) = Version::split(stored).ok_or_else(corrupted_row)?;
-        values.clone_from_slice(&self.missing);
-        let mut has_labels = true;
-        row::decode_columns(row, &self.wanted_ids, |at, mut value| {
-            let at = self.wanted_at[at];
-            has_labels &= add_label(self.enum_types[at].as_ref(), &mut value);
-            values[at] = value;
-        })
-        .map_err(|_| corrupted_row())?;
-        if !has_labels {
-            return Err(corrupted_row());
-        }
-        for at in &self.from_key_at {
-            let (_, _, row_id) = rows::split_row(key).map_err(|_| corrupted_row())?;
-            values[*at] = Value::Bytes(row_id.to_vec());
-        }
         Ok(())
     }
 }

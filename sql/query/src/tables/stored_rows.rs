@@ -1,12 +1,11 @@
-//! The columns and the owners of stored rows.
+//! Stored rows, with their columns and their owners.
 
 use datafusion::arrow::datatypes::Schema;
 use sql_catalog::session::Session;
 use sql_functions::values::composites::column_of;
 use sql_functions::values::convert;
-use types::enum_type::add_label;
-use types::ids::ColumnId;
-use types::row;
+use storage::keys::rows;
+use types::ids::{ColumnId, Version};
 use types::schema::{Column, Table};
 use types::value::{DataType, Value};
 
@@ -53,22 +52,43 @@ pub fn schema_of(table: &Table) -> Schema {
     Schema::new(table.columns.iter().map(field).collect::<Vec<_>>())
 }
 
-/// Returns the value of a column in rows that do not contain it, because they are older than the
-/// column.
-pub fn missing_value(column: &Column) -> Result<Value, row::MalformedRow> {
-    let Some(field) = &column.missing else {
-        return Ok(Value::Null);
-    };
-    // A row starts with its schema version, which a single field does not have.
-    let row = [&[0; 4], field.as_slice()].concat();
-    let (_, mut value) = row::decode(&row)?
-        .into_iter()
-        .next()
-        .ok_or(row::MalformedRow)?;
-    match add_label(column.enum_type.as_ref(), &mut value) {
-        true => Ok(value),
-        false => Err(row::MalformedRow),
+/// A row in storage.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StoredRow {
+    /// The storage key.
+    pub key: Vec<u8>,
+    /// The version of the last write.
+    pub version: Version,
+    /// The encoded row, without its version.
+    pub row: Vec<u8>,
+    /// The values, in the order of the table's columns.
+    pub values: Vec<Value>,
+}
+
+impl StoredRow {
+    /// Returns the owner of a row of this table, or None if its rows have no owner.
+    pub fn owner(&self, table: &Table) -> storage::Result<Option<String>> {
+        let parts = rows::split_row(&self.key).map_err(|_| corrupt(table, &self.key))?;
+        Ok(parts.1)
     }
+}
+
+/// Limits the size of a [`Chunk`].
+#[derive(Clone, Copy, Debug)]
+pub struct ChunkSize {
+    /// Maximum number of rows.
+    pub rows: usize,
+    /// A chunk ends when its rows have this many bytes in storage. It contains at least one row.
+    pub bytes: usize,
+}
+
+/// Consecutive rows of a table, without those that are hidden.
+#[derive(Debug)]
+pub struct Chunk {
+    /// The rows, in key order.
+    pub rows: Vec<StoredRow>,
+    /// The key of the next row, or None at the end.
+    pub next: Option<Vec<u8>>,
 }
 
 /// Returns the error for a stored row that cannot be decoded.

@@ -7,8 +7,7 @@ use types::cell::to_text;
 use types::schema::{Column, Table, TableKind};
 use types::value::{DataType, Value};
 
-use super::fixture::{Database, alice, column, expr, run, text};
-use crate::writes::scan::{Keep, TargetRows};
+use super::fixture::{Database, column, text};
 
 const INT: DataType = DataType::Int;
 const TEXT: DataType = DataType::Text;
@@ -110,7 +109,6 @@ fn not_in_is_never_true_if_the_list_contains_null() {
     let snapshot = shop.snapshot();
     let bill = shop.engine.catalog().table(&*snapshot, "demo", "bill");
     let bill = bill.expect("memory").expect("the table").record;
-    let session = alice();
     for (condition, count) in [
         ("n NOT IN (SELECT n FROM country)", 0),
         ("n <> ALL (SELECT n FROM country)", 0),
@@ -119,17 +117,8 @@ fn not_in_is_never_true_if_the_list_contains_null() {
         ("n <> ALL (ARRAY[1, NULL])", 0),
         ("n NOT IN (SELECT n FROM country WHERE n IS NOT NULL)", 1),
     ] {
-        let selection = expr(condition);
-        let target = TargetRows {
-            table: &bill,
-            owner: None,
-            selection: Some(&selection),
-            keep: Keep::Keys,
-        };
-        let rows = shop
-            .engine
-            .matching_rows(shop.snapshot(), target, &session, &[]);
-        assert_eq!(run(rows).expect(condition).len(), count, "{condition}");
+        let rows = shop.matching(&bill, Some(condition), &[]);
+        assert_eq!(rows.expect(condition).len(), count, "{condition}");
     }
 }
 

@@ -1,17 +1,14 @@
 //! Constants, expressions over the rows of one table, and the rows that match a condition.
 
-use std::sync::Arc;
-
 use sql_catalog::session::Param;
 use sql_catalog::work;
 use types::ErrorCode;
 use types::schema::TableKind;
 use types::value::{DataType, Value};
 
-use super::fixture::{Database, NOW, alice, chat, column, expr, run, text};
+use super::fixture::{Database, NOW, alice, chat, column, expr, text};
 use crate::writes::eval::CompiledExpr;
 use crate::writes::expressions::Scope;
-use crate::writes::scan::{Keep, TargetRows};
 
 fn constant(database: &Database, sql: &str, params: &[Value]) -> Value {
     database
@@ -346,33 +343,13 @@ fn typed_columns_compare_with_text() {
 fn matching_rows_are_found_for_each_kind_of_condition() {
     let (database, _, messages) = chat();
     let matching = |condition: Option<&str>, params: &[Value]| {
-        let condition = condition.map(expr);
-        run(database.engine.matching_rows(
-            database.snapshot(),
-            TargetRows {
-                table: &Arc::new(messages.clone()),
-                owner: Some("alice"),
-                selection: condition.as_ref(),
-                keep: Keep::Rows,
-            },
-            &alice(),
-            &Param::all(params),
-        ))
-        .map(|rows| {
-            rows.into_iter()
-                .map(|row| {
-                    let stored = database
-                        .snapshot()
-                        .get(&row.key)
-                        .expect("memory")
-                        .expect("row");
-                    let again =
-                        crate::writes::scan::StoredRow::decode(&messages, row.key.clone(), &stored);
-                    assert_eq!(row, again.expect("a row"));
-                    row.values[0].clone()
-                })
-                .collect::<Vec<_>>()
-        })
+        let rows = database.matching(&messages, condition, params);
+        let id = |row: crate::StoredRow| {
+            let stored = [&row.version.to_bytes()[..], &row.row].concat();
+            assert_eq!(database.snapshot().get(&row.key).unwrap(), Some(stored));
+            row.values[0].clone()
+        };
+        rows.map(|rows| rows.into_iter().map(id).collect::<Vec<_>>())
     };
     let ids = |ids: &[i64]| Ok(ids.iter().map(|id| Value::BigInt(*id)).collect::<Vec<_>>());
     assert_eq!(matching(None, &[]), ids(&[1, 2, 3, 4]));

@@ -25,6 +25,7 @@ use types::{Error, ErrorCode};
 
 use crate::engine::QueryEngine;
 use crate::system::{ClusterRow, GroupRow, SystemFacts, TopicOffsetRow};
+use crate::{Keep, RowAccess, StoredRow, TargetRows};
 
 pub const NOW: WallTimeUs = 1_776_513_600_000_000;
 
@@ -255,6 +256,24 @@ impl Database {
         run(self
             .engine
             .query(self.snapshot(), &query(sql), &alice(), &Param::all(params)))
+    }
+
+    /// Returns the rows that an UPDATE of alice with this condition would change.
+    pub fn matching(
+        &self,
+        table: &Table,
+        condition: Option<&str>,
+        params: &[Value],
+    ) -> Result<Vec<StoredRow>, Error> {
+        let (read, table, session) = (self.snapshot(), Arc::new(table.clone()), alice());
+        let access = RowAccess::for_caller(&*read, self.engine.catalog(), &session, table, &[]);
+        let (condition, params) = (condition.map(expr), Param::all(params));
+        let target = TargetRows {
+            access: &access.expect("no privilege is needed"),
+            selection: condition.as_ref(),
+            keep: Keep::Rows,
+        };
+        run(self.engine.matching_rows(read, target, &session, &params))
     }
 
     /// Returns the rows of a query that must succeed.

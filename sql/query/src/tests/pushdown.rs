@@ -1,7 +1,5 @@
 //! Scans read fewer rows if a filter allows it, and return the same results.
 
-use std::sync::Arc;
-
 use proptest::prelude::*;
 use sql_syntax::statement::ExplainOptions;
 use types::interval::Interval;
@@ -10,7 +8,6 @@ use types::schema::{Table, TableKind};
 use types::value::{DataType, Value};
 
 use super::fixture::{Database, column, text};
-use crate::writes::scan::{Keep, TargetRows};
 
 /// Creates a table with every combination of a few values, for each of three owners.
 fn grid() -> (Database, Table) {
@@ -110,18 +107,7 @@ proptest! {
             let planned = database.select_with_datafusion(&pushed, &[]).expect(&pushed);
             assert_eq!(planned.rows, expected, "{pushed}");
             if limit.is_empty() {
-                let condition = super::fixture::expr(&all);
-                let rows = super::fixture::run(database.engine.matching_rows(
-                    database.snapshot(),
-                    TargetRows {
-                        table: &Arc::new(table.clone()),
-                        owner: Some("alice"),
-                        selection: Some(&condition),
-                        keep: Keep::Rows,
-                    },
-                    &super::fixture::alice(),
-                    &[],
-                ));
+                let rows = database.matching(&table, Some(&all), &[]);
                 let mut found: Vec<Value> =
                     rows.expect(&all).into_iter().map(|row| row.values[3].clone()).collect();
                 if descending {

@@ -7,7 +7,6 @@ use types::schema::{AccessLevel, Role, TableKind};
 use types::value::{DataType, Value};
 
 use super::fixture::{Database, chat, column, query, run, session, spawn, text};
-use crate::writes::scan::{Keep, TargetRows};
 
 fn ints(database: &Database, sql: &str) -> Vec<i64> {
     let rows = database.rows(sql);
@@ -288,16 +287,7 @@ fn rows_older_than_a_column_have_its_default() {
         database.rows("SELECT note, level FROM grown WHERE id = 1"),
         [[Value::Null, Value::Int(7)]]
     );
-    let read = database.snapshot();
-    let target = TargetRows {
-        table: &Arc::new(table.clone()),
-        owner: None,
-        selection: None,
-        keep: Keep::Rows,
-    };
-    let all = run(database
-        .engine
-        .matching_rows(read, target, &super::fixture::alice(), &[]));
+    let all = database.matching(&table, None, &[]);
     let all: Vec<Vec<Value>> = all
         .expect("rows")
         .into_iter()

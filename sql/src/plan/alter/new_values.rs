@@ -1,17 +1,13 @@
 //! Computes the values of new columns in existing rows, if each row gets a value of its own.
 
-use std::sync::Arc;
-
-use sql_catalog::catalog::{Found, PROVISIONAL_INDEX};
+use sql_catalog::catalog::Found;
 use sql_catalog::failure::Result;
 use sql_catalog::sequences::ended;
 use sql_catalog::work;
 use sql_functions::values::cast;
-use sql_query::StoredRow;
+use sql_query::{StoredRow, SystemReason};
 use sql_syntax::parse::default_sequences;
 use sql_syntax::statement::{ColumnSequence, SequenceOptions, TableChange};
-use storage::keys::catalog as keys;
-use types::ids::Version;
 use types::row;
 use types::schema::{Column, Table};
 use types::sequence::{Sequence, SequenceOwner};
@@ -147,17 +143,9 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
-    /// Returns a writer for the new definition of the table. The definition is not stored yet, so
-    /// it gets a provisional version. The plan adds no expectation for such a version.
+    /// Returns a writer for the new definition of the table.
     fn writer(&self) -> Result<RowWriter<'a>> {
-        let found = Found {
-            key: keys::table(self.table.id),
-            version: Version {
-                index: PROVISIONAL_INDEX,
-                ordinal: 0,
-            },
-            record: Arc::new(Table::clone(&self.table)),
-        };
-        RowWriter::unchecked(self.context, &found)
+        let found = Found::provisional(Table::clone(&self.table));
+        RowWriter::unchecked(self.context, &found, SystemReason::Job)
     }
 }

@@ -1,0 +1,367 @@
+//! Reads and decodes stored rows for the whole SQL layer; `cargo xtask tidy` refuses other readers.
+//!
+//! A [`RowAccess`] says who reads a table: a caller, or the system for a [`SystemReason`]. Its
+//! [`RowReader`] returns values only for the rows that `RowReader::is_visible` admits.
+
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+
+use sql_catalog::catalog::{Catalog, versioned};
+use sql_catalog::failure::Result;
+use sql_catalog::permissions::Permissions;
+use sql_catalog::session::Session;
+use storage::keys::{Kind, meta, rows};
+use storage::{Direction, KeyRange, Pair, Read};
+use types::enum_type::add_label;
+use types::grant::Privilege;
+use types::ids::{ColumnId, Version, WallTimeUs};
+use types::row::{self, MalformedRow};
+use types::schema::{Column, Table};
+use types::state_time::StateTime;
+use types::value::Value;
+use types::{Error, ErrorCode};
+
+use super::stored_rows::{Chunk, ChunkSize, StoredRow, corrupt, is_from_key, owner};
+
+/// Why the system reads or writes the rows of any owner, without checking rights.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SystemReason {
+    /// A foreign key checks or changes rows. That needs no rights in PostgreSQL either.
+    ForeignKey,
+    /// A new row needs a key that another row may have.
+    UniqueKey,
+    /// DDL, TRUNCATE or DROP USER works on all rows, in the background or at once.
+    Job,
+    /// Rows are removed after their TTL.
+    Expiry,
+    /// Messages with DELIVER AT are scheduled or sent.
+    Schedule,
+    /// The checker judges a state.
+    Check,
+    /// The rows of a backup are copied.
+    Restore,
+}
+
+/// The right to read the rows of one table. It keeps no snapshot.
+#[derive(Clone, Debug)]
+pub struct RowAccess<T = Arc<Table>> {
+    table: T,
+    owner: Option<String>,
+    /// `None` for a caller.
+    reason: Option<SystemReason>,
+}
+
+impl<T: Deref<Target = Table>> RowAccess<T> {
+    /// Opens the rows of the session's user. Returns `PERMISSION_DENIED` if a privilege is missing.
+    pub fn for_caller(
+        read: &dyn Read,
+        catalog: &Catalog,
+        session: &Session<'_>,
+        table: T,
+        privileges: &[Privilege],
+    ) -> Result<Self> {
+        Permissions::new(read, catalog, session).require(&table, privileges)?;
+        Ok(RowAccess {
+            owner: owner(&table, session).map(str::to_owned),
+            table,
+            reason: None,
+        })
+    }
+
+    /// Opens all rows. `owner` only selects the keys of [`RowAccess::prefix`].
+    pub fn for_system(reason: SystemReason, table: T, owner: Option<&str>) -> Self {
+        RowAccess {
+            table,
+            owner: owner.map(str::to_owned),
+            reason: Some(reason),
+        }
+    }
+
+    /// Returns the table.
+    pub fn table(&self) -> &T {
+        &self.table
+    }
+
+    /// Returns the selected owner, or `None` if the rows of the table have no owner.
+    pub fn owner(&self) -> Option<&str> {
+        self.owner.as_deref()
+    }
+
+    /// Returns the prefix of the keys of the owner's rows.
+    pub fn prefix(&self) -> Vec<u8> {
+        rows::owner_prefix(self.table.storage_id(), self.owner())
+    }
+
+    /// Returns the reader for a snapshot. Rows expire by the time that is stored there, and not by
+    /// a clock, so all nodes return the same rows at the same log index.
+    pub fn reader(self, read: &dyn Read) -> storage::Result<RowReader<T>> {
+        let mut reader = self.with_expired();
+        if reader.access.table.ttl_seconds.is_some()
+            && let Some(record) = read.get(&meta::applied())?
+        {
+            let time = StateTime::of_record(&record).map_err(|error| storage::Error::Corrupt {
+                what: format!("cannot decode the time of the state: {error}"),
+            })?;
+            reader.oldest = reader.access.table.oldest_write(time.wall_time);
+        }
+        Ok(reader)
+    }
+
+    /// Returns a reader for which no row expires, such as one for changes or for rows that a query
+    /// has just found.
+    pub fn with_expired(self) -> RowReader<T> {
+        let is_owner = self.owner.is_some() && self.reason.is_none();
+        RowReader {
+            own: if is_owner { Some(self.prefix()) } else { None },
+            access: self,
+            oldest: None,
+            decoder: OnceLock::new(),
+        }
+    }
+
+    /// Returns the encoded rows in ranges of rows or of index entries, including hidden ones.
+    pub(crate) fn scan<'a>(
+        &'a self,
+        read: &'a dyn Read,
+        ranges: &'a [KeyRange],
+        direction: Direction,
+    ) -> impl Iterator<Item = storage::Result<Pair>> {
+        let pairs = ranges.iter().flat_map(move |of| read.scan(of, direction));
+        pairs.map(move |pair| self.row_at(read, pair?))
+    }
+
+    /// Returns the encoded row for a stored pair, which is the row itself or its index entry.
+    pub(crate) fn row_at<B: AsRef<[u8]> + From<Vec<u8>>>(
+        &self,
+        read: &dyn Read,
+        (key, stored): (B, B),
+    ) -> storage::Result<(B, B)> {
+        if Kind::of(key.as_ref()) == Some(Kind::Row) {
+            return Ok((key, stored));
+        }
+        let key = row_key_of_entry(&self.table, key.as_ref(), stored.as_ref())?;
+        let stored = read.get(&key)?.ok_or_else(|| corrupt(&self.table, &key))?;
+        Ok((key.into(), stored.into()))
+    }
+}
+
+/// Returns the key of the row that an index entry refers to.
+pub fn row_key_of_entry(table: &Table, key: &[u8], stored: &[u8]) -> storage::Result<Vec<u8>> {
+    rows::row_of_entry(table, key, versioned(key, stored)?.1).map_err(|_| corrupt(table, key))
+}
+
+/// Returns the first rows of a table from the key `start` on, regardless of their owner. An empty
+/// `start` is before the first row.
+pub fn rows_from(
+    reason: SystemReason,
+    read: &dyn Read,
+    table: &Table,
+    start: &[u8],
+    size: ChunkSize,
+) -> storage::Result<Chunk> {
+    let mut range = KeyRange::prefix(&rows::table_prefix(table.storage_id()));
+    range.start = range.start.max(start.to_vec());
+    let reader = RowAccess::for_system(reason, table, None).reader(read)?;
+    reader.chunk(read, &range, size)
+}
+
+/// Reads the visible rows of one table at one time.
+pub struct RowReader<T = Arc<Table>> {
+    /// The table, and who reads it.
+    pub access: RowAccess<T>,
+    /// The prefix of the keys of the caller's rows, if rows have owners.
+    own: Option<Vec<u8>>,
+    /// Rows that were written before this time have expired.
+    oldest: Option<WallTimeUs>,
+    /// Created for the first row, because an INSERT usually decodes none.
+    decoder: OnceLock<Decoder>,
+}
+
+/// The key and the stored value of a row that [`RowReader::visible`] has admitted.
+pub(crate) struct Visible<'a>(&'a [u8], &'a [u8]);
+
+impl<T: Deref<Target = Table>> RowReader<T> {
+    /// Decides whether a row is visible for a reason, or for the caller if there is none.
+    fn is_visible(&self, reason: Option<SystemReason>, key: &[u8], row: &[u8]) -> bool {
+        let is_own = |own: &Vec<u8>| key.starts_with(own);
+        match reason {
+            None => self.own.as_ref().is_none_or(is_own) && !self.has_expired(row),
+            Some(SystemReason::Check) => true,
+            Some(_) => !self.has_expired(row),
+        }
+    }
+
+    /// Returns true if an encoded row has expired. A damaged row has not, so that decoding it
+    /// reports the damage.
+    pub fn has_expired(&self, row: &[u8]) -> bool {
+        self.oldest
+            .is_some_and(|oldest| matches!(row::written_at(row), Ok(Some(at)) if at < oldest))
+    }
+
+    /// Returns true if this reader would return a row that another one has read.
+    pub fn sees(&self, row: &StoredRow) -> bool {
+        self.is_visible(self.access.reason, &row.key, &row.row)
+    }
+
+    /// Returns the visible row with this primary or unique key.
+    pub fn get(&self, read: &dyn Read, key: &[u8]) -> storage::Result<Option<StoredRow>> {
+        let pair = read.get(key)?.map(|stored| (key.to_vec(), stored));
+        pair.map_or(Ok(None), |pair| self.row(read, pair))
+    }
+
+    /// Returns the row with a key that a query has found in the same snapshot.
+    pub fn found(&self, read: &dyn Read, key: &[u8]) -> Result<StoredRow> {
+        let stored = read.get(key)?;
+        let stored = stored.ok_or_else(|| corrupt(&self.access.table, key))?;
+        let row = self.row(read, (key.to_vec(), stored))?;
+        Ok(row.ok_or_else(|| Error::new(ErrorCode::InternalError, "a query found a hidden row"))?)
+    }
+
+    /// Returns the row for a stored pair, which is the row or its index entry, if it is visible.
+    pub fn row(&self, read: &dyn Read, pair: Pair) -> storage::Result<Option<StoredRow>> {
+        let (key, stored) = self.access.row_at(read, pair)?;
+        let visible = self.visible(&key, &stored);
+        visible.map(|row| self.stored_row(row)).transpose()
+    }
+
+    /// Returns the first visible rows of a range.
+    pub(crate) fn chunk(
+        &self,
+        read: &dyn Read,
+        range: &KeyRange,
+        size: ChunkSize,
+    ) -> storage::Result<Chunk> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        for pair in read.scan(range, Direction::Forward) {
+            let (key, stored) = pair?;
+            if rows.len() == size.rows || bytes >= size.bytes {
+                let next = Some(key);
+                return Ok(Chunk { rows, next });
+            }
+            bytes += stored.len();
+            rows.extend(self.row(read, (key, stored))?);
+        }
+        Ok(Chunk { rows, next: None })
+    }
+
+    /// Returns true if a row has this primary or unique key, even if the caller cannot see it.
+    pub fn is_taken(&self, read: &dyn Read, key: &[u8]) -> storage::Result<bool> {
+        Ok(match self.access.table.ttl_seconds {
+            None => read.get(key)?.is_some(),
+            Some(_) => matches!(self.holder(read, key)?, Some((_, true))),
+        })
+    }
+
+    /// Returns the expired row that must be removed before another one can have this key.
+    pub fn expired(&self, read: &dyn Read, key: &[u8]) -> storage::Result<Option<StoredRow>> {
+        match self.holder(read, key)? {
+            Some(((key, stored), false)) => self.stored_row(Visible(&key, &stored)).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the encoded row with this primary or unique key, and true if it keeps the key.
+    fn holder(&self, read: &dyn Read, key: &[u8]) -> storage::Result<Option<(Pair, bool)>> {
+        let Some(stored) = read.get(key)? else {
+            return Ok(None);
+        };
+        let (key, stored) = self.access.row_at(read, (key.to_vec(), stored))?;
+        let row = stored.get(Version::LEN..).unwrap_or_default();
+        let is_kept = self.is_visible(Some(SystemReason::UniqueKey), &key, row);
+        Ok(Some(((key, stored), is_kept)))
+    }
+
+    /// Admits a stored row, or a row of a change, for decoding if it is visible.
+    pub(crate) fn visible<'a>(&self, key: &'a [u8], stored: &'a [u8]) -> Option<Visible<'a>> {
+        let row = stored.get(Version::LEN..).unwrap_or_default();
+        let is_visible = self.is_visible(self.access.reason, key, row);
+        is_visible.then_some(Visible(key, stored))
+    }
+
+    /// Returns a reader that decodes only the columns at these positions. The others are NULL.
+    pub(crate) fn only(self, positions: Vec<usize>) -> storage::Result<Self> {
+        let decoder = OnceLock::from(Decoder::new(&self.access.table, positions)?);
+        Ok(RowReader { decoder, ..self })
+    }
+
+    fn stored_row(&self, row: Visible<'_>) -> storage::Result<StoredRow> {
+        let (version, values) = self.values(&row)?;
+        Ok(StoredRow {
+            key: row.0.to_vec(),
+            version,
+            row: row.1[Version::LEN..].to_vec(),
+            values,
+        })
+    }
+
+    /// Returns the version of a row, and its values in the order of the table's columns.
+    pub(crate) fn values(&self, row: &Visible<'_>) -> storage::Result<(Version, Vec<Value>)> {
+        let mut values = vec![Value::Null; self.access.table.columns.len()];
+        Ok((self.decode(row, &mut values)?, values))
+    }
+
+    /// Same as [`RowReader::values`], but replaces the values of an earlier row.
+    pub(crate) fn decode(&self, row: &Visible<'_>, into: &mut [Value]) -> storage::Result<Version> {
+        let table: &Table = &self.access.table;
+        let decoder = match self.decoder.get() {
+            Some(decoder) => decoder,
+            None => {
+                let all = Decoder::new(table, (0..table.columns.len()).collect())?;
+                self.decoder.get_or_init(|| all)
+            }
+        };
+        let version = decoder.decode(table, row, into);
+        version.ok_or_else(|| corrupt(table, row.0))
+    }
+}
+
+/// Decodes some columns of rows.
+struct Decoder {
+    /// Ids of the columns, in ascending order.
+    ids: Vec<ColumnId>,
+    /// For each id, the position of the column, and its value in rows that are older than it.
+    columns: Vec<(usize, Value)>,
+}
+
+impl Decoder {
+    fn new(table: &Table, mut positions: Vec<usize>) -> storage::Result<Decoder> {
+        positions.sort_unstable_by_key(|at| table.columns[*at].id);
+        positions.dedup();
+        let column = |at: &usize| missing_value(&table.columns[*at]).map(|value| (*at, value));
+        let columns: Result<Vec<_>, _> = positions.iter().map(column).collect();
+        Ok(Decoder {
+            ids: positions.iter().map(|at| table.columns[*at].id).collect(),
+            columns: columns.map_err(|e| storage::Error::Corrupt {
+                what: format!("definition of {}: {e}", table.qualified_name()),
+            })?,
+        })
+    }
+
+    /// Returns the version of the row, or `None` if the row is damaged.
+    fn decode(&self, table: &Table, row: &Visible<'_>, values: &mut [Value]) -> Option<Version> {
+        let (version, fields) = Version::split(row.1)?;
+        for (at, missing) in &self.columns {
+            values[*at] = match is_from_key(&table.columns[*at]) {
+                true => Value::Bytes(rows::split_row(row.0).ok()?.2.to_vec()),
+                false => missing.clone(),
+            };
+        }
+        let mut has_labels = true;
+        let decoded = row::decode_columns(fields, &self.ids, |at, mut value| {
+            let at = self.columns[at].0;
+            has_labels &= add_label(table.columns[at].enum_type.as_ref(), &mut value);
+            values[at] = value;
+        });
+        (decoded.is_ok() && has_labels).then_some(version)
+    }
+}
+
+/// Returns the value of a column in rows that are older than the column.
+fn missing_value(column: &Column) -> Result<Value, MalformedRow> {
+    let Some(field) = &column.missing else {
+        return Ok(Value::Null);
+    };
+    let (_, mut value) = row::decode_field(field)?;
+    let has_label = add_label(column.enum_type.as_ref(), &mut value);
+    has_label.then_some(value).ok_or(MalformedRow)
+}

@@ -20,7 +20,7 @@ const NOW_OFF_MAX_S: u64 = 20;
 /// Longest time until retention has run. It runs every second, but a busy machine may be late.
 const SOON: Duration = Duration::from_secs(40);
 
-async fn cluster_with_clocks(nodes: usize) -> Cluster {
+pub async fn cluster_with_clocks(nodes: usize) -> Cluster {
     let mut cluster = Cluster::describe(nodes, &[]);
     cluster.give_clocks();
     cluster.bootstrap().await;
@@ -28,7 +28,7 @@ async fn cluster_with_clocks(nodes: usize) -> Cluster {
 }
 
 /// Returns the difference between `NOW()` on a node and this machine's clock, in seconds.
-async fn now_is_off(root: &User, url: &str) -> u64 {
+pub async fn now_is_off(root: &User, url: &str) -> u64 {
     let sql = "SELECT date_part('epoch', NOW()) AS now";
     let reply = root.sql_on(url, sql, &[]).await;
     let now = reply.rows()[0]["now"].as_f64().unwrap();

@@ -28,12 +28,12 @@ async fn notes(nodes: usize) -> (Cluster, User, User) {
     (cluster, root, ann)
 }
 
-async fn open(user: &User, path: &str) -> Events {
+pub async fn open(user: &User, path: &str) -> Events {
     user.follow(user.api().next_url(), path, "").await
 }
 
 /// Reads the next events, which must have these names and, after a blank, these ids of rows.
-async fn expect(events: &mut Events, expected: &[&str]) -> Vec<Event> {
+pub async fn expect(events: &mut Events, expected: &[&str]) -> Vec<Event> {
     let read = events.take(expected.len()).await;
     let brief = |event: &Event| match &event.data["row"]["id"] {
         Value::Null => event.name.clone(),

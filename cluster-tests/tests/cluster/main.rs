@@ -40,6 +40,7 @@ mod files;
 mod first_run;
 mod group_rules;
 mod groups;
+mod hidden_rows;
 mod history;
 mod hostile;
 mod hot_rows;

@@ -22,7 +22,8 @@ use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::batch::StatementBatch;
-use super::{Fragment, invalid, render};
+use super::values::render;
+use super::{Fragment, invalid};
 use crate::call::CallFailure;
 use crate::consensus::View;
 use crate::topics::{

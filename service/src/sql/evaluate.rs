@@ -14,7 +14,8 @@ use types::value::Value;
 use types::{Error, ErrorCode, Result};
 
 use super::planning::StatementSession;
-use super::{SqlService, catch_panic, render};
+use super::values::render;
+use super::{SqlService, catch_panic};
 
 /// A statement and the inputs of its evaluation.
 pub(super) struct Evaluation<'a> {

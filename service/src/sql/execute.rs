@@ -11,7 +11,8 @@ use types::{ErrorCode, Result, SqlState};
 
 use super::batch::StatementBatch;
 use super::planning::RequestState;
-use super::{BoundStatement, SqlService, invalid, params};
+use super::values::params;
+use super::{BoundStatement, SqlService, invalid};
 use crate::call::{Call, CallFailure};
 use crate::files;
 use crate::handler::{

@@ -5,6 +5,10 @@
 //! waits: apply checks that the rows of a transaction are unchanged. An advisory lock belongs to a
 //! transaction or a session, and both can only write while this node leads in the same term.
 
+mod advisory;
+pub(super) mod hold_session;
+mod row_locks;
+pub(super) mod sessions;
 mod writers;
 
 use std::collections::{HashMap, HashSet};

@@ -8,36 +8,20 @@
 //! account and passes the statement to the planner.
 
 mod activity;
-mod advisory;
-mod background;
 mod batch;
-mod bound;
-mod changes;
 mod consume;
-mod contention;
 mod describe;
 mod evaluate;
 mod execute;
-mod hold_session;
 mod hold_temporary;
 mod inspect;
-mod json_arrays;
 mod locks;
 mod open;
-mod params;
 mod planning;
-mod prediction;
-mod render;
-mod rounds;
-mod row_locks;
-mod sessions;
-mod spills;
 mod streamed;
 mod temporary;
 mod threads;
-mod transaction;
-mod turns;
-mod workers;
+mod values;
 mod write;
 
 use std::panic::AssertUnwindSafe;
@@ -52,12 +36,12 @@ use types::schema::User;
 use types::{Error, ErrorCode, Result};
 
 use self::activity::Activity;
-use self::contention::Contention;
 use self::locks::Locks;
+use self::locks::sessions::LockSessions;
 use self::open::OpenTransactions;
-pub use self::render::result as rendered;
-use self::sessions::LockSessions;
 pub(crate) use self::threads::StatementThreads;
+pub use self::values::render::result as rendered;
+use self::write::contention::Contention;
 use super::access::Accounts;
 use super::call::Caller;
 use super::consensus::{Consensus, View};
@@ -65,18 +49,18 @@ use super::jobs::JobService;
 use super::topics::TopicService;
 use crate::counters::Metrics;
 
-pub use self::bound::BoundStatement;
 pub use self::describe::{Describe, DescribeRequest, Described};
 pub use self::execute::Sql;
-pub use self::hold_session::{HoldSession, HoldSessionRequest, SessionHeld, SessionStep};
 pub use self::hold_temporary::{HoldTemporary, HoldTemporaryRequest, TemporaryHeld};
 pub(crate) use self::inspect::{Inspect, Inspection, Inspector};
+pub use self::locks::hold_session::{HoldSession, HoldSessionRequest, SessionHeld, SessionStep};
+pub use self::locks::sessions::locks_lost;
 pub use self::open::{BeginLoad, BeginTransaction, LoadRequest};
 pub(crate) use self::planning::{Planning, RequestState};
-pub use self::sessions::locks_lost;
-pub(crate) use self::spills::Spills;
 pub use self::streamed::{ResultPart, ResultStream, RowsRequest};
 pub use self::temporary::TemporarySessions;
+pub use self::values::bound::BoundStatement;
+pub(crate) use self::write::spills::Spills;
 
 /// Runs SQL statements.
 pub struct SqlService {

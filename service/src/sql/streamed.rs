@@ -19,12 +19,12 @@ use types::ids::LogIndex;
 use types::limits::{RESULT_PART_BYTES, RESULT_STALL_MAX_MS, RESULT_STREAM_MAX_MS};
 use types::{Error, ErrorCode, Result};
 
-use super::activity;
-use super::bound::JsonArray;
 use super::execute::Sql;
 use super::planning::{RequestState, StatementSession};
 use super::threads::Running;
-use super::{BoundStatement, SqlService, catch_panic, invalid, params};
+use super::values::bound::JsonArray;
+use super::values::params;
+use super::{BoundStatement, SqlService, activity, catch_panic, invalid};
 use crate::call::Call;
 use crate::consensus::{Consensus, stopping};
 use crate::counters::Metrics;

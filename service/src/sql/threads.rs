@@ -4,6 +4,9 @@
 //! whatever a statement does. A statement that runs for long gets a lower priority. The thread of a
 //! short one can run the next statement (`workers.rs`).
 
+mod turns;
+mod workers;
+
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,8 +17,8 @@ use sql::shares::Shares;
 use tokio::sync::oneshot;
 use types::{Error, ErrorCode, Result, limits};
 
-use super::turns::{Bounds, Turns};
-use super::workers::Workers;
+use self::turns::{Bounds, Turns};
+use self::workers::Workers;
 use crate::consensus::too_late;
 
 /// Niceness of a thread whose statement runs for long. It gets about a quarter of a processor while

@@ -1,5 +1,13 @@
 //! Writes: planned on the leader's state, proposed, and planned again if the state has changed.
 
+mod background;
+pub(super) mod changes;
+pub(super) mod contention;
+mod prediction;
+mod rounds;
+pub(super) mod spills;
+mod transaction;
+
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -18,14 +26,14 @@ use types::limits::{IDEMPOTENCY_ANSWER_MAX_BYTES, REPLAN_MAX};
 use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection, Replayed};
 use types::{Error, ErrorCode, Result};
 
+use self::changes::UnitChanges;
+use self::contention::Turn;
+use self::prediction::{Conditions, Prediction};
 use super::batch::StatementBatch;
-use super::changes::UnitChanges;
-use super::contention::Turn;
 use super::evaluate::{Evaluated, Evaluation};
 use super::locks::Written;
 use super::planning::StatementSession;
-use super::prediction::{Conditions, Prediction};
-use super::render::{self, ReceiptRange};
+use super::values::render::{self, ReceiptRange};
 use super::{Fragment, SqlService};
 use crate::call::{CallFailure, key_reused};
 use crate::consensus::View;

@@ -17,8 +17,8 @@ use storage::{Read, Snapshot};
 use types::schema::{Namespace, Role, Table, Topic};
 use types::{Error, ErrorCode, SqlState};
 
-use super::changes::ChangedRows;
 use super::prepared::PreparedTables;
+use super::rows::changes::ChangedRows;
 
 /// Plans statements. Its methods take the snapshot to plan on. Each node has one planner, and its
 /// clones share all state.
@@ -28,7 +28,7 @@ pub struct Planner {
     pub(super) inject: Inject,
     pub(super) prepared: Erased<PreparedTables>,
     pub(super) sequences: Arc<SequenceCounters>,
-    /// Number of temporary tables that were planned, see [`super::temporary::table_id`].
+    /// Number of temporary tables that were planned, see [`super::schema::temporary::table_id`].
     pub(super) temporary_tables: Arc<AtomicU32>,
     /// The part of a WITH statement for which the planner was made.
     pub(super) part: Option<Arc<Part>>,

@@ -27,10 +27,10 @@ use types::schema::{Column, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
+use super::accounts::execute_as::highest_param;
 use super::context::{Context, Planner, may_act_as};
-use super::execute_as::highest_param;
-use super::with::{self, Step};
-use super::{delete, insert, insert_returning, merge, update, view_writes};
+use super::writes::with::{self, Step};
+use super::writes::{delete, insert, insert_returning, merge, update, view_writes};
 
 /// The parameters and the result of a statement.
 #[derive(Clone, Debug, Default, PartialEq)]

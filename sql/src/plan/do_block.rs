@@ -14,7 +14,7 @@ use types::{Error, ErrorCode, SqlState};
 
 use super::context::Context;
 use super::draft::Plan;
-use super::references::Enforcer;
+use super::rows::references::Enforcer;
 
 pub(super) async fn plan(context: &Context<'_>, block: &DoBlock) -> Result<Plan> {
     let is_ignored = |error: &Error| {

@@ -22,7 +22,7 @@ use types::temporary::is_temporary;
 use types::value::Value;
 use types::{Error, ErrorCode};
 
-use super::deferred::{CheckTimeChange, DeferredReference};
+use super::transaction::deferred::{CheckTimeChange, DeferredReference};
 
 /// The size of the largest plan, in bytes. Tests reach it with less data.
 pub(super) const MAX_BYTES: usize = PLAN_MAX_BYTES / if cfg!(test) { 16 } else { 1 };

@@ -15,9 +15,9 @@ use types::schema::Table;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
-use super::assignments::check_kind;
 use super::context::Context;
-use super::view_writes;
+use super::writes::assignments::check_kind;
+use super::writes::view_writes;
 
 /// Returns the plan of a statement without executing it. The caller needs the permission to write.
 pub(super) async fn answer(

@@ -4,11 +4,16 @@
 //! index or column of the job in the table's record. Writes expect the table's record to be
 //! unchanged, so every later write maintains the index or refuses NULL. The job therefore only
 //! needs to process the rows that existed before. Each step processes some of them, in the order of
-//! their keys ([`super::job_steps`]). The last step removes the mark, or removes the index if a row
+//! their keys ([`self::job_steps`]). The last step removes the mark, or removes the index if a row
 //! violates it.
 //!
 //! Dropping the index, the column or the table also deletes the job's record. Steps expect that
 //! record to be unchanged, so no step of a dropped job is applied.
+
+pub(super) mod expiry;
+pub(super) mod job_steps;
+pub(super) mod rewrite;
+pub(super) mod whole;
 
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;

@@ -7,99 +7,25 @@
 //!
 //! This file passes each statement to the file of its family. Files that several families use, such
 //! as `context.rs`, `draft.rs`, `rows.rs` and `jobs.rs`, do not depend on the files of the
-//! families.
+//! families. `sql/WRITES.md` lists the folders.
 
-mod alias;
-mod alter;
-mod assignments;
-mod backfill;
-mod changes;
-mod column_sequences;
-mod columns;
-mod comments;
-mod composite_types;
-mod constraints;
+mod accounts;
 mod context;
-mod conversions;
-mod create_as;
-mod current_grants;
-mod deferred;
-mod delete;
-mod dependents;
 mod describe;
 mod do_block;
-mod domains;
 mod draft;
-mod dropped_sources;
-mod due_messages;
-mod edits;
-mod enum_types;
-mod events;
-mod execute_as;
 mod expected;
-mod expiry;
 mod explain;
-mod expressions;
-mod files;
-mod foreign_keys;
-mod grants;
-mod groups;
-mod hidden_rows;
-mod holders;
-mod index_entries;
-mod indexes;
-mod insert;
-mod insert_returning;
-mod isolation;
-mod job_steps;
 mod jobs;
-mod joined;
-mod likes;
-mod loaded_rows;
-mod loads;
-mod lock_table;
-mod locking;
-mod merge;
-mod namespaces;
-mod owned;
-mod owner;
+mod messages;
 mod prepared;
-mod publish;
-mod queues;
-mod read_set;
-mod redrive;
-mod references;
-mod reindex;
-mod released_keys;
-mod reshaped;
-mod returning;
-mod retype;
-mod rewrite;
-mod rounds;
-mod routes;
-mod row_rules;
 mod rows;
-mod schedules;
-mod sequences;
-mod set_constraints;
+mod schema;
 mod show;
-mod subqueries;
-mod tables;
-mod temporary;
-mod topics;
 mod transaction;
-mod truncate;
-mod type_cascade;
-mod type_texts;
-mod type_users;
 mod unchanged;
-mod update;
-mod upsert;
-mod users;
-mod view_writes;
-mod views;
-mod whole;
-mod with;
+mod user_types;
+mod writes;
 
 #[cfg(test)]
 mod tests;
@@ -117,25 +43,33 @@ use storage::{Read, Snapshot};
 use types::command::Command;
 use types::{Error, ErrorCode};
 
+pub use self::accounts::current_grants::CurrentGrants;
+use self::accounts::{execute_as, grants, users};
 pub use self::context::Planner;
 use self::context::{Context, may_act_as};
-pub use self::current_grants::CurrentGrants;
-pub use self::deferred::DeferredReference;
 pub use self::describe::{Description, GivenType};
 pub use self::draft::Plan;
-pub use self::due_messages::{DueMessages, DueSearch};
 use self::expected::Lookups;
-pub use self::expiry::{ExpirySearch, NextExpiry};
-pub use self::insert::steps_min;
-pub use self::isolation::default_isolation;
-pub use self::job_steps::{JobPlan, ReadAhead, StepInput};
+pub use self::jobs::expiry::{ExpirySearch, NextExpiry};
+pub use self::jobs::job_steps::{JobPlan, ReadAhead, StepInput};
 pub use self::jobs::{attach_request, job_answer};
-pub use self::loaded_rows::LoadedRows;
-pub use self::loads::{Ahead, Load};
-pub use self::references::CheckedReferences;
-use self::returning::shows_query;
-pub(crate) use self::row_rules::RowRules;
+pub use self::messages::due_messages::{DueMessages, DueSearch};
+use self::messages::{groups, publish, queues, redrive, routes, topics};
+pub use self::rows::references::CheckedReferences;
+pub(crate) use self::rows::row_rules::RowRules;
+use self::schema::{
+    alter, comments, create_as, indexes, namespaces, reindex, sequences, tables, views,
+};
+pub use self::transaction::deferred::DeferredReference;
+pub use self::transaction::isolation::default_isolation;
+pub use self::transaction::loaded_rows::LoadedRows;
+pub use self::transaction::loads::{Ahead, Load};
 pub use self::transaction::{Mark, Spill, SpillSpace, Transaction, after_rollback, overlay};
+use self::transaction::{isolation, lock_table, locking, set_constraints};
+use self::user_types::{composite_types, domains, enum_types, type_cascade};
+pub use self::writes::insert::steps_min;
+use self::writes::returning::shows_query;
+use self::writes::{delete, insert, joined, merge, truncate, update, with};
 
 impl Planner {
     /// Plans a statement that writes.

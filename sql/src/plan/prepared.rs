@@ -13,7 +13,7 @@ use types::ids::{TableId, Version};
 use types::schema::Table;
 use types::value::Value;
 
-use super::index_entries::{IndexEntry, IndexedRow, PreparedIndex};
+use super::rows::index_entries::{IndexEntry, IndexedRow, PreparedIndex};
 
 /// Maximum number of cached tables.
 const TABLES_MAX: usize = 10_000;

@@ -4,6 +4,14 @@
 //! order of the rows, because all ids are unique afterwards. The plan therefore first deletes the
 //! keys that rows no longer have, and then puts every new row, in order.
 
+pub(super) mod changes;
+mod files;
+mod hidden_rows;
+mod holders;
+pub(super) mod index_entries;
+pub(super) mod references;
+pub(super) mod row_rules;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -25,14 +33,13 @@ use types::schema::{Column, DefaultExpr, Route, RowOp, Table};
 use types::value::Value;
 use types::{Error, ErrorCode, row};
 
-use super::changes::{RowChange, check_key, key_detail, too_many_rows, unique_violation};
-use super::columns::compile_default;
+use self::changes::{RowChange, check_key, key_detail, too_many_rows, unique_violation};
+use self::index_entries::{IndexEntry, IndexedRow, owner_and_row};
 use super::context::{Context, failed};
 use super::draft::{Draft, within_plan};
-use super::expressions::{compile_for_session, prepared};
-use super::files;
-use super::index_entries::{IndexEntry, IndexedRow, owner_and_row};
 use super::prepared::Prepared;
+use super::schema::columns::compile_default;
+use super::schema::expressions::{compile_for_session, prepared};
 
 /// Plans changes of the rows of one table.
 pub(super) struct RowWriter<'a> {

@@ -18,7 +18,7 @@ use types::value::{DataType, Value};
 use types::{Error, ErrorCode, SqlState};
 
 use super::context::{Context, failed, no_column, no_namespace, not_found};
-use super::{column_sequences, indexes, owner};
+use super::schema::{column_sequences, indexes, owner};
 
 pub(super) fn answer(context: &Context<'_>, statement: &Statement) -> Result<Answer> {
     match statement {

@@ -1,7 +1,16 @@
 //! Combines the plans of a transaction (BEGIN … COMMIT) into one envelope. Each statement is
 //! planned on the state that the statements before it would leave.
 
+pub(super) mod deferred;
+pub(super) mod isolation;
+pub(super) mod loaded_rows;
+pub(super) mod loads;
+pub(super) mod lock_table;
+pub(super) mod locking;
+mod read_set;
 mod reads;
+mod reshaped;
+pub(super) mod set_constraints;
 mod spill;
 
 use std::collections::BTreeSet;
@@ -20,11 +29,11 @@ use types::limits::DEFERRED_REFERENCES_MAX;
 use types::schema::CheckTime;
 use types::{Error, ErrorCode};
 
+use self::deferred::{CheckTimes, DeferredReference};
+use self::read_set::ReadSet;
+use self::reshaped::Reshaped;
 pub use self::spill::{Spill, SpillSpace};
-use super::deferred::{CheckTimes, DeferredReference};
 use super::draft::Plan;
-use super::read_set::ReadSet;
-use super::reshaped::{self, Reshaped};
 use super::unchanged::{key_unchanged, prefix_unchanged};
 
 /// The plans of a transaction so far. A single statement is a transaction too.

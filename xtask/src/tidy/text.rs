@@ -32,7 +32,7 @@ const ROW_READER: &str = "sql/query/src/tables/row_reader.rs";
 /// Names that lead to the values of stored rows past a caller's `RowAccess`, each with the starts
 /// of the other paths that may use it. `rewrite.rs` decodes parameters, and the sweep ids of files.
 const ROW_DOORS: &[(&str, &[&str])] = &[
-    ("row::decode", &["sql/src/plan/rewrite.rs", SWEEP]),
+    ("row::decode", &["sql/src/plan/jobs/rewrite.rs", SWEEP]),
     ("decode_columns", &[SWEEP]),
     ("row::{", &[SWEEP]),
     ("row::*", &[]),

@@ -1,5 +1,5 @@
 //! Writes the rows of COPY … WITH (FREEZE) to the log before their transaction commits. So there
-//! can be more rows than fit into one log entry. `sql/src/plan/loads.rs` explains how.
+//! can be more rows than fit into one log entry. `sql/src/plan/transaction/loads.rs` explains how.
 
 use std::sync::Arc;
 

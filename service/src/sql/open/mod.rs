@@ -42,9 +42,9 @@ use crate::call::{Call, Caller};
 use crate::consensus::{Consensus, View, too_late};
 use crate::share::{Share, Shares};
 use crate::sql::activity::pid_of;
-use crate::sql::changes::TakesRounds;
 use crate::sql::locks::{LockMark, Locks, OwnedLocks};
-use crate::sql::spills::Spills;
+use crate::sql::write::changes::TakesRounds;
+use crate::sql::write::spills::Spills;
 
 /// Interval at which a request checks whether a cancelled statement still reads the state.
 const CANCELLED_CHECK_INTERVAL: Duration = Duration::from_millis(1);

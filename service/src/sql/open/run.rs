@@ -17,11 +17,12 @@ use types::{Error, ErrorCode, Result, SqlState};
 use super::{Held, OpenTransaction, not_open};
 use crate::call::CallFailure;
 use crate::consensus::{View, too_late};
+use crate::sql::Fragment;
 use crate::sql::batch::StatementBatch;
 use crate::sql::evaluate::Evaluated;
 use crate::sql::planning::StatementSession;
+use crate::sql::values::render;
 use crate::sql::write::{after_rollback, appended};
-use crate::sql::{Fragment, render};
 
 /// PostgreSQL's text for statements after an error (SQLSTATE 25P02).
 const ABORTED: &str =

@@ -12,7 +12,7 @@ use types::ids::TableId;
 
 use super::Transaction;
 use crate::plan::draft::Plan;
-use crate::plan::read_set::ReadSet;
+use crate::plan::transaction::read_set::ReadSet;
 use crate::plan::unchanged::table_unchanged;
 
 /// Storage ids of tables, each with the state after which nobody else may write to it.

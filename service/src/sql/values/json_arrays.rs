@@ -1,0 +1,102 @@
+//! Decides whether an array in the parameters of an HTTP request is an SQL array or a JSON value.
+//! Only the statement tells: `[]` is `{}` as an SQL array, which is an object for a JSON column.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use sql::{Param, Statement};
+use types::value::{DataType, Value};
+
+use super::bound::JsonArray;
+use crate::call::{Call, CallFailure};
+use crate::consensus::View;
+use crate::sql::batch::StatementBatch;
+use crate::sql::describe::DescribeRequest;
+use crate::sql::planning::StatementSession;
+use crate::sql::{BoundStatement, SqlService};
+
+impl JsonArray {
+    /// Returns the array as a parameter in the place of a JSON value.
+    pub(in crate::sql) fn as_json(&self) -> Param {
+        Value::Text(self.json.to_string()).into()
+    }
+}
+
+impl SqlService {
+    /// Returns those of a statement's arrays that stand in the place of JSON values.
+    pub(in crate::sql) async fn json_among<'a>(
+        &self,
+        (statement, arrays): (&Statement, &'a [JsonArray]),
+        (view, session): (&View, StatementSession),
+        call: &Call,
+    ) -> Vec<&'a JsonArray> {
+        // Describing a query can take longer than running it, and `id = ANY ($1)` needs no types.
+        let known = match statement {
+            Statement::Select(query) => sql::query::params::arrays(query),
+            _ => Vec::new(),
+        };
+        if arrays.iter().all(|array| known.contains(&array.param)) {
+            return Vec::new();
+        }
+        let (asked, statement) = (DescribeRequest::default(), [statement.clone()].into());
+        let described = self.plan_description(view, session, &asked, call, &statement);
+        // The statement reports its errors when it runs.
+        let described = described.await.unwrap_or_default();
+        let is_json = |array: &&JsonArray| {
+            described.params.get(array.param) == Some(&DataType::Json)
+                && !described.array_params.contains(&array.param)
+        };
+        arrays.iter().filter(is_json).collect()
+    }
+}
+
+impl<'a> StatementBatch<'a> {
+    /// Returns the request with JSON texts for the arrays that stand in the place of JSON values.
+    pub(in crate::sql) async fn with_json_arrays(
+        &mut self,
+        given: &'a BoundStatement,
+    ) -> Result<Cow<'a, BoundStatement>, CallFailure> {
+        let (view, session) = self.first_state().await?;
+        let mut request = Cow::Borrowed(given);
+        for arrays in given.arrays.chunk_by(|a, b| a.statement == b.statement) {
+            let at = arrays[0].statement;
+            let Some(statement) = self.statements.get(at) else {
+                continue;
+            };
+            let mut session = session.clone();
+            for earlier in &self.statements[..at] {
+                if let Statement::Use(namespace) = earlier {
+                    session.namespace = Some(namespace.clone());
+                }
+            }
+            let found = self
+                .service
+                .json_among((statement, arrays), (&view, session), self.call);
+            for array in found.await {
+                request.to_mut().params_of_mut(at)[array.param] = array.as_json();
+            }
+        }
+        Ok(request)
+    }
+
+    /// Returns the state and the session with which the first statement will run.
+    async fn first_state(&mut self) -> Result<(View, StatementSession), CallFailure> {
+        let consensus = &self.service.consensus;
+        let current = match self.open.is_none() && self.statements.iter().all(Statement::is_read) {
+            true => self.view().await?,
+            false => consensus.planning_view_for(self.call).await?.0,
+        };
+        let Some(open) = self.open.as_deref().and_then(Option::as_ref) else {
+            let session = self.session(&current)?;
+            return Ok((current, session));
+        };
+        let session = self.session_in(open, &current)?;
+        // Without a snapshot, the transaction has no changes and will see the latest state.
+        if !open.has_snapshot {
+            return Ok((current, session));
+        }
+        open.grants.update(Arc::clone(&current.state));
+        let (index, state) = (open.index, open.state());
+        Ok((View { index, state }, session))
+    }
+}

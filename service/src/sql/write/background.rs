@@ -1,0 +1,88 @@
+//! Statements that start background jobs, and statements that must wait for one.
+
+use std::time::Instant;
+
+use sql::Statement;
+use types::Result;
+use types::ids::{JobId, LogIndex, WallTimeUs};
+
+use super::contention::Turn;
+use super::{Planned, Unit, Unplanned};
+use crate::consensus::View;
+use crate::sql::batch::StatementBatch;
+use crate::sql::values::render;
+
+impl StatementBatch<'_> {
+    /// Waits for the background job that must end before `unit` can be planned. Returns false if
+    /// there is none. `view` is the state that the unit was planned on.
+    pub(super) async fn wait_for_job(
+        &self,
+        unit: &Unit<'_>,
+        (view, planned): (&View, &Result<Planned, Unplanned>),
+        last: usize,
+        turn: &mut Option<Turn<'_>>,
+    ) -> Result<bool> {
+        let jobs = &self.service.jobs;
+        let starts_job = |statement: &Statement| {
+            matches!(
+                statement,
+                Statement::CreateIndex(_)
+                    | Statement::AlterTable(_)
+                    | Statement::AddSource(_)
+                    | Statement::Do(_)
+            )
+        };
+        // An earlier attempt of this request may have started a job. The new plan is then wrong: it
+        // finds that the index exists, or creates another one under another name.
+        let once = match unit.statements.iter().any(starts_job) {
+            true => self.idempotency(&[], last),
+            false => None,
+        };
+        let own = match once {
+            Some(once) => jobs.of_request(view, &self.caller()?.user, &once)?,
+            None => None,
+        };
+        let other = planned.as_ref().ok().and_then(|planned| planned.waits_for);
+        let Some(job) = own.or(other) else {
+            return Ok(false);
+        };
+        // Release the turn: writers that wait for the same contended key need not wait for the job.
+        *turn = None;
+        let ended = jobs.wait_for_end(job, self.call.deadline).await;
+        ended.map(|_| true).map_err(|mut error| {
+            error.maybe_applied = own.is_some();
+            error
+        })
+    }
+
+    /// Waits for a job that was just started. Returns the log index at which it ended, and the
+    /// results.
+    pub(super) async fn finish_job(
+        &self,
+        job: JobId,
+        results: Vec<String>,
+    ) -> Result<(LogIndex, Vec<String>)> {
+        let jobs = &self.service.jobs;
+        jobs.wake();
+        let done = jobs.wait_for_success(job, self.call.deadline).await?;
+        let results = match sql::job_answer(&done.record) {
+            Some((answer, tag)) => vec![render::result(
+                &answer,
+                tag,
+                &self.caller()?.user,
+                self.room(),
+            )?],
+            None => results,
+        };
+        Ok((done.version.index, results))
+    }
+
+    /// Returns the call's deadline as wall time, by the clock that also gives log entries their
+    /// times.
+    pub(super) fn deadline_by_wall_clock(&self) -> WallTimeUs {
+        let left = self.call.deadline.saturating_duration_since(Instant::now());
+        let left = i64::try_from(left.as_micros()).unwrap_or(i64::MAX);
+        let now = self.service.consensus.raft().now().wall_time;
+        now.saturating_add(left)
+    }
+}

@@ -1,0 +1,100 @@
+//! Deletes the rows of a user who is dropped.
+//!
+//! Rows store the name of their owner, and a new user can get the same name. DROP USER therefore
+//! deletes the rows of that name from all USER and STREAM tables (docs/adr/0007). Writes of such
+//! rows expect the owner's account to be unchanged, so a write that was planned before DROP USER
+//! cannot add rows after it.
+
+use std::sync::Arc;
+
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::Result;
+use sql_query::{Keep, SystemReason, TargetRows};
+use storage::keys::{Kind, catalog, rows as keys};
+use storage::{Direction, KeyRange};
+use types::command::Expectation;
+use types::schema::{RowOp, Table};
+
+use crate::plan::context::Context;
+use crate::plan::draft::Draft;
+use crate::plan::rows::RowWriter;
+use crate::plan::rows::changes::RowChange;
+use crate::plan::unchanged::{key_unchanged, rows_unchanged};
+
+/// Deletes all rows of `owner`. The draft must expect the owner's account to be unchanged.
+///
+/// # Errors
+/// `VALUE_TOO_LARGE` if a table with a route ON DELETE, or with a foreign key to a SHARED table,
+/// has more of these rows than one statement can delete.
+pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str) -> Result<()> {
+    // The plan would miss the rows of a table that is created in the meantime.
+    let tables = catalog::counter(catalog::COUNTER_TABLE);
+    draft.expect([key_unchanged(context.snapshot(), tables.into())?]);
+    for table in context.search_tables()? {
+        if !table.record.kind.has_owner() || table.record.view.is_some() {
+            continue;
+        }
+        let rows = keys::owner_prefix(table.record.storage_id(), Some(owner));
+        let range = KeyRange::prefix(&rows);
+        let first = context.snapshot().scan(&range, Direction::Forward).next();
+        let has_rows = first.transpose()?.is_some();
+        let sends_messages = |table: &Table| table.routes.iter().any(|r| r.op == RowOp::Delete);
+        // Index entries cannot be deleted as one range if the index covers all owners.
+        let has_shared_index = table.record.indexes.iter().any(|index| index.all_owners);
+        let is_one_by_one = has_shared_index || sends_messages(&table.record);
+        if has_rows && is_one_by_one {
+            // A row that the user inserts meanwhile would remain.
+            let id = table.record.storage_id();
+            draft.expect([rows_unchanged(context.snapshot(), id, Some(owner))?]);
+            let mut as_owner = context.for_owner(Some(owner));
+            as_owner.params = &[];
+            delete_each(&as_owner, draft, &table).await?;
+        } else if has_rows || (context.in_transaction && !is_one_by_one) {
+            draft.expect_unchanged(&table);
+            remove_ranges(draft, &table.record, owner);
+        } else {
+            // Do not delete empty ranges. Most users have rows in few tables, and every deleted
+            // range slows down later reads.
+            draft.expect([Expectation::prefix_empty(rows)]);
+        }
+    }
+    Ok(())
+}
+
+/// Deletes all rows and index entries of `owner` with range deletes.
+pub(in crate::plan) fn remove_ranges(draft: &mut Draft, table: &Table, owner: &str) {
+    let (id, owner) = (table.storage_id(), Some(owner));
+    draft.delete_prefix(&keys::owner_prefix(id, owner));
+    for index in &table.indexes {
+        let kind = match index.unique {
+            true => Kind::UniqueIndex,
+            false => Kind::Index,
+        };
+        draft.delete_prefix(&keys::index_owner_prefix(kind, id, index.id, owner));
+    }
+}
+
+/// Deletes the rows of the session's effective user one by one, because they send messages, or have
+/// entries in an index that covers all owners.
+pub(in crate::plan) async fn delete_each(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &Found<Table>,
+) -> Result<()> {
+    let mut writer = RowWriter::unchecked(context, table, SystemReason::Job)?;
+    let target = TargetRows {
+        access: &writer.reader.access,
+        selection: None,
+        keep: Keep::Rows,
+    };
+    let engine = &context.planner.engine;
+    let stored = engine.matching_rows(Arc::clone(&context.read), target, &context.session, &[]);
+    let changes: Vec<RowChange> = stored
+        .await?
+        .into_iter()
+        .map(|before| RowChange::Delete { before })
+        .collect();
+    writer.write(&changes)?;
+    draft.append(writer.draft);
+    Ok(())
+}

@@ -1,0 +1,437 @@
+//! Plans the steps of background jobs ([`crate::plan::jobs`]).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use prost::Message;
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{Found, versioned};
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::sequences::SequenceSession;
+use sql_catalog::session::Session;
+use sql_catalog::user_types::UserTypes;
+use sql_functions::time_zone::TimeZone;
+use sql_query::{Chunk, ChunkSize, SystemReason, rows_from};
+use storage::Snapshot;
+use storage::keys::catalog as keys;
+use types::command::BuiltEntry;
+use types::ids::{JobId, LogIndex, Version, WallTimeUs};
+use types::job::{Job, JobState, JobWork};
+use types::limits::{
+    JOB_BUILD_BYTES, JOB_BUILD_IDLE_ROWS, JOB_BUILD_READ_BYTES, JOB_BUILD_READ_ROWS,
+    JOB_BUILD_ROWS, JOB_CHECK_ROWS, JOB_STEP_BYTES,
+};
+use types::schema::{Role, Table};
+use types::{Error, ErrorCode};
+
+use super::{StepResult, rewrite};
+use crate::plan::context::{Context, Planner, failed};
+use crate::plan::draft::{Draft, Plan, json};
+use crate::plan::expected::Lookups;
+use crate::plan::messages::backfill;
+use crate::plan::prepared::first_violation;
+use crate::plan::rows::references;
+use crate::plan::schema::constraints;
+use crate::plan::schema::edits::remove_storage;
+use crate::plan::schema::expressions::compile_stored_check;
+use crate::plan::schema::indexes::{self, IndexBuilder};
+use crate::plan::schema::sequences::with_changes;
+use crate::plan::transaction::loads;
+
+/// The next step of a background job.
+#[derive(Debug)]
+pub struct JobPlan {
+    /// The commands to propose. The plan contains no result for a client.
+    pub plan: Plan,
+    /// The job's record after the step.
+    pub job: Job,
+}
+
+/// Inputs for planning a step of a job, in addition to the state.
+#[derive(Default)]
+pub struct StepInput {
+    /// Index of the last log entry in the state.
+    pub index: LogIndex,
+    /// The current time.
+    pub now: WallTimeUs,
+    /// True if nobody else writes to the log, so that a step can be larger.
+    pub is_idle: bool,
+    /// The rows of the step, if they were read earlier and have not changed since.
+    pub ahead: Option<ReadAhead>,
+}
+
+/// The rows for the next step of an index build, which were read before the last step was applied.
+pub struct ReadAhead {
+    job: JobId,
+    /// The version of the table's record.
+    table: Version,
+    /// The position at which the step has to begin.
+    next: Vec<u8>,
+    result: StepResult,
+}
+
+impl Planner {
+    /// Plans the next step of a job. Returns `None` if the job does not exist or has ended.
+    ///
+    /// # Errors
+    /// Only [`Failure::Storage`]. All other errors end the job and are stored in its record.
+    pub fn job_step(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        id: JobId,
+        input: StepInput,
+    ) -> Result<Option<JobPlan>> {
+        let StepInput {
+            index,
+            now,
+            is_idle,
+            ahead,
+        } = input;
+        let lookups = Lookups::new(Arc::clone(read), false);
+        let read = &lookups.state();
+        let catalog = self.engine.catalog();
+        let Some(found) = catalog.job(&**read, id)? else {
+            return Ok(None);
+        };
+        let JobState::Running { next } = &found.record.state else {
+            return Ok(None);
+        };
+        if let JobWork::Load { .. } = found.record.work {
+            return match found.record.is_due(now) {
+                true => loads::abandon(&found).map(Some),
+                false => Ok(None),
+            };
+        }
+        let table = catalog.table_by_id(&**read, found.record.table_id)?;
+        let sequences: Arc<SequenceSession> = Arc::default();
+        // The defaults of a temporary table can use temporary sequences, which are in the same
+        // namespace.
+        let namespace = table.as_ref().map(|table| table.record.namespace.as_str());
+        sequences.begin(read, &self.sequences, true, namespace);
+        let is_for = |ahead: &ReadAhead, table: &Found<Table>| {
+            (ahead.job, ahead.table, &ahead.next) == (id, table.version, next)
+        };
+        let result = match (&table, ahead) {
+            (Some(table), Some(ahead)) if is_for(&ahead, table) => Ok(ahead.result),
+            (Some(table), _) => {
+                let place = (next.as_slice(), now, is_idle);
+                self.run_step(read, &table.record, &found.record, place, &sequences)
+            }
+            (None, _) => Err(gone().into()),
+        };
+        if let Some(failure) = sequences.take_failure() {
+            return Err(failure.into());
+        }
+        let mut job = Job::clone(&found.record);
+        job.updated_at = now;
+        let (mut draft, mut entries) = (Draft::default(), Vec::new());
+        match result {
+            Ok(result) => {
+                (draft, entries) = (result.draft, result.entries);
+                job.rows_done += result.rows;
+                job.next_checked = result.next_checked;
+                if let JobWork::Rewrite(rewrite) = &mut job.work {
+                    rewrite.rows_changed += result.changed;
+                }
+                job.state = match result.next {
+                    Some(next) => JobState::Running { next },
+                    None => JobState::Done,
+                };
+            }
+            Err(Failure::Refused(error)) => job.state = JobState::failed(&error),
+            Err(failure @ Failure::Storage(_)) => return Err(failure),
+        }
+        if let Some(table) = table
+            && !job.is_running()
+        {
+            let mut after = Table::clone(&table.record);
+            finish(&mut draft, &mut after, &job);
+            backfill::unlist((catalog, &**read), &mut draft, &table.record, &after)?;
+            draft.put(table.key, json(&after));
+        }
+        draft.job_step(&job, entries, Some(index));
+        let plan = draft.into_plan(Answer::done(""))?;
+        let plan = lookups.complete(with_changes(plan, sequences.finish(), None)?)?;
+        Ok(Some(JobPlan { plan, job }))
+    }
+
+    /// Reads the rows for the next step of an index build. `job` is the record of the job after the
+    /// current step, which need not be in the state yet. Returns `None` for other jobs, and if the
+    /// step has to be planned on a later state because it would fail.
+    ///
+    /// # Errors
+    /// Only [`Failure::Storage`].
+    pub fn read_ahead(&self, read: &Arc<dyn Snapshot>, job: &Job) -> Result<Option<ReadAhead>> {
+        let (JobWork::BuildIndex, JobState::Running { next }) = (&job.work, &job.state) else {
+            return Ok(None);
+        };
+        let catalog = self.engine.catalog();
+        let Some(table) = catalog.table_by_id(&**read, job.table_id)? else {
+            return Ok(None);
+        };
+        let place = (next.as_slice(), job.updated_at, true);
+        match self.run_step(read, &table.record, job, place, &Arc::default()) {
+            Ok(result) => Ok(Some(ReadAhead {
+                job: job.id,
+                table: table.version,
+                next: next.clone(),
+                result,
+            })),
+            Err(Failure::Refused(_)) => Ok(None),
+            Err(failure @ Failure::Storage(_)) => Err(failure),
+        }
+    }
+
+    /// Processes the next rows. Returns an error if the job cannot succeed.
+    fn run_step(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        table: &Table,
+        job: &Job,
+        (next, now, is_idle): (&[u8], WallTimeUs, bool),
+        sequences: &Arc<SequenceSession>,
+    ) -> Result<StepResult> {
+        let types = UserTypes::new(read, self.engine.catalog());
+        match &job.work {
+            JobWork::BuildIndex => {
+                let context = Context {
+                    planner: self,
+                    read: Arc::clone(read),
+                    session: rewrite::session(job, Role::System, table, (sequences, &types)),
+                    params: &[],
+                    in_transaction: false,
+                };
+                let mut indexes = table.indexes.iter();
+                let number = indexes.position(|index| index.built_by == Some(job.id));
+                let rows = match is_idle {
+                    true => JOB_BUILD_IDLE_ROWS,
+                    false => JOB_BUILD_ROWS,
+                };
+                build(&context, table, number.ok_or_else(gone)?, next, rows)
+            }
+            JobWork::CheckNotNull => {
+                let mut columns = table.columns.iter();
+                let at = columns.position(|column| column.checked_by == Some(job.id));
+                check_not_null(read, table, at.ok_or_else(gone)?, next)
+            }
+            JobWork::CheckConstraint => {
+                let context = Context {
+                    planner: self,
+                    read: Arc::clone(read),
+                    session: rewrite::session(job, Role::System, table, (sequences, &types)),
+                    params: &[],
+                    in_transaction: false,
+                };
+                check_constraint(&context, table, job.id, next)
+            }
+            JobWork::Backfill => {
+                let context = Context {
+                    planner: self,
+                    read: Arc::clone(read),
+                    session: Session::of_server(now, &types),
+                    params: &[],
+                    in_transaction: false,
+                };
+                backfill::step(&context, table, job, next)
+            }
+            JobWork::Rewrite(rewrite) if now > rewrite.deadline => {
+                let message = "canceling statement due to statement timeout; it changed nothing";
+                Err(Error::new(ErrorCode::DeadlineExceeded, message).into())
+            }
+            JobWork::Rewrite(rewrite) => {
+                let zone = rewrite.time_zone.as_deref().map(TimeZone::parse);
+                let _zone = zone.transpose()?.map(|zone| zone.enter());
+                let context = Context {
+                    planner: self,
+                    read: Arc::clone(read),
+                    session: rewrite::session(job, rewrite.role, table, (sequences, &types)),
+                    params: &rewrite::params(rewrite)?,
+                    in_transaction: false,
+                };
+                rewrite::step(&context, table, rewrite, next)
+            }
+            JobWork::Load { .. } => Err(gone().into()),
+        }
+    }
+}
+
+/// Creates the entries of an index for up to `rows` rows. `number` is the position of the index in
+/// the table's definition.
+fn build(
+    context: &Context<'_>,
+    table: &Table,
+    number: usize,
+    next: &[u8],
+    rows: usize,
+) -> Result<StepResult> {
+    let builder = IndexBuilder::new(context, table, number)?;
+    let mut result = StepResult {
+        next: Some(next.to_vec()),
+        ..StepResult::default()
+    };
+    let mut taken = BTreeSet::new();
+    let mut bytes = 0;
+    let size = ChunkSize {
+        rows: JOB_BUILD_READ_ROWS,
+        bytes: JOB_BUILD_READ_BYTES,
+    };
+    for _ in (0..rows).step_by(JOB_BUILD_READ_ROWS) {
+        let Some(next) = result.next.take() else {
+            break;
+        };
+        let Chunk { rows, next } =
+            rows_from(SystemReason::Job, &*context.read, table, &next, size)?;
+        result.next = next;
+        let entries = builder.entries(&rows)?;
+        for (row, entry) in rows.into_iter().zip(entries) {
+            if bytes >= JOB_BUILD_BYTES {
+                result.next = Some(row.key);
+                return Ok(result);
+            }
+            result.rows += 1;
+            let Some(entry) = entry else {
+                continue;
+            };
+            if entry.is_unique {
+                let is_free = taken.insert(entry.key.clone())
+                    && match context.snapshot().get(&entry.key)? {
+                        Some(stored) => versioned(&entry.key, &stored)?.1 == entry.primary_key,
+                        None => true,
+                    };
+                if !is_free {
+                    return Err(builder.violation(&row).into());
+                }
+            }
+            let entry = BuiltEntry {
+                row_key: row.key.into(),
+                version_index: row.version.index,
+                version_ordinal: row.version.ordinal,
+                key: entry.key.into(),
+                primary_key: entry.primary_key.into(),
+            };
+            bytes += entry.encoded_len();
+            result.entries.push(entry);
+        }
+    }
+    Ok(result)
+}
+
+fn check_not_null(
+    read: &Arc<dyn Snapshot>,
+    table: &Table,
+    at: usize,
+    next: &[u8],
+) -> Result<StepResult> {
+    let size = ChunkSize {
+        rows: JOB_CHECK_ROWS,
+        bytes: JOB_STEP_BYTES,
+    };
+    let Chunk { rows, next } = rows_from(SystemReason::Job, &**read, table, next, size)?;
+    if rows.iter().any(|row| row.values[at].is_null()) {
+        return Err(constraints::contains_null_error(table, &table.columns[at].name).into());
+    }
+    Ok(StepResult {
+        rows: rows.len() as u64,
+        next,
+        ..StepResult::default()
+    })
+}
+
+fn check_constraint(
+    context: &Context<'_>,
+    table: &Table,
+    job: JobId,
+    next: &[u8],
+) -> Result<StepResult> {
+    let size = ChunkSize {
+        rows: JOB_CHECK_ROWS,
+        bytes: JOB_STEP_BYTES,
+    };
+    let Chunk { rows, next } = rows_from(SystemReason::Job, &*context.read, table, next, size)?;
+    let (mut checks, mut keys) = (table.checks.iter(), table.foreign_keys.iter());
+    if let Some(check) = checks.find(|check| check.checked_by == Some(job)) {
+        let condition = compile_stored_check(context, table, check)?;
+        let values: Vec<_> = rows.iter().map(|row| row.values.as_slice()).collect();
+        if first_violation(&condition, &values)?.is_some() {
+            return Err(constraints::violated_by_rows(table, &check.name).into());
+        }
+    } else if let Some(key) = keys.find(|key| key.checked_by == Some(job)) {
+        // Parent rows that exist now stay until the job ends, because statements that would delete
+        // them wait for it.
+        references::check_rows(context, table, key, &rows)?;
+    } else {
+        return Err(gone().into());
+    }
+    Ok(StepResult {
+        rows: rows.len() as u64,
+        next,
+        ..StepResult::default()
+    })
+}
+
+/// Removes the id of a job that has ended from the table's definition. Completes the job's change
+/// of the definition if the job succeeded, and reverts it otherwise.
+fn finish(draft: &mut Draft, table: &mut Table, job: &Job) {
+    let is_done = job.state == JobState::Done;
+    match &job.work {
+        JobWork::BuildIndex => {
+            let mut indexes = table.indexes.iter();
+            let Some(at) = indexes.position(|index| index.built_by == Some(job.id)) else {
+                return;
+            };
+            table.indexes[at].built_by = None;
+            if !is_done {
+                let index = table.indexes.remove(at);
+                indexes::remove(draft, table, &index);
+            }
+        }
+        JobWork::CheckNotNull => {
+            let mut columns = table.columns.iter_mut();
+            if let Some(column) = columns.find(|column| column.checked_by == Some(job.id)) {
+                column.checked_by = None;
+                column.nullable = !is_done;
+            }
+        }
+        JobWork::CheckConstraint => {
+            let is_marked = |checked_by: Option<JobId>| checked_by == Some(job.id);
+            if !is_done {
+                // Keep a constraint that was NOT VALID before.
+                let is_kept = |not_valid, checked_by| not_valid || !is_marked(checked_by);
+                let (checks, keys) = (&mut table.checks, &mut table.foreign_keys);
+                checks.retain(|check| is_kept(check.not_valid, check.checked_by));
+                keys.retain(|key| is_kept(key.not_valid, key.checked_by));
+            }
+            let checks = table.checks.iter_mut();
+            let checks = checks.map(|check| (&mut check.checked_by, &mut check.not_valid));
+            let keys = table.foreign_keys.iter_mut();
+            let keys = keys.map(|key| (&mut key.checked_by, &mut key.not_valid));
+            for (mark, not_valid) in checks.chain(keys).filter(|(mark, _)| is_marked(**mark)) {
+                *mark = None;
+                *not_valid &= !is_done;
+            }
+        }
+        JobWork::Rewrite(work) => {
+            let Some(rewrite) = table.rewrite.take() else {
+                return;
+            };
+            if is_done {
+                remove_storage(draft, table, table.storage_id());
+                table.storage_id = Some(rewrite.storage_id);
+                if work.changes_definition() {
+                    *table = rewrite::definition_after(table, work);
+                    let key = keys::table_version(table.id, table.schema_version);
+                    draft.put_new(key, json(&*table));
+                }
+            } else {
+                remove_storage(draft, table, rewrite.storage_id);
+            }
+        }
+        JobWork::Backfill => backfill::finish(draft, table, job.id, is_done),
+        // The table's record does not contain the id of such a job.
+        JobWork::Load { .. } => {}
+    }
+}
+
+fn gone() -> Error {
+    failed("the table, index, column or constraint of the background job was dropped")
+}

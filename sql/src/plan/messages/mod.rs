@@ -1,0 +1,14 @@
+//! Plans the statements about topics and consumer groups, and builds the messages of rows.
+
+pub(super) mod backfill;
+pub(super) mod conversions;
+mod dropped_sources;
+pub(super) mod due_messages;
+mod events;
+pub(super) mod groups;
+pub(super) mod publish;
+pub(super) mod queues;
+pub(super) mod redrive;
+pub(super) mod routes;
+pub(super) mod schedules;
+pub(super) mod topics;

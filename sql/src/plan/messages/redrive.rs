@@ -1,0 +1,110 @@
+//! Plans REDRIVE, which returns dead letters to the groups that failed.
+
+use std::collections::BTreeSet;
+
+use prost::Message;
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{corrupt, queues};
+use sql_catalog::failure::Result;
+use sql_catalog::work;
+use sql_syntax::statement::Redrive;
+use storage::keys::{Kind, queues as keys, topics::topic_prefix};
+use storage::{Direction, KeyRange, Pair};
+use types::command::{self, CommandKind, DeadLetterId, Expectation};
+use types::ids::{Offset, PartitionId};
+use types::limits::{REDRIVE_MAX, REDRIVE_MAX_BYTES};
+use types::queue::DeadLetterMark;
+use types::schema::{Role, Topic};
+
+use super::groups;
+use crate::plan::context::{Context, invalid};
+use crate::plan::draft::{AuditEntry, Draft, Plan};
+
+pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<Plan> {
+    context.require(Role::Service, "REDRIVE")?;
+    let topic = context.topic(&redrive.topic)?.record;
+    let group = redrive.group.as_ref();
+    let group = group.map(|group| groups::name(context, "group name", group));
+    let group = group.transpose()?;
+    let partition = groups::partition(context, &topic, redrive.partition.as_ref())?;
+    let offsets = BTreeSet::from_iter(groups::offsets(context, &redrive.offsets)?);
+    let existing = queues(context.snapshot(), None)?.into_iter();
+    let existing: BTreeSet<_> = existing
+        .map(|queue| (queue.topic_id, queue.group))
+        .collect();
+    let mut draft = Draft::default();
+    let (mut letters, mut bytes, mut orphans, mut has_more) = (Vec::new(), 0, 0, false);
+    for pair in marks(context, &topic, partition, &offsets)? {
+        work::step(1)?;
+        let (key, stored) = pair?;
+        let mark =
+            DeadLetterMark::decode(&stored[..]).map_err(|e| corrupt(&key, &e.to_string()))?;
+        if group.as_ref().is_some_and(|group| *group != mark.group) {
+            continue;
+        }
+        if !existing.contains(&(mark.topic_id, mark.group)) {
+            orphans += 1;
+            continue;
+        }
+        has_more = letters.len() == REDRIVE_MAX || bytes >= REDRIVE_MAX_BYTES;
+        if has_more {
+            break;
+        }
+        let (partition, offset) =
+            keys::split_dead_letter(&key).map_err(|e| corrupt(&key, &e.to_string()))?;
+        letters.push(DeadLetterId { partition, offset });
+        bytes += mark.bytes;
+        draft.expect([Expectation::exists(key)]);
+    }
+    let count = letters.len();
+    let mut message = vec![format!("Returned {count} message(s)")];
+    message.extend((orphans > 0).then(|| format!("{orphans} belong to groups that were dropped")));
+    message.extend(has_more.then(|| "more are left, so run the statement again".to_owned()));
+    let answer = Answer::changed(message.join("; "), count as u64, None);
+    if letters.is_empty() {
+        return Ok(Plan::nothing(answer));
+    }
+    let topic_id = topic.id;
+    draft.command(CommandKind::Redrive(command::Redrive { topic_id, letters }));
+    let entry = AuditEntry {
+        action: "REDRIVE",
+        target: &topic.qualified_name(),
+        details: &message[0],
+        subject: None,
+    };
+    draft.audit(&context.session, entry);
+    Ok(draft.into_plan(answer)?)
+}
+
+/// Returns the records of the selected dead letters that were not returned yet.
+///
+/// # Errors
+/// `INVALID_INPUT` if one of the `offsets` has none.
+fn marks<'a>(
+    context: &'a Context<'_>,
+    topic: &Topic,
+    partition: Option<PartitionId>,
+    offsets: &BTreeSet<Offset>,
+) -> Result<Box<dyn Iterator<Item = storage::Result<Pair>> + 'a>> {
+    let read = context.snapshot();
+    let key = |offset| keys::dead_letter(topic.id, partition.unwrap_or(0), offset);
+    if offsets.is_empty() {
+        let range = match partition {
+            Some(_) => KeyRange::new(key(0), key(Offset::MAX)),
+            None => KeyRange::prefix(&topic_prefix(Kind::DeadLetter, topic.id)),
+        };
+        return Ok(read.scan(&range, Direction::Forward));
+    }
+    let mut marks = Vec::with_capacity(offsets.len());
+    for offset in offsets {
+        let stored = read.get(&key(*offset))?.ok_or_else(|| {
+            invalid(format!(
+                "offset {offset} in partition {} of {} is no dead letter, or was returned already",
+                partition.unwrap_or(0),
+                topic.qualified_name()
+            ))
+        })?;
+        marks.push(Ok((key(*offset), stored)));
+    }
+    Ok(Box::new(marks.into_iter()))
+}

@@ -1,0 +1,22 @@
+//! Plans the statements that define namespaces, tables, indexes, views and sequences.
+
+pub(super) mod alter;
+pub(super) mod column_sequences;
+pub(super) mod columns;
+pub(super) mod comments;
+pub(super) mod constraints;
+pub(super) mod create_as;
+mod dependents;
+pub(super) mod edits;
+pub(super) mod expressions;
+pub(super) mod foreign_keys;
+pub(super) mod indexes;
+mod likes;
+pub(super) mod namespaces;
+pub(super) mod owner;
+pub(super) mod reindex;
+mod retype;
+pub(super) mod sequences;
+pub(super) mod tables;
+pub(super) mod temporary;
+pub(super) mod views;

@@ -1,0 +1,6 @@
+//! Tests the messages of rows, and the statements about consumer groups.
+
+mod conversions;
+mod groups;
+mod routes;
+mod schedules;

@@ -1,0 +1,49 @@
+//! Plans LOCK TABLE.
+//!
+//! Other transactions that lock the table wait, as they do for a locked row. Writers wait only for
+//! a limited time. The plan therefore expects that its rows are unchanged, so that the transaction
+//! fails after such a write instead of continuing with outdated rows.
+
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::locks::RowLock;
+use sql_catalog::{permissions, work};
+use sql_query::owner;
+use sql_syntax::statement::LockTable;
+use types::SqlState;
+
+use crate::plan::context::Context;
+use crate::plan::draft::Plan;
+use crate::plan::unchanged::rows_unchanged;
+
+pub(in crate::plan) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<Plan> {
+    if !context.in_transaction {
+        let message = "LOCK TABLE can only be used in transaction blocks";
+        return Err(SqlState::NoTransaction.invalid(message).into());
+    }
+    let (mut expectations, mut locked_tables) = (Vec::new(), Vec::new());
+    for name in &lock.tables {
+        work::step(1)?;
+        let found = context.table(name)?;
+        let table = &found.record;
+        context.permissions().require(table, permissions::UPDATE)?;
+        let (id, owner) = (table.storage_id(), owner(table, &context.session));
+        expectations.push(rows_unchanged(context.snapshot(), id, owner)?);
+        if owner.is_none() {
+            locked_tables.push(id);
+        }
+        if let Some(locks) = context.session.locking {
+            locks.add(vec![RowLock {
+                key: found.key,
+                version: found.version,
+                is_shared: lock.is_shared,
+                if_locked: lock.if_locked,
+            }])?;
+        }
+    }
+    Ok(Plan {
+        expectations,
+        locked_tables,
+        ..Plan::nothing(Answer::done("Tables locked"))
+    })
+}

@@ -1,0 +1,118 @@
+//! UPDATE and DELETE of more rows than one plan holds, if no background job can run them.
+//!
+//! The statement runs in rounds, like several statements of one transaction. All rounds find their
+//! rows in the state before the statement, so none is changed twice. `released_keys.rs` lets
+//! rows take the unique keys of those in later rounds.
+
+use std::collections::BTreeSet;
+
+use sql_catalog::answer::Answer;
+use sql_catalog::failure::Result;
+use sql_catalog::rounds::{Pass, Round, Rounds};
+use sql_query::{Chunk, ChunkSize, TargetRows, owner};
+use storage::keys::rows as keys;
+use types::Error;
+use types::limits::{ROUND_BYTES, ROUND_ROWS};
+use types::schema::Table;
+
+use crate::plan::context::Context;
+use crate::plan::draft::Plan;
+
+/// Returns the plan that asks for the first round. If the statement cannot run in rounds, returns
+/// `error`, which says that it is too large, together with the reason. `obstacle` is such a reason,
+/// if the caller has found one.
+pub(in crate::plan) fn begin(
+    context: &Context<'_>,
+    table: &Table,
+    obstacle: Option<&'static str>,
+    mut error: Error,
+) -> Result<Plan> {
+    // A round would otherwise change, or miss, rows that belong to a later one.
+    let cycle = "foreign keys lead from its table back to it";
+    if let Some(obstacle) = obstacle.or(is_in_cycle(context, table)?.then_some(cycle)) {
+        error.message = format!("{}. It has this limit because {obstacle}", error.message);
+        return Err(error.into());
+    }
+    Ok(only(Round {
+        prefix: keys::owner_prefix(table.storage_id(), owner(table, &context.session)),
+        from: Vec::new(),
+        rows: ROUND_ROWS,
+        changed: 0,
+        pass: Pass::Change,
+    }))
+}
+
+/// Returns true if the table references itself, perhaps through other tables.
+fn is_in_cycle(context: &Context<'_>, table: &Table) -> Result<bool> {
+    let catalog = context.planner.engine.catalog();
+    let (mut seen, mut next) = (BTreeSet::new(), table.referenced_by.clone());
+    while let Some(id) = next.pop() {
+        if seen.insert(id)
+            && let Some(child) = catalog.table_by_id(context.snapshot(), id)?
+        {
+            next.extend(&child.record.referenced_by);
+        }
+    }
+    let references_itself = table.foreign_keys.iter().any(|key| key.parent == table.id);
+    Ok(references_itself || seen.contains(&table.id))
+}
+
+/// Returns the round that is being planned.
+pub(super) fn current<'a>(context: &Context<'a>) -> Option<&'a Round> {
+    match context.session.rounds? {
+        Rounds::Running { round, .. } => Some(round),
+        Rounds::Possible | Rounds::OnFullDisks => None,
+    }
+}
+
+/// Returns the rows that the statement affects, or those of its current round.
+pub(super) async fn rows(context: &Context<'_>, target: TargetRows<'_>) -> Result<Chunk> {
+    let (engine, session, params) = (&context.planner.engine, &context.session, context.params);
+    let Some(Rounds::Running { before, round }) = session.rounds else {
+        let rows = engine.matching_rows(context.for_query(), target, session, params);
+        let rows = rows.await?;
+        return Ok(Chunk { rows, next: None });
+    };
+    let size = ChunkSize {
+        rows: round.rows,
+        bytes: ROUND_BYTES,
+    };
+    engine.matching_chunk(before, target, (&round.from, size), session, params)
+}
+
+/// Returns the number of rows that the statement has changed, with `rows` in this plan.
+pub(super) fn changed(context: &Context<'_>, rows: usize) -> u64 {
+    current(context).map_or(0, |round| round.changed) + rows as u64
+}
+
+/// Returns the round that begins at the key `next`, after `changed` rows.
+pub(super) fn following(
+    context: &Context<'_>,
+    next: Option<Vec<u8>>,
+    changed: u64,
+) -> Option<Box<Round>> {
+    Some(Box::new(Round {
+        from: next?,
+        changed,
+        ..current(context)?.clone()
+    }))
+}
+
+/// Returns the plan that asks for the same round with fewer rows, or `error` if it has only one.
+pub(super) fn smaller(round: &Round, error: Error) -> Result<Plan> {
+    match round.rows / 2 {
+        0 => Err(error.into()),
+        rows => Ok(only(Round {
+            rows,
+            ..round.clone()
+        })),
+    }
+}
+
+/// Returns the plan that only asks for a round.
+pub(super) fn only(round: Round) -> Plan {
+    Plan {
+        next_round: Some(Box::new(round)),
+        ..Plan::nothing(Answer::done(""))
+    }
+}

@@ -198,23 +198,7 @@ impl Database {
     }
 
     fn plan(&self, state: &Arc<dyn Snapshot>, statement: &Statement, params: &[Param]) -> Envelope {
-        let session = Session {
-            user: "root",
-            effective_user: "root",
-            role: Role::System,
-            now: NOW,
-            namespace: None,
-            search_path: &[],
-            sequences: None,
-            temporary: None,
-            types: None,
-            locking: None,
-            rounds: None,
-            uploads: None,
-            backend_pid: 0,
-            settings: None,
-            ip: None,
-        };
+        let session = Session::new("root", Role::System, NOW);
         let planner = &self.planner;
         let plan = planner.plan(Arc::clone(state), statement, &session, params, false);
         let plan = self.runtime.block_on(plan).unwrap();

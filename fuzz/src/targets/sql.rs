@@ -162,21 +162,8 @@ impl Database {
         in_transaction: bool,
     ) -> Result<Plan, types::Error> {
         let session = Session {
-            user: "root",
-            role: Role::System,
-            effective_user: "root",
             namespace: Some("demo"),
-            search_path: &[],
-            now: NOW,
-            ip: None,
-            sequences: None,
-            uploads: None,
-            types: None,
-            temporary: None,
-            backend_pid: 0,
-            settings: None,
-            locking: None,
-            rounds: None,
+            ..Session::new("root", Role::System, NOW)
         };
         let state = Arc::clone(state);
         let params = [Value::BigInt(1), Value::Text("x".into())];

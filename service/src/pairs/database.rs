@@ -220,21 +220,10 @@ impl Database {
         };
         let (sequences, uploads) = (Arc::<SequenceSession>::default(), uploads());
         let session = Session {
-            user,
-            effective_user: user,
-            role,
-            now: self.now(),
             namespace: Some("s"),
-            search_path: &[],
             sequences: Some(&sequences),
-            temporary: None,
-            types: None,
-            locking: None,
-            rounds: None,
             uploads: Some(&uploads),
-            backend_pid: 0,
-            settings: None,
-            ip: None,
+            ..Session::new(user, role, self.now())
         };
         let mut transaction = match is_open || matches!(all, [Statement::Do(_)]) {
             true => Transaction::recording(self.state(), Isolation::RepeatableRead),

@@ -63,12 +63,12 @@ pub struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    /// Returns the session in which the server does its own work on rows.
-    pub fn of_server(now: WallTimeUs, types: &'a UserTypes) -> Session<'a> {
+    /// Returns a session of `user` that has no namespace, no settings and no connection.
+    pub fn new(user: &'a str, role: Role, now: WallTimeUs) -> Session<'a> {
         Session {
-            user: "",
-            role: Role::System,
-            effective_user: "",
+            user,
+            role,
+            effective_user: user,
             namespace: None,
             search_path: &[],
             now,
@@ -79,8 +79,16 @@ impl<'a> Session<'a> {
             settings: None,
             locking: None,
             rounds: None,
-            types: Some(types),
+            types: None,
             temporary: None,
+        }
+    }
+
+    /// Returns the session in which the server does its own work on rows.
+    pub fn of_server(now: WallTimeUs, types: &'a UserTypes) -> Session<'a> {
+        Session {
+            types: Some(types),
+            ..Session::new("", Role::System, now)
         }
     }
 

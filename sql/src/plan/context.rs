@@ -114,6 +114,21 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
+    /// Returns a context without parameters, outside of a transaction.
+    pub fn new<'a>(
+        planner: &'a Planner,
+        read: &Arc<dyn Snapshot>,
+        session: Session<'a>,
+    ) -> Context<'a> {
+        Context {
+            planner,
+            read: Arc::clone(read),
+            session,
+            params: &[],
+            in_transaction: false,
+        }
+    }
+
     pub fn catalog(&self) -> &Catalog {
         self.planner.engine.catalog()
     }

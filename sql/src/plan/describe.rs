@@ -265,13 +265,7 @@ impl Planner {
         steps.push((None, Step::Run(&with.statement, &[])));
         for (part, step) in steps {
             let planner = self.for_part(&tables, Arc::clone(&context.read));
-            let context = Context {
-                planner: &planner,
-                read: Arc::clone(&context.read),
-                session: context.session,
-                params: &[],
-                in_transaction: false,
-            };
+            let context = Context::new(&planner, &context.read, context.session);
             let (columns, names): (_, &[String]) = match step {
                 Step::Attach(query) => {
                     found.add_of(&context, &query)?;

@@ -257,6 +257,17 @@ impl Draft {
         }
     }
 
+    /// Adds a line to the audit log about an action that affects no user.
+    pub fn audit_object(&mut self, by: &Session<'_>, action: &str, target: &str, details: &str) {
+        let entry = AuditEntry {
+            action,
+            target,
+            details,
+            subject: None,
+        };
+        self.audit(by, entry);
+    }
+
     /// Adds a line to the audit log.
     pub fn audit(&mut self, session: &Session<'_>, entry: AuditEntry<'_>) {
         let record = AuditRecord {

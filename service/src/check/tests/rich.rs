@@ -227,20 +227,7 @@ impl Database {
 
 fn session() -> Session<'static> {
     Session {
-        user: "root",
-        effective_user: "root",
-        role: Role::System,
-        now: NOW,
         namespace: Some("demo"),
-        search_path: &[],
-        sequences: None,
-        temporary: None,
-        types: None,
-        locking: None,
-        rounds: None,
-        uploads: None,
-        backend_pid: 0,
-        settings: None,
-        ip: None,
+        ..Session::new("root", Role::System, NOW)
     }
 }

@@ -317,21 +317,8 @@ pub fn alice() -> Session<'static> {
 
 pub fn session(user: &'static str, role: Role) -> Session<'static> {
     Session {
-        user,
-        role,
-        effective_user: user,
         namespace: Some("demo"),
-        search_path: &[],
-        now: NOW,
-        ip: None,
-        sequences: None,
-        uploads: None,
-        backend_pid: 0,
-        settings: None,
-        locking: None,
-        rounds: None,
-        types: None,
-        temporary: None,
+        ..Session::new(user, role, NOW)
     }
 }
 

@@ -181,16 +181,11 @@ impl Planner {
         }
         let types = UserTypes::new(read, self.engine.catalog());
         for (owner, changes) in owned {
-            let context = Context {
-                planner: self,
-                read: Arc::clone(read),
-                session: Session {
-                    effective_user: owner.as_deref().unwrap_or_default(),
-                    ..Session::of_server(now, &types)
-                },
-                params: &[],
-                in_transaction: false,
+            let session = Session {
+                effective_user: owner.as_deref().unwrap_or_default(),
+                ..Session::of_server(now, &types)
             };
+            let context = Context::new(self, read, session);
             let mut writer = RowWriter::unchecked(&context, table, SystemReason::Expiry)?;
             writer.write(&changes)?;
             draft.append(writer.draft);

@@ -194,13 +194,8 @@ impl Planner {
         let types = UserTypes::new(read, self.engine.catalog());
         match &job.work {
             JobWork::BuildIndex => {
-                let context = Context {
-                    planner: self,
-                    read: Arc::clone(read),
-                    session: rewrite::session(job, Role::System, table, (sequences, &types)),
-                    params: &[],
-                    in_transaction: false,
-                };
+                let session = rewrite::session(job, Role::System, table, (sequences, &types));
+                let context = Context::new(self, read, session);
                 let mut indexes = table.indexes.iter();
                 let number = indexes.position(|index| index.built_by == Some(job.id));
                 let rows = match is_idle {
@@ -215,23 +210,12 @@ impl Planner {
                 check_not_null(read, table, at.ok_or_else(gone)?, next)
             }
             JobWork::CheckConstraint => {
-                let context = Context {
-                    planner: self,
-                    read: Arc::clone(read),
-                    session: rewrite::session(job, Role::System, table, (sequences, &types)),
-                    params: &[],
-                    in_transaction: false,
-                };
+                let session = rewrite::session(job, Role::System, table, (sequences, &types));
+                let context = Context::new(self, read, session);
                 check_constraint(&context, table, job.id, next)
             }
             JobWork::Backfill => {
-                let context = Context {
-                    planner: self,
-                    read: Arc::clone(read),
-                    session: Session::of_server(now, &types),
-                    params: &[],
-                    in_transaction: false,
-                };
+                let context = Context::new(self, read, Session::of_server(now, &types));
                 backfill::step(&context, table, job, next)
             }
             JobWork::Rewrite(rewrite) if now > rewrite.deadline => {
@@ -241,12 +225,10 @@ impl Planner {
             JobWork::Rewrite(rewrite) => {
                 let zone = rewrite.time_zone.as_deref().map(TimeZone::parse);
                 let _zone = zone.transpose()?.map(|zone| zone.enter());
+                let session = rewrite::session(job, rewrite.role, table, (sequences, &types));
                 let context = Context {
-                    planner: self,
-                    read: Arc::clone(read),
-                    session: rewrite::session(job, rewrite.role, table, (sequences, &types)),
                     params: &rewrite::params(rewrite)?,
-                    in_transaction: false,
+                    ..Context::new(self, read, session)
                 };
                 rewrite::step(&context, table, rewrite, next)
             }

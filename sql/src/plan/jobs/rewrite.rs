@@ -267,21 +267,10 @@ pub(super) fn session<'a>(
     (sequences, types): (&'a Arc<SequenceSession>, &'a UserTypes),
 ) -> Session<'a> {
     Session {
-        user: &job.started_by,
-        role,
-        effective_user: &job.started_by,
         namespace: Some(&table.namespace),
-        search_path: &[],
-        now: job.started_at,
-        ip: None,
         sequences: Some(sequences),
-        uploads: None,
-        backend_pid: 0,
-        settings: None,
-        locking: None,
-        rounds: None,
         types: Some(types),
-        temporary: None,
+        ..Session::new(&job.started_by, role, job.started_at)
     }
 }
 

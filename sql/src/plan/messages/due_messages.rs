@@ -107,13 +107,7 @@ impl Planner {
             return Ok(found);
         }
         let types = UserTypes::new(read, self.engine.catalog());
-        let context = Context {
-            planner: self,
-            read: Arc::clone(read),
-            session: Session::of_server(search.now, &types),
-            params: &[],
-            in_transaction: false,
-        };
+        let context = Context::new(self, read, Session::of_server(search.now, &types));
         let mut writer = RowWriter::unchecked(&context, &search.table, SystemReason::Schedule)?;
         let (mut messages, mut bytes) = (Vec::new(), 0);
         for due in &all {

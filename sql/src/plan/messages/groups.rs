@@ -17,7 +17,7 @@ use types::{Error, ErrorCode};
 
 use super::topics::still_exists;
 use crate::plan::context::{Context, invalid};
-use crate::plan::draft::{AuditEntry, Draft, Plan};
+use crate::plan::draft::{Draft, Plan};
 
 pub(in crate::plan) fn ack(context: &Context<'_>, ack: &statement::Ack) -> Result<Plan> {
     let topic = context.consumed_topic(&ack.topic, "ACK")?;
@@ -152,13 +152,7 @@ pub(in crate::plan) fn reset(context: &Context<'_>, reset: &statement::ResetGrou
         to: Some(to.into()),
     }));
     let target = topic.record.qualified_name();
-    let entry = AuditEntry {
-        action: "RESET CONSUMER GROUP",
-        target: &target,
-        details: &group,
-        subject: None,
-    };
-    draft.audit(&context.session, entry);
+    draft.audit_object(&context.session, "RESET CONSUMER GROUP", &target, &group);
     let message = format!("Group {group} of {target} reset");
     Ok(draft.into_plan(Answer::done(message))?)
 }
@@ -200,13 +194,7 @@ pub(in crate::plan) fn drop(context: &Context<'_>, drop: &statement::DropGroup) 
     for prefix in keys::group_prefixes(id, group) {
         draft.delete_prefix(&prefix);
     }
-    let entry = AuditEntry {
-        action: "DROP CONSUMER GROUP",
-        target: &target,
-        details: group,
-        subject: None,
-    };
-    draft.audit(&context.session, entry);
+    draft.audit_object(&context.session, "DROP CONSUMER GROUP", &target, group);
     let message = format!("Group {group} of {target} dropped");
     Ok(draft.into_plan(Answer::done(message))?)
 }

@@ -24,7 +24,7 @@ use types::value::{DataType, Value};
 
 use super::groups::{name, no_group};
 use crate::plan::context::{Context, invalid};
-use crate::plan::draft::{AuditEntry, Draft, Plan, json};
+use crate::plan::draft::{Draft, Plan, json};
 
 pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Result<Plan> {
     let (action, done) = match define.creation {
@@ -76,13 +76,7 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
             starts_at_end: define.creation.is_some_and(|new| new.starts_at_end),
         })),
     }
-    let entry = AuditEntry {
-        action,
-        target: &target,
-        details: &group,
-        subject: None,
-    };
-    draft.audit(&context.session, entry);
+    draft.audit_object(&context.session, action, &target, &group);
     Ok(draft.into_plan(Answer::done(format!("Group {group} of {target} {done}")))?)
 }
 

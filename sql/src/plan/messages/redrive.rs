@@ -18,7 +18,7 @@ use types::schema::{Role, Topic};
 
 use super::groups;
 use crate::plan::context::{Context, invalid};
-use crate::plan::draft::{AuditEntry, Draft, Plan};
+use crate::plan::draft::{Draft, Plan};
 
 pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<Plan> {
     context.require(Role::Service, "REDRIVE")?;
@@ -66,13 +66,12 @@ pub(in crate::plan) fn plan(context: &Context<'_>, redrive: &Redrive) -> Result<
     }
     let topic_id = topic.id;
     draft.command(CommandKind::Redrive(command::Redrive { topic_id, letters }));
-    let entry = AuditEntry {
-        action: "REDRIVE",
-        target: &topic.qualified_name(),
-        details: &message[0],
-        subject: None,
-    };
-    draft.audit(&context.session, entry);
+    draft.audit_object(
+        &context.session,
+        "REDRIVE",
+        &topic.qualified_name(),
+        &message[0],
+    );
     Ok(draft.into_plan(answer)?)
 }
 

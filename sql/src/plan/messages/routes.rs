@@ -14,7 +14,7 @@ use types::schema::{PayloadMode, Role, Route, RowOp, Table, Topic};
 
 use super::{backfill, dropped_sources, schedules};
 use crate::plan::context::{Context, failed, invalid};
-use crate::plan::draft::{AuditEntry, Draft, Plan, json};
+use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;
 use crate::plan::schema::expressions::{compile_route_text, expression_text};
 use crate::plan::user_types::type_users::{register, with_namespaces};
@@ -193,12 +193,6 @@ fn finish(
     draft.put(found_topic.key, json(&topic));
     let target = topic.qualified_name();
     let details = format!("{what} {}", table.qualified_name());
-    let entry = AuditEntry {
-        action: "ALTER TOPIC",
-        target: &target,
-        details: &details,
-        subject: None,
-    };
-    draft.audit(&context.session, entry);
+    draft.audit_object(&context.session, "ALTER TOPIC", &target, &details);
     Ok(draft.into_plan(Answer::done(format!("Topic {target} altered")))?)
 }

@@ -11,7 +11,7 @@ use types::command::{ClearTopic, CommandKind, Expectation};
 use types::schema::{Role, Topic};
 
 use crate::plan::context::{Context, not_found};
-use crate::plan::draft::{AuditEntry, Draft, Plan, json, touch};
+use crate::plan::draft::{Draft, Plan, json, touch};
 use crate::plan::schema::edits::Edits;
 
 pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateTopic) -> Result<Plan> {
@@ -46,7 +46,7 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateTopic) -> Re
     touch(&mut draft, namespace);
     draft.put_new(name_key, id.to_be_bytes().to_vec());
     draft.put_new(keys::topic(id), json(&topic));
-    audit(context, &mut draft, "CREATE TOPIC", &qualified);
+    draft.audit_object(&context.session, "CREATE TOPIC", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Topic {qualified} created")))?)
 }
 
@@ -70,7 +70,7 @@ pub(in crate::plan) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<
     let mut edits = Edits::default();
     edits.drop_topics(context, vec![topic])?;
     edits.write(&mut draft);
-    audit(context, &mut draft, "DROP TOPIC", &qualified);
+    draft.audit_object(&context.session, "DROP TOPIC", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Topic {qualified} dropped")))?)
 }
 
@@ -84,7 +84,7 @@ pub(in crate::plan) fn clear(context: &Context<'_>, name: &QualifiedName) -> Res
         partitions: topic.record.partitions,
     }));
     let qualified = topic.record.qualified_name();
-    audit(context, &mut draft, "CLEAR TOPIC", &qualified);
+    draft.audit_object(&context.session, "CLEAR TOPIC", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Topic {qualified} cleared")))?)
 }
 
@@ -110,18 +110,6 @@ pub(in crate::plan) fn set_retention(context: &Context<'_>, set: &SetRetention) 
     let qualified = topic.qualified_name();
     let mut draft = Draft::default();
     draft.put(found.key, json(&topic));
-    audit(context, &mut draft, "ALTER TOPIC", &qualified);
+    draft.audit_object(&context.session, "ALTER TOPIC", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Topic {qualified} altered")))?)
-}
-
-fn audit(context: &Context<'_>, draft: &mut Draft, action: &str, target: &str) {
-    draft.audit(
-        &context.session,
-        AuditEntry {
-            action,
-            target,
-            details: "",
-            subject: None,
-        },
-    );
 }

@@ -43,13 +43,11 @@ impl RowRules {
     }
 
     fn context(&self) -> Context<'_> {
-        Context {
-            planner: &self.planner,
-            read: Arc::clone(&self.read),
-            session: Session::of_server(0, &self.types),
-            params: &[],
-            in_transaction: false,
-        }
+        Context::new(
+            &self.planner,
+            &self.read,
+            Session::of_server(0, &self.types),
+        )
     }
 
     /// Returns the error that every write to the table would get from its expressions.

@@ -18,7 +18,7 @@ use super::dependents::drop_with_dependents;
 use super::edits::Edits;
 use super::temporary::remove_namespace;
 use crate::plan::context::{Context, invalid, no_namespace, refuse_system};
-use crate::plan::draft::{AuditEntry, Draft, Plan, json, within_plan};
+use crate::plan::draft::{Draft, Plan, json, within_plan};
 use crate::plan::rows::references::Enforcer;
 use crate::plan::user_types::enum_types;
 
@@ -98,7 +98,7 @@ fn create_empty(context: &Context<'_>, create: &CreateNamespace) -> Result<Plan>
         comment: None,
     };
     draft.put_new(keys::namespace(&create.name), json(&namespace));
-    audit(context, &mut draft, "CREATE NAMESPACE", &create.name);
+    draft.audit_object(&context.session, "CREATE NAMESPACE", &create.name, "");
     Ok(draft.into_plan(Answer::done(format!("Namespace {} created", create.name)))?)
 }
 
@@ -164,18 +164,6 @@ pub(in crate::plan) fn drop(context: &Context<'_>, drop: &DropNamespace) -> Resu
     drop_with_dependents(context, &mut edits, tables, true)?;
     edits.write(&mut draft);
     remove_namespace(&mut draft, namespace);
-    audit(context, &mut draft, "DROP NAMESPACE", &drop.name);
+    draft.audit_object(&context.session, "DROP NAMESPACE", &drop.name, "");
     Ok(draft.into_plan(Answer::done(format!("Namespace {} dropped", drop.name)))?)
-}
-
-fn audit(context: &Context<'_>, draft: &mut Draft, action: &str, target: &str) {
-    draft.audit(
-        &context.session,
-        AuditEntry {
-            action,
-            target,
-            details: "",
-            subject: None,
-        },
-    );
 }

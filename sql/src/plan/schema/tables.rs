@@ -280,7 +280,7 @@ fn check_unused(context: &Context<'_>, table: &Table, dropped: &[Found<Table>]) 
     Err(SqlState::DependentObjects.failed(message).into())
 }
 
-fn audit(context: &Context<'_>, draft: &mut Draft, action: &str, table: &Table) {
+pub(super) fn audit(context: &Context<'_>, draft: &mut Draft, action: &str, table: &Table) {
     draft.audit_relation(
         &context.session,
         table.namespace_id,

@@ -278,29 +278,7 @@ impl Planner {
         let Some(namespace) = found.filter(|found| found.record.session.is_some()) else {
             return Ok(None);
         };
-        let context = Context {
-            planner: self,
-            read: Arc::clone(read),
-            session: Session {
-                user: "",
-                role: Role::System,
-                effective_user: "",
-                namespace: None,
-                search_path: &[],
-                now,
-                ip: None,
-                sequences: None,
-                uploads: None,
-                backend_pid: 0,
-                settings: None,
-                locking: None,
-                rounds: None,
-                types: None,
-                temporary: None,
-            },
-            params: &[],
-            in_transaction: false,
-        };
+        let context = Context::new(self, read, Session::new("", Role::System, now));
         let mut draft = Draft::default();
         let mut edits = Edits::default();
         for sequence in catalog.sequences_in(&**read, namespace.record.id)? {

@@ -39,10 +39,10 @@ use types::{Error, ErrorCode, SqlState};
 
 use super::dependents::{drop_with_dependents, levels_above, named};
 use super::edits::Edits;
-use super::tables::{new_table, next_column_id};
+use super::tables::{audit, new_table, next_column_id};
 use super::temporary;
 use crate::plan::context::{Context, failed, invalid};
-use crate::plan::draft::{AuditEntry, Draft, Plan, json, touch};
+use crate::plan::draft::{Draft, Plan, json, touch};
 use crate::plan::jobs;
 use crate::plan::user_types::type_users;
 use crate::plan::writes::view_writes;
@@ -565,17 +565,4 @@ pub(in crate::plan) fn drop(context: &Context<'_>, drop: &DropRelations) -> Resu
     drop_with_dependents(context, &mut edits, views, drop.cascade)?;
     edits.write(&mut draft);
     Ok(draft.into_plan(answer)?)
-}
-
-fn audit(context: &Context<'_>, draft: &mut Draft, action: &str, view: &Table) {
-    draft.audit_relation(
-        &context.session,
-        view.namespace_id,
-        AuditEntry {
-            action,
-            target: &view.qualified_name(),
-            details: "",
-            subject: None,
-        },
-    );
 }

@@ -13,21 +13,8 @@ use crate::plan::Description;
 
 fn describe(database: &Database, role: Role, text: &str) -> Result<Description, ErrorCode> {
     let session = Session {
-        user: "alice",
-        role,
-        effective_user: "alice",
         namespace: Some("demo"),
-        search_path: &[],
-        now: NOW,
-        ip: None,
-        sequences: None,
-        uploads: None,
-        backend_pid: 0,
-        settings: None,
-        locking: None,
-        rounds: None,
-        types: None,
-        temporary: None,
+        ..Session::new("alice", role, NOW)
     };
     let statement = sql_syntax::parse(text).expect("is valid").remove(0);
     let read = database.storage.snapshot();

@@ -184,6 +184,15 @@ impl Database {
         }
     }
 
+    /// Returns a database in which `root` has run these statements.
+    pub fn with(statements: &[&str]) -> Database {
+        let database = Database::new();
+        for statement in statements {
+            database.ok("root", statement);
+        }
+        database
+    }
+
     /// Returns a database with the namespace, table, topic and routes of the getting-started
     /// example.
     pub fn seeded() -> Database {
@@ -423,21 +432,12 @@ impl Database {
         temporary: Option<&'a Arc<Found<Namespace>>>,
     ) -> Session<'a> {
         Session {
-            user: who,
-            role: self.role(who),
-            effective_user: who,
             namespace: Some("demo"),
-            search_path: &[],
-            now: self.now.load(Ordering::Relaxed),
             ip: Some("127.0.0.1"),
             sequences: Some(&self.sequences),
             uploads: self.uploads.as_ref(),
-            backend_pid: 0,
-            settings: None,
-            locking: None,
-            rounds: None,
-            types: None,
             temporary,
+            ..Session::new(who, self.role(who), self.now.load(Ordering::Relaxed))
         }
     }
 

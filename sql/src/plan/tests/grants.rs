@@ -14,8 +14,7 @@ use crate::plan::CurrentGrants;
 
 /// Returns a database with tables and a topic that alice may not use.
 fn database() -> Database {
-    let database = Database::new();
-    for text in [
+    Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE USER alice WITH PASSWORD 'password' ROLE 'user'",
         "CREATE USER bob WITH PASSWORD 'password' ROLE 'user'",
@@ -24,10 +23,7 @@ fn database() -> Database {
         "CREATE TABLE secret (id INT PRIMARY KEY) WITH (ACCESS_LEVEL = 'DBA')",
         "CREATE TOPIC e",
         "INSERT INTO t VALUES (1, 'one')",
-    ] {
-        database.ok("root", text);
-    }
-    database
+    ])
 }
 
 fn refuses(database: &Database, who: &str, statement: &str) {

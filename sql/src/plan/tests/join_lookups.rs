@@ -5,8 +5,7 @@ use super::fixture::Database;
 /// Returns a database with the tables `p` and `c`, which have keys and indexes, and `p0` and `c0`
 /// with the same rows and no keys. `p` has more rows than a join looks up.
 fn tables() -> Database {
-    let database = Database::new();
-    for statement in [
+    Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE p (id INT PRIMARY KEY, name TEXT UNIQUE, up INT, n INT)",
         "CREATE TABLE c (id BIGINT, part INT, p BIGINT, name TEXT, PRIMARY KEY (id, part))",
@@ -18,10 +17,7 @@ fn tables() -> Database {
         "INSERT INTO c VALUES (0, 2, 5000000000, NULL)",
         "CREATE TABLE p0 AS SELECT * FROM p",
         "CREATE TABLE c0 AS SELECT * FROM c",
-    ] {
-        database.ok("root", statement);
-    }
-    database
+    ])
 }
 
 /// Replaces `{p}` and `{c}` with the names of the tables, followed by `suffix`.

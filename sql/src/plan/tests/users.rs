@@ -1,5 +1,6 @@
 //! Tests accounts, roles and EXECUTE AS USER.
 
+use sql_catalog::session::Session;
 use storage::Engine;
 use types::ErrorCode;
 use types::schema::ScramVerifier;
@@ -290,22 +291,9 @@ fn names_and_passwords_are_validated() {
 fn a_failed_execute_as_user_is_audited() {
     let database = with_users();
     let state = database.storage.snapshot();
-    let session = sql_catalog::session::Session {
-        user: "agent",
-        role: types::schema::Role::Service,
-        effective_user: "agent",
+    let session = Session {
         namespace: Some("demo"),
-        search_path: &[],
-        now: super::fixture::NOW,
-        ip: None,
-        sequences: None,
-        uploads: None,
-        backend_pid: 0,
-        settings: None,
-        locking: None,
-        rounds: None,
-        types: None,
-        temporary: None,
+        ..Session::new("agent", types::schema::Role::Service, NOW)
     };
     let line = |text: &str| {
         let statement = sql_syntax::parse(text).expect(text).remove(0);

@@ -10,7 +10,7 @@ use storage::keys::meta;
 use types::schema::Role;
 
 use crate::plan::context::Context;
-use crate::plan::draft::{AuditEntry, Draft, Plan};
+use crate::plan::draft::{Draft, Plan};
 
 /// The version of apply whose builds obey the setting.
 const APPLY_VERSION: u32 = 11;
@@ -36,13 +36,12 @@ pub(in crate::plan) fn set_default(context: &Context<'_>, level: Isolation) -> R
     let mut draft = Draft::default();
     draft.require_version(APPLY_VERSION);
     draft.put(meta::default_isolation(), level.name().into());
-    let entry = AuditEntry {
-        action: "ALTER SYSTEM",
-        target: DEFAULT_ISOLATION,
-        details: level.name(),
-        subject: None,
-    };
-    draft.audit(&context.session, entry);
+    draft.audit_object(
+        &context.session,
+        "ALTER SYSTEM",
+        DEFAULT_ISOLATION,
+        level.name(),
+    );
     let message = format!("New sessions use the isolation level {}", level.name());
     Ok(draft.into_plan(Answer::done(message))?)
 }

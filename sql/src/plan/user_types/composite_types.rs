@@ -17,7 +17,7 @@ use types::limits::COLUMNS_MAX;
 use types::schema::{Column, Role};
 use types::user_type::{Attribute, COMPOSITE_VERSION, Composite, TypeRecord, UserType};
 
-use super::enum_types::{altered, audit, described};
+use super::enum_types::{altered, described};
 use super::type_texts::part_with;
 use super::type_users::{self, check_new_type, find, no_type, put_new};
 use crate::plan::context::{Context, failed, invalid};
@@ -48,7 +48,7 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateComposite) -
     let qualified = definition.qualified_name();
     draft.require_version(COMPOSITE_VERSION);
     put_new(context, &mut draft, namespace, definition);
-    audit(context, &mut draft, "CREATE TYPE", &qualified);
+    draft.audit_object(&context.session, "CREATE TYPE", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Type {qualified} created")))?)
 }
 

@@ -22,7 +22,7 @@ use types::user_type::{Composite, DOMAIN_VERSION, Domain, TypeRecord, UserType};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, SqlState};
 
-use super::enum_types::{self, audit, described};
+use super::enum_types::{self, described};
 use super::type_texts::{names_user_type, part_with};
 use super::type_users::{
     check_new_type, find, no_type, of_column, put_new, touch_type, unsupported,
@@ -66,7 +66,7 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateDomain) -> R
     let definition = UserType::Domain(Arc::new(domain));
     let qualified = definition.qualified_name();
     put_new(context, &mut draft, namespace, definition);
-    audit(context, &mut draft, "CREATE DOMAIN", &qualified);
+    draft.audit_object(&context.session, "CREATE DOMAIN", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Domain {qualified} created")))?)
 }
 
@@ -212,7 +212,7 @@ pub(in crate::plan) fn alter(context: &Context<'_>, alter: &AlterDomain) -> Resu
         ..TypeRecord::clone(&found.record)
     };
     enum_types::put(context, &mut draft, found, record)?;
-    audit(context, &mut draft, "ALTER DOMAIN", &qualified);
+    draft.audit_object(&context.session, "ALTER DOMAIN", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Domain {qualified} altered")))?)
 }
 

@@ -22,7 +22,7 @@ use types::value::Value;
 use super::type_texts::{part_with, search};
 use super::type_users::{check_new_type, containing_type, find, no_type, put_new};
 use crate::plan::context::{Context, failed, invalid};
-use crate::plan::draft::{AuditEntry, Draft, Plan, json, touch};
+use crate::plan::draft::{Draft, Plan, json, touch};
 use crate::plan::jobs;
 use crate::plan::messages::conversions::routes_of_copies;
 use crate::plan::schema::columns::literal_default;
@@ -48,7 +48,7 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateType) -> Res
     let qualified = definition.qualified_name();
     draft.require_version(ENUM_VERSION);
     put_new(context, &mut draft, namespace, definition);
-    audit(context, &mut draft, "CREATE TYPE", &qualified);
+    draft.audit_object(&context.session, "CREATE TYPE", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Type {qualified} created")))?)
 }
 
@@ -180,7 +180,7 @@ pub(super) fn altered(
         ..TypeRecord::clone(&found.record)
     };
     put(context, &mut draft, found, record)?;
-    audit(context, &mut draft, "ALTER TYPE", &qualified);
+    draft.audit_object(&context.session, "ALTER TYPE", &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Type {qualified} altered")))?)
 }
 
@@ -328,7 +328,7 @@ pub(super) fn drop(context: &Context<'_>, drop: &DropObject, action: &str) -> Re
     let qualified = found.record.definition.qualified_name();
     let mut draft = Draft::default();
     remove(context, &mut draft, found)?;
-    audit(context, &mut draft, action, &qualified);
+    draft.audit_object(&context.session, action, &qualified, "");
     Ok(draft.into_plan(Answer::done(format!("Type {qualified} dropped")))?)
 }
 
@@ -442,16 +442,4 @@ fn is_literal(expr: &Expr, label: &str) -> bool {
     };
     let text = value.value.clone().into_string();
     text.is_some_and(|text| text == label || (text.starts_with('{') && text.contains(label)))
-}
-
-pub(super) fn audit(context: &Context<'_>, draft: &mut Draft, action: &str, target: &str) {
-    draft.audit(
-        &context.session,
-        AuditEntry {
-            action,
-            target,
-            details: "",
-            subject: None,
-        },
-    );
 }

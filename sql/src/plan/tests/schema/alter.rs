@@ -323,17 +323,14 @@ fn lookups_use_an_index_if_its_first_column_is_given() {
 
 #[test]
 fn a_primary_key_stays_while_others_need_it() {
-    let database = Database::new();
-    for text in [
+    let database = Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE p (id INT PRIMARY KEY, v INT)",
         "CREATE TABLE c (a INT REFERENCES p, b INT, PRIMARY KEY (a, b))",
         "CREATE TABLE s (id INT PRIMARY KEY, v INT)",
         "CREATE TOPIC demo.e",
         "ALTER TOPIC demo.e ADD SOURCE demo.s ON INSERT WITH (payload = 'key')",
-    ] {
-        database.ok("root", text);
-    }
+    ]);
     for (statement, part) in [
         (
             "ALTER TABLE p DROP CONSTRAINT p_pkey",

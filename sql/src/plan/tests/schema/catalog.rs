@@ -302,23 +302,7 @@ fn unique_constraints_get_unique_names() {
 
 /// Returns the result of SHOW TABLES in a session without a namespace.
 fn all_tables(database: &Database, user: &str) -> Vec<String> {
-    let session = Session {
-        user,
-        role: Role::User,
-        effective_user: user,
-        namespace: None,
-        search_path: &[],
-        now: NOW,
-        ip: None,
-        sequences: None,
-        uploads: None,
-        backend_pid: 0,
-        settings: None,
-        locking: None,
-        rounds: None,
-        types: None,
-        temporary: None,
-    };
+    let session = Session::new(user, Role::User, NOW);
     let statement = sql_syntax::parse("SHOW TABLES").unwrap().remove(0);
     let state = database.storage.snapshot();
     let answer = database.planner.read(state, &statement, &session, &[]);

@@ -9,16 +9,12 @@ use types::limits::{ROWS_AT_ONCE_MAX, STATEMENT_INLINE_STEPS};
 use crate::plan::tests::fixture::{Database, assert_error};
 
 fn database() -> Database {
-    let database = Database::new();
-    for text in [
+    Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE t (id INT PRIMARY KEY, a TEXT, b INT DEFAULT 5)",
         "CREATE INDEX by_b ON t (b)",
         "INSERT INTO t VALUES (1, '10', 1), (2, '20', 2)",
-    ] {
-        database.ok("root", text);
-    }
-    database
+    ])
 }
 
 #[test]

@@ -7,15 +7,11 @@ use types::limits::{COMMENT_MAX_BYTES, COMMENTED_RECORD_MAX_BYTES};
 use crate::plan::tests::fixture::Database;
 
 fn database() -> Database {
-    let database = Database::new();
-    for text in [
+    Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE USER alice WITH PASSWORD 'password' ROLE 'user'",
         "CREATE TABLE secret (id INT PRIMARY KEY) WITH (ACCESS_LEVEL = 'DBA')",
-    ] {
-        database.ok("root", text);
-    }
-    database
+    ])
 }
 
 #[test]

@@ -187,16 +187,13 @@ fn every_write_maintains_an_index() {
 
 #[test]
 fn a_unique_index_can_have_expressions_and_a_condition() {
-    let database = Database::new();
-    for text in [
+    let database = Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE users (id INT PRIMARY KEY, email TEXT, gone BOOLEAN, n INT DEFAULT 1)",
         "CREATE UNIQUE INDEX ON users (lower(email)) WHERE NOT gone",
         "INSERT INTO users (id, email, gone) VALUES (1, 'Ann@x', false), (2, 'ann@X', true), \
          (3, 'ANN@x', true)",
-    ] {
-        database.ok("root", text);
-    }
+    ]);
     for write in [
         "INSERT INTO users (id, email, gone) VALUES (4, 'ANN@X', false)",
         "UPDATE users SET gone = false WHERE id = 2",
@@ -271,15 +268,12 @@ fn a_job_builds_an_index_with_a_condition() {
 
 #[test]
 fn an_index_of_times_has_the_keys_of_earlier_versions() {
-    let database = Database::new();
-    for text in [
+    let database = Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE t (id INT PRIMARY KEY, seen TIMESTAMPTZ)",
         "CREATE INDEX i ON t (date_trunc('day', seen))",
         "INSERT INTO t VALUES (1, '2024-02-29 12:00:00+00'), (2, '2024-03-01 12:00:00+00')",
-    ] {
-        database.ok("root", text);
-    }
+    ]);
     // In earlier versions, this expression returned a TIMESTAMP. The keys must still have that
     // form, so that existing indexes stay valid.
     let mut day = Vec::new();

@@ -9,14 +9,11 @@ use crate::plan::tests::fixture::{Database, NOW, assert_error};
 /// Returns a database with a table that all users can read. Users without an account, such as
 /// `ann`, have the lowest role.
 fn database() -> Database {
-    let database = Database::new();
-    for text in [
+    let database = Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE t (id INT PRIMARY KEY, a TEXT)",
         "INSERT INTO t VALUES (1, 'shared')",
-    ] {
-        database.ok("root", text);
-    }
+    ]);
     database.audited();
     database
 }

@@ -8,17 +8,13 @@ use types::schema::Role;
 use crate::plan::tests::fixture::{Database, NOW, assert_error, block_on, rows_of};
 
 fn database() -> Database {
-    let database = Database::new();
-    for text in [
+    Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE NAMESPACE other",
         "CREATE TABLE t (id INT PRIMARY KEY, a TEXT, b INT)",
         "INSERT INTO t VALUES (1, 'x', 10), (2, 'y', 20), (3, 'x', 30)",
         "CREATE VIEW v AS SELECT a, sum(b) AS total FROM t GROUP BY a",
-    ] {
-        database.ok("root", text);
-    }
-    database
+    ])
 }
 
 #[test]
@@ -77,21 +73,8 @@ fn names_in_a_view_keep_their_meaning() {
     database.ok("root", "CREATE VIEW other.all_of_t AS SELECT * FROM t");
     database.ok("root", "CREATE TABLE other.t (id TEXT PRIMARY KEY)");
     let in_other = Session {
-        user: "root",
-        role: Role::System,
-        effective_user: "root",
         namespace: Some("other"),
-        search_path: &[],
-        now: NOW,
-        ip: None,
-        sequences: None,
-        uploads: None,
-        backend_pid: 0,
-        settings: None,
-        locking: None,
-        rounds: None,
-        types: None,
-        temporary: None,
+        ..Session::new("root", Role::System, NOW)
     };
     let statement = sql_syntax::parse("SELECT * FROM all_of_t WHERE id = 1")
         .unwrap()

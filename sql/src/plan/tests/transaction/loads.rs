@@ -46,21 +46,8 @@ impl Open<'_> {
             name: table.to_owned(),
         };
         let session = Session {
-            user: "root",
-            role: Role::System,
-            effective_user: "root",
             namespace: Some("demo"),
-            search_path: &[],
-            now: NOW,
-            ip: None,
-            sequences: None,
-            uploads: None,
-            backend_pid: 0,
-            settings: None,
-            locking: None,
-            rounds: None,
-            types: None,
-            temporary: None,
+            ..Session::new("root", Role::System, NOW)
         };
         let database = self.database;
         let planner = &database.planner;
@@ -118,15 +105,11 @@ impl Open<'_> {
 }
 
 fn database() -> Database {
-    let database = Database::new();
-    for text in [
+    Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE t (id INT PRIMARY KEY, a TEXT UNIQUE)",
         "INSERT INTO t VALUES (7, 'old')",
-    ] {
-        database.ok("root", text);
-    }
-    database
+    ])
 }
 
 /// Returns the number of rows and index entries under a storage id.

@@ -6,17 +6,13 @@ use types::ErrorCode;
 use crate::plan::tests::fixture::{Database, assert_error, rows_of};
 
 fn database() -> Database {
-    let database = Database::new();
-    for text in [
+    Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE t (id INT PRIMARY KEY, a TEXT, b INT DEFAULT 7)",
         "CREATE TABLE u (id INT PRIMARY KEY, t INT, c INT)",
         "INSERT INTO t VALUES (1, 'x', 10), (2, 'y', 20), (3, 'z', 30)",
         "INSERT INTO u VALUES (1, 1, 100), (2, 1, 100), (3, 2, 200), (4, 9, 900)",
-    ] {
-        database.ok("root", text);
-    }
-    database
+    ])
 }
 
 #[test]

@@ -5,17 +5,13 @@ use types::ErrorCode;
 use crate::plan::tests::fixture::{Database, assert_error};
 
 fn database() -> Database {
-    let database = Database::new();
-    for text in [
+    Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE t (id INT PRIMARY KEY, a TEXT DEFAULT 'new', b INT)",
         "CREATE TABLE u (id INT PRIMARY KEY, c INT)",
         "INSERT INTO t VALUES (1, 'x', 10), (2, 'y', 20), (3, 'z', 30)",
         "INSERT INTO u VALUES (2, 5), (3, -1), (4, 7), (5, -9)",
-    ] {
-        database.ok("root", text);
-    }
-    database
+    ])
 }
 
 #[test]

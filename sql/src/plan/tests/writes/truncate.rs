@@ -6,17 +6,13 @@ use types::ErrorCode;
 use crate::plan::tests::fixture::{Database, assert_error};
 
 fn shared() -> Database {
-    let database = Database::new();
-    for text in [
+    Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE t (id INT PRIMARY KEY, a TEXT UNIQUE)",
         "CREATE TABLE u (id INT PRIMARY KEY)",
         "INSERT INTO t VALUES (1, 'x'), (2, 'y')",
         "INSERT INTO u VALUES (1)",
-    ] {
-        database.ok("root", text);
-    }
-    database
+    ])
 }
 
 fn count(database: &Database, table: &str) -> String {

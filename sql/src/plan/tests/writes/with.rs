@@ -6,16 +6,12 @@ use types::ErrorCode;
 use crate::plan::tests::fixture::{Database, assert_error};
 
 fn database() -> Database {
-    let database = Database::new();
-    for text in [
+    Database::with(&[
         "CREATE NAMESPACE demo",
         "CREATE TABLE t (id INT PRIMARY KEY, n INT)",
         "CREATE TABLE u (id INT PRIMARY KEY, n INT)",
         "INSERT INTO t VALUES (1, 10), (2, 20)",
-    ] {
-        database.ok("root", text);
-    }
-    database
+    ])
 }
 
 const MOVE: &str = "WITH moved AS (DELETE FROM t WHERE id = 1 RETURNING *)

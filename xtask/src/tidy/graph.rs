@@ -3,7 +3,7 @@
 use super::{File, Finding};
 
 /// The directory of each crate with the crates that it may use, as in ARCHITECTURE.md, lowest layer
-/// first. The name of a crate is its directory, with `-` for `/`.
+/// first. The name of a crate is its directory, with `-` for `/`; `sdk/rust` is `duetdb`.
 const LAYERS: &[(&str, &str)] = &[
     ("heap", ""),
     ("types", ""),
@@ -23,6 +23,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("raft", "types storage topics"),
     ("api", "types"),
     ("client", "types api"),
+    ("sdk/rust", "client"),
     ("service", "types storage topics sql raft api"),
     ("node/pg", "types sql api service"),
     (
@@ -82,7 +83,8 @@ fn manifest(file: &File, findings: &mut Vec<Finding>) {
         return;
     };
     for (line, dependency) in dependencies(file) {
-        let is_named = |(layer, _): &(&str, &str)| layer.replace('/', "-") == dependency;
+        let name_of = |layer: &str| layer.replace("sdk/rust", "duetdb").replace('/', "-");
+        let is_named = |(layer, _): &(&str, &str)| name_of(layer) == dependency;
         if LAYERS.iter().any(is_named) && !allowed.split(' ').any(|used| used == dependency) {
             let message = format!("`{name}` must not depend on `{dependency}`");
             findings.push(file.finding(line, message));

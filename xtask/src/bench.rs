@@ -12,11 +12,13 @@ use crate::setup;
 /// Option of the benchmark program that names the directory for its results.
 const OUT: &str = "--out";
 
-/// Returns the command that builds the server and the benchmark program.
+/// Returns the command that builds the server and the benchmark program, with line tables.
 pub fn build_command(workspace: &Workspace) -> Result<Command> {
     let packages = ["--package", "node", "--package", "bench"];
     let options = ["--release", "--features", "bench/nats"];
-    workspace.build_command("build", &[&packages[..], &options].concat())
+    let mut build = workspace.build_command("build", &[&packages[..], &options].concat())?;
+    build.env("CARGO_PROFILE_RELEASE_DEBUG", "line-tables-only");
+    Ok(build)
 }
 
 /// Replaces this process with the benchmark program.

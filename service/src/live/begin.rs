@@ -154,9 +154,9 @@ impl Wanted {
             Wanted::All => by.ranges(query, state),
             Wanted::LastKeys(count) => by.last(query, state, *count),
             Wanted::Written(versions, last) => {
-                let mut keys = BTreeMap::new();
+                let (mut keys, reader) = (BTreeMap::new(), query.rows(state)?);
                 for range in by.ranges(query, state)? {
-                    query.scan(state, &range, |key, row| {
+                    query.scan((state, &reader), &range, |key, row| {
                         if let Some(row) = row.filter(|row| versions.contains(&row.version)) {
                             keys.insert(row.version, key);
                         }

@@ -95,6 +95,8 @@ impl Followed {
     pub fn rows(&self, rows: &FirstRows) -> sql::Result<(Found, Option<FirstRows>)> {
         let mut found = Found::default();
         let (first, mut last) = rows.next.clone();
+        let state = &*rows.view.state;
+        let reader = self.query.rows(state)?;
         for (at, range) in rows.ranges.iter().enumerate().skip(first) {
             let mut range = range.clone();
             if let Some(last) = last.take() {
@@ -103,8 +105,7 @@ impl Followed {
             if range.is_empty() {
                 continue;
             }
-            let state = &*rows.view.state;
-            let has_ended = self.query.scan(state, &range, |key, row| {
+            let has_ended = self.query.scan((state, &reader), &range, |key, row| {
                 let id = self.query.row_id(&key)?;
                 let event = row.map(|row| Event::Row(Row::new(id, &row, &self.columns)));
                 last = Some(key);

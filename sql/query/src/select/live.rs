@@ -282,7 +282,7 @@ impl LiveKeys {
         read: &dyn Snapshot,
         count: usize,
     ) -> Result<Vec<KeyRange>> {
-        let reader = query.access.clone().reader(read)?;
+        let reader = query.rows(read)?;
         let mut last: BTreeSet<Vec<u8>> = BTreeSet::new();
         for path in ranges::descending_paths(read, &query.access, &self.keys, &self.filters)? {
             for pair in query.access.scan(read, &path.ranges, path.direction) {
@@ -308,6 +308,11 @@ impl LiveQuery {
         self.access.clone().with_expired()
     }
 
+    /// Returns the reader of the rows in a snapshot, for [`LiveQuery::scan`].
+    pub fn rows(&self, read: &dyn Read) -> storage::Result<RowReader> {
+        self.access.clone().reader(read)
+    }
+
     /// Calls `visit` with the key of each row in a range, and with the row if SELECT would return
     /// it, until `visit` returns false. Returns true if the range has ended.
     ///
@@ -315,14 +320,14 @@ impl LiveQuery {
     /// Those of `visit` and of [`LiveQuery::row`].
     pub fn scan(
         &self,
-        read: &dyn Read,
+        (read, reader): (&dyn Read, &RowReader),
         range: &KeyRange,
         mut visit: impl FnMut(Vec<u8>, Option<LiveRow>) -> Result<bool>,
     ) -> Result<bool> {
-        let (reader, ranges) = (self.access.clone().reader(read)?, slice::from_ref(range));
+        let ranges = slice::from_ref(range);
         for pair in self.access.scan(read, ranges, Direction::Forward) {
             let (key, stored) = pair?;
-            let row = self.row(&reader, &key, &stored)?;
+            let row = self.row(reader, &key, &stored)?;
             if !visit(key, row)? {
                 return Ok(false);
             }

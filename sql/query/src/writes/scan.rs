@@ -115,8 +115,9 @@ impl QueryEngine {
         let mut range = KeyRange::prefix(&access.prefix());
         range.start = range.start.max(from.to_vec());
         let (mut rows, mut bytes) = (Vec::new(), 0);
+        let reader = access.clone().reader(&**read)?;
         loop {
-            let read = chunk(read, access, &range)?;
+            let read = reader.chunk(&**read, &range, CHUNK)?;
             work::step(1 + read.rows.len())?;
             let matching = match &condition {
                 None => read.rows,
@@ -266,9 +267,10 @@ async fn filtered(
     keep: Keep,
 ) -> Result<Vec<StoredRow>> {
     let mut found = MatchedRows::new(keep);
+    let reader = access.clone().reader(&**read)?;
     for mut range in ranges {
         loop {
-            let Chunk { rows, next } = chunk(read, access, &range)?;
+            let Chunk { rows, next } = reader.chunk(&**read, &range, CHUNK)?;
             work::step(1 + rows.len())?;
             let rows = match condition {
                 None => rows,
@@ -282,12 +284,6 @@ async fn filtered(
         }
     }
     Ok(found.rows)
-}
-
-/// Returns the first rows of a range.
-fn chunk(read: &Arc<dyn Snapshot>, access: &RowAccess, range: &KeyRange) -> storage::Result<Chunk> {
-    let reader = access.clone().reader(&**read)?;
-    reader.chunk(&**read, range, CHUNK)
 }
 
 fn retain_matching(

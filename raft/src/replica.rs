@@ -98,8 +98,7 @@ impl Replica {
         } = options;
         let (log_store, store) = open_data(data_dir, engines).await?;
         let log = log_store.handle();
-        let state_machine = StateMachine::start(store.clone(), log.durable_end())
-            .map_err(|error| Fatal::Core(error.to_string()))?;
+        let state_machine = start_apply(&store, &log)?;
         let (machine, last_at_start) = (state_machine.handle(), log.last().map(|id| id.index));
 
         let identity = Identity {
@@ -110,9 +109,8 @@ impl Replica {
         let peers = Peers::new(identity, runtime);
         let (events, findings) = (Arc::<EventCounters>::default(), Arc::<Findings>::default());
         let network = Network::new(node_id, peers.clone(), events.clone(), retention);
-        let core = Core::new(node_id, Arc::new(config), network, log_store, state_machine)
-            .await
-            .map_err(start_error)?;
+        let core = Core::new(node_id, Arc::new(config), network, log_store, state_machine);
+        let core = core.await.map_err(start_error)?;
 
         let clock = Arc::new(Clock::new(clock));
         let (leadership, leadership_task) =
@@ -306,6 +304,11 @@ async fn open_data(
     tokio::task::spawn_blocking(move || data_dir::open(&data_dir, engines))
         .await
         .map_err(|error| Fatal::Core(error.to_string()))?
+}
+
+fn start_apply(store: &Arc<StateStore>, log: &LogHandle) -> Result<StateMachine, Fatal> {
+    StateMachine::start(store.clone(), log.durable_end())
+        .map_err(|error| Fatal::Core(error.to_string()))
 }
 
 async fn maintain_membership(changes: Arc<MembershipChanges>) {

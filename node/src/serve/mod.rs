@@ -93,15 +93,13 @@ fn start_runtimes(config: Config) -> Result<(), ServeError> {
 
 async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeError> {
     let tls = Listeners::new(&config).map_err(|e| ServeError::new(e.to_string()))?;
-    let http =
-        HttpListener::bind(config.http).map_err(|e| cannot_listen("HTTP", config.http, &e))?;
+    let no_http = |error: std::io::Error| cannot_listen("HTTP", config.http, &error);
+    let http = HttpListener::bind(config.http).map_err(no_http)?;
     let pg = bind_pg(&config, tls.http.clone())?;
     let http = http.with_tls(tls.http);
     let http = http.trusting(config.trusted_proxies.clone());
     let rpc = http::bind(config.rpc).map_err(|e| cannot_listen("RPC", config.rpc, &e))?;
-    let address = http
-        .address()
-        .map_err(|e| cannot_listen("HTTP", config.http, &e))?;
+    let address = http.address().map_err(no_http)?;
     let url = format!("{}://{address}", http.scheme());
     let member = own_member(&config, url_of(http.scheme(), address), &rpc)?;
     let dir = Arc::new(DataDir::open(&config.data_dir)?);

@@ -107,7 +107,7 @@ proptest! {
             let planned = database.select_with_datafusion(&pushed, &[]).expect(&pushed);
             assert_eq!(planned.rows, expected, "{pushed}");
             if limit.is_empty() {
-                let rows = database.matching(&table, Some(&all), &[]);
+                let rows = database.matching(table, Some(&all), &[]);
                 let mut found: Vec<Value> =
                     rows.expect(&all).into_iter().map(|row| row.values[3].clone()).collect();
                 if descending {

@@ -18,8 +18,9 @@ fn backups(directory: &Path) -> Vec<(String, u64)> {
         // Ignore a backup that is being deleted or written at this moment.
         let text = std::fs::read_to_string(path).ok()?;
         let manifest: Value = serde_json::from_str(text.lines().next()?).ok()?;
-        let id = path.file_name()?.to_str()?.to_owned();
-        Some((id, manifest["state"]["log_index"].as_u64()?))
+        // A manifest has `#` in its name until it is complete.
+        let id = path.file_name()?.to_str().filter(|id| !id.contains('#'))?;
+        Some((id.to_owned(), manifest["state"]["log_index"].as_u64()?))
     };
     let found = entries.flatten().filter_map(|entry| backup(&entry.path()));
     let mut found: Vec<(String, u64)> = found.collect();

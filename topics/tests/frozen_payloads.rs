@@ -64,6 +64,8 @@ fn table(schema_version: u32, columns: Vec<Column>, primary_key: Vec<u32>) -> Ta
         on_commit: None,
         comment: None,
         key_comments: KeyComments::default(),
+        row_security: false,
+        policies: Vec::new(),
     }
 }
 

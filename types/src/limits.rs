@@ -333,6 +333,17 @@ pub const CHECKS_MAX: usize = 64;
 /// Maximum number of grants. All privileges of one user or role on one object count as one grant.
 /// Beyond: 400 `INVALID_INPUT`.
 pub const GRANTS_MAX: usize = 10_000;
+/// Maximum number of policies of a table. Beyond: 400 `INVALID_INPUT`.
+pub const POLICIES_MAX: usize = 64;
+/// Maximum number of tables in the subqueries of a policy's condition. Beyond: 400 `INVALID_INPUT`.
+pub const POLICY_TABLES_MAX: usize = 12;
+/// Maximum number of levels of AND, OR, NOT and subqueries around a part of a policy's condition.
+/// Beyond: 400 `INVALID_INPUT`. With the policies of the tables that it reads, there can be four
+/// times as many. Beyond, statements fail with `SQL_EXECUTION_ERROR`.
+pub const POLICY_DEPTH_MAX: usize = 12;
+/// Maximum number of different rows that a subquery of a policy returns. Beyond, statements fail
+/// with `SQL_EXECUTION_ERROR`.
+pub const POLICY_SET_ROWS_MAX: usize = 100_000;
 /// Maximum number of foreign keys of a table. Beyond: 400 `INVALID_INPUT`.
 pub const FOREIGN_KEYS_MAX: usize = 64;
 /// Maximum number of tables that reference the same table. Deleting one of its rows looks for

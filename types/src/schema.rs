@@ -6,6 +6,7 @@
 
 mod foreign_keys;
 mod indexes;
+mod policies;
 mod routes;
 
 use std::fmt;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::foreign_keys::{CheckTime, ForeignKey, ReferenceAction};
 pub use self::indexes::{GIN, INDEXED_EXPRESSION, Index, Indexed, KeyComments, KeyOrder};
+pub use self::policies::{POLICY_VERSION, Policy, Predicate, Subquery, column_mark, marked_column};
 pub use self::routes::{PayloadMode, Route, RowOp};
 use crate::enum_type::EnumType;
 use crate::ids::{ColumnId, JobId, LogIndex, NamespaceId, TableId, TopicId, WallTimeUs};
@@ -361,6 +363,13 @@ pub struct Table {
     /// The comments on the primary key.
     #[serde(default, skip_serializing_if = "KeyComments::is_empty")]
     pub key_comments: KeyComments,
+    /// True after ENABLE ROW LEVEL SECURITY: the role `user` can only use the rows that `policies`
+    /// admit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub row_security: bool,
+    /// The policies, in the order of their names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<Policy>,
 }
 
 /// The query of a view. It runs whenever a statement uses the view, with the permissions of the
@@ -436,6 +445,9 @@ impl Table {
             column.second_digits.is_some()
                 || matches!(column.default, Some(DefaultExpr::Expression(_)))
         };
+        if self.row_security || !self.policies.is_empty() {
+            return POLICY_VERSION;
+        }
         if self.view.iter().any(|view| view.check_option.is_some()) {
             return CHECK_OPTION_VERSION;
         }

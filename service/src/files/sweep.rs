@@ -442,6 +442,8 @@ mod tests {
             on_commit: None,
             comment: None,
             key_comments: KeyComments::default(),
+            row_security: false,
+            policies: Vec::new(),
         };
         let json = serde_json::to_vec(&table).expect("JSON");
         put(&engine, keys::table(TABLE), &json);

@@ -60,6 +60,7 @@ groups! {
             AlterDomain, DropDomain;
         Users: CreateUser, AlterUser, DropUsers;
         Grants: ChangeGrants;
+        Policies: ChangePolicy;
         Settings: SetDefaultIsolation;
         Topics: CreateTopic, DropTopic, SetRetention;
         Sources: AddSource, DropSource;

@@ -301,6 +301,8 @@ impl StatementSession {
             user: &self.user.name,
             role: self.user.role,
             effective_user: &self.user.name,
+            is_acting: false,
+            claims: None,
             namespace: None,
             search_path: &self.search_path,
             now: self.now,

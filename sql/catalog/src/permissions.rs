@@ -40,8 +40,8 @@ pub struct Permissions<'a> {
     catalog: &'a Catalog,
     user: &'a str,
     role: Role,
-    /// True in EXECUTE AS USER, which can only use the rows of the target user.
-    is_for_other: bool,
+    /// The target of EXECUTE AS USER, who must have the privileges too.
+    target: Option<&'a str>,
     /// The namespace with the temporary tables of the session.
     temporary: Option<&'a str>,
 }
@@ -49,8 +49,9 @@ pub struct Permissions<'a> {
 impl<'a> Permissions<'a> {
     /// Returns the permissions of a session.
     pub fn new(read: &'a dyn Read, catalog: &'a Catalog, session: &Session<'a>) -> Permissions<'a> {
+        let is_acting = session.is_acting || session.effective_user != session.user;
         Permissions {
-            is_for_other: session.effective_user != session.user,
+            target: is_acting.then_some(session.effective_user),
             temporary: session.temporary_namespace(),
             ..Permissions::of_user(read, catalog, session.user, session.role)
         }
@@ -68,9 +69,35 @@ impl<'a> Permissions<'a> {
             catalog,
             user,
             role,
-            is_for_other: false,
+            target: None,
             temporary: None,
         }
+    }
+
+    /// Returns the permissions of the target in EXECUTE AS USER, and otherwise those of the caller.
+    /// A name without an account has the role `user`.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn of_effective_user(&self) -> storage::Result<Permissions<'a>> {
+        let mut effective = Permissions {
+            target: None,
+            ..*self
+        };
+        if let Some(user) = self.target.filter(|target| *target != self.user) {
+            let account = self.catalog.user(&self.read, user)?;
+            effective.role = account.map_or(Role::User, |found| found.record.role);
+            effective.user = user;
+        }
+        Ok(effective)
+    }
+
+    /// Returns true if the policies of a table apply.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn is_bound(&self, table: &Table) -> storage::Result<bool> {
+        Ok(table.row_security && self.of_effective_user()?.role == Role::User)
     }
 
     /// Checks that the user has all of these privileges on a table.
@@ -177,7 +204,7 @@ impl<'a> Permissions<'a> {
             let table = &found.record;
             let is_visible = if table.is_temporary() {
                 self.is_own(&table.namespace)
-            } else if table.kind.has_owner() || self.is_for_other {
+            } else if table.kind.has_owner() || self.target.is_some_and(|of| of != self.user) {
                 table.kind.has_owner()
             } else {
                 self.role >= least_role(table, Privilege::Select)
@@ -314,17 +341,21 @@ impl<'a> Permissions<'a> {
 
     /// Returns the reason why the user does not have a privilege, or `None` if they have it.
     fn obstacle(&self, table: &Table, privilege: Privilege) -> storage::Result<Option<String>> {
+        if self.target.is_some() && !table.kind.has_owner() {
+            if privilege != Privilege::Select {
+                let reason = "EXECUTE AS USER works only on USER and STREAM tables when it writes";
+                return Ok(Some(reason.to_owned()));
+            }
+            if let Some(obstacle) = self.of_effective_user()?.obstacle(table, privilege)? {
+                return Ok(Some(obstacle));
+            }
+        }
         if table.is_temporary() {
             let is_own = self.is_own(&table.namespace);
             return Ok((!is_own).then(|| "it belongs to another session".to_owned()));
         }
         if table.kind.has_owner() {
             return Ok(None);
-        }
-        if self.is_for_other {
-            return Ok(Some(
-                "EXECUTE AS USER cannot read a SHARED table".to_owned(),
-            ));
         }
         let least = least_role(table, privilege);
         let object = GrantObject::Table(table.id);

@@ -30,6 +30,10 @@ pub struct Session<'a> {
     /// The user whose rows the statement reads and writes: the target of EXECUTE AS USER, otherwise
     /// `user`.
     pub effective_user: &'a str,
+    /// True in EXECUTE AS USER, also if the target is `user`.
+    pub is_acting: bool,
+    /// The verified claims of an identity provider's token, as JSON. `None` for other logins.
+    pub claims: Option<&'a str>,
     /// The namespace for the unqualified names of new objects. Existing ones are looked up there
     /// first. `None` if none was selected.
     pub namespace: Option<&'a str>,
@@ -69,6 +73,8 @@ impl<'a> Session<'a> {
             user,
             role,
             effective_user: user,
+            is_acting: false,
+            claims: None,
             namespace: None,
             search_path: &[],
             now,

@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
     AggregateUDF, Expr, HigherOrderUDF, ScalarUDF, TableSource, Volatility, WindowUDF,
 };
 use sql_catalog::catalog::Catalog;
+use sql_catalog::failure::Failure;
 use sql_catalog::session::{Entropy, Session};
 use sql_catalog::user_types::UserTypes;
 use sql_catalog::{temporary, work};
@@ -47,6 +48,7 @@ use super::pg_catalog::{self, PG_CATALOG, PgCatalog};
 use super::system::{self, SystemFacts, sequence_row};
 use super::tables::keys::TableKeys;
 use super::tables::provider::StoredTable;
+use super::tables::row_filter::RowFilter;
 use super::tables::row_reader::RowAccess;
 use super::tables::stored_rows::{ROW_ID, with_ctid, with_row_ids};
 use super::views::{self, PlannedViews};
@@ -68,6 +70,8 @@ pub struct Source<'a> {
     pub facts: &'a Arc<dyn SystemFacts>,
     /// Returns the primary key and the indexes of a table, with their expressions planned.
     pub keys: &'a dyn Fn(&Arc<Table>) -> types::Result<Arc<TableKeys>>,
+    /// Returns the filter of a table's policies, for a caller whom they bind.
+    pub policies: &'a dyn Fn(TableId) -> Result<Arc<RowFilter>, Failure>,
     /// The names that the WITH clause defines in a statement that changes rows; see [`WithTables`].
     /// `None` for the query of a view, which cannot use them.
     pub with: Option<&'a WithTables>,
@@ -140,6 +144,7 @@ impl<'a> QueryContext<'a> {
             catalog: source.catalog,
             facts: source.facts,
             keys: source.keys,
+            policies: source.policies,
             with: None,
             is_recursive: is_recursive || source.is_recursive,
             has_ctid: false,
@@ -284,6 +289,11 @@ impl<'a> QueryContext<'a> {
         let own = self.session.temporary_namespace();
         let namespace = temporary::resolve(namespace, own).map_err(|e| boxed(e.into()))?;
         if namespace == SYSTEM_NAMESPACE {
+            // A view could show the rows of the caller, who has another role than the target.
+            if self.session.is_acting {
+                let message = "permission denied: EXECUTE AS USER cannot read system tables";
+                return Err(external(ErrorCode::PermissionDenied, message));
+            }
             let (read, catalog) = (&source.read, source.catalog);
             return system::table(name.table(), read, catalog, source.facts, self.session);
         }
@@ -334,7 +344,8 @@ impl<'a> QueryContext<'a> {
             extended = Arc::new(with_ctid(&extended));
         }
         let (read, catalog, select) = (&*source.read, source.catalog, &[Privilege::Select]);
-        let access = RowAccess::for_caller(read, catalog, self.session, extended, select);
+        let filter = || (source.policies)(table.id);
+        let access = RowAccess::for_caller(read, catalog, self.session, extended, select, filter);
         let access = access.map_err(boxed)?;
         if let Some(view) = &table.view {
             return self.view(&table, view);

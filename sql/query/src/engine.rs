@@ -30,6 +30,7 @@ use sql_syntax::erased::Erased;
 use sqlparser::ast;
 use storage::Snapshot;
 use types::SqlState;
+use types::ids::TableId;
 use types::limits::{QUERY_MERGE_BYTES, RESULT_MAX_BYTES, RESULT_ROWS_MAX};
 use types::value::Value;
 
@@ -67,6 +68,8 @@ pub struct QueryEngine {
     pub(super) memory: Arc<QueryMemory>,
     /// The names that the WITH clause defines in a statement that changes rows.
     pub(super) with: Erased<WithTables>,
+    /// The tables whose rows the query locks.
+    pub(super) locked: Vec<TableId>,
     disk: Option<Disk>,
 }
 
@@ -93,6 +96,7 @@ impl QueryEngine {
             state: Erased::new(session_state(ordering::rules())),
             memory: Arc::default(),
             with: Erased::default(),
+            locked: Vec::new(),
             disk: None,
         }
     }
@@ -131,6 +135,14 @@ impl QueryEngine {
     pub fn with_tables(&self, tables: WithTables) -> QueryEngine {
         QueryEngine {
             with: Erased::new(tables),
+            ..self.clone()
+        }
+    }
+
+    /// Returns an engine for a query that locks the rows of these tables.
+    pub(super) fn with_locked(&self, locked: Vec<TableId>) -> QueryEngine {
+        QueryEngine {
+            locked,
             ..self.clone()
         }
     }

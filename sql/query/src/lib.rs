@@ -7,6 +7,7 @@
 //!   the cluster and its catalog.
 //! - [`corrections`] makes DataFusion answer as PostgreSQL does. [`passes`] lists them in their
 //!   order, and [`scope`] tells them what names mean.
+//! - [`policies`] decides which rows of a table its policies admit.
 //! - [`limits`] limits the time and memory of queries.
 //!
 //! This crate writes nothing, and knows nothing about the cluster, its leader or the log.
@@ -21,6 +22,7 @@ mod passes;
 mod pg_catalog;
 mod plan_visitors;
 mod planning;
+mod policies;
 pub mod scope;
 mod select;
 mod system;
@@ -39,6 +41,7 @@ pub use pg_catalog::{
     is_schema as is_pg_schema, is_table as is_pg_table,
 };
 pub use pg_catalog::{array_of as pg_array_of, element_of as pg_element_of};
+pub use policies::{Clause, Policies, Rule};
 pub use select::explained::plan_as_rows;
 pub use select::live::{LiveKeys, LiveQuery, LiveRow, LiveSelect};
 pub use select::locked_tables::LockedTable;
@@ -51,6 +54,7 @@ pub use system::{
     table_names,
 };
 pub use tables::keys::key_of_result;
+pub use tables::row_filter::{Ground, PolicySet, RowFilter};
 pub use tables::row_reader::{RowAccess, RowReader, SystemReason, row_key_of_entry, rows_from};
 pub use tables::stored_rows::{Chunk, ChunkSize, StoredRow, corrupt, owner};
 pub use writes::eval::CompiledExpr;

@@ -1,5 +1,6 @@
 //! Plans queries, and rewrites SQL for which DataFusion would return wrong results.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use datafusion::common::{DataFusionError, Result as DataFusionResult, SchemaError};
@@ -126,6 +127,8 @@ impl QueryEngine {
         session: &Session<'_>,
     ) -> DataFusionResult<LogicalPlan> {
         let keys = |table: &Arc<Table>| self.keys_of(table, session);
+        let policies = RefCell::new(self.policies(read, session));
+        let policies = |table| policies.borrow_mut().for_query(table);
         let is_recursive = recursion::is_used(&bound);
         let context = |has_ctid| {
             let source = Source {
@@ -133,6 +136,7 @@ impl QueryEngine {
                 catalog: &self.catalog,
                 facts: &self.facts,
                 keys: &keys,
+                policies: &policies,
                 with: Some(&self.with),
                 is_recursive,
                 has_ctid,
@@ -176,6 +180,7 @@ impl QueryEngine {
             catalog: &self.catalog,
             facts: &self.facts,
             keys: &keys,
+            policies: &|table| self.policies(read, session).for_query(table),
             with: None,
             is_recursive: false,
             has_ctid: false,

@@ -58,7 +58,7 @@ use self::messages::{groups, publish, queues, redrive, routes, topics};
 pub use self::rows::references::CheckedReferences;
 pub(crate) use self::rows::row_rules::RowRules;
 use self::schema::{
-    alter, comments, create_as, indexes, namespaces, reindex, sequences, tables, views,
+    alter, comments, create_as, indexes, namespaces, policies, reindex, sequences, tables, views,
 };
 pub use self::transaction::deferred::DeferredReference;
 pub use self::transaction::isolation::default_isolation;
@@ -182,6 +182,7 @@ impl Planner {
             Statement::AlterUser(alter) => users::alter(context, alter),
             Statement::DropUsers(drop) => users::drop(context, drop).await,
             Statement::ChangeGrants(change) => grants::change(context, change),
+            Statement::ChangePolicy(change) => policies::plan(context, change),
             Statement::CreateTopic(create) => topics::create(context, create),
             Statement::DropTopic(drop) => topics::drop(context, drop),
             Statement::ClearTopic(name) => topics::clear(context, name),

@@ -9,6 +9,7 @@ mod files;
 mod hidden_rows;
 mod holders;
 pub(super) mod index_entries;
+pub(super) mod policies;
 pub(super) mod references;
 pub(super) mod row_rules;
 
@@ -22,7 +23,7 @@ use sql_catalog::work;
 use sql_functions::time_zone::TimeZone;
 use sql_functions::values::assignment::assign;
 use sql_functions::values::datetime;
-use sql_query::{CompiledExpr, RowAccess, RowReader, StoredRow, SystemReason, owner};
+use sql_query::{Clause, CompiledExpr, RowAccess, RowReader, StoredRow, SystemReason, owner};
 use storage::keys::{catalog, rows as keys};
 use types::command::{Change, Expectation, RowEvent};
 use types::grant::Privilege;
@@ -35,6 +36,7 @@ use types::{Error, ErrorCode, row};
 
 use self::changes::{RowChange, check_key, key_detail, too_many_rows, unique_violation};
 use self::index_entries::{IndexEntry, IndexedRow, owner_and_row};
+use self::policies::{Usage, WriteRules};
 use super::context::{Context, failed};
 use super::draft::{Draft, within_plan};
 use super::prepared::Prepared;
@@ -63,6 +65,8 @@ pub(super) struct RowWriter<'a> {
     /// The DELIVER AT of the routes whose expressions depend on the time, by their positions. Each
     /// is compiled when it is first needed.
     pub times: Mutex<BTreeMap<usize, CompiledExpr>>,
+    /// The policies that bind the caller.
+    policies: Option<WriteRules>,
     bytes: usize,
     /// The compiled default of each column whose default is an expression. They are compiled when
     /// the first one is needed.
@@ -99,11 +103,18 @@ impl<'a> RowWriter<'a> {
         context: &'a Context<'a>,
         table: &Found<Table>,
         privileges: &[Privilege],
+        usage: Usage,
     ) -> Result<RowWriter<'a>> {
         let (read, catalog, session) = (context.snapshot(), context.catalog(), &context.session);
         let record = Arc::clone(&table.record);
-        let access = RowAccess::for_caller(read, catalog, session, record, privileges)?;
-        RowWriter::open(context, table, access)
+        let mut policies = None;
+        let access = RowAccess::for_caller(read, catalog, session, record, privileges, || {
+            let rules = WriteRules::new(context, &table.record, privileges, usage)?;
+            Ok(Arc::clone(&policies.insert(rules).found))
+        })?;
+        let mut writer = RowWriter::open(context, table, access)?;
+        writer.policies = policies;
+        Ok(writer)
     }
 
     /// Does the same as [`RowWriter::new`] for the system, which needs no privileges.
@@ -137,6 +148,7 @@ impl<'a> RowWriter<'a> {
             is_redefined: table.version.index == PROVISIONAL_INDEX,
             reader: access.reader(context.snapshot())?,
             times: Mutex::default(),
+            policies: None,
             bytes: 0,
             defaults: OnceLock::new(),
         })
@@ -341,6 +353,27 @@ impl<'a> RowWriter<'a> {
         }
     }
 
+    /// Returns an error if a policy refuses one of the rows that an upsert proposes.
+    pub fn check_proposed(&self, rows: &[Vec<Value>]) -> types::Result<()> {
+        let rules = self.policies.as_ref();
+        rules.map_or(Ok(()), |rules| rules.check_proposed(rows))
+    }
+
+    /// Returns the error for an upsert whose conflicting row the reader does not return.
+    pub fn hidden_conflict(&self) -> Error {
+        match &self.policies {
+            Some(rules) => rules.violation(None, Clause::Using),
+            None => Error::new(ErrorCode::InternalError, "the conflicting row is missing"),
+        }
+    }
+
+    fn check_policies(&mut self, changes: &[RowChange]) -> Result<()> {
+        match &self.policies {
+            Some(rules) => rules.check(self.context, &mut self.draft, changes),
+            None => Ok(()),
+        }
+    }
+
     // ---- The whole statement ----------------------------------------------------------------
 
     /// Adds the changes to the draft.
@@ -355,6 +388,7 @@ impl<'a> RowWriter<'a> {
             self.is_full = true;
             return Err(Error::new(ErrorCode::ValueTooLarge, too_many_rows()).into());
         }
+        self.check_policies(changes)?;
         for are_new in [true, false] {
             let is_copy = |change: &RowChange| matches!(change, RowChange::Copy { .. });
             let rows = changes.iter().filter(|change| is_copy(change) != are_new);
@@ -549,7 +583,12 @@ impl<'a> RowWriter<'a> {
         let taken = !sets.new.insert(key.to_vec())
             || (!sets.old.contains(key) && self.context.snapshot().get(key)?.is_some());
         if taken {
-            return Err(self.unique_violation(index, values).into());
+            let mut error = self.unique_violation(index, values);
+            // An UPDATE that reads no columns can change rows that its user cannot see.
+            if self.policies.is_some() {
+                drop(error.take_detail());
+            }
+            return Err(error.into());
         }
         Ok(())
     }
@@ -688,7 +727,7 @@ impl<'a> RowWriter<'a> {
     /// and send no messages. The plan expects that these rows are unchanged, because the update
     /// would otherwise be lost. In a table with a TTL these updates stay, because they postpone the
     /// time at which the row expires.
-    pub fn without_unchanged(&mut self, changes: Vec<RowChange>) -> types::Result<Vec<RowChange>> {
+    pub fn without_unchanged(&mut self, changes: Vec<RowChange>) -> Result<Vec<RowChange>> {
         if self.prepared.table.ttl_seconds.is_some() {
             return Ok(changes);
         }
@@ -701,6 +740,7 @@ impl<'a> RowWriter<'a> {
         for change in changes {
             match &change {
                 RowChange::Update { before, values } if self.is_unchanged(before, values)? => {
+                    self.check_policies(std::slice::from_ref(&change))?;
                     self.draft.expect(unchanged(&before.key, before.version));
                 }
                 _ => kept.push(change),

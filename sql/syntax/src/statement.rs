@@ -15,6 +15,7 @@ mod locking;
 mod merge;
 mod no_effect;
 mod owner;
+mod policies;
 mod queues;
 mod session;
 mod tables;
@@ -41,6 +42,7 @@ pub use self::lock_table::*;
 pub use self::merge::*;
 pub use self::no_effect::*;
 pub use self::owner::*;
+pub use self::policies::*;
 pub use self::queues::*;
 pub use self::session::*;
 pub use self::tables::*;
@@ -185,6 +187,8 @@ pub enum Statement {
     Comment(Box<SetComment>),
     /// VACUUM, ANALYZE or CREATE EXTENSION.
     NoEffect(NoEffect),
+    /// CREATE, ALTER or DROP POLICY.
+    ChangePolicy(Box<ChangePolicy>),
     /// SET CONSTRAINTS.
     SetConstraints(SetConstraints),
     /// ALTER SYSTEM SET default_transaction_isolation.

@@ -1,5 +1,6 @@
 //! The SQL texts in definitions, with the current or with new names of the objects in them.
 
 pub mod names;
+pub mod policies;
 pub mod texts;
 pub mod views;

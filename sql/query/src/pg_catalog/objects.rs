@@ -124,6 +124,8 @@ impl PgCatalog {
             user: &self.user,
             role: self.role,
             effective_user: &self.effective_user,
+            is_acting: false,
+            claims: None,
             namespace: self.namespace.as_deref(),
             search_path: &self.search_path,
             now: self.now,

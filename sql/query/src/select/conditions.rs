@@ -75,15 +75,13 @@ impl<'a> Condition<'a> {
 
     /// Returns true if the condition is true for this value of the column.
     fn holds(&self, value: &Value) -> bool {
-        match self.op {
-            Operator::IsNotDistinctFrom => value.is_null(),
-            Operator::IsDistinctFrom => !value.is_null(),
-            _ if value.is_null() => false,
-            op => {
-                let value = key(value);
-                self.keys.iter().any(|other| is_true(op, value.cmp(other)))
-            }
-        }
+        compares(value, self.op, &self.keys)
+    }
+
+    /// Returns a function that tests the values of a row, and does not borrow the table.
+    pub fn into_test(self) -> impl Fn(&[Value]) -> bool + Send + Sync + use<> {
+        let Condition { at, op, keys, .. } = self;
+        move |row: &[Value]| compares(&row[at], op, &keys)
     }
 
     /// Returns the keys of the values for which the condition is true, if it lists them.
@@ -132,6 +130,19 @@ pub fn all_hold(conditions: &[Condition<'_>], values: &[Value]) -> Result<bool> 
         }
     }
     Ok(true)
+}
+
+/// Returns true if the comparison of a value with one of these keys is true.
+fn compares(value: &Value, op: Operator, keys: &[Vec<u8>]) -> bool {
+    match op {
+        Operator::IsNotDistinctFrom => value.is_null(),
+        Operator::IsDistinctFrom => !value.is_null(),
+        _ if value.is_null() => false,
+        op => {
+            let value = key(value);
+            keys.iter().any(|other| is_true(op, value.cmp(other)))
+        }
+    }
 }
 
 /// Returns a value as a key. Keys compare like the values in SQL.

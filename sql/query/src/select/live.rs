@@ -21,7 +21,6 @@ use sqlparser::ast::{self, Expr, SelectItem, WildcardAdditionalOptions};
 use storage::keys::rows;
 use storage::{Direction, KeyRange, Read, Snapshot};
 use types::cell::padded;
-use types::grant::Privilege;
 use types::ids::Version;
 use types::limits::LIVE_QUERY_MAX_BYTES;
 use types::schema::Table;
@@ -173,8 +172,7 @@ impl QueryEngine {
         let parsed = select.parse()?;
         let found = self.live_table(&**read, &parsed.table)?;
         let table = &found.record;
-        let (record, privileges) = (Arc::clone(table), &[Privilege::Select]);
-        let access = RowAccess::for_caller(&**read, &self.catalog, session, record, privileges)?;
+        let access = self.selectable(read, session, table)?;
         if table.view.is_some() {
             let message = format!("{} is a view; only tables can be followed", parsed.table);
             return Err(Error::new(ErrorCode::InvalidInput, message).into());
@@ -350,7 +348,7 @@ impl LiveQuery {
     /// Those of the condition, and those of the limits on work.
     pub fn row(&self, reader: &RowReader, key: &[u8], stored: &[u8]) -> Result<Option<LiveRow>> {
         let table = &self.table.record;
-        let Some(row) = reader.visible(key, stored) else {
+        let Some(row) = reader.visible(key, stored)? else {
             return Ok(work::step(1).map(|()| None)?);
         };
         work::step(1 + stored.len() / 1_024)?;

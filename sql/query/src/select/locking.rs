@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::answer::Rows;
-use sql_catalog::catalog::Catalog;
 use sql_catalog::failure::Result;
 use sql_catalog::locks::{IfLocked, RowLock, RowLocks};
 use sql_catalog::session::{Param, Session};
@@ -22,7 +21,6 @@ use super::locked_tables::{self, LockedTable};
 use crate::corrections::syntax::ordered_sets::cast;
 use crate::corrections::syntax::row_limit::{RowLimit, limit_and_offset, row_count};
 use crate::engine::QueryEngine;
-use crate::tables::row_reader::RowAccess;
 use crate::writes::scan::found_key;
 
 /// Number of rows that a query with SKIP LOCKED reads beyond its LIMIT, because some may be locked.
@@ -61,17 +59,18 @@ impl QueryEngine {
         };
         let mut most = window.and_then(RowLimit::end);
         most = most.map(|most| most.saturating_add(SPARE_ROWS));
+        let engine = self.with_locked(tables.iter().map(|locked| locked.table.id).collect());
         loop {
             let extended = extended(query, &tables, window.map(|_| most));
-            let mut rows = match self.lookup(read, &extended, session, params)? {
+            let mut rows = match engine.lookup(read, &extended, session, params)? {
                 Some(rows) => rows,
                 None => {
                     let read = Arc::clone(read);
-                    self.query(read, &extended, session, params).await?
+                    engine.query(read, &extended, session, params).await?
                 }
             };
             let count = rows.rows.len();
-            let mut found = found_rows(read, &self.catalog, &tables, &mut rows, session)?;
+            let mut found = found_rows(read, self, &tables, &mut rows, session)?;
             if let Some(window) = window {
                 let is_free =
                     |row: &FoundRow| row.locks.iter().all(|lock| is_selected(locks, lock));
@@ -171,7 +170,7 @@ fn extended(query: &Query, tables: &[LockedTable], limit: Option<Option<usize>>)
 /// Moves the rows out of a result, and splits off the additional columns with the primary keys.
 fn found_rows(
     read: &Arc<dyn Snapshot>,
-    catalog: &Catalog,
+    engine: &QueryEngine,
     tables: &[LockedTable],
     rows: &mut Rows,
     session: &Session<'_>,
@@ -181,8 +180,7 @@ fn found_rows(
     rows.columns.truncate(width);
     let mut readers = Vec::with_capacity(tables.len());
     for locked in tables {
-        // `locked_tables` has checked the privileges.
-        let access = RowAccess::for_caller(&**read, catalog, session, &*locked.table, &[])?;
+        let access = engine.selectable(read, session, &locked.table)?;
         readers.push(access.with_expired().only(Vec::new())?);
     }
     let mut found = Vec::with_capacity(rows.rows.len());

@@ -19,7 +19,6 @@ use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE};
 use sqlparser::ast::{ObjectName, Query};
 use storage::keys::encoding;
 use storage::{Direction, Pair, Snapshot};
-use types::grant::Privilege;
 use types::schema::Table;
 use types::value::{DataType, Value};
 
@@ -107,11 +106,10 @@ impl QueryEngine {
         let Some(selected) = plain.selected(&table, params) else {
             return Ok(None);
         };
-        let (catalog, select) = (&self.catalog, &[Privilege::Select]);
         answer(&Lookup {
             read: read.as_ref(),
             table: &table,
-            access: RowAccess::for_caller(&**read, catalog, session, Arc::clone(&table), select)?,
+            access: self.selectable(read, session, &table)?,
             selected,
         })
     }
@@ -199,7 +197,7 @@ impl Lookup<'_> {
                 return Ok(None);
             }
             work::step(1)?;
-            let Some(row) = reader.visible(&key, &stored) else {
+            let Some(row) = reader.visible(&key, &stored)? else {
                 continue;
             };
             let (_, values) = reader.values(&row)?;

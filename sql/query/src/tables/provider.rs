@@ -352,6 +352,8 @@ impl DisplayAs for TableScan {
         let path = &self.path.path;
         match self.is_whole() {
             true => f.write_str(", all_rows")?,
+            // An index has also found hidden rows, whose number must stay secret.
+            false if self.stored.access.filter().is_some() => f.write_str(", some_rows")?,
             false => write!(f, ", key_ranges={}", path.ranges.len())?,
         }
         if path.direction == Direction::Reverse {

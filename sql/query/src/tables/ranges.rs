@@ -84,11 +84,27 @@ pub fn leads(keys: &TableKeys, filter: &Expr) -> bool {
 }
 
 /// Returns the keys of every row of the owner that passes all `filters`. Uses an index unless the
-/// filters determine the first column of the primary key.
+/// filters determine the first column of the primary key. If they exclude no keys, the policies of
+/// the table may do so.
 ///
 /// # Errors
 /// If the storage fails, or the statement takes too long.
 pub fn row_ranges(
+    read: &dyn Snapshot,
+    access: &RowAccess,
+    keys: &TableKeys,
+    filters: &[Expr],
+) -> Result<RowRanges> {
+    let found = by_filters(read, access, keys, filters)?;
+    match access.filter() {
+        Some(policies) if found.ranges == [KeyRange::prefix(&access.prefix())] => {
+            by_filters(read, access, keys, &[filters, &policies.implied].concat())
+        }
+        _ => Ok(found),
+    }
+}
+
+fn by_filters(
     read: &dyn Snapshot,
     access: &RowAccess,
     keys: &TableKeys,

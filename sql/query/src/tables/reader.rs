@@ -15,6 +15,7 @@ use types::value::Value;
 
 use super::row_reader::{RowAccess, RowReader};
 use super::stored_rows::corrupt;
+use crate::corrections::failure::boxed;
 
 /// Maximum number of rows in a batch.
 pub const BATCH_ROWS_MAX: usize = 8_192;
@@ -174,7 +175,7 @@ impl Reader {
     fn add_found(&self, key: &[u8], stored: &[u8], batch: &mut Batch) -> Result<()> {
         let (rows, pair) = (&self.rows, (Cow::Borrowed(key), Cow::Borrowed(stored)));
         let (key, stored) = rows.access.row_at(&*self.read, pair).map_err(external)?;
-        let Some(row) = rows.visible(&key, &stored) else {
+        let Some(row) = rows.visible(&key, &stored).map_err(boxed)? else {
             return work::step(1).map_err(|error| DataFusionError::External(Box::new(error)));
         };
         rows.decode(&row, &mut batch.values).map_err(external)?;

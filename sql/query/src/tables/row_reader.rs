@@ -21,6 +21,7 @@ use types::state_time::StateTime;
 use types::value::Value;
 use types::{Error, ErrorCode};
 
+use super::row_filter::{PolicySet, RowFilter};
 use super::stored_rows::{Chunk, ChunkSize, StoredRow, corrupt, is_from_key, owner};
 
 /// Why the system reads or writes the rows of any owner, without checking rights.
@@ -49,19 +50,38 @@ pub struct RowAccess<T = Arc<Table>> {
     owner: Option<String>,
     /// `None` for a caller.
     reason: Option<SystemReason>,
+    /// The policies that bind the caller.
+    filter: Option<Arc<RowFilter>>,
+}
+
+impl RowAccess {
+    /// Opens the rows that belong to the result of a policy's subquery.
+    pub(crate) fn of_set(set: &PolicySet, session: &Session<'_>) -> RowAccess {
+        let table = Arc::clone(&set.table.record);
+        RowAccess {
+            owner: owner(&table, session).map(str::to_owned),
+            table,
+            reason: None,
+            filter: Some(Arc::clone(&set.rows)),
+        }
+    }
 }
 
 impl<T: Deref<Target = Table>> RowAccess<T> {
     /// Opens the rows of the session's user. Returns `PERMISSION_DENIED` if a privilege is missing.
+    /// If the policies of the table bind the user, `policies` must return their filter.
     pub fn for_caller(
         read: &dyn Read,
         catalog: &Catalog,
         session: &Session<'_>,
         table: T,
         privileges: &[Privilege],
+        policies: impl FnOnce() -> Result<Arc<RowFilter>>,
     ) -> Result<Self> {
-        Permissions::new(read, catalog, session).require(&table, privileges)?;
+        let permissions = Permissions::new(read, catalog, session);
+        permissions.require(&table, privileges)?;
         Ok(RowAccess {
+            filter: permissions.is_bound(&table)?.then(policies).transpose()?,
             owner: owner(&table, session).map(str::to_owned),
             table,
             reason: None,
@@ -74,6 +94,7 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
             table,
             owner: owner.map(str::to_owned),
             reason: Some(reason),
+            filter: None,
         }
     }
 
@@ -85,6 +106,11 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
     /// Returns the selected owner, or `None` if the rows of the table have no owner.
     pub fn owner(&self) -> Option<&str> {
         self.owner.as_deref()
+    }
+
+    /// Returns the filter of the policies, if they bind the caller.
+    pub fn filter(&self) -> Option<&Arc<RowFilter>> {
+        self.filter.as_ref()
     }
 
     /// Returns the prefix of the keys of the owner's rows.
@@ -116,6 +142,7 @@ impl<T: Deref<Target = Table>> RowAccess<T> {
             access: self,
             oldest: None,
             decoder: OnceLock::new(),
+            filter_decoder: OnceLock::new(),
         }
     }
 
@@ -158,7 +185,7 @@ pub fn rows_from(
     table: &Table,
     start: &[u8],
     size: ChunkSize,
-) -> storage::Result<Chunk> {
+) -> Result<Chunk> {
     let mut range = KeyRange::prefix(&rows::table_prefix(table.storage_id()));
     range.start = range.start.max(start.to_vec());
     let reader = RowAccess::for_system(reason, table, None).reader(read)?;
@@ -175,6 +202,8 @@ pub struct RowReader<T = Arc<Table>> {
     oldest: Option<WallTimeUs>,
     /// Created for the first row, because an INSERT usually decodes none.
     decoder: OnceLock<Decoder>,
+    /// Decodes the columns that the policies need.
+    filter_decoder: OnceLock<Decoder>,
 }
 
 /// The key and the stored value of a row that [`RowReader::visible`] has admitted.
@@ -182,13 +211,30 @@ pub(crate) struct Visible<'a>(&'a [u8], &'a [u8]);
 
 impl<T: Deref<Target = Table>> RowReader<T> {
     /// Decides whether a row is visible for a reason, or for the caller if there is none.
-    fn is_visible(&self, reason: Option<SystemReason>, key: &[u8], row: &[u8]) -> bool {
+    fn is_visible(&self, reason: Option<SystemReason>, key: &[u8], row: &[u8]) -> Result<bool> {
         let is_own = |own: &Vec<u8>| key.starts_with(own);
-        match reason {
-            None => self.own.as_ref().is_none_or(is_own) && !self.has_expired(row),
+        Ok(match reason {
+            None => {
+                self.own.as_ref().is_none_or(is_own)
+                    && !self.has_expired(row)
+                    && self.is_admitted(key, row)?
+            }
             Some(SystemReason::Check) => true,
             Some(_) => !self.has_expired(row),
-        }
+        })
+    }
+
+    /// Returns true if no policies bind the caller, or if they admit an encoded row.
+    fn is_admitted(&self, key: &[u8], row: &[u8]) -> Result<bool> {
+        let Some(filter) = &self.access.filter else {
+            return Ok(true);
+        };
+        let table = &*filter.table;
+        let decoder = Decoder::once(&self.filter_decoder, table, || filter.positions.clone())?;
+        let mut values = vec![Value::Null; table.columns.len()];
+        let decoded = decoder.decode(table, key, row, &mut values);
+        decoded.ok_or_else(|| corrupt(table, key))?;
+        Ok(filter.admits(&values)?)
     }
 
     /// Returns true if an encoded row has expired. A damaged row has not, so that decoding it
@@ -199,14 +245,20 @@ impl<T: Deref<Target = Table>> RowReader<T> {
     }
 
     /// Returns true if this reader would return a row that another one has read.
-    pub fn sees(&self, row: &StoredRow) -> bool {
+    pub fn sees(&self, row: &StoredRow) -> Result<bool> {
         self.is_visible(self.access.reason, &row.key, &row.row)
     }
 
     /// Returns the visible row with this primary or unique key.
-    pub fn get(&self, read: &dyn Read, key: &[u8]) -> storage::Result<Option<StoredRow>> {
+    pub fn get(&self, read: &dyn Read, key: &[u8]) -> Result<Option<StoredRow>> {
         let pair = read.get(key)?.map(|stored| (key.to_vec(), stored));
         pair.map_or(Ok(None), |pair| self.row(read, pair))
+    }
+
+    /// Returns false for a row that a query has found, but that the policies for this reader's
+    /// statement do not admit.
+    pub fn admits(&self, read: &dyn Read, key: &[u8]) -> Result<bool> {
+        Ok(self.access.filter.is_none() || self.get(read, key)?.is_some())
     }
 
     /// Returns the row with a key that a query has found in the same snapshot.
@@ -218,10 +270,10 @@ impl<T: Deref<Target = Table>> RowReader<T> {
     }
 
     /// Returns the row for a stored pair, which is the row or its index entry, if it is visible.
-    pub fn row(&self, read: &dyn Read, pair: Pair) -> storage::Result<Option<StoredRow>> {
+    pub fn row(&self, read: &dyn Read, pair: Pair) -> Result<Option<StoredRow>> {
         let (key, stored) = self.access.row_at(read, pair)?;
-        let visible = self.visible(&key, &stored);
-        visible.map(|row| self.stored_row(row)).transpose()
+        let visible = self.visible(&key, &stored)?;
+        Ok(visible.map(|row| self.stored_row(row)).transpose()?)
     }
 
     /// Returns the first visible rows of a range.
@@ -230,7 +282,7 @@ impl<T: Deref<Target = Table>> RowReader<T> {
         read: &dyn Read,
         range: &KeyRange,
         size: ChunkSize,
-    ) -> storage::Result<Chunk> {
+    ) -> Result<Chunk> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for pair in read.scan(range, Direction::Forward) {
             let (key, stored) = pair?;
@@ -245,7 +297,7 @@ impl<T: Deref<Target = Table>> RowReader<T> {
     }
 
     /// Returns true if a row has this primary or unique key, even if the caller cannot see it.
-    pub fn is_taken(&self, read: &dyn Read, key: &[u8]) -> storage::Result<bool> {
+    pub fn is_taken(&self, read: &dyn Read, key: &[u8]) -> Result<bool> {
         Ok(match self.access.table.ttl_seconds {
             None => read.get(key)?.is_some(),
             Some(_) => matches!(self.holder(read, key)?, Some((_, true))),
@@ -253,29 +305,33 @@ impl<T: Deref<Target = Table>> RowReader<T> {
     }
 
     /// Returns the expired row that must be removed before another one can have this key.
-    pub fn expired(&self, read: &dyn Read, key: &[u8]) -> storage::Result<Option<StoredRow>> {
+    pub fn expired(&self, read: &dyn Read, key: &[u8]) -> Result<Option<StoredRow>> {
         match self.holder(read, key)? {
-            Some(((key, stored), false)) => self.stored_row(Visible(&key, &stored)).map(Some),
+            Some(((key, stored), false)) => Ok(Some(self.stored_row(Visible(&key, &stored))?)),
             _ => Ok(None),
         }
     }
 
     /// Returns the encoded row with this primary or unique key, and true if it keeps the key.
-    fn holder(&self, read: &dyn Read, key: &[u8]) -> storage::Result<Option<(Pair, bool)>> {
+    fn holder(&self, read: &dyn Read, key: &[u8]) -> Result<Option<(Pair, bool)>> {
         let Some(stored) = read.get(key)? else {
             return Ok(None);
         };
         let (key, stored) = self.access.row_at(read, (key.to_vec(), stored))?;
         let row = stored.get(Version::LEN..).unwrap_or_default();
-        let is_kept = self.is_visible(Some(SystemReason::UniqueKey), &key, row);
+        let is_kept = self.is_visible(Some(SystemReason::UniqueKey), &key, row)?;
         Ok(Some(((key, stored), is_kept)))
     }
 
     /// Admits a stored row, or a row of a change, for decoding if it is visible.
-    pub(crate) fn visible<'a>(&self, key: &'a [u8], stored: &'a [u8]) -> Option<Visible<'a>> {
+    pub(crate) fn visible<'a>(
+        &self,
+        key: &'a [u8],
+        stored: &'a [u8],
+    ) -> Result<Option<Visible<'a>>> {
         let row = stored.get(Version::LEN..).unwrap_or_default();
-        let is_visible = self.is_visible(self.access.reason, key, row);
-        is_visible.then_some(Visible(key, stored))
+        let is_visible = self.is_visible(self.access.reason, key, row)?;
+        Ok(is_visible.then_some(Visible(key, stored)))
     }
 
     /// Returns a reader that decodes only the columns at these positions. The others are NULL.
@@ -303,14 +359,10 @@ impl<T: Deref<Target = Table>> RowReader<T> {
     /// Same as [`RowReader::values`], but replaces the values of an earlier row.
     pub(crate) fn decode(&self, row: &Visible<'_>, into: &mut [Value]) -> storage::Result<Version> {
         let table: &Table = &self.access.table;
-        let decoder = match self.decoder.get() {
-            Some(decoder) => decoder,
-            None => {
-                let all = Decoder::new(table, (0..table.columns.len()).collect())?;
-                self.decoder.get_or_init(|| all)
-            }
-        };
-        let version = decoder.decode(table, row, into);
+        let decoder = Decoder::once(&self.decoder, table, || (0..table.columns.len()).collect())?;
+        let version = Version::split(row.1).and_then(|(version, fields)| {
+            decoder.decode(table, row.0, fields, into).map(|()| version)
+        });
         version.ok_or_else(|| corrupt(table, row.0))
     }
 }
@@ -337,12 +389,24 @@ impl Decoder {
         })
     }
 
-    /// Returns the version of the row, or `None` if the row is damaged.
-    fn decode(&self, table: &Table, row: &Visible<'_>, values: &mut [Value]) -> Option<Version> {
-        let (version, fields) = Version::split(row.1)?;
+    /// Returns the decoder in `place`, which is created when it is first needed.
+    fn once<'d>(
+        place: &'d OnceLock<Decoder>,
+        table: &Table,
+        positions: impl FnOnce() -> Vec<usize>,
+    ) -> storage::Result<&'d Decoder> {
+        if let Some(decoder) = place.get() {
+            return Ok(decoder);
+        }
+        let new = Decoder::new(table, positions())?;
+        Ok(place.get_or_init(|| new))
+    }
+
+    /// Decodes a row without its version. Returns `None` if it is damaged.
+    fn decode(&self, table: &Table, key: &[u8], fields: &[u8], values: &mut [Value]) -> Option<()> {
         for (at, missing) in &self.columns {
             values[*at] = match is_from_key(&table.columns[*at]) {
-                true => Value::Bytes(rows::split_row(row.0).ok()?.2.to_vec()),
+                true => Value::Bytes(rows::split_row(key).ok()?.2.to_vec()),
                 false => missing.clone(),
             };
         }
@@ -352,7 +416,7 @@ impl Decoder {
             has_labels &= add_label(table.columns[at].enum_type.as_ref(), &mut value);
             values[at] = value;
         });
-        (decoded.is_ok() && has_labels).then_some(version)
+        (decoded.is_ok() && has_labels).then_some(())
     }
 }
 

@@ -25,7 +25,7 @@ use types::{Error, ErrorCode};
 
 use crate::engine::QueryEngine;
 use crate::system::{ClusterRow, GroupRow, SystemFacts, TopicOffsetRow};
-use crate::{Keep, RowAccess, StoredRow, TargetRows};
+use crate::{Keep, StoredRow, TargetRows};
 
 pub const NOW: WallTimeUs = 1_776_513_600_000_000;
 
@@ -196,6 +196,8 @@ impl Database {
             on_commit: None,
             comment: None,
             key_comments: KeyComments::default(),
+            row_security: false,
+            policies: Vec::new(),
         };
         self.define(&table);
         table
@@ -266,7 +268,7 @@ impl Database {
         params: &[Value],
     ) -> Result<Vec<StoredRow>, Error> {
         let (read, table, session) = (self.snapshot(), Arc::new(table.clone()), alice());
-        let access = RowAccess::for_caller(&*read, self.engine.catalog(), &session, table, &[]);
+        let access = self.engine.selectable(&read, &session, &table);
         let (condition, params) = (condition.map(expr), Param::all(params));
         let target = TargetRows {
             access: &access.expect("no privilege is needed"),

@@ -159,8 +159,13 @@ impl QueryEngine {
         let keys = self
             .query(Arc::clone(&read), &query, session, params)
             .await?;
-        let keys = keys.rows.iter().map(|key| found_key(table, owner, key));
-        let mut rows = found_rows(&read, target.access, keys, target.keep)?;
+        let (reader, mut admitted) = (target.access.clone().with_expired(), Vec::new());
+        for key in keys.rows.iter().map(|key| found_key(table, owner, key)) {
+            if reader.admits(&*read, &key)? {
+                admitted.push(key);
+            }
+        }
+        let mut rows = found_rows(&read, target.access, admitted, target.keep)?;
         rows.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         Ok(rows)
     }

@@ -35,14 +35,15 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, execute: &ExecuteAs) ->
         read: std::sync::Arc::clone(&context.read),
         session: Session {
             effective_user: &user,
+            is_acting: true,
             ..context.session
         },
         params: &context.params[..inner_params],
         in_transaction: context.in_transaction,
     };
-    let tables = tables_of(&execute.statement);
-    for table in &tables {
-        check_table(&inner, table)?;
+    // This refuses system tables, whose rows depend on the caller's role.
+    for table in tables_of(&execute.statement) {
+        inner.written(&table)?;
     }
     let mut plan = match &*execute.statement {
         Statement::Select(query) => {
@@ -119,20 +120,6 @@ pub(in crate::plan) fn audit(
     let command = plan.commands.pop();
     Ok(command
         .ok_or_else(|| Error::new(ErrorCode::InternalError, "the audit record was not created"))?)
-}
-
-/// Checks that each row of the table belongs to a user.
-fn check_table(context: &Context<'_>, name: &QualifiedName) -> Result<()> {
-    let table = context.written(name)?;
-    if table.record.kind.has_owner() {
-        return Ok(());
-    }
-    let message = format!(
-        "EXECUTE AS USER works only on USER and STREAM tables; {} is {}",
-        table.record.qualified_name(),
-        table.record.type_name()
-    );
-    Err(Error::new(ErrorCode::PermissionDenied, message).into())
 }
 
 /// Returns all tables that a statement mentions, also in subqueries.

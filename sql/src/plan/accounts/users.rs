@@ -18,6 +18,7 @@ use super::owned;
 use crate::plan::context::{Context, failed, invalid};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;
+use crate::plan::schema::policies;
 
 /// The account that every cluster has. It cannot be dropped, so that an administrator always
 /// exists.
@@ -158,6 +159,7 @@ async fn drop_one(context: &Context<'_>, draft: &mut Draft, name: &str) -> Resul
     if name == ROOT {
         return Err(failed("user root cannot be dropped").into());
     }
+    policies::check_unnamed(context, name)?;
     draft.delete(found.key);
     draft.put(
         keys::dropped_user(name),

@@ -41,6 +41,7 @@ use crate::plan::jobs;
 use crate::plan::messages::conversions;
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
+use crate::plan::rows::policies::Usage;
 use crate::plan::schema::{column_sequences, foreign_keys};
 use crate::plan::user_types::type_users::with_namespaces;
 use crate::plan::writes::assignments::Assignments;
@@ -141,6 +142,8 @@ impl Statement<'_> {
             Some("it is part of a WITH statement")
         } else if table.kind != TableKind::Shared {
             Some("it changes a USER or STREAM table")
+        } else if table.row_security && context.session.role == Role::User {
+            Some("policies apply to it")
         } else if !table.referenced_by.is_empty() {
             Some("foreign keys of other tables may reference its rows")
         } else if !table.foreign_keys.is_empty() && self.set.is_some() {
@@ -444,7 +447,7 @@ pub(in crate::plan) fn copy(
         let mut writer = match rewrite.changes_definition() {
             true => RowWriter::unchecked(&as_owner, target, SystemReason::Job)?,
             // UPDATE and DELETE act for their user, whose privileges were checked at the start.
-            false => RowWriter::new(&as_owner, target, &[])?,
+            false => RowWriter::new(&as_owner, target, &[], Usage::Merge)?,
         };
         writer.copies_rows = true;
         let originals = sends.then(|| rows.clone());
@@ -477,7 +480,9 @@ fn rewritten(
     let compile = |expr: &_| engine.compile(table, expr, &context.session, context.params);
     let written_at = |stored: &StoredRow| row::written_at(&stored.row).unwrap_or_default();
     // The statement does not run on rows that its user cannot see. They are only copied.
-    let hidden = rows.extract_if(.., |row| !writer.reader.sees(row));
+    let seen: Result<Vec<bool>> = rows.iter().map(|row| writer.reader.sees(row)).collect();
+    let mut seen = seen?.into_iter();
+    let hidden = rows.extract_if(.., |_| seen.next() == Some(false));
     let copy = |row: StoredRow| RowChange::Copy {
         written_at: written_at(&row),
         values: row.values,

@@ -8,8 +8,11 @@ use types::{Error, ErrorCode, SqlState};
 
 use crate::plan::context::Context;
 
-/// Returns true if the caller may read the rows that `owner` has in the table.
+/// Returns true if the caller may read all rows that `owner` has in the table.
 pub(super) fn may_read(context: &Context<'_>, table: &Table, owner: Option<&str>) -> Result<bool> {
+    if context.permissions().is_bound(table)? {
+        return Ok(false);
+    }
     if table.kind.has_owner() {
         return Ok(owner == Some(context.session.effective_user));
     }

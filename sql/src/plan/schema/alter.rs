@@ -44,7 +44,7 @@ use super::columns::{
 use super::constraints::contains_null_error;
 use super::dependents::drop_readers_of_column;
 use super::expressions::compile_route_text;
-use super::{column_sequences, foreign_keys, indexes, sequences, temporary};
+use super::{column_sequences, foreign_keys, indexes, policies, sequences, temporary};
 use crate::plan::context::{Context, failed, invalid, no_column};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;
@@ -226,6 +226,7 @@ fn altered(context: &Context<'_>, alter: &AlterTable) -> Result<Found<Table>> {
             TableChange::Rename { .. }
                 | TableChange::RenameTable(_)
                 | TableChange::SetNamespace(_)
+                | TableChange::RowSecurity(false)
                 | TableChange::NoEffect { part: None, .. }
         )
     };
@@ -278,6 +279,7 @@ fn pass(change: &TableChange) -> u8 {
         | TableChange::SetNamespace(_)
         | TableChange::RenameConstraint { .. }
         | TableChange::RenameIndex { .. }
+        | TableChange::RowSecurity(_)
         | TableChange::NoEffect { .. } => 5,
     }
 }
@@ -311,6 +313,8 @@ fn details(change: &TableChange) -> String {
         TableChange::SetNamespace(to) => format!("SET SCHEMA {to}"),
         TableChange::RenameConstraint { name, to } => format!("RENAME CONSTRAINT {name} TO {to}"),
         TableChange::RenameIndex { name, to } => format!("RENAME INDEX {name} TO {to}"),
+        TableChange::RowSecurity(true) => "ENABLE ROW LEVEL SECURITY".to_owned(),
+        TableChange::RowSecurity(false) => "DISABLE ROW LEVEL SECURITY".to_owned(),
         TableChange::NoEffect { what, .. } => (*what).to_owned(),
         TableChange::Type(change) => {
             let of = change.type_name.as_ref();
@@ -429,6 +433,7 @@ impl Edit<'_> {
             TableChange::SetNamespace(to) => self.set_namespace(to),
             TableChange::RenameConstraint { name, to } => self.rename_constraint(name, to),
             TableChange::RenameIndex { name, to } => self.rename_index(name, to),
+            TableChange::RowSecurity(is_on) => self.set_row_security(*is_on),
             TableChange::NoEffect { part, .. } => {
                 part.as_ref().map_or(Ok(()), |part| self.check_part(part))?;
                 Ok(false)
@@ -583,6 +588,7 @@ impl Edit<'_> {
         }
         let (context, draft) = (self.context, &mut self.draft);
         drop_readers_of_column(context, draft, &self.table, column, cascade)?;
+        policies::drop_users_of_column(context, &mut self.table, id, cascade)?;
         self.drop_generated_from(id, cascade)?;
         self.drop_constraints_of(id)?;
         for index in std::mem::take(&mut self.table.indexes) {
@@ -640,6 +646,13 @@ impl Edit<'_> {
             )
         })?;
         Ok(true)
+    }
+
+    fn set_row_security(&mut self, is_on: bool) -> Result<bool> {
+        if is_on {
+            policies::check_kind(&self.table)?;
+        }
+        Ok(std::mem::replace(&mut self.table.row_security, is_on) != is_on)
     }
 
     fn set_default(&mut self, name: &str, default: Option<&DefaultExpr>) -> Result<bool> {

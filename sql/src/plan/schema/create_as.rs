@@ -17,6 +17,7 @@ use crate::plan::context::Context;
 use crate::plan::draft::{Plan, check_size};
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::{RowChange, too_many_rows};
+use crate::plan::rows::policies::Usage;
 use crate::plan::transaction::{Transaction, overlay};
 use crate::plan::writes::insert::full_row;
 
@@ -74,7 +75,7 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, create: &CreateTableAs)
         in_transaction: context.in_transaction,
     };
     let found = after.table(&target)?;
-    let mut writer = RowWriter::new(&after, &found, &[])?;
+    let mut writer = RowWriter::new(&after, &found, &[], Usage::Merge)?;
     let all: Vec<usize> = (0..found.record.columns.len()).collect();
     let mut changes = Vec::with_capacity(rows.len());
     for row in rows {

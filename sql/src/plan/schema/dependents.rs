@@ -13,6 +13,7 @@ use types::schema::{Column, Table};
 use types::{Error, SqlState};
 
 use super::edits::Edits;
+use super::policies;
 use crate::plan::context::{Context, no_namespace, not_found};
 use crate::plan::draft::Draft;
 
@@ -93,6 +94,7 @@ pub(super) fn drop_with_dependents(
         let source = source.map_or_else(String::new, |found| what(&found.record));
         return Err(depended_on(&source, &source, &first.record).into());
     }
+    policies::drop_readers(context, edits, &ids, cascade)?;
     for found in dropped.into_iter().chain(dependents) {
         edits.drop_table(context, found)?;
     }

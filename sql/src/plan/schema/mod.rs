@@ -14,6 +14,7 @@ pub(super) mod indexes;
 mod likes;
 pub(super) mod namespaces;
 pub(super) mod owner;
+pub(super) mod policies;
 pub(super) mod reindex;
 mod retype;
 pub(super) mod sequences;

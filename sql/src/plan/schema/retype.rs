@@ -28,6 +28,7 @@ use super::columns::check_column;
 use super::dependents::readers_of_column;
 use super::edits::remove_storage;
 use super::expressions::prepared;
+use super::policies::user_of_column;
 use super::{column_sequences, foreign_keys};
 use crate::plan::context::{Context, failed, no_column};
 use crate::plan::draft::{Draft, json};
@@ -275,6 +276,15 @@ fn check(
             "cannot alter type of a column used by a view or rule: view {} depends on column \
              \"{name}\"",
             view.record.qualified_name()
+        );
+        return Err(SqlState::Unsupported.failed(message).into());
+    }
+    if let Some((of, policy)) = user_of_column(context, table, column.id)? {
+        let message = format!(
+            "cannot alter type of a column used in a policy definition: policy {} on table {} \
+             depends on column \"{name}\"",
+            policy.name,
+            of.qualified_name()
         );
         return Err(SqlState::Unsupported.failed(message).into());
     }

@@ -165,6 +165,8 @@ pub(super) fn new_table(
         on_commit: None,
         comment: None,
         key_comments: KeyComments::default(),
+        row_security: false,
+        policies: Vec::new(),
     }
 }
 

@@ -147,6 +147,11 @@ fn texts(table: &Table) -> Vec<(String, &str)> {
     for (_, text) in table.routes.iter().flat_map(Route::texts) {
         texts.push((format!("a topic's source on table {name}"), text));
     }
+    for policy in &table.policies {
+        let part = format!("policy {} on table {name}", policy.name);
+        let own = policy.texts(table.id).into_iter();
+        texts.extend(own.map(|(_, text)| (part.clone(), text)));
+    }
     texts
 }
 

@@ -9,6 +9,7 @@ use sql_catalog::permissions;
 use sql_query::{Chunk, Keep, TargetRows, params};
 use sql_syntax::statement::Delete;
 use types::ErrorCode;
+use types::grant::Privilege;
 use types::schema::{Route, RowOp, Table};
 
 use super::alias::Alias;
@@ -18,6 +19,7 @@ use crate::plan::context::Context;
 use crate::plan::draft::Plan;
 use crate::plan::jobs::{self, rewrite};
 use crate::plan::rows::changes::RowChange;
+use crate::plan::rows::policies::{Reads, Usage};
 use crate::plan::rows::{RowWriter, references};
 
 pub(in crate::plan) async fn plan(context: &Context<'_>, delete: &Delete) -> Result<Plan> {
@@ -30,7 +32,9 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, delete: &Delete) -> Res
 }
 
 async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -> Result<Plan> {
-    let mut writer = RowWriter::new(context, &table, permissions::DELETE)?;
+    let reads = Reads::of(&table.record, delete.alias.as_deref(), &delete.returning);
+    let usage = Usage::Statement(Privilege::Delete, reads.or(&delete.selection).is_found);
+    let mut writer = RowWriter::new(context, &table, permissions::DELETE, usage)?;
     if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
         return Ok(plan);
     }
@@ -88,7 +92,7 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, delete: &Delete) -
 }
 
 /// Returns the parts of each row that the plan needs. The whole row is needed for index entries,
-/// messages, RETURNING and expiry. Otherwise its key is enough.
+/// messages, RETURNING, expiry and policies. Otherwise its key is enough.
 fn needed(table: &Table, returning: Option<&Returning>) -> Keep {
     // The time in the row finds the message that an UPDATE of this transaction has scheduled.
     let is_scheduled = |route: &Route| route.op == RowOp::Update && route.deliver_at.is_some();
@@ -96,7 +100,7 @@ fn needed(table: &Table, returning: Option<&Returning>) -> Keep {
     let has_messages = table.routes.iter().any(reads_row);
     let has_keys =
         !table.indexes.is_empty() || !table.referenced_by.is_empty() || table.ttl_seconds.is_some();
-    match has_messages || has_keys || returning.is_some() {
+    match has_messages || has_keys || returning.is_some() || table.row_security {
         true => Keep::Rows,
         false => Keep::Keys,
     }

@@ -15,6 +15,7 @@ use sql_syntax::parse;
 use sql_syntax::statement::{Insert, InsertSource, InsertValue, Overriding, Statement};
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::{Expr, SelectItem, SetExpr};
+use types::grant::Privilege;
 use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::schema::{DefaultExpr, Role, Table};
 use types::value::Value;
@@ -28,6 +29,7 @@ use crate::plan::context::Context;
 use crate::plan::draft::{AuditEntry, Plan};
 use crate::plan::jobs;
 use crate::plan::rows::changes::{RowChange, too_many_rows};
+use crate::plan::rows::policies::{Reads, Usage};
 use crate::plan::rows::{RowWriter, references};
 use crate::plan::schema::columns::{column_position, is_always_identity};
 
@@ -53,7 +55,14 @@ async fn plan_for(
     insert: &Insert,
     is_implied: bool,
 ) -> Result<Plan> {
-    let mut writer = RowWriter::new(context, &table, &insert.privileges())?;
+    let alias = insert.alias.as_deref();
+    let privileges = insert.privileges();
+    // The target of ON CONFLICT reads the columns of its key.
+    let reads = insert.on_conflict.iter().any(|of| of.target.is_some())
+        || privileges.contains(&Privilege::Update)
+        || Reads::of(&table.record, alias, &insert.returning).is_found;
+    let usage = Usage::Statement(Privilege::Insert, reads);
+    let mut writer = RowWriter::new(context, &table, &privileges, usage)?;
     if insert.without_messages {
         context.require(Role::Dba, WITHOUT_MESSAGES)?;
         writer.without_messages = true;
@@ -62,7 +71,6 @@ async fn plan_for(
         return Ok(plan);
     }
     params::check_count(highest_param(insert)?, context.params)?;
-    let alias = insert.alias.as_deref();
     let returning = InsertReturning::new(context, &table.record, insert)?;
     let mut rows = source_rows(context, &writer, &table.record, insert, is_implied).await?;
     writer.generate(&mut rows)?;
@@ -73,6 +81,7 @@ async fn plan_for(
             .collect(),
         Some(on_conflict) => {
             // As in PostgreSQL, rows that are skipped or replaced must satisfy the constraints too.
+            writer.check_proposed(&rows)?;
             writer.check(rows.iter().map(Vec::as_slice), true)?;
             let upsert = Upsert::new(context, &writer, alias, on_conflict)?;
             let found = upsert.subquery_values(context, &writer, &rows).await?;

@@ -203,7 +203,7 @@ impl TargetRows<'_> {
         let (mut row_keys, mut first) = (Vec::new(), Vec::new());
         for row in rows {
             let key = found_key(table, writer.owner, &row.key);
-            if seen.insert(key.clone()) {
+            if seen.insert(key.clone()) && writer.reader.admits(&*context.read, &key)? {
                 row_keys.push(key);
                 first.push(row);
             }

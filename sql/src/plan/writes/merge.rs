@@ -23,12 +23,13 @@ use crate::plan::context::Context;
 use crate::plan::draft::Plan;
 use crate::plan::jobs;
 use crate::plan::rows::changes::RowChange;
+use crate::plan::rows::policies::Usage;
 use crate::plan::rows::{RowWriter, references};
 use crate::plan::schema::columns::column_position;
 
 pub(in crate::plan) async fn plan(context: &Context<'_>, merge: &Merge) -> Result<Plan> {
     let found = context.target(&merge.table, "execute MERGE on")?;
-    let mut writer = RowWriter::new(context, &found, &merge.privileges())?;
+    let mut writer = RowWriter::new(context, &found, &merge.privileges(), Usage::Merge)?;
     if let Some(plan) = jobs::wait_for_rewrite(&found.record) {
         return Ok(plan);
     }

@@ -15,8 +15,8 @@ use sql_query::owner;
 use sql_syntax::statement::Truncate;
 use storage::keys::{catalog as keys, rows};
 use storage::{Direction, KeyRange};
-use types::SqlState;
 use types::schema::{RowOp, Table};
+use types::{Error, ErrorCode, SqlState};
 
 use crate::plan::accounts::owned;
 use crate::plan::context::Context;
@@ -32,9 +32,7 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, truncate: &Truncate) ->
     let mut tables: Vec<Found<Table>> = Vec::new();
     for name in &truncate.tables {
         let found = context.table(name)?;
-        context
-            .permissions()
-            .require(&found.record, permissions::DELETE)?;
+        require(context, &found.record)?;
         if let Some(plan) = jobs::wait_for_rewrite(&found.record) {
             return Ok(plan);
         }
@@ -126,6 +124,20 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, truncate: &Truncate) ->
     }
 }
 
+/// Checks that the caller may delete all rows of a table.
+fn require(context: &Context<'_>, table: &Table) -> Result<()> {
+    context.permissions().require(table, permissions::DELETE)?;
+    if !context.permissions().is_bound(table)? {
+        return Ok(());
+    }
+    let message = format!(
+        "permission denied for table {}: it has row-level security, so TRUNCATE requires role \
+         service; use DELETE",
+        table.name
+    );
+    Err(Error::new(ErrorCode::PermissionDenied, message).into())
+}
+
 /// Adds the tables whose foreign keys reference one of `tables`. If a background job is rewriting
 /// an added table, returns a plan that waits for the job.
 ///
@@ -161,9 +173,7 @@ fn add_referencing(
             if is_included {
                 continue;
             }
-            context
-                .permissions()
-                .require(&child.record, permissions::DELETE)?;
+            require(context, &child.record)?;
             if let Some(plan) = jobs::wait_for_rewrite(&child.record) {
                 return Ok(Some(plan));
             }

@@ -10,6 +10,7 @@ use sql_catalog::rounds::Pass;
 use sql_query::{Chunk, Keep, TargetRows, params};
 use sql_syntax::statement::{InsertValue, Update};
 use types::ErrorCode;
+use types::grant::Privilege;
 use types::schema::Table;
 use types::value::Value;
 
@@ -22,6 +23,7 @@ use crate::plan::context::Context;
 use crate::plan::draft::Plan;
 use crate::plan::jobs::{self, rewrite};
 use crate::plan::rows::changes::RowChange;
+use crate::plan::rows::policies::{Reads, Usage};
 use crate::plan::rows::{RowWriter, references};
 
 pub(in crate::plan) async fn plan(context: &Context<'_>, update: &Update) -> Result<Plan> {
@@ -37,7 +39,10 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, update: &Update) -> Res
 
 async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -> Result<Plan> {
     check_kind(&table.record)?;
-    let mut writer = RowWriter::new(context, &table, permissions::UPDATE)?;
+    let reads = Reads::of(&table.record, update.alias.as_deref(), &update.returning);
+    let reads = reads.or(&update.selection).or_assigned(&update.assignments);
+    let usage = Usage::Statement(Privilege::Update, reads.is_found);
+    let mut writer = RowWriter::new(context, &table, permissions::UPDATE, usage)?;
     if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
         return Ok(plan);
     }

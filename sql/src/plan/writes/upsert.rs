@@ -15,7 +15,7 @@ use types::command::Expectation;
 use types::ids::ColumnId;
 use types::schema::{Index, Table};
 use types::value::Value;
-use types::{Error, ErrorCode, SqlState};
+use types::{Error, SqlState};
 
 use super::alias::Alias;
 use super::assignments::{Assignments, check_kind};
@@ -305,8 +305,7 @@ fn candidate_keys(
 /// Returns the existing row that has a conflicting key.
 fn stored(writer: &RowWriter<'_>, key: &[u8]) -> Result<StoredRow> {
     let stored = writer.reader.get(writer.context.snapshot(), key)?;
-    let missing = || Error::new(ErrorCode::InternalError, "the conflicting row is missing");
-    Ok(stored.ok_or_else(missing)?)
+    Ok(stored.ok_or_else(|| writer.hidden_conflict())?)
 }
 
 /// Returns the update of an existing row, or `None` if the WHERE does not match it. `excluded` are

@@ -102,6 +102,11 @@ fn change(tokens: &mut Tokens<'_>) -> Result<TableChange> {
     if tokens.take_words(&["ALTER"]) {
         return column_change(tokens);
     }
+    for (word, is_on) in [("ENABLE", true), ("DISABLE", false)] {
+        if tokens.take_words(&[word, "ROW", "LEVEL", "SECURITY"]) {
+            return Ok(TableChange::RowSecurity(is_on));
+        }
+    }
     if let Some(change) = no_effect::table_change(tokens)? {
         return Ok(change);
     }

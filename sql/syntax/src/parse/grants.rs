@@ -199,7 +199,7 @@ fn targets(
     })
 }
 
-fn grantee(tokens: &mut Tokens<'_>) -> Result<Grantee> {
+pub(super) fn grantee(tokens: &mut Tokens<'_>) -> Result<Grantee> {
     if tokens.take_words(&["PUBLIC"]) {
         return Ok(Grantee::Role(Role::User));
     }

@@ -48,6 +48,7 @@ mod namespaces;
 mod no_effect;
 mod options;
 mod param_places;
+mod policies;
 mod prepare;
 mod qualified_operators;
 mod queues;
@@ -290,6 +291,8 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
         enum_types::create(tokens)
     } else if tokens.take_words(&["DOMAIN"]) {
         domains::create(tokens)
+    } else if tokens.take_words(&["POLICY"]) {
+        policies::create(tokens)
     } else if tokens.take_words(&["EXTENSION"]) {
         no_effect::create_extension(tokens)
     } else if tokens.take_words(&["STATISTICS"]) {
@@ -328,6 +331,8 @@ fn drop_object(tokens: &mut Tokens<'_>) -> Result<Statement> {
         enum_types::drop(tokens)
     } else if tokens.take_words(&["DOMAIN"]) {
         domains::drop(tokens)
+    } else if tokens.take_words(&["POLICY"]) {
+        policies::drop(tokens)
     } else if tokens.take_words(&["STATISTICS"]) {
         tuning::drop_statistics(tokens)
     } else {
@@ -352,6 +357,8 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         enum_types::alter(tokens)
     } else if tokens.take_words(&["DOMAIN"]) {
         domains::alter(tokens)
+    } else if tokens.take_words(&["POLICY"]) {
+        policies::alter(tokens)
     } else if tokens.take_words(&["INDEX"]) {
         indexes::alter_index(tokens)
     } else if tokens.take_words(&["VIEW"]) {

@@ -164,12 +164,11 @@ pub(super) fn view_options(tokens: &mut Tokens<'_>) -> Result<Option<TableChange
 
 /// Parses a change of ALTER TABLE that has no effect, if it is next.
 pub(super) fn table_change(tokens: &mut Tokens<'_>) -> Result<Option<TableChange>> {
-    const PLAIN: [&str; 10] = [
+    const PLAIN: [&str; 9] = [
         "SET LOGGED",
         "SET UNLOGGED",
         "SET WITHOUT OIDS",
         "SET WITHOUT CLUSTER",
-        "DISABLE ROW LEVEL SECURITY",
         "NO FORCE ROW LEVEL SECURITY",
         "DISABLE TRIGGER ALL",
         "DISABLE TRIGGER USER",

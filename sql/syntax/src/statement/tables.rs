@@ -308,6 +308,8 @@ pub enum TableChange {
     RenameTable(String),
     /// SET SCHEMA.
     SetNamespace(String),
+    /// ENABLE ROW LEVEL SECURITY, or DISABLE with false.
+    RowSecurity(bool),
     /// RENAME CONSTRAINT.
     RenameConstraint {
         /// The constraint to rename.

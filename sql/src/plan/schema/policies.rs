@@ -1,0 +1,290 @@
+//! Plans CREATE, ALTER and DROP POLICY, and finds the policies that depend on an object.
+//!
+//! A policy is a part of its table's record. The statement writes the records of the tables and
+//! users that it names again, so that a concurrent DROP is planned again and finds the policy.
+
+mod predicates;
+
+use std::collections::BTreeSet;
+
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::Found;
+use sql_catalog::failure::{Failure, Result};
+use sql_query::definitions::policies::named;
+use sql_syntax::names::check_new;
+use sql_syntax::statement::{ChangePolicy, PolicyChange, PolicyClauses};
+use sqlparser::ast::Expr;
+use types::grant::{Grantee, Privilege};
+use types::ids::{ColumnId, TableId};
+use types::limits::POLICIES_MAX;
+use types::schema::{Policy, Predicate, Role, Table};
+use types::{Error, ErrorCode, SqlState};
+
+use super::edits::Edits;
+use crate::plan::context::{Context, invalid};
+use crate::plan::draft::{Draft, Plan, json};
+use crate::plan::jobs;
+use crate::plan::user_types::type_users;
+
+pub(in crate::plan) fn plan(context: &Context<'_>, statement: &ChangePolicy) -> Result<Plan> {
+    let name = &statement.name;
+    let may_skip = matches!(statement.change, PolicyChange::Drop { if_exists: true });
+    if !may_skip {
+        context.require(Role::Dba, statement.kind())?;
+    }
+    let found = match context.table(&statement.table) {
+        Err(Failure::Refused(error)) if may_skip => {
+            return Ok(Plan::nothing(Answer::skipped(&error.message)));
+        }
+        found => found?,
+    };
+    let mut table = Table::clone(&found.record);
+    let at = table.policies.iter().position(|of| of.name == *name);
+    let old = at.map(|at| table.policies.remove(at));
+    let missing = format!(
+        "policy \"{name}\" for table \"{}\" does not exist",
+        table.name
+    );
+    if may_skip && old.is_none() {
+        return Ok(Plan::nothing(Answer::skipped(&missing)));
+    }
+    context.require(Role::Dba, statement.kind())?;
+    check_kind(&table)?;
+    let new = match (&statement.change, old) {
+        (PolicyChange::Create { .. }, Some(_)) => return Err(exists(&table, name).into()),
+        (
+            PolicyChange::Create {
+                command,
+                is_restrictive,
+                clauses,
+            },
+            None,
+        ) => {
+            let policy = Policy {
+                name: name.clone(),
+                command: *command,
+                is_restrictive: *is_restrictive,
+                grantees: vec![Grantee::Role(Role::User)],
+                using: None,
+                check: None,
+            };
+            Some(with_clauses(context, &found, policy, clauses)?)
+        }
+        (_, None) => return Err(SqlState::UndefinedObject.failed(missing).into()),
+        (PolicyChange::Alter(clauses), Some(old)) => {
+            Some(with_clauses(context, &found, old, clauses)?)
+        }
+        (PolicyChange::Rename(to), Some(old)) => Some(Policy {
+            name: to.clone(),
+            ..old
+        }),
+        (PolicyChange::Drop { .. }, Some(_)) => None,
+    };
+    store(context, statement, (&found, table), new)
+}
+
+/// Returns an error for a table that cannot have policies.
+pub(super) fn check_kind(table: &Table) -> types::Result<()> {
+    match table.is_temporary() {
+        true => Err(SqlState::Unsupported.failed("not supported: policies of temporary tables")),
+        false => Ok(()),
+    }
+}
+
+/// Returns the plan that stores a table with another policy, if there is one.
+fn store(
+    context: &Context<'_>,
+    statement: &ChangePolicy,
+    (found, mut table): (&Found<Table>, Table),
+    new: Option<Policy>,
+) -> Result<Plan> {
+    if let Some(plan) = jobs::wait_for_rewrite(&table) {
+        return Ok(plan);
+    }
+    let (catalog, read, mut draft) = (context.catalog(), context.snapshot(), Draft::default());
+    if let Some(policy) = new {
+        check_new("policy name", &policy.name)?;
+        if table.policies.iter().any(|of| of.name == policy.name) {
+            return Err(exists(&table, &policy.name).into());
+        }
+        if table.policies.len() >= POLICIES_MAX {
+            let message = format!("a table can have at most {POLICIES_MAX} policies");
+            return Err(invalid(message).into());
+        }
+        let sources: BTreeSet<TableId> = policy.sources().into_iter().collect();
+        for id in sources.into_iter().filter(|id| *id != table.id) {
+            let Some(source) = catalog.table_by_id(read, id)? else {
+                continue;
+            };
+            if let Some(plan) = jobs::wait_for_rewrite(&source.record) {
+                return Ok(plan);
+            }
+            draft.put(source.key, json(&*source.record));
+        }
+        for grantee in &policy.grantees {
+            if let Grantee::User(name) = grantee {
+                let user = catalog.user(read, name)?.ok_or_else(|| {
+                    SqlState::UndefinedObject.failed(format!("role \"{name}\" does not exist"))
+                })?;
+                draft.put(user.key, json(&*user.record));
+            }
+        }
+        // As in PostgreSQL, restrictive policies are checked in the order of their names.
+        let at = table.policies.partition_point(|of| of.name < policy.name);
+        table.policies.insert(at, policy);
+    }
+    draft.require_support(&table);
+    type_users::register(context, &mut draft, &table)?;
+    draft.put(found.key.clone(), json(&table));
+    let (kind, name, target) = (statement.kind(), &statement.name, table.qualified_name());
+    draft.audit_object(&context.session, kind, &target, name);
+    let done = match statement.change {
+        PolicyChange::Create { .. } => "created",
+        PolicyChange::Alter(_) | PolicyChange::Rename(_) => "altered",
+        PolicyChange::Drop { .. } => "dropped",
+    };
+    Ok(draft.into_plan(Answer::done(format!("Policy {name} on {target} {done}")))?)
+}
+
+fn with_clauses(
+    context: &Context<'_>,
+    table: &Found<Table>,
+    mut policy: Policy,
+    clauses: &PolicyClauses,
+) -> Result<Policy> {
+    let problem = match policy.command {
+        Some(Privilege::Insert) if clauses.using.is_some() => {
+            Some("only WITH CHECK expression allowed for INSERT")
+        }
+        Some(Privilege::Select | Privilege::Delete) if clauses.check.is_some() => {
+            Some("WITH CHECK cannot be applied to SELECT or DELETE")
+        }
+        _ => None,
+    };
+    if let Some(problem) = problem {
+        return Err(Error::new(ErrorCode::InvalidSql, problem).into());
+    }
+    let predicate = |condition: &Expr| -> Result<Predicate> {
+        let predicate = predicates::of(context, &table.record, condition)?;
+        let (engine, read) = (&context.planner.engine, context.for_query());
+        let policies = engine.policies(&read, &context.session);
+        policies.check(&table.record, &predicate)?;
+        Ok(predicate)
+    };
+    let using = clauses.using.as_ref().map(predicate).transpose()?;
+    let check = clauses.check.as_ref().map(predicate).transpose()?;
+    (policy.using, policy.check) = (using.or(policy.using), check.or(policy.check));
+    if let Some(grantees) = &clauses.grantees {
+        let grantees: BTreeSet<&Grantee> = grantees.iter().collect();
+        policy.grantees = grantees.into_iter().cloned().collect();
+    }
+    Ok(policy)
+}
+
+fn exists(table: &Table, policy: &str) -> Error {
+    let table = &table.name;
+    let message = format!("policy \"{policy}\" for table \"{table}\" already exists");
+    SqlState::DuplicateObject.failed(message)
+}
+
+// ---- Dependencies -----------------------------------------------------------------------------
+
+/// Returns the error for `what`, which cannot be dropped because of a policy.
+fn depended_on(what: &str, table: &Table, policy: &Policy) -> Error {
+    SqlState::DependentObjects.failed(format!(
+        "cannot drop {what} because other objects depend on it: policy {} on table {} depends on \
+         it; alter or drop the policy first",
+        policy.name,
+        table.qualified_name()
+    ))
+}
+
+/// Drops the policies of other tables that read one of these dropped tables.
+///
+/// # Errors
+/// `SQL_EXECUTION_ERROR` if there are such policies and `cascade` is false.
+pub(super) fn drop_readers(
+    context: &Context<'_>,
+    edits: &mut Edits,
+    dropped: &BTreeSet<TableId>,
+    cascade: bool,
+) -> Result<()> {
+    let reads = |policy: &Policy| policy.sources().iter().any(|id| dropped.contains(id));
+    for found in context.search_tables()? {
+        let table = &found.record;
+        let first = table.policies.iter().find(|policy| reads(policy));
+        let Some(first) = first.filter(|_| !dropped.contains(&table.id)) else {
+            continue;
+        };
+        if !cascade {
+            return Err(depended_on("the table", table, first).into());
+        }
+        if let Some(table) = edits.table(context, table.id)? {
+            table.policies.retain(|policy| !reads(policy));
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if a policy of the table `own` uses a column of `table`.
+fn uses(policy: &Policy, own: TableId, table: &Table, column: ColumnId) -> types::Result<bool> {
+    for (_, text) in policy.texts(own).iter().filter(|(of, _)| *of == table.id) {
+        let (_, positions) = named(table, text)?;
+        if positions.iter().any(|at| table.columns[*at].id == column) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the first policy that uses a column, with its table.
+pub(super) fn user_of_column(
+    context: &Context<'_>,
+    table: &Table,
+    column: ColumnId,
+) -> Result<Option<(Table, Policy)>> {
+    let others = context.search_tables()?;
+    let others = others.iter().map(|found| &*found.record);
+    for of in others.filter(|other| other.id != table.id).chain([table]) {
+        for policy in &of.policies {
+            if uses(policy, of.id, table, column)? {
+                return Ok(Some((of.clone(), policy.clone())));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Drops the policies of a table that use one of its columns. The caller then drops the column.
+///
+/// # Errors
+/// `SQL_EXECUTION_ERROR` if there are such policies and `cascade` is false, or if they belong to
+/// another table.
+pub(super) fn drop_users_of_column(
+    context: &Context<'_>,
+    table: &mut Table,
+    column: ColumnId,
+    cascade: bool,
+) -> Result<()> {
+    while let Some((of, policy)) = user_of_column(context, table, column)? {
+        if !cascade || of.id != table.id {
+            let name = table.column(column).map_or("", |column| &column.name);
+            let what = format!("column {name} of table {}", table.name);
+            return Err(depended_on(&what, &of, &policy).into());
+        }
+        table.policies.retain(|other| other.name != policy.name);
+    }
+    Ok(())
+}
+
+/// Returns an error if a policy names a user. It would apply to a later user with the same name.
+pub(in crate::plan) fn check_unnamed(context: &Context<'_>, user: &str) -> Result<()> {
+    let grantee = Grantee::User(user.to_owned());
+    for found in context.search_tables()? {
+        let mut policies = found.record.policies.iter();
+        if let Some(policy) = policies.find(|policy| policy.grantees.contains(&grantee)) {
+            return Err(depended_on(&format!("user {user}"), &found.record, policy).into());
+        }
+    }
+    Ok(())
+}

@@ -8,7 +8,7 @@ use std::ops::Deref;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::cluster::{ClusterStatus, Member, MemberRole};
+use crate::cluster::{ClusterStatus, Diagnosis, Finding, LastBackup, Member, MemberRole};
 
 /// Response of `GET /v1/api/cluster` and of every membership change, which reports the state after
 /// the change.
@@ -121,6 +121,49 @@ impl From<ClusterStatus> for ClusterReport {
             members: status.members.into_iter().map(MemberReport::from).collect(),
             archived_seconds_ago: status.archived_seconds_ago,
             quorum: None,
+        }
+    }
+}
+
+/// Response of `GET /v1/api/cluster/doctor`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Diagnosis)]
+#[non_exhaustive]
+pub struct DiagnosisReport {
+    /// The problems, the worst first.
+    pub findings: Vec<Finding>,
+    /// The last complete backup; null if there was none.
+    #[schema(required)]
+    pub last_backup: Option<LastBackup>,
+    /// The SHARED tables that every user of an identity provider can read, ordered by name. Left
+    /// out if this node has no provider.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider_tables: Option<Vec<ReadableTable>>,
+}
+
+/// A table that all users can read.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ReadableTable {
+    /// The name, as `namespace.table`.
+    pub name: String,
+    /// True if users see only the rows that a policy shows them.
+    pub row_security: bool,
+}
+
+impl ReadableTable {
+    /// Describes the table with this name.
+    pub fn new(name: String, row_security: bool) -> ReadableTable {
+        ReadableTable { name, row_security }
+    }
+}
+
+impl From<Diagnosis> for DiagnosisReport {
+    fn from(diagnosis: Diagnosis) -> DiagnosisReport {
+        DiagnosisReport {
+            findings: diagnosis.findings,
+            last_backup: diagnosis.last_backup,
+            provider_tables: None,
         }
     }
 }

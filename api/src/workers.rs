@@ -242,6 +242,16 @@ pub struct Delivery {
     pub dead_letter: Option<DeadLetter>,
 }
 
+/// A further field of [`Delivery`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct MessageWriter {
+    /// For a row of a SHARED table: the user whose statement has changed it. Absent for the
+    /// system's own work, such as a backfill or a scheduled message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<String>,
+}
+
 /// A payload in a response.
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]

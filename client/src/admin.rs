@@ -9,7 +9,7 @@ use api::cluster::{
     TransferLeaderRequest,
 };
 use api::paths;
-use api::status::ClusterReport;
+use api::status::{ClusterReport, DiagnosisReport};
 use reqwest::Method;
 
 use crate::options::{Answer, RequestOptions};
@@ -31,6 +31,13 @@ impl Client {
 
     /// Returns the problems of the cluster and its last backup. Needs the role `dba`.
     pub async fn cluster_diagnosis(&self) -> Result<Answer<Diagnosis>, Error> {
+        self.get(paths::CLUSTER_DOCTOR, true, &self.inner.status_options())
+            .await
+    }
+
+    /// Like [`Client::cluster_diagnosis`], with the tables that the users of identity providers can
+    /// read.
+    pub async fn cluster_diagnosis_report(&self) -> Result<Answer<DiagnosisReport>, Error> {
         self.get(paths::CLUSTER_DOCTOR, true, &self.inner.status_options())
             .await
     }

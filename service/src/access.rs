@@ -1,5 +1,6 @@
 //! Looks up accounts and checks what they may do. A refusal is never based on stale state.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -7,8 +8,8 @@ use raft::apply::idempotency::StoredAnswer;
 use sql::permissions::NO_GROUPS;
 use sql::{Catalog, Permissions};
 use storage::Read;
-use topics::message::Message;
-use types::ids::LogIndex;
+use topics::fetch::Fetched;
+use types::ids::{LogIndex, TableId};
 use types::schema::{Role, Topic, User};
 use types::{Error, ErrorCode, Result};
 
@@ -28,21 +29,42 @@ pub struct Accounts {
 pub enum Visible {
     /// All messages.
     All,
-    /// The rows of this user, and rows without an owner.
+    /// The messages of all owners, except those of tables with row security.
+    AllOwners(Arc<User>),
+    /// The rows of this user and rows without an owner, except those of tables with row security.
     Own(Arc<User>),
 }
 
-impl Visible {
+/// Tests the messages of one snapshot for a consumer.
+pub struct MessageFilter<'a> {
+    visible: &'a Visible,
+    state: &'a dyn Read,
+    catalog: &'a Catalog,
+    /// For each table so far, true if the consumer may get its messages.
+    tables: BTreeMap<TableId, bool>,
+}
+
+impl MessageFilter<'_> {
     /// Returns true if the consumer may see the message.
-    pub fn includes(&self, message: &Message<'_>) -> bool {
-        match self {
-            Visible::All => true,
+    pub fn includes(&mut self, fetched: &Fetched) -> storage::Result<bool> {
+        let (Visible::AllOwners(user) | Visible::Own(user)) = self.visible else {
+            return Ok(true);
+        };
+        let message = fetched.message()?;
+        if matches!(self.visible, Visible::Own(_)) && !message.user.is_empty() {
             // An older message may belong to an earlier user of the same name.
-            Visible::Own(user) => {
-                let is_later = || message.written_at().is_ok_and(|at| at >= user.created_at);
-                message.user.is_empty() || (message.user == user.name && is_later())
+            let is_later = || message.written_at().is_ok_and(|at| at >= user.created_at);
+            if message.user != user.name || !is_later() {
+                return Ok(false);
             }
         }
+        if let Some(known) = self.tables.get(&message.table_id) {
+            return Ok(*known);
+        }
+        let permissions = Permissions::of_user(self.state, self.catalog, &user.name, user.role);
+        let is_allowed = permissions.consumes_table(message.table_id)?;
+        self.tables.insert(message.table_id, is_allowed);
+        Ok(is_allowed)
     }
 }
 
@@ -188,17 +210,30 @@ impl Accounts {
             Ok(user) => user,
             Err(refused) => return Ok(Err(refused)),
         };
+        if user.role >= Role::Service {
+            return Ok(Ok(Visible::All));
+        }
         let permissions = Permissions::of_user(&*view.state, &self.catalog, &user.name, user.role);
         if self
             .consensus
             .stored(permissions.consumes_all_owners(topic))?
         {
-            return Ok(Ok(Visible::All));
+            return Ok(Ok(Visible::AllOwners(user)));
         }
         let is_allowed = self.consensus.stored(permissions.may_consume(topic))?;
         Ok(is_allowed
             .then_some(Visible::Own(user))
             .ok_or_else(no_consumer))
+    }
+
+    /// Returns the test for the messages in `view`, the state for which `visible` was found.
+    pub fn filter<'a>(&'a self, view: &'a View, visible: &'a Visible) -> MessageFilter<'a> {
+        MessageFilter {
+            visible,
+            state: &*view.state,
+            catalog: &self.catalog,
+            tables: BTreeMap::new(),
+        }
     }
 
     /// Returns the caller's account if its role is at least `least`, and FORBIDDEN otherwise.

@@ -93,12 +93,6 @@ pub fn assemble(
         planner,
         metrics.clone(),
     );
-    let files = FileService::new(
-        consensus.clone(),
-        catalog.clone(),
-        planning.clone(),
-        settings.files,
-    );
     let of_disk = consensus.clone();
     let free_bytes = move || of_disk.raft().disk().free_bytes.unwrap_or(0);
     let sql = SqlService::new(
@@ -110,6 +104,13 @@ pub fn assemble(
         Spills::new(settings.query_disk, free_bytes),
         metrics.clone(),
     );
+    let files = FileService::new(
+        consensus.clone(),
+        catalog.clone(),
+        planning.clone(),
+        settings.files,
+        sql.threads(),
+    );
     let live = LiveService::new(
         consensus.clone(),
         accounts.clone(),
@@ -118,6 +119,8 @@ pub fn assemble(
         readiness.clone(),
         sql.threads(),
     );
+    let has_providers = !settings.providers.is_empty();
+    let cluster = ClusterService::new(consensus.clone(), catalog.clone(), has_providers);
     let auth = AuthService::new(
         consensus.clone(),
         accounts.clone(),
@@ -126,7 +129,6 @@ pub fn assemble(
         settings.has_scram,
         settings.providers,
     );
-    let cluster = ClusterService::new(consensus.clone());
     let backup = BackupService::new(consensus.clone(), files.clone());
     let forwarder = Forwarder::new(consensus.raft().peers().clone());
     let services = Arc::new(Services {

@@ -35,6 +35,32 @@ pub struct Caller {
     pub expires_at: Option<i64>,
     /// The client's address.
     pub ip: Option<String>,
+    /// The claims of an identity provider's token, or none for other credentials.
+    pub claims: Option<ProviderClaims>,
+}
+
+/// The verified claims of an identity provider's token, as JSON. They are shorter than
+/// [`limits::PROVIDER_TOKEN_MAX_BYTES`]. `Debug` hides them, because they describe a person.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ProviderClaims(Arc<str>);
+
+impl ProviderClaims {
+    /// Returns the JSON.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for ProviderClaims {
+    fn from(json: String) -> ProviderClaims {
+        ProviderClaims(json.into())
+    }
+}
+
+impl std::fmt::Debug for ProviderClaims {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ProviderClaims")
+    }
 }
 
 impl Caller {

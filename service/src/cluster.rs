@@ -1,11 +1,13 @@
 //! The members of the cluster and the operations that change them.
 
+mod readable;
 mod report;
 
 use api::cluster as wire;
 use api::paths;
-use api::status::ClusterReport;
+use api::status::{ClusterReport, DiagnosisReport};
 use raft::{MembershipError, Raft};
+use sql::Catalog;
 use types::cell::timestamp_text;
 use types::ids::NodeId;
 use types::schema::Role;
@@ -23,6 +25,9 @@ const ADMIN: Access = Access::Role(Role::Dba, "administer the cluster");
 /// Serves the operations under `/v1/api/cluster`.
 pub struct ClusterService {
     consensus: Consensus,
+    catalog: Catalog,
+    /// True if this node accepts the tokens of an identity provider.
+    has_providers: bool,
 }
 
 /// Returns the members, the leader and the term.
@@ -131,13 +136,13 @@ impl Handler for Doctor {
     };
     type Service = ClusterService;
     type Request = NoBody;
-    type Reply = wire::Diagnosis;
+    type Reply = DiagnosisReport;
 
     async fn run(
         service: &ClusterService,
         _: NoBody,
         _: CallContext<'_>,
-    ) -> HandlerResult<wire::Diagnosis> {
+    ) -> HandlerResult<DiagnosisReport> {
         let findings = findings(&service.report(Role::Dba).await?, &[]);
         let view = service.consensus.local_view();
         let last = service
@@ -148,10 +153,14 @@ impl Handler for Doctor {
             log_index: record.log_index,
             bytes: record.bytes,
         });
-        let body = wire::Diagnosis {
+        let mut body = DiagnosisReport::from(wire::Diagnosis {
             findings,
             last_backup,
-        };
+        });
+        if service.has_providers {
+            let tables = readable::tables(&*view.state, &service.catalog);
+            body.provider_tables = Some(service.consensus.stored(tables)?);
+        }
         Ok(Reply::json(&body, view.index)?)
     }
 }
@@ -371,8 +380,12 @@ impl Request for MemberInPath {
 
 impl ClusterService {
     /// Creates a service that uses this node's raft.
-    pub fn new(consensus: Consensus) -> ClusterService {
-        ClusterService { consensus }
+    pub fn new(consensus: Consensus, catalog: Catalog, has_providers: bool) -> ClusterService {
+        ClusterService {
+            consensus,
+            catalog,
+            has_providers,
+        }
     }
 
     fn raft(&self) -> &Raft {

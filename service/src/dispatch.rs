@@ -497,6 +497,7 @@ mod tests {
                 expires_at: None,
                 credentials: None,
                 ip: None,
+                claims: None,
             }),
             deadline: Instant::now() + Duration::from_millis(30),
             ..Call::new(operation, Bytes::from_static(b"{}"))

@@ -1,18 +1,20 @@
 //! Creates the SQL statements that restore single tables, or a namespace, of a backup in a running
 //! cluster, under other names.
 //!
-//! The new tables have the columns, constraints, indexes, sequences, types and grants of the
-//! original ones. With a whole namespace, its views and topics are created too. The statements
-//! change no existing object. The new objects refer only to each other, except that views can read
-//! existing tables.
+//! The new tables have the columns, constraints, indexes, sequences, types, policies and grants of
+//! the original ones. With a whole namespace, its views and topics are created too. The statements
+//! change no existing object. The new objects refer only to each other, except that views and
+//! policies can read existing tables.
 //!
 //! `objects.rs` finds the objects and their new names. The other files create the statements:
-//! `schema.rs`, then `foreign_keys.rs`, then `additions.rs`.
+//! `schema.rs`, then `foreign_keys.rs`, then `policies.rs`, then `additions.rs`.
 
+mod access;
 mod additions;
 mod foreign_keys;
 mod left_out;
 mod objects;
+mod policies;
 mod schema;
 
 use sql_catalog::catalog::Catalog;
@@ -22,6 +24,7 @@ use storage::Read;
 pub use self::additions::Addition;
 pub use self::foreign_keys::NewForeignKey;
 pub use self::objects::{NewTable, Selection};
+pub use self::policies::NewPolicy;
 pub use sql_query::definitions::names::{FullName, identifier};
 
 /// The statements that create the selected tables again, and the objects that they leave out.
@@ -33,6 +36,8 @@ pub struct Recreation {
     pub tables: Vec<NewTable>,
     /// The foreign keys to add after all rows.
     pub foreign_keys: Vec<NewForeignKey>,
+    /// The policies to create after that, in this order.
+    pub policies: Vec<NewPolicy>,
     /// The other objects, to create at the end and in this order.
     pub additions: Vec<Addition>,
     /// A description of each object that is not created again, with the reason.
@@ -48,6 +53,7 @@ pub fn recreate(read: &dyn Read, catalog: &Catalog, selection: &Selection) -> Re
     Ok(Recreation {
         schema: objects.schema()?,
         foreign_keys: objects.foreign_keys(),
+        policies: objects.policies()?,
         additions: objects.additions()?,
         left_out: objects.left_out()?,
         tables: objects.tables,

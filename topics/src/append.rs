@@ -13,6 +13,9 @@ use crate::message::{Message, Notes};
 use crate::render::RENDERER_VERSION;
 use crate::{ApplyContext, Tail, owners};
 
+/// The version of apply since which a message keeps the writer of its row.
+const KEEPS_WRITER: u32 = 12;
+
 /// Appends one message for each target of a row change, and adds their offsets to `appended`. A
 /// target is a partition of a topic.
 ///
@@ -37,6 +40,10 @@ pub fn append(
         let notes = Notes {
             has_no_key: target.key.as_deref() == Some(""),
             origin: None,
+            writer: match at.apply_version {
+                KEEPS_WRITER.. => event.writer.clone(),
+                _ => String::new(),
+            },
         };
         let notes = notes.encode_to_vec();
         let mut message = Message {

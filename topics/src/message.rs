@@ -56,13 +56,13 @@ pub struct Message<'a> {
     pub before: Option<&'a [u8]>,
     /// The row after the change, if the payload needs it.
     pub after: Option<&'a [u8]>,
-    /// The encoded [`Notes`]. Most messages have none.
+    /// The encoded [`Notes`], or nothing.
     pub notes: &'a [u8],
     /// Value of the partition's hash chain at this message.
     pub chain: u64,
 }
 
-/// Facts that few messages have.
+/// Facts that not all messages have.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Notes {
     /// True if the KEY of the source was NULL or empty.
@@ -71,6 +71,9 @@ pub struct Notes {
     /// The origin, if the message is a dead letter.
     #[prost(message, optional, tag = "2")]
     pub origin: Option<Origin>,
+    /// The user whose statement has changed a SHARED row, or empty.
+    #[prost(string, tag = "3")]
+    pub writer: String,
 }
 
 /// The place and the reason of a dead letter's failure.

@@ -35,6 +35,7 @@ fn event(op: RowOp, payloads: &[PayloadMode]) -> RowEvent {
         table_id: 9,
         op: op.into(),
         user: "u".to_owned(),
+        writer: String::new(),
         message_key: "k".to_owned(),
         before: (op != RowOp::Insert).then(|| BEFORE.into()),
         targets: payloads.iter().map(target).collect(),

@@ -36,6 +36,7 @@ impl World {
                 table_id: 1,
                 op: RowOp::Insert.into(),
                 user: String::new(),
+                writer: String::new(),
                 message_key: String::new(),
                 before: None,
                 targets: vec![target],

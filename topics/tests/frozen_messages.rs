@@ -66,6 +66,7 @@ fn the_bytes_of_a_dead_letter_are_frozen() {
     let notes = Notes {
         has_no_key: true,
         origin: Some(origin),
+        writer: String::new(),
     };
     let message = Message {
         notes: &notes.encode_to_vec(),
@@ -204,4 +205,13 @@ proptest! {
             prop_assert_eq!(message.encode(&key), sealed);
         }
     }
+}
+
+#[test]
+fn the_bytes_of_a_writer_are_frozen() {
+    let notes = Notes {
+        writer: "ann".to_owned(),
+        ..Notes::default()
+    };
+    assert_eq!(notes.encode_to_vec(), b"\x1a\x03ann");
 }

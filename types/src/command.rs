@@ -59,6 +59,7 @@ use crate::schema::{PayloadMode, RowOp};
 ///   that are removed before they are done. `ArrangeGroup` puts a leased message first among those
 ///   of its key, and `TendGroup` repairs options that refer to something dropped. The state marks
 ///   the partitions that have messages of users. `Audit` stores its record in its `section`.
+///   Messages keep the `writer` of their `RowEvent`.
 pub const APPLY_VERSION: u32 = 12;
 
 /// The version of apply since which the state has the log index of the last write to each table.
@@ -481,6 +482,10 @@ pub struct RowEvent {
     /// One target for each message, in the order of the table's routes.
     #[prost(message, repeated, tag = "6")]
     pub targets: Vec<RouteTarget>,
+    /// The user whose statement has changed a SHARED row. Empty for other tables, and for the
+    /// system's own work.
+    #[prost(string, tag = "7")]
+    pub writer: String,
 }
 
 /// The target of one message.

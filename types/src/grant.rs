@@ -7,6 +7,12 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{NamespaceId, TableId, TopicId, WallTimeUs};
 use crate::schema::Role;
 
+/// The first version of apply whose builds know closed namespaces and default privileges.
+pub const PRIVATE_DEFAULTS_VERSION: u32 = 12;
+
+/// The grantee that stands for all users.
+pub const PUBLIC: Grantee = Grantee::Role(Role::User);
+
 /// An operation that a grant allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -87,10 +93,22 @@ pub struct Grant {
     pub grantee: Grantee,
     /// The object to which the privileges apply.
     pub object: GrantObject,
-    /// The privileges. There is at least one.
+    /// The privileges. There is at least one, unless `has_usage` is set.
     pub privileges: BTreeSet<Privilege>,
+    /// Set only for [`PUBLIC`] on a namespace, once USAGE was revoked. While it is false, the
+    /// namespace is closed: its public tables count as private. The record remains when it becomes
+    /// true, because its version tells subscriptions since when the namespace has been open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_usage: Option<bool>,
     /// The user who granted the last privilege.
     pub granted_by: String,
     /// Time at which the last privilege was granted.
     pub granted_at: WallTimeUs,
+}
+
+impl Grant {
+    /// Returns true if the record closes its namespace.
+    pub fn closes(&self) -> bool {
+        self.has_usage == Some(false)
+    }
 }

@@ -40,6 +40,9 @@ pub struct Namespace {
     /// The session that has its temporary tables here. `None` for all other namespaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<TemporarySession>,
+    /// True if ALTER DEFAULT PRIVILEGES makes its new SHARED tables private.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_private_default: bool,
     /// The text of COMMENT ON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
@@ -584,6 +587,10 @@ pub struct Topic {
     pub retention_max_bytes: Option<u64>,
     /// Tables with a route to this topic. The routes are in the records of the tables.
     pub sources: Vec<TableId>,
+    /// Other tables whose messages the topic may still have, in ascending order: earlier sources,
+    /// and those of topics whose dead letters it got. Some may be dropped. Older builds ignore it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_sources: Vec<TableId>,
     /// True if the topic has ever had a group with options or a source with DELIVER AT, or was a
     /// dead-letter topic. Only then can it have the kinds of keys that older builds do not know.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -595,6 +602,13 @@ pub struct Topic {
 }
 
 impl Topic {
+    /// Adds tables to [`Topic::former_sources`].
+    pub fn remember_sources(&mut self, tables: impl IntoIterator<Item = TableId>) {
+        self.former_sources.extend(tables);
+        self.former_sources.sort_unstable();
+        self.former_sources.dedup();
+    }
+
     /// The name with its namespace, `namespace.name`. Clients use it as `topic_id`.
     pub fn qualified_name(&self) -> String {
         format!("{}.{}", self.namespace, self.name)

@@ -43,7 +43,7 @@ usage: cargo xtask COMMAND
   backlog [ARGS]        build, then compare claims with a small and a large backlog; --messages N,
                         --shapes one-key,many-keys,scheduled
   subscribers [ARGS]    build, then measure idle subscribers and streamed answers; --idle N,
-                        --answers N
+                        --rooms N, --answers N
   bench [ARGS]          build a release, compare Duet with PostgreSQL, etcd and NATS, and write
                         docs/comparison.md and the table in README.md; takes an hour. A trial with
                         ARGS writes to target/bench: --seconds N, --systems duet,nats,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::sql::DataType;
 use api::topics::Op;
-use api::workers::DeadLetter;
+use api::workers::{DeadLetter, SqlStatement};
 use api::{ResultSet, SqlRequest};
 use serde::Deserialize;
 use serde_json::Value;
@@ -32,6 +32,9 @@ pub struct Job {
     pub table: Option<String>,
     /// The owner of the row, or none for a SHARED table.
     pub user: Option<String>,
+    /// For a SHARED table, the user whose statement has changed the row. None for the system's own
+    /// work, such as a backfill or a scheduled message.
+    pub writer: Option<String>,
     /// The change of the row.
     pub op: Op,
     /// The message key.
@@ -62,6 +65,7 @@ impl Job {
             row,
             table,
             user: message.user.clone(),
+            writer: message.writer.clone(),
             op: message.op,
             key: message.key.clone(),
             attempt: message.deliveries,
@@ -131,7 +135,21 @@ impl Job {
     /// Runs a query now, as the message's user. It does not see the job's writes. It must not
     /// write, because it may be repeated.
     pub async fn query(&self, sql: &str, params: Vec<Value>) -> Result<ResultSet, Error> {
-        let query = self.lease.as_user(sql, params);
+        self.read(self.lease.as_user(sql, params)).await
+    }
+
+    /// Like [`Job::query`], but runs as this user, for example [`Job::writer`]. It sees only the
+    /// rows that the user may select.
+    pub async fn query_as(
+        &self,
+        user: &str,
+        sql: &str,
+        params: Vec<Value>,
+    ) -> Result<ResultSet, Error> {
+        self.read(statement(Some(user), sql, params)).await
+    }
+
+    async fn read(&self, query: SqlStatement) -> Result<ResultSet, Error> {
         let request = SqlRequest {
             params: query.params,
             ..SqlRequest::new(query.sql)

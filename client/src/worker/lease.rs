@@ -54,6 +54,7 @@ pub struct Message {
     pub payload: Box<RawValue>,
     pub key: Option<String>,
     pub user: Option<String>,
+    pub writer: Option<String>,
     pub op: Op,
     pub deliveries: u32,
     pub dead_letter: Option<DeadLetter>,

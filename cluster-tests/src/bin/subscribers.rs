@@ -2,7 +2,8 @@
 //! answers.
 //!
 //! The exit code is 1 if an idle subscriber takes more than 50 KiB, or if the subscribers leave
-//! less than 90 % of the rate of writes.
+//! less than 90 % of the rate of writes, or if the subscribers of other rooms make a row take more
+//! than twice as long.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -20,6 +21,7 @@ use tokio::net::TcpStream;
 
 const SUBSCRIBER_MAX_KIB: f64 = 50.0;
 const RATE_MIN: f64 = 0.9;
+const ROOMS_COST_MAX: f64 = 2.0;
 /// Number of idle subscribers of each user.
 const PER_USER: u32 = 10;
 const WRITERS: u32 = 16;
@@ -36,12 +38,27 @@ const SETUP: &str = "
     CREATE TOPIC app.questions;
     CREATE CONSUMER GROUP 'agent' ON app.questions WITH (lease_seconds = 600)";
 
+const ROOMS: &str = "
+    CREATE TABLE app.members (who TEXT, chat INT, PRIMARY KEY (who, chat))
+        WITH (ACCESS_LEVEL = 'PUBLIC');
+    CREATE TABLE app.posts (id TEXT PRIMARY KEY DEFAULT ULID(), chat INT, body TEXT)
+        WITH (ACCESS_LEVEL = 'PUBLIC');
+    CREATE INDEX ON app.posts (chat);
+    ALTER TABLE app.posts ENABLE ROW LEVEL SECURITY;
+    CREATE POLICY reads ON app.posts FOR SELECT
+        USING (chat IN (SELECT chat FROM app.members WHERE who = current_user))";
+const MESSAGE: &str = "INSERT INTO app.messages (chat, body) VALUES (1, 'a question')";
+const POST: &str = "INSERT INTO app.posts (chat, body) VALUES (-1, 'a question')";
+
 /// Measure idle subscribers and streamed answers
 #[derive(Debug, Parser)]
 struct Arguments {
     /// Number of idle subscribers
     #[arg(long, default_value_t = 10_000)]
     idle: u32,
+    /// Number of subscribers of other rooms in a shared table
+    #[arg(long, default_value_t = 10_000)]
+    rooms: u32,
     /// Number of answers that are streamed at the same time
     #[arg(long, default_value_t = 200)]
     answers: u32,
@@ -61,8 +78,8 @@ async fn users(root: &User, count: u32) -> Vec<User> {
 }
 
 /// Opens a subscription with a condition, and reads it up to `ready`.
-async fn idle_subscriber(cluster: &Cluster, user: &User, chat: u32) -> TcpStream {
-    let path = path("app.messages", &[("where", &format!("chat = {chat}"))]);
+async fn idle_subscriber(cluster: &Cluster, user: &User, table: &str, chat: u32) -> TcpStream {
+    let path = path(table, &[("where", &format!("chat = {chat}"))]);
     let (address, bearer) = (cluster.nodes()[0].http, user.bearer());
     let request = format!("GET {path} HTTP/1.1\r\nHost: duet\r\nAuthorization: {bearer}\r\n\r\n");
     // One address can have only half of a node's file descriptors.
@@ -82,13 +99,12 @@ async fn idle_subscriber(cluster: &Cluster, user: &User, chat: u32) -> TcpStream
 }
 
 /// Inserts rows for one turn, and returns their number.
-async fn write(root: &User) -> u32 {
+async fn write(root: &User, insert: &str) -> u32 {
     let until = Instant::now() + TURNS.1;
     let writer = async |_| {
         let mut count = 0;
         while Instant::now() < until {
-            root.ok("INSERT INTO app.messages (chat, body) VALUES (1, 'a question')")
-                .await;
+            root.ok(insert).await;
             count += 1;
         }
         count
@@ -102,16 +118,17 @@ async fn idle(count: u32) -> bool {
     let users = users(&root, count.div_ceil(PER_USER)).await;
     let memory =
         || f64::from(u32::try_from(memory_bytes(cluster.nodes()[0].pid()) >> 10).unwrap_or(0));
-    let _first = idle_subscriber(&cluster, &users[0], 0).await;
+    let _first = idle_subscriber(&cluster, &users[0], "app.messages", 0).await;
     let before = memory();
-    let open = |n: u32| idle_subscriber(&cluster, &users[(n / PER_USER) as usize], n);
+    let open =
+        |n: u32| idle_subscriber(&cluster, &users[(n / PER_USER) as usize], "app.messages", n);
     let sockets = stream::iter(0..count).map(open).buffer_unordered(32);
     let sockets: Vec<TcpStream> = sockets.collect().await;
     let kib = (memory() - before) / f64::from(count);
     let (mut without, mut with) = (0, 0);
     for _ in 0..TURNS.0 {
-        without += write(&plain_root).await;
-        with += write(&root).await;
+        without += write(&plain_root, MESSAGE).await;
+        with += write(&root, MESSAGE).await;
     }
     let open = cluster.metrics(0).await.get("duet_live_subscriptions");
     assert!(
@@ -129,6 +146,44 @@ async fn idle(count: u32) -> bool {
         f64::from(with) / seconds
     );
     kib <= SUBSCRIBER_MAX_KIB && ratio >= RATE_MIN
+}
+
+/// Starts a node on which each of `count` rooms has a subscriber.
+async fn followed_rooms(count: u32) -> (Cluster, User, Vec<TcpStream>) {
+    let (cluster, root) = start(1).await;
+    root.ok(ROOMS).await;
+    let users = users(&root, count.div_ceil(PER_USER)).await;
+    root.ok(&format!(
+        "INSERT INTO app.members
+         SELECT 'user_' || (n / {PER_USER})::text, n FROM generate_series(0, {count} - 1) n"
+    ))
+    .await;
+    let open = |n: u32| idle_subscriber(&cluster, &users[(n / PER_USER) as usize], "app.posts", n);
+    let sockets = stream::iter(0..count).map(open).buffer_unordered(32);
+    let sockets: Vec<TcpStream> = sockets.collect().await;
+    (cluster, root, sockets)
+}
+
+/// Compares the cost of a row with many subscribers of other rooms to that with one. Returns true
+/// if the aim is met.
+async fn rooms(count: u32) -> bool {
+    let (_quiet, quiet_root, _socket) = followed_rooms(1).await;
+    let (cluster, root, _sockets) = followed_rooms(count).await;
+    let (mut with_one, mut with_all) = (0, 0);
+    for _ in 0..TURNS.0 {
+        with_one += write(&quiet_root, POST).await;
+        with_all += write(&root, POST).await;
+    }
+    let open = cluster.metrics(0).await.get("duet_live_subscriptions");
+    assert!(
+        open >= f64::from(count),
+        "only {open} subscriptions are left"
+    );
+    let cost = f64::from(with_one) / f64::from(with_all);
+    println!(
+        "with {count} subscribers of other rooms, a row takes {cost:.2} times as long as with one"
+    );
+    cost <= ROOMS_COST_MAX
 }
 
 /// Writes the tokens of one answer as they become due. Those that are due during a write go into
@@ -211,7 +266,8 @@ async fn answers(count: u32) {
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     rlimit::increase_nofile_limit(u64::MAX).expect("the limit of files can be read");
-    let is_good = arguments.idle == 0 || idle(arguments.idle).await;
+    let mut is_good = arguments.idle == 0 || idle(arguments.idle).await;
+    is_good &= arguments.rooms == 0 || rooms(arguments.rooms).await;
     if arguments.answers > 0 {
         answers(arguments.answers).await;
     }

@@ -40,6 +40,7 @@ pub async fn run_as_root(admission: &Admission, statement: String) -> Result<()>
             credentials: None,
             expires_at: None,
             ip: None,
+            claims: None,
         }),
         ..call(Sql::OPERATION, &request)?
     };

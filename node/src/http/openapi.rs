@@ -40,6 +40,7 @@ pub fn document() -> OpenApi {
     routes.add_own();
     routes.add_fields::<SqlBody, NextClaimId>();
     routes.add_fields::<ConsumeBody, ClaimIds>();
+    routes.add_fields::<api::workers::Delivery, api::workers::MessageWriter>();
     routes.add_fields::<api::ResultSet, ResultFlags>();
     let token = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)

@@ -88,7 +88,7 @@ fn unfolded(
     })
 }
 
-fn message_event(id: String, message: &api::workers::Delivery) -> Result<Event, Error> {
+fn message_event(id: String, message: &service::topics::Rendered) -> Result<Event, Error> {
     let data = serde_json::to_string(message).map_err(|e| {
         Error::new(
             ErrorCode::InternalError,

@@ -111,6 +111,7 @@ async fn propose(
         name: PUBLIC_NAMESPACE.into(),
         created_at: now,
         session: None,
+        has_private_default: false,
         comment: None,
     };
     let cluster_key = keys::meta::cluster();

@@ -184,6 +184,7 @@ mod tests {
             table_id: 1,
             op: RowOp::Insert.into(),
             user: String::new(),
+            writer: String::new(),
             message_key: String::new(),
             before: None,
             targets: vec![target],

@@ -5,6 +5,7 @@ mod changes;
 mod jobs;
 mod last_writes;
 mod staged;
+mod writers;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -244,6 +245,7 @@ fn event(op: RowOp) -> RowEvent {
         table_id: 1,
         op: op.into(),
         user: "ann".into(),
+        writer: String::new(),
         message_key: "1".into(),
         before: None,
         targets: vec![RouteTarget {

@@ -44,6 +44,7 @@ impl Claim {
             credentials: Some(credentials(user)),
             expires_at: None,
             ip: Some(client.to_string()),
+            claims: None,
         })
     }
 }

@@ -47,6 +47,7 @@ impl KeyText {
             credentials: Some(credentials(key)),
             expires_at: None,
             ip: None,
+            claims: None,
         })
     }
 }

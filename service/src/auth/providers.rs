@@ -58,6 +58,11 @@ impl Providers {
         Providers(providers.into_iter().map(trusted).map(Arc::new).collect())
     }
 
+    /// Returns true if no provider is trusted.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns the provider that a token names as its issuer. The token is not checked.
     pub fn of_token(&self, token: &str) -> Option<&Arc<Trusted>> {
         #[derive(Deserialize)]

@@ -56,6 +56,9 @@ pub struct Claims {
     /// In a ticket: the time until which its streams run, or none for ever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub streams_until: Option<i64>,
+    /// In a ticket: the [`Caller::claims`] of the token for which it was issued.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider_claims: Option<String>,
 }
 
 impl From<Claims> for Caller {
@@ -69,6 +72,7 @@ impl From<Claims> for Caller {
                 _ => Some(claims.exp.saturating_add(LEEWAY_SECONDS)),
             },
             ip: None,
+            claims: claims.provider_claims.map(Into::into),
         }
     }
 }
@@ -124,6 +128,7 @@ impl Tokens {
             token_type,
             credentials: Some(credentials(user)),
             streams_until: None,
+            provider_claims: None,
         };
         self.sign(&claims)
     }
@@ -140,6 +145,7 @@ impl Tokens {
             token_type: TokenType::Ticket,
             credentials: caller.credentials,
             streams_until: caller.expires_at,
+            provider_claims: caller.claims.as_ref().map(|json| json.as_str().to_owned()),
         })
     }
 
@@ -177,7 +183,10 @@ impl Tokens {
         let claims = jsonwebtoken::decode::<Claims>(token, &self.decoding, &self.validation)
             .map_err(|_| invalid("the token is not valid"))?
             .claims;
-        self.verified.insert(token.to_owned(), claims.clone());
+        // The claims of a provider can be much larger than the cache expects.
+        if claims.provider_claims.is_none() {
+            self.verified.insert(token.to_owned(), claims.clone());
+        }
         Ok(claims)
     }
 }

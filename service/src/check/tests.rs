@@ -161,6 +161,30 @@ fn rows_that_violate_their_definition_are_reported() {
 }
 
 #[test]
+fn a_policy_that_names_missing_objects_is_reported() {
+    let sound = rich_state();
+    for (known, missing, violation) in [
+        (r#"[["\""#, r#"[["\"9"#, "a column that"),
+        (
+            r#""subquery":{"table_id":"#,
+            r#""subquery":{"table_id":9"#,
+            "reads table 9",
+        ),
+        (r#"{"user":"ann"}"#, r#"{"user":"bob"}"#, "names user bob"),
+    ] {
+        let found = after(&sound, |batch| {
+            for (key, value) in records(&*sound, Kind::Table) {
+                let (version, json) = value.split_at(Version::LEN);
+                let json = str::from_utf8(json).unwrap().replace(known, missing);
+                batch.put(key, [version, json.as_bytes()].concat());
+            }
+        });
+        let is_reported = |text: &String| text.contains("policy known") && text.contains(violation);
+        assert!(found.iter().any(is_reported), "{missing}: {found:#?}");
+    }
+}
+
+#[test]
 fn an_audit_line_is_reported_if_the_retention_of_its_own_section_has_passed_it() {
     let found = after(&rich_state(), |batch| {
         let last = [&Version::default().to_bytes()[..], &1_000_u64.to_be_bytes()].concat();

@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::{Stream, TryStreamExt};
+use futures::{FutureExt, Stream, TryStreamExt};
 use storage::chunks::HEADER_BYTES;
 use types::file::{ChunkName, FileId, FileRecord};
 use types::ids::LogIndex;
-use types::limits::FILE_CHUNK_BYTES;
+use types::limits::{FILE_CHUNK_BYTES, STATEMENT_INLINE_STEPS};
 use types::schema::User;
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
@@ -17,7 +17,7 @@ use super::FileService;
 use crate::call::Call;
 use crate::handler::{CallContext, OpensStream};
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
-use crate::sql::RequestState;
+use crate::sql::{RequestState, catch_panic};
 
 /// Downloads a file, see [`DownloadRequest`].
 pub const DOWNLOAD: &Operation = &Operation {
@@ -40,8 +40,9 @@ pub struct DownloadQuery {
 }
 
 /// A request for a file, as the URL names it. Everybody who may read a row may read its files, also
-/// after the row was deleted, as long as a message refers to them. The errors are `NOT_FOUND`,
-/// `FORBIDDEN`, `INVALID_INPUT`, and those of the caller's token.
+/// after the row was deleted, as long as a message refers to them. A user whom policies bind needs
+/// a visible row. The errors are `NOT_FOUND`, `FORBIDDEN`, `INVALID_INPUT`, and those of the
+/// caller's token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DownloadRequest {
     /// Namespace of the table.
@@ -91,12 +92,24 @@ impl FileService {
             let message = format!("there is no file {}/{}", request.sub, request.id);
             Error::new(ErrorCode::NotFound, message)
         })?;
-        let table = (request.namespace.as_str(), request.table.as_str());
-        let owner = request.user_id.as_deref();
-        let found = session.readable_file(&*view.state, owner, table, id);
+        let (user, state) = (Arc::clone(&session.user), view.state);
+        let find = move || {
+            let table = (request.namespace.as_str(), request.table.as_str());
+            session.readable_file(&state, request.user_id.as_deref(), table, id)
+        };
+        // Policies can make the search as slow as a query.
+        let here = || catch_panic(async { find() }).now_or_never();
+        let done = sql::work::briefly(STATEMENT_INLINE_STEPS, here).flatten();
+        let found = match done {
+            Some(found) => found,
+            None => {
+                let work = catch_panic(async move { find() });
+                Box::pin(self.statements.run(&user.name, call.deadline, work)).await?
+            }
+        };
         Ok(Download {
             service: self.clone(),
-            user: session.user,
+            user,
             record: self.consensus.planned(found)?,
             index: view.index,
         })

@@ -31,7 +31,7 @@ use types::limits;
 
 use self::threads::FileThreads;
 use crate::consensus::Consensus;
-use crate::sql::Planning;
+use crate::sql::{Planning, StatementThreads};
 
 pub use self::download::{DOWNLOAD, Download, DownloadQuery, DownloadRequest};
 pub use self::repair::{chunks_of, chunks_of_tables, needed_chunks};
@@ -78,15 +78,18 @@ pub struct FileService {
     planning: Planning,
     settings: FileSettings,
     threads: FileThreads,
+    statements: Arc<StatementThreads>,
 }
 
 impl FileService {
-    /// Creates a service that uses `planning` to check who may read which files.
-    pub fn new(
+    /// Creates a service that uses `planning` to check who may read which files. Slow checks run on
+    /// `statements`, in turn with the user's statements.
+    pub(crate) fn new(
         consensus: Consensus,
         catalog: Catalog,
         planning: Planning,
         settings: FileSettings,
+        statements: Arc<StatementThreads>,
     ) -> FileService {
         FileService {
             consensus,
@@ -94,6 +97,7 @@ impl FileService {
             planning,
             settings,
             threads: FileThreads::default(),
+            statements,
         }
     }
 

@@ -107,6 +107,9 @@ pub struct ForwardedCall {
     /// See [`crate::session::ClientSession::continues_statement`].
     #[prost(bool, tag = "24")]
     pub continues_statement: bool,
+    /// See [`crate::call::Caller::claims`].
+    #[prost(string, optional, tag = "25")]
+    pub claims: Option<String>,
 }
 
 /// A message from the leader, back to the node that the client is connected to.

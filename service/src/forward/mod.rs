@@ -95,6 +95,8 @@ impl Forwarder {
                 .unwrap_or_default(),
             issued_at: call.caller.as_ref().map_or(0, |c| c.issued_at),
             credentials: call.caller.as_ref().and_then(|c| c.credentials),
+            claims: (call.caller.as_ref())
+                .and_then(|c| Some(c.claims.as_ref()?.as_str().to_owned())),
             ip: call
                 .caller
                 .as_ref()

@@ -235,6 +235,7 @@ fn call_of(forwarded: ForwardedCall) -> Option<Call> {
         credentials: forwarded.credentials,
         expires_at: None,
         ip,
+        claims: forwarded.claims.map(Into::into),
     });
     let remaining = forwarded.remaining_ms.min(limits::DEADLINE_MAX_MS);
     Some(Call {

@@ -72,6 +72,15 @@ impl Start {
         }
     }
 
+    /// Returns the position up to which the client has its rows, if it has any.
+    pub(super) fn resumed(self) -> Option<Version> {
+        match self {
+            Start::ByKey { after, .. } => after.map(|id| id.position),
+            Start::After(position) => Some(position),
+            Start::ByWrite { .. } | Start::Now => None,
+        }
+    }
+
     /// Returns the start after a reset.
     pub(super) fn afresh(self) -> Start {
         match self {

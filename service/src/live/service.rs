@@ -9,6 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::Result;
 use types::limits::{LIVE_MEMORY_MAX_BYTES, STATEMENT_INLINE_STEPS, SUBSCRIPTIONS_MAX};
 
+use super::fan_out::FanOut;
 use crate::access::Accounts;
 use crate::consensus::Consensus;
 use crate::readiness::Readiness;
@@ -34,6 +35,7 @@ pub struct Shared {
     pub(super) places: Shares<String>,
     /// One slot for each byte of events that are not sent yet.
     pub(super) memory: Shares<String>,
+    pub(super) fan_out: FanOut,
     threads: Arc<StatementThreads>,
     /// Limits the renewals of change logs that are in flight.
     renewals: Arc<Semaphore>,
@@ -65,6 +67,7 @@ impl LiveService {
             readiness,
             places: Shares::new(SUBSCRIPTIONS_MAX),
             memory: Shares::new(LIVE_MEMORY_MAX_BYTES),
+            fan_out: FanOut::default(),
             threads,
             renewals: Arc::new(Semaphore::new(RENEWALS_MAX)),
         }))

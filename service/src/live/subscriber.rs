@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use raft::KeyWatch;
-use sql::{LiveSelect, Permissions};
+use sql::{LiveKeys, LiveQuery, LiveSelect, Permissions};
 use storage::KeyRange;
-use storage::keys::{Kind, catalog, changes as change_keys, meta};
+use storage::keys::meta;
 use topics::changes::{self, ChangeLog, upkeep};
-use types::ids::{LogIndex, Version};
+use types::ids::{LogIndex, TableId, Version};
 use types::limits::{DEADLINE_DEFAULT_MS, LIVE_FIRST_ROWS_MAX_MS};
 use types::{Error, ErrorCode, Result};
 
@@ -18,6 +17,8 @@ use super::logs::{Follow, FollowRequest};
 use super::position::EventIds;
 use super::read::{FirstRows, Followed, Found, Reached, TOO_OLD};
 use super::service::LiveService;
+use super::sets::{self, OTHER_ROWS};
+use super::watch::Watch;
 use crate::auth::founding;
 use crate::call::{Call, Caller};
 use crate::consensus::View;
@@ -58,7 +59,9 @@ pub struct Progress {
     pub is_ready: bool,
     /// True if the last read has reached the end of the changes.
     pub is_idle: bool,
-    pub watch: KeyWatch,
+    pub watch: Watch,
+    /// For each set of the query, the position up to which it is known not to have changed.
+    sets: Vec<Version>,
 }
 
 /// The first rows while they are sent, and the time by which that must end.
@@ -69,6 +72,13 @@ pub struct Loading {
 }
 
 impl Progress {
+    /// Moves past the changes in the state at `index` that are known to give no event.
+    pub fn skip(&mut self, index: LogIndex) {
+        if self.searched.is_none() && self.ready_at_once.is_none() {
+            self.position = self.watch.skip_rows(self.position, index);
+        }
+    }
+
     /// Moves to the end of a read of changes in the state at `index`.
     pub fn advance(&mut self, reached: &Reached, index: LogIndex) {
         self.searched = None;
@@ -110,33 +120,44 @@ impl Subscriber {
         })
     }
 
-    /// Checks the query, starts the change log if it is off, and finds the first rows.
+    /// Checks the query, and reads the sets of its policies in a state.
+    async fn bind(&self, view: &View, deadline: Instant) -> Result<(LiveQuery, LiveKeys)> {
+        let (service, call) = (&self.service, self.call(Vec::new(), deadline));
+        let session = (service.planning).session(view, &call, &RequestState::default())?;
+        let (state, select) = (Arc::clone(&view.state), Arc::clone(&self.select));
+        let check = move || session.live_query(&state, &select);
+        service.evaluate(&self.caller.user, deadline, check).await
+    }
+
+    /// Returns the change log of the followed table, or the id of a table whose log the query needs
+    /// and which is off.
+    fn log(&self, view: &View, query: &LiveQuery) -> Result<Result<ChangeLog, TableId>> {
+        let mut own = None;
+        for source in query.sources() {
+            let log = ChangeLog::load(&*view.state, source.table.record.storage_id());
+            match self.service.consensus.stored(log)? {
+                Some(log) if log.is_on => own = own.or(Some(log)),
+                _ => return Ok(Err(source.table.record.id)),
+            }
+        }
+        Ok(own.ok_or(query.table.record.id))
+    }
+
+    /// Checks the query, starts the change logs that are off, and finds the first rows.
     pub async fn begin(&self, mut view: View, start: Start, deadline: Instant) -> Result<Progress> {
         let (service, user) = (&self.service, &self.caller.user);
         let (query, by, log) = loop {
-            let call = self.call(Vec::new(), deadline);
-            let session = (service.planning).session(&view, &call, &RequestState::default())?;
-            let (state, select) = (Arc::clone(&view.state), Arc::clone(&self.select));
-            let check = move || session.live_query(&state, &select);
-            let (query, by) = service.evaluate(user, deadline, check).await?;
-            let log = ChangeLog::load(&*view.state, query.table.record.storage_id());
-            if let Some(log) = service.consensus.stored(log)?.filter(|log| log.is_on) {
-                break (query, by, log);
-            }
-            let reply = self.calls.serve(self.follow(&query, deadline)).await?;
+            let (query, by) = self.bind(&view, deadline).await?;
+            let table = match self.log(&view, &query)? {
+                Ok(log) => break (query, by, log),
+                Err(table) => table,
+            };
+            let reply = self.calls.serve(self.follow(table, deadline)).await?;
             let reply = reply.into_result()?;
             view = service.consensus.view_at(reply.index, deadline).await?;
             view = service.planning.counted(view);
         };
-        let table = &query.table;
-        let owner = query.access.owner();
-        let mut keys = vec![
-            change_keys::last_change(table.record.storage_id(), owner),
-            table.key.clone(),
-            catalog::user(user),
-        ];
-        keys.extend(owner.is_none().then(|| Kind::Grant.prefix()));
-        let watch = service.consensus.raft().key_watch(keys);
+        let watch = Watch::new(service, &query, user);
         let columns = Column::all(&query);
         let followed = Arc::new(Followed { query, columns });
         let cluster = service.consensus.checked(founding::cluster(&*view.state))?;
@@ -147,7 +168,14 @@ impl Subscriber {
         let founded = founded.as_deref().and_then(Version::split);
         let valid_from = self.valid_from(&view, &followed)?.unwrap_or_default();
         let valid_from = valid_from.max(founded.map_or(valid_from, |(version, _)| version));
-        let beginning = start.beginning(&view, &log, valid_from, ids)?;
+        let mut beginning = start.beginning(&view, &log, valid_from, ids)?;
+        // A position does not say at which time and with which claims its rows were admitted.
+        if followed.query.may_age() && start.resumed().is_some() && beginning.reset.is_none() {
+            beginning = start.afresh().beginning(&view, &log, valid_from, ids)?;
+            beginning.reset = Some(OTHER_ROWS);
+        }
+        let resumed = start.resumed().filter(|_| beginning.reset.is_none());
+        let sets = vec![resumed.unwrap_or(beginning.position); followed.query.sets.len()];
 
         let (state, wanted) = (Arc::clone(&view.state), beginning.rows);
         let of_rows = Arc::clone(&followed);
@@ -168,7 +196,52 @@ impl Subscriber {
             is_ready: false,
             is_idle: false,
             watch,
+            sets,
         })
+    }
+
+    /// Returns true if the sets of the policies have stayed the same up to this state, so that the
+    /// subscription may read it. Otherwise there are more changes to search, or it begins again.
+    pub async fn has_same_sets(
+        &self,
+        view: &View,
+        progress: &mut Progress,
+        deadline: Instant,
+    ) -> Result<bool> {
+        let service = &self.service;
+        if progress.followed.query.may_age() {
+            let (query, _) = self.bind(view, deadline).await?;
+            if !query.is_like(&progress.followed.query) {
+                progress.end(OTHER_ROWS);
+                return Ok(false);
+            }
+            let columns = Arc::clone(&progress.followed.columns);
+            progress.followed = Arc::new(Followed { query, columns });
+        }
+        if progress.sets.is_empty() {
+            return Ok(true);
+        }
+        for (at, set) in progress.followed.query.sets.iter().enumerate() {
+            let table = &set.source().table.record;
+            let log = ChangeLog::load(&*view.state, table.storage_id());
+            if let Some(log) = service.consensus.stored(log)? {
+                self.renew(&log, table.id);
+            }
+            progress.sets[at] = (progress.watch).skip_of_set(at, progress.sets[at], view.index);
+        }
+        let (followed, state) = (Arc::clone(&progress.followed), view.clone());
+        let positions = progress.sets.clone();
+        let search = move || sets::search(&followed.query, &state, &positions);
+        let searched = service.evaluate(&self.caller.user, deadline, search);
+        match searched.await? {
+            Ok(reached) => progress.sets = reached,
+            Err(reason) => {
+                progress.end(reason);
+                return Ok(false);
+            }
+        }
+        let end = Version::end_of(view.index);
+        Ok(progress.sets.iter().all(|position| *position >= end))
     }
 
     fn loading(&self, view: View, ranges: Vec<KeyRange>) -> Result<Option<Loading>> {
@@ -212,9 +285,9 @@ impl Subscriber {
         })
     }
 
-    /// Returns the position since which the table has had its definition, and the user has been
-    /// allowed to read it. Earlier changes may show rows that were never the user's to see. Returns
-    /// none if the table was dropped.
+    /// Returns the position since which the table and those of its sets have had their definitions,
+    /// and the user has been allowed to read them. Earlier changes may show rows that were never
+    /// the user's to see. Returns none if a table was dropped.
     ///
     /// # Errors
     /// TOKEN_EXPIRED or PERMISSION_DENIED if the user may not read the table.
@@ -222,13 +295,22 @@ impl Subscriber {
         let (service, state) = (&self.service, &*view.state);
         let (consensus, catalog) = (&service.consensus, &service.catalog);
         let user = service.accounts.account(state, &self.caller)??;
-        let table = catalog.table_by_id(state, followed.query.table.record.id);
-        let Some(table) = consensus.stored(table)? else {
-            return Ok(None);
-        };
         let permissions = Permissions::of_user(state, catalog, &user.name, user.role);
-        let since = consensus.planned(permissions.may_read_since(&table.record))?;
-        Ok(Some(since.max(table.version)))
+        let mut from = Version::default();
+        for source in followed.query.sources() {
+            let table = catalog.table_by_id(state, source.table.record.id);
+            let Some(table) = consensus.stored(table)? else {
+                return Ok(None);
+            };
+            let since = consensus.planned(permissions.may_read_since(&table.record))?;
+            from = from.max(since).max(table.version);
+        }
+        // The user's role decides which policies apply.
+        if followed.query.table.record.row_security {
+            let account = consensus.stored(catalog.user(state, &user.name))?;
+            from = account.map_or(from, |account| from.max(account.version));
+        }
+        Ok(Some(from))
     }
 
     /// Returns the earliest position that stands for the subscriber's rows in a state, and that can
@@ -240,23 +322,25 @@ impl Subscriber {
         valid_from: Version,
         followed: &Followed,
     ) -> Result<Version> {
-        let last = changes::last(&*view.state, log.table, followed.query.access.owner());
-        let last = self.service.consensus.stored(last)?;
-        let started = log.was_stopped().then(|| log.started());
-        Ok(last
-            .max(started)
-            .map_or(valid_from, |at| at.max(valid_from)))
+        let (consensus, state) = (&self.service.consensus, &*view.state);
+        let mut earliest = log.was_stopped().then(|| log.started());
+        for source in followed.query.sources() {
+            let last = changes::last(state, source.table.record.storage_id(), source.owner);
+            earliest = earliest.max(consensus.stored(last)?);
+        }
+        for set in &followed.query.sets {
+            let log = ChangeLog::load(state, set.source().table.record.storage_id());
+            earliest = earliest.max(consensus.stored(log)?.map(|log| log.started()));
+        }
+        Ok(earliest.map_or(valid_from, |at| at.max(valid_from)))
     }
 
     /// Renews the change log in the background, if that is due. A later read tries again if it
     /// fails.
-    pub fn renew(&self, log: &ChangeLog, followed: &Followed) {
+    pub fn renew(&self, log: &ChangeLog, table: TableId) {
         if upkeep::needs_follow(Some(log), self.service.consensus.raft().now().wall_time) {
             let deadline = Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS);
-            let (calls, call) = (
-                Arc::clone(&self.calls),
-                self.follow(&followed.query, deadline),
-            );
+            let (calls, call) = (Arc::clone(&self.calls), self.follow(table, deadline));
             let Some(turn) = self.service.renewal_turn() else {
                 return;
             };
@@ -269,8 +353,7 @@ impl Subscriber {
         }
     }
 
-    fn follow(&self, query: &sql::LiveQuery, deadline: Instant) -> Call {
-        let table_id = query.table.record.id;
+    fn follow(&self, table_id: TableId, deadline: Instant) -> Call {
         // Serialization cannot fail, because the type has only a number.
         let body = serde_json::to_vec(&FollowRequest { table_id }).unwrap_or_default();
         self.call(body, deadline)

@@ -159,6 +159,9 @@ impl Subscription {
             Ok(checked) => checked,
             Err(reason) => return Ok(progress.end(reason)),
         };
+        if !subscriber.has_same_sets(&view, progress, deadline).await? {
+            return Ok(None);
+        }
         let followed = Arc::clone(&progress.followed);
         if let Some(loading) = &progress.loading {
             if Instant::now() > loading.until {
@@ -176,11 +179,12 @@ impl Subscription {
             }
             return Ok(events.unless_empty());
         }
+        progress.skip(view.index);
         let (position, searched) = (progress.position, progress.searched);
         let mut reached = Reached::Part(position);
         let mut ready = progress.ready_at_once.map(|earliest| (position, earliest));
         if ready.is_none() {
-            subscriber.renew(&log, &followed);
+            subscriber.renew(&log, followed.query.table.record.id);
             let (state, read_log) = (Arc::clone(&view.state), log.clone());
             let read = move || followed.changes(&*state, &read_log, position, searched);
             (found, reached) = service.evaluate(user, deadline, read).await?;

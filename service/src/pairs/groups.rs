@@ -59,7 +59,7 @@ groups! {
         Types: CreateType, AlterType, CreateComposite, AlterComposite, DropType, CreateDomain,
             AlterDomain, DropDomain;
         Users: CreateUser, AlterUser, DropUsers;
-        Grants: ChangeGrants;
+        Grants: ChangeGrants, DefaultPrivileges;
         Policies: ChangePolicy;
         Settings: SetDefaultIsolation;
         Topics: CreateTopic, DropTopic, SetRetention;

@@ -22,7 +22,7 @@ use types::schema::{Namespace, User};
 
 use super::temporary::TemporarySessions;
 use crate::access::Accounts;
-use crate::call::Call;
+use crate::call::{Call, ProviderClaims};
 use crate::consensus::{Consensus, View};
 use crate::counted::counted;
 use crate::counters::Metrics;
@@ -111,6 +111,7 @@ impl Planning {
             },
             uploads: request.uploads.clone(),
             ip: caller.ip.clone(),
+            claims: caller.claims.clone(),
             time_zone: call.session.zone()?,
             backend_pid: call.session.backend_pid,
             search_path: without_duplicates(&call.session.schemas),
@@ -142,6 +143,7 @@ pub struct StatementSession {
     temporary: Option<Arc<Found<Namespace>>>,
     uploads: Option<Arc<Uploads>>,
     ip: Option<String>,
+    claims: Option<ProviderClaims>,
     backend_pid: i32,
     /// See [`Session::search_path`].
     search_path: Vec<String>,
@@ -283,17 +285,18 @@ impl StatementSession {
     /// belongs, if that is another user.
     pub fn readable_file(
         &self,
-        state: &dyn Read,
+        state: &Arc<dyn Snapshot>,
         owner: Option<&str>,
         table: (&str, &str),
         id: FileId,
     ) -> sql::Result<FileRecord> {
-        let session = self.for_planner(state)?;
+        let state = counted(Arc::clone(state), &self.metrics);
+        let session = self.for_planner(&*state)?;
         let session = Session {
             effective_user: owner.unwrap_or(session.user),
             ..session
         };
-        self.planner.readable_file(state, &session, table, id)
+        self.planner.readable_file(&state, &session, table, id)
     }
 
     fn for_planner(&self, state: &dyn Read) -> sql::Result<Session<'_>> {
@@ -302,7 +305,7 @@ impl StatementSession {
             role: self.user.role,
             effective_user: &self.user.name,
             is_acting: false,
-            claims: None,
+            claims: self.claims.as_ref().map(ProviderClaims::as_str),
             namespace: None,
             search_path: &self.search_path,
             now: self.now,

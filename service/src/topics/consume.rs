@@ -27,6 +27,7 @@ use super::claim::Claim;
 use super::query::{MessagesQuery, messages_query};
 use super::read::{ReadRequest, Reading};
 use super::release::{LeaseReturn, still_held};
+use super::render::RenderedBatch;
 use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest, GrantWire, ReleaseRequest, Start};
 use super::{TopicService, bad_input, check_name, check_partition, max_bytes};
 use crate::call::{Call, Reply};
@@ -215,14 +216,14 @@ impl TopicService {
         let reading = self.read(&read, call).await?;
         let messages = self.render(&reading, format)?;
         self.metrics.delivered(messages.len());
-        let body = Deliveries {
+        let body = RenderedBatch {
             messages,
             next_offset: reading.next_offset,
             has_more: reading.has_more,
             lease_id: None,
             lease_expires_ms: None,
         };
-        Reply::json(&body, reading.view.index)
+        Ok(Reply::json(&body, reading.view.index)?.cast())
     }
 
     /// Reads the messages that the leader has granted. Releases them if the client does not receive
@@ -253,7 +254,7 @@ impl TopicService {
             .await?;
         Ok(Reply {
             undelivered: granted.undelivered,
-            ..Reply::json(&body, index)?
+            ..Reply::json(&body, index)?.cast()
         })
     }
 
@@ -265,7 +266,7 @@ impl TopicService {
         (grant, lease): (GrantWire, &ReleaseRequest),
         (format, max_bytes): (PayloadFormat, usize),
         give_back: impl FnOnce(ReleaseRequest) -> F,
-    ) -> Result<Deliveries> {
+    ) -> Result<RenderedBatch> {
         let (messages, left) = self.consensus.stored(fetch::fetch_granted(
             &*view.state,
             (topic.id, &lease.group),
@@ -294,7 +295,7 @@ impl TopicService {
         };
         let messages = self.render(&reading, format)?;
         self.metrics.delivered(messages.len());
-        Ok(Deliveries {
+        Ok(RenderedBatch {
             messages,
             next_offset,
             has_more,

@@ -146,8 +146,9 @@ impl TopicService {
             grant,
             limits::CONSUME_MAX_BYTES,
         );
+        let mut filter = self.accounts.filter(&view, &visible);
         for fetched in self.consensus.stored(granted)?.0 {
-            if !visible.includes(&self.consensus.stored(fetched.message())?) {
+            if !self.consensus.stored(filter.includes(&fetched))? {
                 return Err(no_groups());
             }
         }

@@ -207,15 +207,17 @@ impl TopicService {
             request.max_bytes,
         ))?;
         let (mut messages, mut next_offset) = (Vec::new(), from);
+        let mut filter = self.accounts.filter(&view, visible);
         for fetched in searched {
             if messages.len() >= request.limit as usize {
                 break;
             }
             next_offset = fetched.offset + 1;
-            if is_all || visible.includes(&self.consensus.stored(fetched.message())?) {
+            if self.consensus.stored(filter.includes(&fetched))? {
                 messages.push(fetched);
             }
         }
+        drop(filter);
         let has_more = next_offset < tail.next;
         let partition = request.partition;
         Ok(Reading {

@@ -4,6 +4,7 @@ use api::topics::Op;
 use api::workers::{DeadLetter, Delivery, Payload, PayloadFormat};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use serde::Serialize;
 use topics::fetch::Fetched;
 use topics::message::Message;
 use topics::render::Renderer;
@@ -13,8 +14,29 @@ use types::schema::RowOp;
 use super::TopicService;
 use super::read::Reading;
 
+/// A [`Delivery`] with the field of [`api::workers::MessageWriter`].
+#[derive(Serialize)]
+pub struct Rendered {
+    #[serde(flatten)]
+    pub(super) delivery: Delivery,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    writer: String,
+}
+
+/// The same as [`api::workers::Deliveries`], with all fields of the messages.
+#[derive(Serialize)]
+pub(super) struct RenderedBatch {
+    pub messages: Vec<Rendered>,
+    pub next_offset: u64,
+    pub has_more: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease_expires_ms: Option<u64>,
+}
+
 impl TopicService {
-    pub(super) fn render(&self, reading: &Reading, format: PayloadFormat) -> Result<Vec<Delivery>> {
+    pub(super) fn render(&self, reading: &Reading, format: PayloadFormat) -> Result<Vec<Rendered>> {
         let mut renderer = self.renderer(&reading.view);
         let topic_id = reading.topic.qualified_name();
         let place = (topic_id.as_str(), reading.partition);
@@ -29,10 +51,10 @@ fn rendered(
     (topic_id, partition_id): (&str, u32),
     fetched: &Fetched,
     format: PayloadFormat,
-) -> storage::Result<Delivery> {
+) -> storage::Result<Rendered> {
     let message = fetched.message()?;
     let payload = renderer.payload(&message)?;
-    Ok(Delivery {
+    let delivery = Delivery {
         topic_id: topic_id.to_owned(),
         partition_id,
         offset: fetched.offset,
@@ -51,7 +73,9 @@ fn rendered(
         deliveries: Some(fetched.deliveries).filter(|n| *n > 0),
         index: Some(message.version.index),
         dead_letter: dead_letter(&message)?,
-    })
+    };
+    let writer = message.notes()?.writer;
+    Ok(Rendered { delivery, writer })
 }
 
 /// Returns the origin of a message, if it is a dead letter.

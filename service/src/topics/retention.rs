@@ -206,6 +206,7 @@ mod tests {
             sources: Vec::new(),
             created_at: 0,
             updated_at: 0,
+            former_sources: Vec::new(),
             has_queue_keys: false,
         };
         assert_eq!(bounds(&topic, 5), None);

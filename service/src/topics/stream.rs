@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use api::workers::{Delivery, PayloadFormat};
+use api::workers::PayloadFormat;
 use raft::new_cluster::foundings;
 use tokio::sync::watch;
 use topics::fetch;
@@ -17,6 +17,7 @@ use utoipa::IntoParams;
 use super::TopicService;
 use super::event_id::{EventId, Resumption};
 use super::read::ReadRequest;
+use super::render::Rendered;
 use super::wire::Start;
 use crate::call::Call;
 use crate::consensus::stopping;
@@ -92,7 +93,7 @@ pub struct MessageStream {
     next: Offset,
     opened_at: LogIndex,
     /// Messages that have been read and not returned yet.
-    ready: VecDeque<Delivery>,
+    ready: VecDeque<Rendered>,
     /// Changes of the topic.
     changes: watch::Receiver<LogIndex>,
     _place: Share<String>,
@@ -190,7 +191,8 @@ impl TopicService {
 
 impl MessageStream {
     /// Returns the id of a message's event. A client can resume the stream with it.
-    pub fn event_id(&self, message: &Delivery) -> String {
+    pub fn event_id(&self, message: &Rendered) -> String {
+        let message = &message.delivery;
         let id = EventId {
             partition: message.partition_id,
             offset: message.offset,
@@ -208,7 +210,7 @@ impl MessageStream {
     /// Waits for the next message. Returns NOT_FOUND if the topic was dropped, OFFSET_OUT_OF_RANGE
     /// if retention deleted the next message, FORBIDDEN or TOKEN_EXPIRED if the user has lost
     /// access, and CLUSTER_UNAVAILABLE if this node receives no more messages.
-    pub async fn next(&mut self) -> Result<Delivery> {
+    pub async fn next(&mut self) -> Result<Rendered> {
         loop {
             if let Some(message) = self.ready.pop_front() {
                 self.service.metrics.delivered(1);

@@ -4,7 +4,8 @@
 //! The role of the user and the access level of the table give the basic permissions. Grants add to
 //! them. Every user can use a USER or STREAM table, but only their own rows in it, so grants do not
 //! apply to these tables. A view has the permissions of the user who reads it. Only the session
-//! that has created a temporary table can use it, whatever the role of the user.
+//! that has created a temporary table can use it, whatever the role of the user. The public tables
+//! of a closed namespace count as private.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use std::sync::Arc;
 use storage::keys::catalog as keys;
 use storage::keys::meta;
 use storage::{Direction, KeyRange, Read};
-use types::grant::{GrantObject, Grantee, Privilege};
+use types::command::NO_TABLE;
+use types::grant::{Grant, GrantObject, Grantee, PUBLIC, Privilege};
 use types::ids::{NamespaceId, TableId, Version};
 use types::schema::{AccessLevel, Role, Table, Topic};
 use types::sequence::Sequence;
@@ -21,6 +23,7 @@ use types::{Error, ErrorCode};
 
 use crate::catalog::{Catalog, Found, queues, versioned};
 use crate::failure::Result;
+use crate::message_tables::{has_row_security, tables_of};
 use crate::session::Session;
 use crate::unexpected::{Reason, Unexpected};
 
@@ -31,7 +34,8 @@ pub const DELETE: &[Privilege] = &[Privilege::Select, Privilege::Delete];
 
 /// The error message for a user who may consume from a topic, but not with a group.
 pub const NO_GROUPS: &str = "permission denied: the topic has rows of other users, so its groups \
-    require role service or a grant to the user by name; consume without a group to get your own";
+    require role service or, unless these rows have row-level security, a grant to the user by \
+    name; consume without a group to get your own";
 
 /// The permissions of a user, in one snapshot.
 #[derive(Clone, Copy)]
@@ -127,7 +131,16 @@ impl<'a> Permissions<'a> {
             Some(stored) => versioned(&dropped, &stored)?.0,
             None => Version::default(),
         };
-        let least = least_role(table, Privilege::Select);
+        let mut least = least_role(table, Privilege::Select);
+        if !table.kind.has_owner()
+            && least == Role::User
+            && let Some(usage) = self.usage(table.namespace_id)?
+        {
+            since = since.max(usage.version);
+            if usage.record.closes() {
+                least = Role::Service;
+            }
+        }
         if table.kind.has_owner() || least == Role::User {
             return Ok(since);
         }
@@ -199,6 +212,7 @@ impl<'a> Permissions<'a> {
     /// If the storage fails.
     pub fn visible(&self, tables: Vec<Found<Table>>) -> storage::Result<Vec<Found<Table>>> {
         let granted = self.granted(|privilege| privilege != Privilege::Consume)?;
+        let closed = self.closed()?;
         let mut visible = Vec::new();
         for found in tables {
             let table = &found.record;
@@ -207,7 +221,8 @@ impl<'a> Permissions<'a> {
             } else if table.kind.has_owner() || self.target.is_some_and(|of| of != self.user) {
                 table.kind.has_owner()
             } else {
-                self.role >= least_role(table, Privilege::Select)
+                (self.role >= least_role(table, Privilege::Select)
+                    && !self.is_closed_by(table, &closed)?)
                     || granted.contains(&GrantObject::Table(table.id))
                     || granted.contains(&GrantObject::Namespace(table.namespace_id))
                     || (!granted.is_empty() && self.may_read_view(table)?)
@@ -217,6 +232,50 @@ impl<'a> Permissions<'a> {
             }
         }
         Ok(visible)
+    }
+
+    /// Returns the namespaces that are closed to the user.
+    fn closed(&self) -> storage::Result<BTreeSet<GrantObject>> {
+        if self.role > Role::User {
+            return Ok(BTreeSet::new());
+        }
+        let grants = self.catalog.all_grants(&self.read)?.into_iter();
+        let closing = grants.filter(|found| found.record.closes());
+        Ok(closing.map(|found| found.record.object).collect())
+    }
+
+    /// Returns true if a table is in one of the `closed` namespaces. For a view, the tables that it
+    /// reads decide.
+    fn is_closed_by(&self, table: &Table, closed: &BTreeSet<GrantObject>) -> storage::Result<bool> {
+        Ok(match table.view {
+            Some(_) => !closed.is_empty() && !self.may_read_view(table)?,
+            None => closed.contains(&GrantObject::Namespace(table.namespace_id)),
+        })
+    }
+
+    /// Returns true if USAGE on a namespace is revoked from PUBLIC, and the role is `user`.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn is_closed(&self, namespace: NamespaceId) -> storage::Result<bool> {
+        Ok(self.role == Role::User
+            && (self.usage(namespace)?).is_some_and(|found| found.record.closes()))
+    }
+
+    /// Same as [`Permissions::is_closed`], for the namespace with this name.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn is_closed_named(&self, namespace: &str) -> storage::Result<bool> {
+        let found = self.catalog.namespace(&self.read, namespace)?;
+        found.map_or(Ok(false), |found| self.is_closed(found.record.id))
+    }
+
+    /// Returns the record that has closed a namespace or opened it again, if there is one.
+    fn usage(&self, namespace: NamespaceId) -> storage::Result<Option<Found<Grant>>> {
+        let object = GrantObject::Namespace(namespace);
+        let found = self.catalog.grant(&self.read, object, &PUBLIC)?;
+        Ok(found.filter(|found| found.record.has_usage.is_some()))
     }
 
     /// Returns true if a sequence may be listed. `tables` contains the ids of the tables that the
@@ -300,12 +359,30 @@ impl<'a> Permissions<'a> {
             )?)
     }
 
+    /// Returns true if a consumer may get messages of this table. The role `user` gets none of a
+    /// table with row security, whenever they were written, because no policy filters messages.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn consumes_table(&self, table: TableId) -> storage::Result<bool> {
+        Ok(self.role >= Role::Service
+            || table == NO_TABLE
+            || !has_row_security(&self.read, self.catalog, table)?)
+    }
+
     /// Returns true if a consumer of the topic may use its groups. A group leases and acknowledges
-    /// the messages of all owners, whether they come from rows or were published.
+    /// the messages of all tables and owners, whether they come from rows or were published.
     ///
     /// # Errors
     /// If the storage fails.
     pub fn may_use_groups(&self, topic: &Topic) -> storage::Result<bool> {
+        if self.role < Role::Service {
+            for table in tables_of(&self.read, self.catalog, topic)? {
+                if !self.consumes_table(table)? {
+                    return Ok(false);
+                }
+            }
+        }
         if self.consumes_all_owners(topic)? {
             return Ok(true);
         }
@@ -357,7 +434,10 @@ impl<'a> Permissions<'a> {
         if table.kind.has_owner() {
             return Ok(None);
         }
-        let least = least_role(table, privilege);
+        let mut least = least_role(table, privilege);
+        if least == Role::User && table.view.is_none() && self.is_closed(table.namespace_id)? {
+            least = Role::Service;
+        }
         let object = GrantObject::Table(table.id);
         if self.role >= least
             || self.is_granted(object, table.namespace_id, privilege)?

@@ -288,12 +288,13 @@ impl<'a> QueryContext<'a> {
     ) -> Result<Option<Arc<dyn TableProvider>>> {
         let own = self.session.temporary_namespace();
         let namespace = temporary::resolve(namespace, own).map_err(|e| boxed(e.into()))?;
+        // A view could show the rows of the caller, who has another role than the target.
+        let is_system = namespace == SYSTEM_NAMESPACE || pg_catalog::is_schema(namespace);
+        if is_system && self.session.is_acting && !source.within.is_empty() {
+            let message = "permission denied: EXECUTE AS USER cannot read system tables";
+            return Err(external(ErrorCode::PermissionDenied, message));
+        }
         if namespace == SYSTEM_NAMESPACE {
-            // A view could show the rows of the caller, who has another role than the target.
-            if self.session.is_acting {
-                let message = "permission denied: EXECUTE AS USER cannot read system tables";
-                return Err(external(ErrorCode::PermissionDenied, message));
-            }
             let (read, catalog) = (&source.read, source.catalog);
             return system::table(name.table(), read, catalog, source.facts, self.session);
         }

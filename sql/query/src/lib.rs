@@ -41,9 +41,12 @@ pub use pg_catalog::{
     is_schema as is_pg_schema, is_table as is_pg_table,
 };
 pub use pg_catalog::{array_of as pg_array_of, element_of as pg_element_of};
+pub use policies::files::file_index;
 pub use policies::{Clause, Policies, Rule};
 pub use select::explained::plan_as_rows;
 pub use select::live::{LiveKeys, LiveQuery, LiveRow, LiveSelect};
+pub use select::live_index::{ColumnReader, Equality};
+pub use select::live_sets::{LiveSet, LiveSource};
 pub use select::locked_tables::LockedTable;
 pub use select::new_tables::Declared;
 pub use select::streamed::{ArrowWriter, Portion, RowStream};

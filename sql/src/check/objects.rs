@@ -8,7 +8,7 @@ use storage::ensure;
 use storage::keys::catalog as keys;
 use types::command::{AuditSection, EXECUTE_AS_ACTION};
 use types::file::{ChunkName, FileRecord};
-use types::grant::{Grant, GrantObject, Grantee};
+use types::grant::{Grant, GrantObject, Grantee, PUBLIC};
 use types::job::{Job, JobWork};
 use types::limits::FILE_CHUNK_BYTES;
 use types::schema::{AuditRecord, Namespace, User};
@@ -62,6 +62,9 @@ pub(super) fn topic(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
         let table = state.table(*source)?;
         let has_route = table.routes.iter().any(|route| route.topic_id == id);
         ensure!(has_route, "source {} has no route to {name}", table.name);
+    }
+    for source in &topic.former_sources {
+        state.assigned(keys::COUNTER_TABLE, *source)?;
     }
     Ok(())
 }
@@ -164,13 +167,20 @@ pub(super) fn grant(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> 
         object,
         grantee,
         privileges,
+        has_usage,
         ..
     } = record(key, stored)?;
     ensure!(
         key == keys::grant(object, &grantee),
         "it has the record of another grant"
     );
-    let applies = !privileges.is_empty() && privileges.is_subset(&object.privileges());
+    let may_close = matches!(object, GrantObject::Namespace(_)) && grantee == PUBLIC;
+    ensure!(
+        has_usage.is_none() || may_close,
+        "{grantee:?} cannot have USAGE on {object:?}"
+    );
+    let is_empty = privileges.is_empty() && has_usage.is_none();
+    let applies = !is_empty && privileges.is_subset(&object.privileges());
     ensure!(applies, "{privileges:?} are no privileges on {object:?}");
     let exists = match object {
         GrantObject::Namespace(id) => state.namespaces.contains_key(&id),

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use sql_catalog::failure::Result;
 use sql_catalog::sequences::split_name;
+use sql_query::definitions::policies::named;
 use sql_syntax::parse::default_sequences;
 use storage::check::{Fields, versioned, violation};
 use storage::ensure;
 use storage::keys::catalog as keys;
+use types::grant::Grantee;
 use types::ids::{ColumnId, TableId};
 use types::job::Job;
 use types::schema::{Column, DefaultExpr, ForeignKey, INDEXED_EXPRESSION, Index, Table};
@@ -32,6 +34,7 @@ pub(super) fn table(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
     for key in &table.foreign_keys {
         foreign_key(state, table, key)?;
     }
+    policies(state, table)?;
     other_objects(state, table)?;
     match table.view {
         Some(_) => Ok(()),
@@ -168,6 +171,30 @@ fn foreign_key(state: &State<'_>, table: &Table, key: &ForeignKey) -> Result<()>
         None => table.primary_key.starts_with(&key.columns),
     };
     ensure!(finds_rows, "foreign key {name} has no index");
+    Ok(())
+}
+
+/// The tables, columns and users that the policies name exist.
+fn policies(state: &State<'_>, table: &Table) -> Result<()> {
+    for policy in &table.policies {
+        let what = format!("policy {} of {}", policy.name, table.qualified_name());
+        for id in policy.sources() {
+            let exists = state.table(id).is_ok();
+            ensure!(exists, "{what} reads table {id}, which does not exist");
+        }
+        for (id, text) in policy.texts(table.id) {
+            let problem = named(state.table(id)?, text).err();
+            if let Some(error) = problem {
+                return Err(violation(format!("{what}: {}", error.message)).into());
+            }
+        }
+        for grantee in &policy.grantees {
+            if let Grantee::User(name) = grantee {
+                let exists = state.catalog().user(state.read, name)?.is_some();
+                ensure!(exists, "{what} names user {name}, who does not exist");
+            }
+        }
+    }
     Ok(())
 }
 

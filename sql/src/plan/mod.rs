@@ -44,7 +44,7 @@ use types::command::Command;
 use types::{Error, ErrorCode};
 
 pub use self::accounts::current_grants::CurrentGrants;
-use self::accounts::{execute_as, grants, users};
+use self::accounts::{default_privileges, execute_as, grants, users};
 pub use self::context::Planner;
 use self::context::{Context, may_act_as};
 pub use self::describe::{Description, GivenType};
@@ -182,6 +182,7 @@ impl Planner {
             Statement::AlterUser(alter) => users::alter(context, alter),
             Statement::DropUsers(drop) => users::drop(context, drop).await,
             Statement::ChangeGrants(change) => grants::change(context, change),
+            Statement::DefaultPrivileges(change) => default_privileges::alter(context, change),
             Statement::ChangePolicy(change) => policies::plan(context, change),
             Statement::CreateTopic(create) => topics::create(context, create),
             Statement::DropTopic(drop) => topics::drop(context, drop),

@@ -583,12 +583,7 @@ impl<'a> RowWriter<'a> {
         let taken = !sets.new.insert(key.to_vec())
             || (!sets.old.contains(key) && self.context.snapshot().get(key)?.is_some());
         if taken {
-            let mut error = self.unique_violation(index, values);
-            // An UPDATE that reads no columns can change rows that its user cannot see.
-            if self.policies.is_some() {
-                drop(error.take_detail());
-            }
-            return Err(error.into());
+            return Err(self.unique_violation(index, values).into());
         }
         Ok(())
     }

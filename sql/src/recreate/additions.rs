@@ -84,7 +84,7 @@ impl Objects<'_> {
 
     /// Returns the name of a table or view after the restore. Those that are not created again keep
     /// their name.
-    fn new_name(&self, table: &Table) -> FullName {
+    pub fn new_name(&self, table: &Table) -> FullName {
         let tables = self.tables.iter().map(|new| (&new.original, &new.name));
         let views = self.views.iter().map(|new| (&new.original, &new.name));
         let found = tables.chain(views).find(|(new, _)| new.id == table.id);
@@ -136,6 +136,9 @@ impl Objects<'_> {
                 privileges,
                 ..
             } = &*found.record;
+            if privileges.is_empty() {
+                continue;
+            }
             let privileges: Vec<&str> = privileges.iter().map(|of| of.as_str()).collect();
             let privileges = privileges.join(", ");
             let (who, grantee) = match grantee {

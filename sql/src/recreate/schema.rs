@@ -23,6 +23,7 @@ impl Objects<'_> {
         let mut schema = Vec::new();
         if let Some(namespace) = &self.namespace {
             schema.push(format!("CREATE NAMESPACE {}", identifier(&namespace.name)));
+            schema.extend(self.restrictions(namespace)?);
         }
         let mut created = BTreeSet::new();
         for id in self.types.keys() {
@@ -40,6 +41,13 @@ impl Objects<'_> {
             schema.push(self.create_table(table)?);
             schema.extend(self.create_indexes(table));
             schema.extend(self.name_primary_key(table));
+            // This comes after the indexes, because it adds one for each FILE column that has none.
+            if table.original.row_security {
+                schema.push(format!(
+                    "ALTER TABLE {} ENABLE ROW LEVEL SECURITY",
+                    table.name
+                ));
+            }
         }
         self.set_positions(&mut schema)?;
         let topics = self.topics.iter();
@@ -126,7 +134,8 @@ impl Objects<'_> {
         elements.extend(self.immediate_foreign_keys(new));
         let mut options = Vec::new();
         if !table.kind.has_owner() {
-            options.push(format!("ACCESS_LEVEL = '{}'", access_level(table.access)));
+            let level = access_level(self.access(table)?);
+            options.push(format!("ACCESS_LEVEL = '{level}'"));
         }
         if let Some(seconds) = table.ttl_seconds {
             options.push(format!("TTL_SECONDS = {seconds}"));

@@ -147,6 +147,8 @@ pub enum Statement {
     DropUsers(DropUsers),
     /// GRANT or REVOKE.
     ChangeGrants(ChangeGrants),
+    /// ALTER DEFAULT PRIVILEGES.
+    DefaultPrivileges(DefaultPrivileges),
     /// EXECUTE AS USER.
     ExecuteAs(ExecuteAs),
     /// CREATE TOPIC.

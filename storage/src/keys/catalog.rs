@@ -53,6 +53,12 @@ pub fn temporary_namespace(id: NamespaceId) -> Vec<u8> {
     counter(&format!("temporary namespace {id}"))
 }
 
+/// The key that exists while ALTER DEFAULT PRIVILEGES makes the new tables of all namespaces
+/// private. It is stored as a counter, like that of a [dropped topic](dropped_topic).
+pub fn private_default() -> Vec<u8> {
+    counter("private default")
+}
+
 /// The key of a namespace.
 pub fn namespace(name: &str) -> Vec<u8> {
     named(Kind::Namespace, name)

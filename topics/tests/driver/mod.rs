@@ -256,6 +256,7 @@ impl Driver {
                     table_id: 1,
                     op: RowOp::Insert.into(),
                     user: String::new(),
+                    writer: String::new(),
                     message_key: format!("k{number}"),
                     before: None,
                     targets: targets.clone(),

@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use client::api::SqlRequest;
 use client::{Client, RequestOptions};
 use serde_json::Value;
-use sql::recreate::{NewForeignKey, Recreation, Selection, identifier};
+use sql::recreate::{NewForeignKey, NewPolicy, Recreation, Selection, identifier};
 
 use super::loaded::{Loaded, Origin};
 use super::requests::{PAUSE, persist, repeat_after};
@@ -127,7 +127,7 @@ async fn write(
         for key in &new.foreign_keys {
             add_foreign_key(client, key).await?;
         }
-        let mut refused = Vec::new();
+        let mut refused = create_policies(&mut writer, &new.policies).await?;
         for addition in &new.additions {
             if let Some(reason) = writer.try_execute(&addition.statement).await? {
                 refused.push(format!("{}: {reason}", addition.what));
@@ -143,6 +143,28 @@ async fn write(
         ))
     })?;
     Ok((writer.finish(), refused))
+}
+
+/// Creates the policies. Returns a description of each one that is missing, with the reason.
+async fn create_policies(
+    writer: &mut Writer<'_>,
+    policies: &[NewPolicy],
+) -> Result<Vec<String>, CliError> {
+    let (mut failed, mut refused) = (Vec::<usize>::new(), Vec::new());
+    for (at, policy) in policies.iter().enumerate() {
+        let reason = match failed.iter().find(|at| policy.needs.contains(*at)) {
+            Some(at) => Some(format!(
+                "it could admit too many rows without {}",
+                policies[*at].what
+            )),
+            None => writer.try_execute(&policy.statement).await?,
+        };
+        if let Some(reason) = reason {
+            failed.push(at);
+            refused.push(format!("{}: {reason}", policy.what));
+        }
+    }
+    Ok(refused)
 }
 
 /// Adds a foreign key. A background job checks the rows of a large table, which can take longer

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use client::api::cluster::{Finding, Member};
-use client::api::status::ClusterReport;
+use client::api::status::{ClusterReport, ReadableTable};
 use client::{Client, Error};
 use service::findings::findings;
 
@@ -19,12 +19,12 @@ const READY_TIMEOUT: Duration = Duration::from_secs(3);
 /// certificates for nodes with TLS.
 pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), CliError> {
     let status = client.cluster_report().await?.body;
-    let ((not_ready, mut notes), running, backups) = tokio::join!(
+    let ((not_ready, mut notes), running, diagnosed) = tokio::join!(
         readiness(&status, authorities.as_ref()),
         running(&status, authorities.as_ref()),
-        backups(client, &status)
+        diagnosis(client, &status)
     );
-    notes.push(backups);
+    notes.extend(diagnosed);
     let mut found = findings(&status, &running);
     // Without a leader no node is ready, and waiting does not help.
     if service::quorum::of_report(&status).leader_id.is_some() {
@@ -69,21 +69,44 @@ fn checked(status: &ClusterReport) -> String {
     format!("{text} and {last}")
 }
 
-/// Returns a note about the last backup. Only the operator knows how old it may be, and whether the
-/// cluster needs one.
-async fn backups(client: &Client, status: &ClusterReport) -> String {
+/// Returns notes about the last backup and about readable tables. Only the operator knows how old a
+/// backup may be, whether the cluster needs one, and which tables are meant to be public.
+async fn diagnosis(client: &Client, status: &ClusterReport) -> Vec<String> {
     if !is_complete(status) {
-        return "only the role dba can check disks, files, backups, certificates, versions and \
-                clocks"
-            .to_owned();
+        let note = "only the role dba can check disks, files, backups, certificates, versions and \
+                    clocks";
+        return vec![note.to_owned()];
     }
-    match client.cluster_diagnosis().await {
-        Ok(diagnosis) => match diagnosis.body.last_backup {
-            Some(last) => format!("the last backup was complete at {}", last.finished_at),
-            None => "no backup was made (docs/operations.md, \"Backup\")".to_owned(),
-        },
-        Err(error) => format!("cannot tell whether there is a backup: {error}"),
+    let report = match client.cluster_diagnosis_report().await {
+        Ok(answer) => answer.body,
+        Err(error) => return vec![format!("cannot tell whether there is a backup: {error}")],
+    };
+    let mut notes = vec![match report.last_backup {
+        Some(last) => format!("the last backup was complete at {}", last.finished_at),
+        None => "no backup was made (docs/operations.md, \"Backup\")".to_owned(),
+    }];
+    if let Some(tables) = report.provider_tables {
+        notes.extend(readable(&tables));
     }
+    notes
+}
+
+/// Returns the notes about the SHARED tables that the users of identity providers can read.
+fn readable(tables: &[ReadableTable]) -> Vec<String> {
+    const WHO: &str = "the users of identity providers can read";
+    if tables.is_empty() {
+        return vec![format!("{WHO} no SHARED table without a grant by name")];
+    }
+    let kinds = [
+        (false, "all rows of"),
+        (true, "the rows that policies show them in"),
+    ];
+    let notes = kinds.into_iter().filter_map(|(row_security, what)| {
+        let of_kind = tables.iter().filter(|it| it.row_security == row_security);
+        let names: Vec<&str> = of_kind.map(|table| table.name.as_str()).collect();
+        (!names.is_empty()).then(|| format!("{WHO} {what} {}", names.join(", ")))
+    });
+    notes.collect()
 }
 
 /// Asks each running node whether it is ready, over HTTP like a client. If this machine cannot

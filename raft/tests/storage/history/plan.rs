@@ -338,6 +338,7 @@ impl Row {
             table_id: self.table,
             op: op.into(),
             user: OWNERS[self.owner].unwrap_or_default().into(),
+            writer: String::new(),
             message_key: self.number.to_string(),
             before,
             targets: (0..self.table).map(target).collect(),

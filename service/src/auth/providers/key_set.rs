@@ -1,5 +1,7 @@
 //! The public keys of an identity provider, and the check of a token with them.
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
@@ -99,7 +101,7 @@ impl KeySet {
                 self.verified.insert(hash, claims.clone());
             }),
         };
-        Some(claims.and_then(|claims| claims.caller(provider, now)))
+        Some(claims.and_then(|claims| claims.caller(provider, token, now)))
     }
 
     fn verify(&self, provider: &Provider, token: &str) -> Option<Result<Claims>> {
@@ -162,7 +164,7 @@ impl Claims {
         clippy::cast_possible_truncation,
         reason = "fractions of a second do not matter"
     )]
-    fn caller(self, provider: &Provider, now: i64) -> Result<Caller> {
+    fn caller(self, provider: &Provider, token: &str, now: i64) -> Result<Caller> {
         let expires_at = (self.exp as i64).saturating_add(LEEWAY_SECONDS);
         if expires_at < now {
             return Err(Error::new(ErrorCode::TokenExpired, "the token has expired"));
@@ -179,12 +181,18 @@ impl Claims {
                 "the subject of the token is empty, too long or not plain text",
             ));
         }
+        // Decode all claims again for each request, so that the cache stays small.
+        let payload = token.split('.').nth(1).unwrap_or_default();
+        let json = URL_SAFE_NO_PAD.decode(payload).ok();
+        let json = json.and_then(|bytes| String::from_utf8(bytes).ok());
+        let json = json.ok_or_else(|| invalid("the claims of the token are not UTF-8"))?;
         Ok(Caller {
             user,
             issued_at: 0,
             credentials: Some(CREDENTIALS),
             expires_at: Some(expires_at),
             ip: None,
+            claims: Some(json.into()),
         })
     }
 }

@@ -34,6 +34,9 @@ const DEFINITIONS: &str = "
     CREATE INDEX by_name ON parent (lower(name));
     CREATE VIEW names AS SELECT name FROM parent;
     GRANT INSERT ON parent TO ann;
+    REVOKE USAGE ON SCHEMA demo FROM PUBLIC;
+    ALTER DEFAULT PRIVILEGES IN SCHEMA demo REVOKE SELECT ON TABLES FROM PUBLIC;
+    CREATE POLICY known ON child TO ann USING (other IN (SELECT id FROM parent));
     CREATE TOPIC events;
     CREATE TOPIC dead;
     ALTER TOPIC events ADD SOURCE parent ON INSERT KEY (size);

@@ -585,6 +585,7 @@ mod tests {
             credentials: None,
             expires_at: None,
             ip: None,
+            claims: None,
         });
         let begun = transactions.begin(&call, (view, 1), 0, level, delay);
         let metrics = Handle::current().metrics();

@@ -38,6 +38,9 @@ use super::values::{cast, convert, numerics};
 use crate::function_named;
 use crate::identified_by;
 
+/// Name of the function for the claims of the caller's token. It needs no namespace `auth`.
+const JWT: &str = "auth.jwt";
+
 /// Returns the value of a function that needs no arguments, such as `now()`. Returns None if this
 /// module has no such function.
 pub fn session_value(
@@ -74,8 +77,26 @@ pub fn session_function(
     if let Some(function) = own {
         return Some(Ok(function));
     }
+    // DataFusion passes a qualified name as it is written.
+    let letters = name.bytes().filter(|byte| *byte != b'"');
+    let letters = letters.map(|byte| byte.to_ascii_lowercase());
+    if letters.eq(JWT.bytes()) {
+        return Some(jwt(session));
+    }
     let (data_type, value) = session_constant(name, session)?;
     Some(constant(name, data_type, &value))
+}
+
+/// Returns `auth.jwt`, whose value is the claims of an identity provider's token, or NULL.
+fn jwt(session: &Session<'_>) -> Result<ScalarUDF> {
+    let claims = session.claims.filter(|_| !session.is_acting);
+    let claims = claims.map(postgres::to_jsonb).transpose();
+    let claims = claims.map_err(postgres::external)?;
+    constant(
+        JWT,
+        DataType::Json,
+        &claims.map_or(Value::Null, Value::Json),
+    )
 }
 
 fn session_constant(name: &str, session: &Session<'_>) -> Option<(DataType, Value)> {

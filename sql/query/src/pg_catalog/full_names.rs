@@ -15,7 +15,7 @@ pub fn are_needed(catalog: &PgCatalog) -> storage::Result<bool> {
 }
 
 /// Returns the full names of the types that a text from the namespace `home` can contain.
-fn types(catalog: &PgCatalog, home: &str) -> storage::Result<TypeNames> {
+pub fn types(catalog: &PgCatalog, home: &str) -> storage::Result<TypeNames> {
     let vector = |namespace| FullName::new(namespace, vector::NAME);
     let mut names = TypeNames::from([(vector(home), vector("public"))]);
     for of in catalog.objects()?.user_types() {

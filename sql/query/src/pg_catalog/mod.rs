@@ -6,8 +6,8 @@
 //!   ids.
 //! - [`tables`] and [`information_schema`] list the rows. [`attributes`] describes columns,
 //!   [`user_types`] user-defined types, and [`shown`] indexes and constraints.
-//!   [`descriptions`] collects the comments. [`access_methods`], [`dependencies`] and
-//!   [`extensions`] fill their tables, and [`full_names`] serves `pg_dump`. [`rows`] converts the
+//!   [`descriptions`] collects the comments. [`access_methods`], [`dependencies`], [`extensions`]
+//!   and [`policies`] fill their tables, and [`full_names`] serves `pg_dump`. [`rows`] converts the
 //!   rows to Arrow.
 //! - [`calls`] contains the functions, [`signatures`] the type that describes a function, and
 //!   [`functions`] adapts them to DataFusion. [`sizes`] estimates the sizes of tables, and
@@ -29,6 +29,7 @@ mod information_schema;
 mod objects;
 mod oids;
 mod pg_types;
+mod policies;
 mod privileges;
 mod rows;
 pub mod shown;

@@ -98,6 +98,13 @@ impl Parts {
     }
 }
 
+/// Returns the object ids of a table's policies, in their order. They are unique in `pg_policy`.
+pub fn of_policies(table: &Table) -> impl Iterator<Item = u32> {
+    let (first, mut free) = (first_part(table.id), Free::new(PARTS_OF_TABLE));
+    let hashes = table.policies.iter().map(|policy| hash(&policy.name));
+    hashes.map(move |hash| first + free.take(hash))
+}
+
 fn first_part(table: TableId) -> u32 {
     PARTS + table % (PARTS / PARTS_OF_TABLE) * PARTS_OF_TABLE
 }

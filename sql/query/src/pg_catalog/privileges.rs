@@ -132,13 +132,29 @@ pub fn on_sequence(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
     Ok(subject(catalog, user)?.map_or(Value::Null, may_use))
 }
 
-/// Same as [`on_container`], but fails for the name of a schema that does not exist.
+/// Same as [`on_container`], but fails for the name of a schema that does not exist. The role
+/// `user` has no privilege on a closed schema.
 pub fn on_schema(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
     let schemas = &catalog.objects().map_err(storage_error)?.schemas;
     match args {
         [.., Value::Text(name), _] if !schemas.contains_key(name) => missing("schema", name),
+        [user @ .., schema, _] if is_closed(catalog, user, schema)? => Ok(Value::Boolean(false)),
         _ => on_container(catalog, args),
     }
+}
+
+/// Returns true if a schema, which is given by name or by object id, is closed to the user.
+fn is_closed(catalog: &PgCatalog, user: &[Value], schema: &Value) -> Result<bool> {
+    let mut schemas = catalog.objects().map_err(storage_error)?.schemas.iter();
+    let found = schemas.find(|(name, oid)| match schema {
+        Value::Text(given) => given == *name,
+        other => number(other) == Some(i64::from(**oid)),
+    });
+    let (Some(user), Some((name, _))) = (subject(catalog, user)?, found) else {
+        return Ok(false);
+    };
+    let permissions = catalog.permissions(user.name, user.role);
+    permissions.is_closed_named(name).map_err(storage_error)
 }
 
 /// Returns whether the user has a privilege on a schema, database or tablespace. Only CREATE

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{
     ArrayRef, BooleanArray, Int64Array, Int64Builder, ListBuilder, RecordBatch, StringArray,
-    new_null_array,
+    StringBuilder, new_null_array,
 };
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType as ArrowType;
@@ -29,6 +29,8 @@ pub enum Cell {
     Text(String),
     /// An array of numbers.
     Numbers(Vec<i64>),
+    /// An array of texts.
+    Texts(Vec<String>),
 }
 
 impl From<bool> for Cell {
@@ -177,7 +179,17 @@ fn array<'a>(cells: impl Iterator<Item = &'a Cell>, to: &ArrowType) -> Result<Ar
             }
             Arc::new(lists.finish())
         }
-        // Columns of other types, such as arrays of texts, are always NULL.
+        ArrowType::List(_) => {
+            let mut lists = ListBuilder::new(StringBuilder::new());
+            for cell in cells {
+                if let Cell::Texts(texts) = cell {
+                    lists.values().extend(texts.iter().map(Some));
+                }
+                lists.append(matches!(cell, Cell::Texts(_)));
+            }
+            Arc::new(lists.finish())
+        }
+        // Columns of other types are always NULL.
         other => return Ok(new_null_array(other, cells.count())),
     };
     match array.data_type() == to {

@@ -13,7 +13,7 @@ use super::rows::{Cell, Rows};
 use super::shown::{self, ConstraintKind};
 use super::{
     access_methods, attributes, dependencies, descriptions, extensions, full_names, oids, pg_types,
-    user_types,
+    policies, user_types,
 };
 
 /// Adds the rows of one table.
@@ -38,6 +38,8 @@ const FILLED: &[(&str, Fill)] = &[
     ("pg_indexes", index_definitions),
     ("pg_namespace", schemas),
     ("pg_opclass", access_methods::classes),
+    ("pg_policies", policies::with_names),
+    ("pg_policy", policies::all),
     ("pg_proc", functions),
     ("pg_roles", roles),
     ("pg_sequence", sequences),
@@ -102,6 +104,7 @@ fn classes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result
             RelationKind::Index(table, at) => ("i", access_methods::of_index(table, *at)),
             RelationKind::Sequence(_) => ("S", 0),
         };
+        let row_security = matches!(&relation.kind, RelationKind::Table(of) if of.row_security);
         let (has_index, checks, has_triggers) = match &relation.kind {
             RelationKind::Table(table) => (
                 shown::visible_indexes(table).next().is_some(),
@@ -137,6 +140,7 @@ fn classes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result
             ("relnatts", Cell::from(column_count(relation))),
             ("relchecks", Cell::from(checks)),
             ("relhastriggers", Cell::from(has_triggers)),
+            ("relrowsecurity", Cell::from(row_security)),
             ("relispopulated", Cell::from(true)),
             (
                 "relreplident",
@@ -448,6 +452,7 @@ fn plain_tables(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::R
                 ("schemaname", Cell::from(table.namespace.as_str())),
                 ("tablename", Cell::from(table.name.as_str())),
                 ("tableowner", Cell::from(ROOT)),
+                ("rowsecurity", Cell::from(table.row_security)),
                 (
                     "hasindexes",
                     Cell::from(shown::visible_indexes(table).next().is_some()),
@@ -741,6 +746,6 @@ mod tests {
         for (name, _) in FILLED {
             assert!(definitions::find(PG_CATALOG, name).is_some(), "{name}");
         }
-        assert!(is_always_empty("pg_policy") && !is_always_empty("pg_class"));
+        assert!(is_always_empty("pg_trigger") && !is_always_empty("pg_class"));
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A subquery is read once, to a set. [`leaves`] compiles the expressions between the subqueries.
 
+pub mod files;
 mod leaves;
 
 use std::collections::BTreeMap;

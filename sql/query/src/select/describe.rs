@@ -111,6 +111,7 @@ impl QueryEngine {
             catalog: &self.catalog,
             facts: &self.facts,
             keys: &keys,
+            policies: &|table| self.policies(read, session).for_query(table),
             with: Some(&self.with),
             is_recursive: recursion::is_used(&named),
             has_ctid: ctid::is_used(&named),

@@ -27,6 +27,9 @@ use types::schema::Table;
 use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
+use super::conditions::{self, Condition};
+use super::live_index::Equality;
+use super::live_sets::{LiveSet, LiveSource};
 use super::plain_select::PlainSelect;
 use crate::corrections::failure::{Phase, refusal};
 use crate::engine::QueryEngine;
@@ -72,7 +75,10 @@ pub struct LiveQuery {
     pub access: RowAccess,
     /// The positions in the table of the selected columns.
     pub selected: Vec<usize>,
+    /// The sets on which the subscriber's policies depend.
+    pub sets: Vec<LiveSet>,
     condition: Option<CompiledExpr>,
+    equality: Option<Equality>,
 }
 
 /// Finds the first rows of a [`LiveQuery`] by the keys of its table.
@@ -183,7 +189,7 @@ impl QueryEngine {
             types: Some(&types),
             ..session.within(&table.namespace)
         };
-        let (mut filters, mut condition) = (Vec::new(), None);
+        let (mut filters, mut simple, mut condition) = (Vec::new(), Vec::new(), None);
         if let Some(mut expr) = parsed.condition {
             if has_subquery(&expr) {
                 return Err(
@@ -201,13 +207,23 @@ impl QueryEngine {
             let logical = self.logical(&Scope::table(table)?, &expr, session, &[])?;
             let filter = bare(logical.expr, table).map_err(|e| refusal(e, Phase::Planning))?;
             (filters, condition) = (split_conjunction_owned(filter), Some(compiled));
+            let parts = conditions::conditions(table, &[], &expr, &[]);
+            simple.extend(parts.iter().flatten().filter_map(Condition::filter));
         }
         let keys = self.keys_of(table, session)?;
+        let policies = access.filter();
+        let implied = policies.iter().flat_map(|filter| &filter.implied);
+        let holding = simple.iter().chain(&filters).chain(implied);
+        let equality = Equality::choose(table, Some(&*keys), holding);
+        let sets = policies.iter().flat_map(|filter| filter.sets());
+        let sets = sets.map(|set| LiveSet::new(set, session)).collect();
         let query = LiveQuery {
             access,
             table: found,
             selected,
+            sets,
             condition,
+            equality,
         };
         Ok((query, LiveKeys { keys, filters }))
     }
@@ -301,6 +317,30 @@ impl LiveKeys {
 }
 
 impl LiveQuery {
+    /// Returns the followed table, and then the table of each set.
+    pub fn sources(&self) -> impl Iterator<Item = LiveSource<'_>> {
+        let own = LiveSource {
+            table: &self.table,
+            owner: self.access.owner(),
+            equality: self.equality.as_ref(),
+        };
+        std::iter::once(own).chain(self.sets.iter().map(LiveSet::source))
+    }
+
+    /// Returns true if the policies can admit other rows at another time or with another token,
+    /// although nobody writes.
+    pub fn may_age(&self) -> bool {
+        self.access.filter().is_some_and(|filter| filter.may_age)
+    }
+
+    /// Returns true if the same query has had the same sets and equalities at another time.
+    pub fn is_like(&self, other: &LiveQuery) -> bool {
+        let mut pairs = self.sets.iter().zip(&other.sets);
+        self.equality == other.equality
+            && self.sets.len() == other.sets.len()
+            && pairs.all(|(own, other)| own.is_like(other))
+    }
+
     /// Returns the reader of the rows before and after changes, for [`LiveQuery::row`].
     pub fn changes(&self) -> RowReader {
         self.access.clone().with_expired()

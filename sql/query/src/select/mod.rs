@@ -7,6 +7,8 @@ pub mod conditions;
 mod describe;
 pub mod explained;
 pub mod live;
+pub mod live_index;
+pub mod live_sets;
 pub mod locked_tables;
 mod locking;
 mod lookup;

@@ -204,7 +204,7 @@ fn of_column(column: &Column, order: KeyOrder) -> Result<KeyPart> {
     })
 }
 
-fn of_text(
+pub fn of_text(
     plan: PlanText<'_>,
     table: &Table,
     text: &str,

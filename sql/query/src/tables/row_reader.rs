@@ -41,6 +41,8 @@ pub enum SystemReason {
     Check,
     /// The rows of a backup are copied.
     Restore,
+    /// A node finds the subscribers that a change may concern.
+    FanOut,
 }
 
 /// The right to read the rows of one table. It keeps no snapshot.
@@ -55,6 +57,11 @@ pub struct RowAccess<T = Arc<Table>> {
 }
 
 impl RowAccess {
+    /// Opens all rows of a table, to find the subscribers that their changes may concern.
+    pub(crate) fn for_fan_out(table: &Arc<Table>) -> RowAccess {
+        RowAccess::for_system(SystemReason::FanOut, Arc::clone(table), None)
+    }
+
     /// Opens the rows that belong to the result of a policy's subquery.
     pub(crate) fn of_set(set: &PolicySet, session: &Session<'_>) -> RowAccess {
         let table = Arc::clone(&set.table.record);

@@ -131,6 +131,7 @@ impl Database {
                 name: name.to_owned(),
                 created_at: NOW,
                 session: None,
+                has_private_default: false,
                 comment: None,
             };
             let json = serde_json::to_vec(&namespace).expect("JSON");
@@ -417,6 +418,7 @@ pub fn with_catalog(database: &Database, table: &Table) {
         sources: vec![table.id],
         created_at: NOW,
         updated_at: NOW,
+        former_sources: Vec::new(),
         has_queue_keys: false,
     };
     database.put(keys::topic(7), serde_json::to_vec(&topic).expect("JSON"));

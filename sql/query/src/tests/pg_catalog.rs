@@ -23,6 +23,7 @@ fn database() -> Database {
         name: "app".to_owned(),
         created_at: NOW,
         session: None,
+        has_private_default: false,
         comment: None,
     };
     let json = serde_json::to_vec(&namespace).expect("JSON");

@@ -9,13 +9,13 @@ use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_syntax::statement::{ChangeGrants, GrantTargets};
 use storage::keys::catalog as keys;
-use types::grant::{Grant, GrantObject, Grantee, Privilege};
+use types::grant::{Grant, GrantObject, Grantee, PRIVATE_DEFAULTS_VERSION, PUBLIC, Privilege};
 use types::limits::GRANTS_MAX;
 use types::schema::{AccessLevel, Role, Table, TableKind};
 use types::{Error, ErrorCode};
 
 use super::users::no_user;
-use crate::plan::context::{Context, failed, invalid};
+use crate::plan::context::{Context, failed, invalid, no_namespace};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;
 use crate::plan::schema::column_sequences;
@@ -23,15 +23,19 @@ use crate::plan::schema::column_sequences;
 /// The first version of apply whose builds know grants.
 const GRANT_VERSION: u32 = 5;
 
-/// The grantee that stands for all users.
-const PUBLIC: Grantee = Grantee::Role(Role::User);
-
 // Notices for a REVOKE that leaves the grantee a way to use a table.
 const STILL_PUBLIC: &str =
     "every user can read a public table until you REVOKE SELECT on it FROM PUBLIC";
 const STILL_ON_NAMESPACE: &str = "the privileges are also granted on the whole namespace";
 const STILL_ON_TABLES: &str =
     "single tables keep their own privileges until you REVOKE them ON ALL TABLES IN SCHEMA";
+const STILL_GRANTED: &str =
+    "privileges that were granted on the tables or the namespace still apply, also those of PUBLIC";
+
+/// The notice for a GRANT that finds its namespaces open.
+const HAS_USAGE: &str = "this changes nothing, because every user has USAGE and CREATE needs the \
+                         role dba (SELECT or ALL ON NAMESPACE grants access to its tables), \
+                         skipping";
 
 /// An object of a statement.
 struct Target {
@@ -59,6 +63,10 @@ pub(in crate::plan) fn change(context: &Context<'_>, change: &ChangeGrants) -> R
         true => "GRANT",
         false => "REVOKE",
     };
+    // Every role may run a GRANT USAGE that changes nothing.
+    if change.is_grant && change.changes_usage && are_open(context, &change.targets)? {
+        return Ok(Plan::nothing(Answer::ignored(HAS_USAGE.to_owned())));
+    }
     context.require(Role::Dba, statement)?;
     let mut draft = Draft::default();
     draft.require_version(GRANT_VERSION);
@@ -99,16 +107,18 @@ pub(in crate::plan) fn change(context: &Context<'_>, change: &ChangeGrants) -> R
                 remaining = remaining.or(Some(STILL_ON_NAMESPACE));
             }
             let pair = (*object, *grantee);
-            let changed = (&privileges, change.is_grant);
-            if change_one(context, &mut draft, pair, changed, &mut room)? {
+            if change_one(context, &mut draft, pair, (change, &privileges), &mut room)? {
                 is_changed = true;
                 let entry = (name.as_str(), *grantee, &privileges);
-                audit(context, &mut draft, statement, entry);
+                audit(context, &mut draft, (statement, change), entry);
             }
         }
     }
     if !change.is_grant && matches!(change.targets, GrantTargets::Namespaces(_)) {
-        remaining = Some(STILL_ON_TABLES);
+        remaining = match change.changes_usage {
+            true => Some(STILL_GRANTED),
+            false => Some(STILL_ON_TABLES),
+        };
     }
     if !is_changed {
         let reason = remaining.unwrap_or(match change.is_grant {
@@ -118,12 +128,34 @@ pub(in crate::plan) fn change(context: &Context<'_>, change: &ChangeGrants) -> R
         });
         return Ok(Plan::nothing(Answer::skipped(reason)));
     }
-    let done = match (change.is_grant, remaining) {
+    Ok(draft.into_plan(done(change, remaining))?)
+}
+
+/// Returns the answer of a statement that has an effect.
+fn done(change: &ChangeGrants, remaining: Option<&str>) -> Answer {
+    match (change.is_grant, remaining) {
         (true, _) => Answer::done("Granted"),
         (false, None) => Answer::done("Revoked"),
         (false, Some(reason)) => Answer::done("Revoked").with_skipped(reason),
+    }
+}
+
+/// Returns true if the targets are namespaces, and none of them is closed.
+fn are_open(context: &Context<'_>, targets: &GrantTargets) -> Result<bool> {
+    let GrantTargets::Namespaces(names) = targets else {
+        return Ok(false);
     };
-    Ok(draft.into_plan(done)?)
+    let (catalog, read) = (context.catalog(), context.snapshot());
+    for name in names {
+        work::step(1)?;
+        let found = catalog.namespace(read, name)?;
+        let object = GrantObject::Namespace(found.ok_or_else(|| no_namespace(name))?.record.id);
+        let grant = catalog.grant(read, object, &PUBLIC)?;
+        if grant.is_some_and(|grant| grant.record.closes()) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn revokes_reading(change: &ChangeGrants, privileges: &BTreeSet<Privilege>) -> bool {
@@ -293,7 +325,7 @@ fn change_one(
     context: &Context<'_>,
     draft: &mut Draft,
     (object, grantee): (GrantObject, &Grantee),
-    (changed, is_grant): (&BTreeSet<Privilege>, bool),
+    (change, changed): (&ChangeGrants, &BTreeSet<Privilege>),
     room: &mut usize,
 ) -> Result<bool> {
     let found = context
@@ -303,14 +335,22 @@ fn change_one(
         Some(found) => found.record.privileges.clone(),
         None => BTreeSet::new(),
     };
-    let privileges = match is_grant {
+    let privileges = match change.is_grant {
         true => &before | changed,
         false => &before - changed,
     };
-    if privileges == before {
+    let had_usage = found.as_ref().and_then(|found| found.record.has_usage);
+    let has_usage = match (changes_usage(change, grantee), change.is_grant) {
+        (false, _) => had_usage,
+        (true, false) => Some(false),
+        (true, true) => had_usage.and(Some(true)),
+    };
+    if privileges == before && has_usage == had_usage {
         return Ok(false);
     }
-    if privileges.is_empty() {
+    if has_usage.is_some() {
+        draft.require_version(PRIVATE_DEFAULTS_VERSION);
+    } else if privileges.is_empty() {
         draft.delete(keys::grant(object, grantee));
         return Ok(true);
     }
@@ -318,6 +358,7 @@ fn change_one(
         grantee: grantee.clone(),
         object,
         privileges,
+        has_usage,
         granted_by: context.session.user.to_owned(),
         granted_at: context.session.now,
     });
@@ -325,21 +366,29 @@ fn change_one(
         draft.put(found.key, grant);
         return Ok(true);
     }
-    *room = room.checked_sub(1).ok_or_else(|| {
-        let message = format!("there can be at most {GRANTS_MAX} grants; use roles instead");
-        invalid(message)
-    })?;
+    // The limit must not keep a namespace open.
+    if has_usage.is_none() {
+        *room = room.checked_sub(1).ok_or_else(|| {
+            let message = format!("there can be at most {GRANTS_MAX} grants; use roles instead");
+            invalid(message)
+        })?;
+    }
     draft.put_new(keys::grant(object, grantee), grant);
     Ok(true)
+}
+
+fn changes_usage(change: &ChangeGrants, grantee: &Grantee) -> bool {
+    change.changes_usage && *grantee == PUBLIC
 }
 
 fn audit(
     context: &Context<'_>,
     draft: &mut Draft,
-    action: &str,
+    (action, change): (&str, &ChangeGrants),
     (target, grantee, privileges): (&str, &Grantee, &BTreeSet<Privilege>),
 ) {
-    let privileges: Vec<&str> = privileges.iter().map(|p| p.as_str()).collect();
+    let mut privileges: Vec<&str> = privileges.iter().map(|p| p.as_str()).collect();
+    privileges.extend(changes_usage(change, grantee).then_some("USAGE"));
     let (who, subject) = match grantee {
         Grantee::User(name) => (format!("user {name}"), Some(name.as_str())),
         Grantee::Role(role) => (format!("role {}", role.as_str()), None),

@@ -1,6 +1,7 @@
 //! Plans the statements about users and their rights.
 
 pub(super) mod current_grants;
+pub(super) mod default_privileges;
 pub(super) mod execute_as;
 pub(super) mod grants;
 pub(super) mod owned;

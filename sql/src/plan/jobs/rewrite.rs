@@ -19,7 +19,7 @@ use sql_catalog::user_types::UserTypes;
 use sql_functions::time_zone;
 use sql_query::params::with_declared;
 use sql_query::{ChunkSize, StoredRow, SystemReason, rows_from};
-use sql_syntax::parse::{expression, expression_text};
+use sql_syntax::parse::{calls, expression, expression_text};
 use sql_syntax::statement::{Assignment, Delete, InsertValue, Update};
 use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::Expr;
@@ -144,6 +144,8 @@ impl Statement<'_> {
             Some("it changes a USER or STREAM table")
         } else if table.row_security && context.session.role == Role::User {
             Some("policies apply to it")
+        } else if context.session.claims.is_some() && self.may_need_claims(table) {
+            Some("it may call auth.jwt()")
         } else if !table.referenced_by.is_empty() {
             Some("foreign keys of other tables may reference its rows")
         } else if !table.foreign_keys.is_empty() && self.set.is_some() {
@@ -156,6 +158,18 @@ impl Statement<'_> {
         } else {
             self.obstacle_to_parts().or(self.obstacle)
         }
+    }
+
+    /// Returns true if the statement, a default or a constraint may call `auth.jwt()`.
+    fn may_need_claims(&self, table: &Table) -> bool {
+        let in_expr = |expr: &Expr| calls(expr, &["jwt"]);
+        let in_text = |text: &str| expression(text).is_ok_and(|expr| in_expr(&expr));
+        let in_set = |set: &Vec<(String, Option<String>)>| {
+            set.iter()
+                .any(|(_, text)| text.as_deref().is_none_or(in_text))
+                || table.checks.iter().any(|check| in_text(&check.condition))
+        };
+        self.selection.is_some_and(in_expr) || self.set.as_ref().is_some_and(in_set)
     }
 
     /// Returns the reason why neither a job nor rounds can run the statement part by part.

@@ -41,10 +41,15 @@ impl RowWriter<'_> {
                 routes.push(at);
             }
         }
-        match routes.is_empty() {
-            true => Ok(None),
-            false => self.event_of(&routes, op, (values, before), key).map(Some),
+        if routes.is_empty() {
+            return Ok(None);
         }
+        let mut event = self.event_of(&routes, op, (values, before), key)?;
+        if !self.prepared.table.kind.has_owner() {
+            // The server's own session has no name.
+            event.writer = self.context.session.user.to_owned();
+        }
+        Ok(Some(event))
     }
 
     /// Returns true if the route at position `at` has a message for a row.
@@ -116,7 +121,7 @@ impl RowWriter<'_> {
     }
 
     /// Returns the event with the messages of the routes at these positions, whatever their WHERE
-    /// and their DELIVER AT say.
+    /// and their DELIVER AT say. It has no writer.
     pub fn event_of(
         &self,
         routes: &[usize],
@@ -152,6 +157,7 @@ impl RowWriter<'_> {
             table_id: table.id,
             op: op.into(),
             user: user.to_owned(),
+            writer: String::new(),
             message_key,
             before,
             targets,

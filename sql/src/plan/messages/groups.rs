@@ -4,6 +4,7 @@
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::{Found, group_options};
 use sql_catalog::failure::Result;
+use sql_catalog::message_tables::tables_of;
 use sql_catalog::unexpected::Reason;
 use sql_syntax::statement::{self, AckTarget, Given};
 use storage::keys::{meta, queues as queue_keys, topics as keys};
@@ -12,12 +13,13 @@ use types::ids::{Offset, PartitionId};
 use types::limits::{
     ACK_OFFSETS_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS, NACK_DELAY_MAX_MS, NAME_MAX_BYTES,
 };
+use types::queue::DeadLetterTopic;
 use types::schema::{Role, Topic};
 use types::{Error, ErrorCode};
 
 use super::topics::still_exists;
 use crate::plan::context::{Context, invalid};
-use crate::plan::draft::{Draft, Plan};
+use crate::plan::draft::{Draft, Plan, json};
 
 pub(in crate::plan) fn ack(context: &Context<'_>, ack: &statement::Ack) -> Result<Plan> {
     let topic = context.consumed_topic(&ack.topic, "ACK")?;
@@ -169,6 +171,27 @@ fn consumer_draft(context: &Context<'_>, topic: &Found<Topic>) -> Result<Draft> 
     Ok(draft)
 }
 
+/// Notes in a topic that no longer gets the dead letters of a group of `topic` which tables those
+/// that it has can come from.
+pub(super) fn end_dead_letters(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    topic: &Topic,
+    dead: Option<DeadLetterTopic>,
+) -> Result<()> {
+    let (read, catalog) = (context.snapshot(), context.catalog());
+    if let Some(dead) = dead
+        && let Some(found) = catalog.topic_by_id(read, dead.topic_id)?
+    {
+        let mut dead = Topic::clone(&found.record);
+        dead.remember_sources(tables_of(read, catalog, topic)?);
+        if dead != *found.record {
+            draft.put(found.key, json(&dead));
+        }
+    }
+    Ok(())
+}
+
 /// Drops the group with its leases. A consumer that still requests messages creates the group again
 /// and starts at the position that its request specifies.
 pub(in crate::plan) fn drop(context: &Context<'_>, drop: &statement::DropGroup) -> Result<Plan> {
@@ -186,7 +209,9 @@ pub(in crate::plan) fn drop(context: &Context<'_>, drop: &statement::DropGroup) 
         return Err(missing.into());
     }
     let mut draft = Draft::default();
-    if options.is_some() {
+    if let Some(options) = options {
+        let dead = options.record.dead_letter;
+        end_dead_letters(context, &mut draft, &topic.record, dead)?;
         for prefix in queue_keys::group_prefixes(id, group) {
             draft.delete_prefix(&prefix);
         }

@@ -130,6 +130,7 @@ fn event(context: &Context<'_>, topic: &Topic, user: &str, key: String) -> types
         table_id: NO_TABLE,
         op: RowOp::Insert.into(),
         user: user.to_owned(),
+        writer: String::new(),
         message_key: String::new(),
         before: None,
         targets: vec![RouteTarget {

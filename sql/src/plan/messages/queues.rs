@@ -22,7 +22,7 @@ use types::queue::{DeadLetterTopic, GroupOptions, QUEUES_VERSION};
 use types::schema::{Role, Topic};
 use types::value::{DataType, Value};
 
-use super::groups::{name, no_group};
+use super::groups::{end_dead_letters, name, no_group};
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, Plan, json};
 
@@ -62,7 +62,9 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
     if let Some(dead) = &define.changes.dead_letter {
         let dead = dead.as_ref();
         let dead = dead.map(|dead| dead_letter_topic(context, &mut draft, &topic.record, dead));
-        options.dead_letter = dead.transpose()?;
+        let old = std::mem::replace(&mut options.dead_letter, dead.transpose()?);
+        let old = old.filter(|old| !options.sends_to(old.topic_id));
+        end_dead_letters(context, &mut draft, &topic.record, old)?;
     }
     mark(&mut draft, &topic);
     draft.put(keys::options(id, &group), options.encode_to_vec());

@@ -144,6 +144,7 @@ pub(in crate::plan) fn drop(context: &Context<'_>, drop: &DropSource) -> Result<
     schedules::forget(&mut draft, &before, &table.routes);
     if table.routes.iter().all(|route| route.topic_id != topic.id) {
         topic.sources.retain(|source| *source != table.id);
+        topic.remember_sources([table.id]);
     }
     let (topic, table) = ((found_topic, topic), (found_table, table));
     finish(context, draft, topic, table, "DROP SOURCE")

@@ -39,6 +39,7 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateTopic) -> Re
         retention_seconds: create.retention.seconds.flatten(),
         retention_max_bytes: create.retention.max_bytes.flatten(),
         sources: Vec::new(),
+        former_sources: Vec::new(),
         has_queue_keys: false,
         created_at: context.session.now,
         updated_at: context.session.now,

@@ -5,7 +5,10 @@
 //! the file then belongs too. The first row that refers to an upload creates the file's record, in
 //! the same commit. Later rows expect that the record has not changed. The record also says whether
 //! the file is about to be removed.
+//!
+//! A user whom the policies of a table bind needs a visible row that contains the file.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prost::Message;
@@ -13,11 +16,11 @@ use sql_catalog::catalog::{corrupt, versioned};
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::permissions::Permissions;
 use sql_catalog::session::Session;
-use sql_catalog::unexpected::Reason;
+use sql_catalog::unexpected::{Reason, Unexpected};
 use sql_catalog::uploads;
 use sql_query::owner;
 use storage::keys::catalog as keys;
-use storage::{Direction, KeyRange, Read};
+use storage::{Direction, KeyRange, Read, Snapshot};
 use types::file::{FileId, FileRecord, FileReference};
 use types::grant::Privilege;
 use types::ids::{TableId, Version};
@@ -34,6 +37,13 @@ use crate::plan::draft::Draft;
 const SUPPORTED_SINCE: u32 = 5;
 /// The first version of apply whose builds know [`FileRecord::copied_to`].
 const COPIES_SINCE: u32 = 11;
+
+/// A stored file that a row gets, and that the caller may use only if a visible row contains it.
+struct Copied {
+    reference: FileReference,
+    /// The tables that the file belongs to. Their policies bind the caller.
+    tables: Vec<Arc<Table>>,
+}
 
 /// Checks the files that changed rows of `owner` refer to, and adds the records of new files.
 ///
@@ -52,6 +62,7 @@ pub(super) fn refer(
     if uploads.is_none() && !types.any(|data_type| data_type == DataType::File) {
         return Ok(());
     }
+    let mut copied = BTreeMap::new();
     for change in changes {
         let before = match change {
             RowChange::Update { before, .. } => before.values.as_slice(),
@@ -60,7 +71,12 @@ pub(super) fn refer(
         for (at, value) in change.after().unwrap_or_default().iter().enumerate() {
             match value {
                 Value::File(cell) if before.get(at) != Some(value) => {
-                    refer_to(context, draft, table, owner, cell)?;
+                    let file = refer_to(context, draft, table, owner, cell)?;
+                    // A row may move its own file to another column or key.
+                    let origin = change.origin();
+                    if !origin.is_some_and(|row| row.values.contains(value)) {
+                        copied.extend(file);
+                    }
                 }
                 Value::Text(text) | Value::Json(text)
                     if uploads.is_some_and(|uploads| uploads.has_cell(text)) =>
@@ -77,16 +93,36 @@ pub(super) fn refer(
             }
         }
     }
-    Ok(())
+    require_visible(context, &copied)
 }
 
+/// Checks that each file is in a row that the caller may select.
+fn require_visible(context: &Context<'_>, copied: &BTreeMap<FileId, Copied>) -> Result<()> {
+    let mut hidden: BTreeSet<FileId> = copied.keys().copied().collect();
+    let tables = copied.values().flat_map(|file| &file.tables);
+    let tables: BTreeMap<TableId, _> = tables.map(|table| (table.id, table)).collect();
+    for table in tables.into_values() {
+        if !hidden.is_empty() {
+            let read: Arc<dyn Snapshot> =
+                Arc::new(Unexpected(Reason::Rights, Arc::clone(&context.read)));
+            let engine = &context.planner.engine;
+            hidden = engine.hidden_files(&read, &context.session, table, hidden)?;
+        }
+    }
+    match hidden.first().and_then(|id| copied.get(id)) {
+        Some(file) => Err(no_file(&file.reference).into()),
+        None => Ok(()),
+    }
+}
+
+/// Lets a row refer to a file. Returns the file if that also needs [`require_visible`].
 fn refer_to(
     context: &Context<'_>,
     draft: &mut Draft,
     table: &Table,
     owner: Option<&str>,
     cell: &str,
-) -> Result<()> {
+) -> Result<Option<(FileId, Copied)>> {
     let reference = FileReference::parse(cell);
     let Some((reference, id)) = reference.and_then(|file| file.file_id().map(|id| (file, id)))
     else {
@@ -94,14 +130,18 @@ fn refer_to(
         return Err(invalid(message).into());
     };
     let key = keys::file(id);
+    let uploaded = context.session.uploads.and_then(|files| files.record(id));
     // Another row of this statement may refer to the same new file.
-    if draft.changes(&key) {
-        return Ok(());
-    }
+    let is_changed = draft.changes(&key);
     if let Some(stored) = context.snapshot().get(&key)? {
         let (version, mut record) = decode(&key, &stored)?;
         let belongs = record.tables().any(|id| id == table.id);
-        let is_usable = (belongs || may_read(context, &record)?)
+        let is_own = belongs && (uploaded.is_some() || !context.permissions().is_bound(table)?);
+        let tables = match is_own {
+            true => None,
+            false => binding_tables(context, &record)?,
+        };
+        let is_usable = (belongs || tables.as_ref().is_none_or(|tables| !tables.is_empty()))
             && record.owner.as_deref() == owner
             && !record.unused
             && !is_of_dropped_user(context.snapshot(), version, &record)?
@@ -109,7 +149,7 @@ fn refer_to(
         if !is_usable {
             return Err(no_file(&reference).into());
         }
-        if !belongs {
+        if !belongs && !is_changed {
             if record.copied_to.len() >= FILE_COPIES_MAX {
                 let message = format!(
                     "file {id} was copied to {FILE_COPIES_MAX} tables already; upload it again"
@@ -120,9 +160,11 @@ fn refer_to(
             draft.put(key, record.encode_to_vec());
             draft.require_version(COPIES_SINCE);
         }
-        return Ok(());
+        return Ok(tables.map(|tables| (id, Copied { reference, tables })));
     }
-    let uploaded = context.session.uploads.and_then(|files| files.record(id));
+    if is_changed {
+        return Ok(None);
+    }
     let uploaded = uploaded.ok_or_else(|| no_file(&reference))?;
     let Some(open) = uploads::expect_open(context.snapshot(), id.period)? else {
         let message = "the upload took too long; send it again";
@@ -136,27 +178,32 @@ fn refer_to(
     };
     draft.put_new(key, record.encode_to_vec());
     draft.require_version(SUPPORTED_SINCE);
-    Ok(())
+    Ok(None)
 }
 
-/// Returns true if the caller may read one of the tables that a file belongs to.
-fn may_read(context: &Context<'_>, file: &FileRecord) -> Result<bool> {
-    let permissions = context.permissions();
+/// Returns the tables of a file that the caller may read as far as their policies allow. Returns
+/// `None` if the caller may read all rows of one.
+fn binding_tables(context: &Context<'_>, file: &FileRecord) -> Result<Option<Vec<Arc<Table>>>> {
+    let (permissions, mut tables) = (context.permissions(), Vec::new());
     for id in file.tables() {
         if let Some(table) = context
             .catalog()
             .table_by_id(&context.unexpected(Reason::Rights), id)?
             && permissions.has_on_tables(&table.record, &[Privilege::Select])?
         {
-            return Ok(true);
+            if !permissions.is_bound(&table.record)? {
+                return Ok(None);
+            }
+            tables.push(table.record);
         }
     }
-    Ok(false)
+    Ok(Some(tables))
 }
 
 impl Planner {
     /// Returns the record of a file that belongs to a table. The session must be allowed to read
-    /// the rows of its effective user in this table.
+    /// the rows of its effective user in this table. If policies bind the user who logged in, they
+    /// must admit a row with the file. Workers are exempt, because a message can outlive its row.
     ///
     /// # Errors
     /// `NOT_FOUND` if there is no such table, or no such file for these rows. `FORBIDDEN` if the
@@ -164,13 +211,13 @@ impl Planner {
     /// of the table have no owner.
     pub fn readable_file(
         &self,
-        read: &dyn Read,
+        state: &Arc<dyn Snapshot>,
         session: &Session<'_>,
         (namespace, table): (&str, &str),
         id: FileId,
     ) -> Result<FileRecord> {
         let not_found = |message: String| Error::new(ErrorCode::NotFound, message);
-        let key = keys::file(id);
+        let (read, key): (&dyn Read, _) = (&**state, keys::file(id));
         let file = read
             .get(&key)?
             .map(|stored| decode(&key, &stored))
@@ -220,12 +267,27 @@ impl Planner {
             // Workers can read the files in a dropped user's messages until the name is used again.
             let is_hidden = is_of_dropped_user(read, version, &record)?
                 && self.engine.catalog().user(read, target)?.is_some();
-            if !is_hidden {
+            if !is_hidden && self.is_admitted(state, session, table, id)? {
                 return Ok(record);
             }
         }
         let (name, sub, id) = (table.qualified_name(), id.sub(), id.id());
         Err(not_found(format!("table {name} has no file {sub}/{id}")).into())
+    }
+
+    /// Returns true if no policies bind the user who logged in, or they admit a row with the file.
+    fn is_admitted(
+        &self,
+        state: &Arc<dyn Snapshot>,
+        session: &Session<'_>,
+        table: &Arc<Table>,
+        id: FileId,
+    ) -> Result<bool> {
+        if !table.row_security || session.role > Role::User {
+            return Ok(true);
+        }
+        let hidden = self.engine.hidden_files(state, session, table, [id].into());
+        Ok(hidden?.is_empty())
     }
 
     /// Returns a table if it has ever had this name, which older messages still contain. Only

@@ -9,6 +9,7 @@ mod literals;
 mod names;
 mod new_values;
 mod primary_key;
+mod row_security;
 mod types_of_columns;
 
 use std::ops::ControlFlow;
@@ -44,7 +45,9 @@ use super::columns::{
 use super::constraints::contains_null_error;
 use super::dependents::drop_readers_of_column;
 use super::expressions::compile_route_text;
-use super::{column_sequences, foreign_keys, indexes, policies, sequences, temporary};
+use super::{
+    column_sequences, file_indexes, foreign_keys, indexes, policies, sequences, temporary,
+};
 use crate::plan::context::{Context, failed, invalid, no_column};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;
@@ -214,7 +217,13 @@ fn plan_part(context: &Context<'_>, alter: &AlterTable, progress: &mut Progress)
         };
         draft.audit_relation(&context.session, table.namespace_id, entry);
     }
-    Ok(draft.into_plan(answer)?)
+    // A plan starts only one job, and each FILE column of a large table needs its own.
+    let continues = matches!(alter.changes[..], [TableChange::RowSecurity(true)])
+        && !file_indexes::missing(&table)?.is_empty();
+    Ok(Plan {
+        continues,
+        ..draft.into_plan(answer)?
+    })
 }
 
 /// Returns the table or view that the statement changes. Only the names of views can change.
@@ -496,6 +505,12 @@ impl Edit<'_> {
         self.next_version();
         if has_own_values {
             self.fill(sequence)?;
+        } else if let Some(new) = file_indexes::missing(&self.table)?.pop()
+            && new.id == id
+        {
+            // The default of a FILE column is NULL, so no existing row has an entry.
+            let (draft, rows) = (&mut self.draft, (Some(Vec::new()), self.large));
+            file_indexes::add(self.context, draft, &mut self.table, &new, rows)?;
         }
         match self.waits_for {
             Some(_) => Ok(true),
@@ -646,13 +661,6 @@ impl Edit<'_> {
             )
         })?;
         Ok(true)
-    }
-
-    fn set_row_security(&mut self, is_on: bool) -> Result<bool> {
-        if is_on {
-            policies::check_kind(&self.table)?;
-        }
-        Ok(std::mem::replace(&mut self.table.row_security, is_on) != is_on)
     }
 
     fn set_default(&mut self, name: &str, default: Option<&DefaultExpr>) -> Result<bool> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use sql_catalog::catalog::{Found, queues};
 use sql_catalog::failure::Result;
+use sql_catalog::message_tables::tables_of;
 use sql_catalog::unexpected::Reason;
 use sql_syntax::names::full_name;
 use sql_syntax::parse::default_sequences;
@@ -38,6 +39,8 @@ pub(in crate::plan) struct Edits {
     sequences: BTreeMap<Vec<u8>, Found<Sequence>>,
     /// The keys of the grants on dropped objects.
     grants: Vec<Vec<u8>>,
+    /// Further versions of the definitions of dropped tables.
+    last_versions: Vec<Table>,
 }
 
 impl Edits {
@@ -48,6 +51,7 @@ impl Edits {
             let topic = self.topic(context, route.topic_id)?;
             if let Some(topic) = topic {
                 topic.sources.retain(|source| *source != id);
+                topic.remember_sources(table.record.row_security.then_some(id));
                 topic.updated_at = context.session.now;
             }
         }
@@ -60,6 +64,7 @@ impl Edits {
             self.drop_sequence(sequence);
         }
         self.drop_grants(context, GrantObject::Table(id))?;
+        self.keep_row_security(context, &table.record)?;
         self.tables.insert(
             id,
             Edit {
@@ -67,6 +72,21 @@ impl Edits {
                 after: None,
             },
         );
+        Ok(())
+    }
+
+    /// Makes the last version of a dropped table say whether it had row security, which decides who
+    /// gets its messages.
+    fn keep_row_security(&mut self, context: &Context<'_>, table: &Table) -> Result<()> {
+        let (read, catalog) = (context.snapshot(), context.catalog());
+        let last = catalog.table_version(read, table.id, table.schema_version)?;
+        let differs = last.is_some_and(|last| last.record.row_security != table.row_security);
+        if differs && !table.is_temporary() {
+            self.last_versions.push(Table {
+                schema_version: table.schema_version + 1,
+                ..table.clone()
+            });
+        }
         Ok(())
     }
 
@@ -159,6 +179,16 @@ impl Edits {
                 table.routes.retain(|route| route.topic_id != id);
             }
         }
+        if topic.record.has_queue_keys {
+            for queue in queues(&context.unexpected(Reason::Search), Some(id))? {
+                if let Some(dead) = queue.options.dead_letter
+                    && let Some(dead) = self.topic(context, dead.topic_id)?
+                {
+                    let (read, catalog) = (context.snapshot(), context.catalog());
+                    dead.remember_sources(tables_of(read, catalog, &topic.record)?);
+                }
+            }
+        }
         self.drop_grants(context, GrantObject::Topic(id))?;
         self.topics.insert(
             id,
@@ -224,6 +254,10 @@ impl Edits {
         }
         for found in self.sequences.values() {
             column_sequences::remove(draft, found);
+        }
+        for table in &self.last_versions {
+            let key = keys::table_version(table.id, table.schema_version);
+            draft.put(key, json(table));
         }
         for key in self.grants {
             draft.delete(key);

@@ -9,6 +9,7 @@ pub(super) mod create_as;
 mod dependents;
 pub(super) mod edits;
 pub(super) mod expressions;
+mod file_indexes;
 pub(super) mod foreign_keys;
 pub(super) mod indexes;
 mod likes;

@@ -95,6 +95,7 @@ fn create_empty(context: &Context<'_>, create: &CreateNamespace) -> Result<Plan>
         name: create.name.clone(),
         created_at: context.session.now,
         session: None,
+        has_private_default: false,
         comment: None,
     };
     draft.put_new(keys::namespace(&create.name), json(&namespace));

@@ -17,6 +17,7 @@ use super::dependents::{drop_with_dependents, named};
 use super::edits::Edits;
 use super::foreign_keys::{add_foreign_key, referencing, wait_for_parents};
 use super::{column_sequences, expressions, indexes, likes, temporary};
+use crate::plan::accounts::default_privileges;
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json, touch};
 use crate::plan::user_types::type_users;
@@ -97,7 +98,7 @@ fn definition(
     }
     let mut table = Table {
         kind: create.kind,
-        access: create.access.unwrap_or(AccessLevel::Public),
+        access: default_privileges::access_level(context, create, &namespace.record)?,
         ttl_seconds: create.ttl_seconds,
         primary_key,
         on_commit: create.on_commit,

@@ -252,6 +252,7 @@ impl Planner {
             session: Some(TemporarySession {
                 user: user.to_owned(),
             }),
+            has_private_default: false,
             comment: None,
         };
         let mut draft = Draft::default();

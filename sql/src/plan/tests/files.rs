@@ -208,7 +208,7 @@ fn can_read(database: &Database, who: &str, table: &str) -> bool {
     let state = database.storage.snapshot();
     database
         .planner
-        .readable_file(&*state, &session, ("demo", table), ID)
+        .readable_file(&state, &session, ("demo", table), ID)
         .is_ok()
 }
 
@@ -257,7 +257,7 @@ fn a_file_is_copied_to_another_table_only_by_users_who_can_read_it() {
         let (state, session) = (database.storage.snapshot(), database.session("bob", None));
         let file = database
             .planner
-            .readable_file(&*state, &session, ("demo", table), ID);
+            .readable_file(&state, &session, ("demo", table), ID);
         file.is_ok()
     };
     for (who, table) in [("bob", "open"), ("root", "own")] {

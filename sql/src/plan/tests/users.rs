@@ -147,7 +147,7 @@ fn no_user_can_act_above_their_role() {
         ("admin", "ALTER USER admin SET ROLE 'system'"),
         ("alice", "ALTER USER alice SET ROLE 'service'"),
         ("alice", "EXECUTE AS USER 'bob' (SELECT * FROM messages)"),
-        ("root", "EXECUTE AS USER 'alice' (SELECT * FROM public)"),
+        ("root", "EXECUTE AS USER 'alice' (SELECT * FROM secret)"),
         (
             "root",
             "EXECUTE AS USER 'alice' (INSERT INTO public VALUES (1))",
@@ -162,9 +162,9 @@ fn no_user_can_act_above_their_role() {
         ),
         (
             "root",
-            "EXECUTE AS USER 'alice' (INSERT INTO messages (author, msg) SELECT 'a', id FROM public)",
+            "EXECUTE AS USER 'alice' (INSERT INTO messages (author, msg) SELECT 'a', id FROM secret)",
         ),
-        ("alice", "EXECUTE AS USER 'alice' (SELECT * FROM public)"),
+        ("root", "EXECUTE AS USER 'root' (DELETE FROM public)"),
     ] {
         let error = database.refused(who, statement);
         assert_eq!(

@@ -269,7 +269,7 @@ fn check_not_named(context: &Context<'_>, of: &UserType, change: &DomainChange) 
         if (in_views || table.view.is_none()) && part_with(table, of)?.is_some() {
             return Err(failed(format!(
                 "cannot change domain \"{}\": the definition of {} contains a cast to it; drop \
-                 the constraint, default, index, source or view first",
+                 the constraint, default, index, policy, source or view first",
                 of.name(),
                 described(table)
             ))

@@ -15,7 +15,7 @@ use storage::keys::catalog as keys;
 use types::SqlState;
 use types::enum_type::EnumType;
 use types::limits::{ENUM_LABEL_MAX_BYTES, ENUM_LABELS_MAX};
-use types::schema::{DefaultExpr, ENUM_VERSION, Role, Table};
+use types::schema::{DefaultExpr, ENUM_VERSION, Policy, Role, Table};
 use types::user_type::{Composite, TypeRecord, UserType};
 use types::value::Value;
 
@@ -200,7 +200,7 @@ fn check_new_name(
         if part_with(&found.record, of)?.is_some() {
             return Err(failed(format!(
                 "cannot rename type \"{}\": the definition of {} contains a cast to it; drop the \
-                 constraint, default, index, source or view first",
+                 constraint, default, index, policy, source or view first",
                 of.name(),
                 described(&found.record)
             ))
@@ -420,13 +420,15 @@ fn check_not_named(context: &Context<'_>, record: &TypeRecord, label: &str) -> R
     for found in context.search_tables()? {
         let table = &found.record;
         let mut sources = table.view.iter().flat_map(|view| &view.sources);
+        let mut subqueries = table.policies.iter().flat_map(Policy::sources);
         let is_user = record.used_by.contains(&table.id)
+            || subqueries.any(|id| record.used_by.contains(&id))
             || sources.any(|source| record.used_by.contains(&source.table_id))
             || part_with(table, &record.definition)?.is_some();
         if is_user && search(table, |expr| is_literal(expr, label))?.is_some() {
             return Err(failed(format!(
                 "cannot rename enum label \"{label}\": the definition of {} contains it; drop the \
-                 constraint, default, index, source or view first",
+                 constraint, default, index, policy, source or view first",
                 described(table)
             ))
             .into());

@@ -9,10 +9,10 @@ use sql_catalog::permissions;
 use sql_catalog::rounds::Pass;
 use sql_query::{Chunk, Keep, TargetRows, params};
 use sql_syntax::statement::{InsertValue, Update};
-use types::ErrorCode;
 use types::grant::Privilege;
 use types::schema::Table;
 use types::value::Value;
+use types::{Error, ErrorCode};
 
 use super::alias::Alias;
 use super::assignments::{Assignments, check_kind};
@@ -42,7 +42,31 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -
     let reads = Reads::of(&table.record, update.alias.as_deref(), &update.returning);
     let reads = reads.or(&update.selection).or_assigned(&update.assignments);
     let usage = Usage::Statement(Privilege::Update, reads.is_found);
-    let mut writer = RowWriter::new(context, &table, permissions::UPDATE, usage)?;
+    let writer = RowWriter::new(context, &table, permissions::UPDATE, usage)?;
+    let changes_hidden = !reads.is_found && writer.reader.access.filter().is_some();
+    match plan_with(writer, &table, update).await {
+        Err(Failure::Refused(error)) if changes_hidden => Err(without_values(error).into()),
+        planned => planned,
+    }
+}
+
+/// Removes the values from an error of an UPDATE that can change rows which its user cannot see.
+fn without_values(mut error: Error) -> Error {
+    drop(error.take_detail());
+    // The error of an expression or a cast can contain a value anywhere.
+    if error.state.as_str().starts_with("22") {
+        "the UPDATE has failed for a value; add a WHERE on a column to see the reason"
+            .clone_into(&mut error.message);
+    }
+    error
+}
+
+async fn plan_with(
+    mut writer: RowWriter<'_>,
+    table: &Found<Table>,
+    update: &Update,
+) -> Result<Plan> {
+    let context = writer.context;
     if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
         return Ok(plan);
     }
@@ -54,7 +78,7 @@ async fn plan_for(context: &Context<'_>, table: Found<Table>, update: &Update) -
     let update = &*update;
     let too_large = |error| match rounds::current(context) {
         Some(round) => rounds::smaller(round, error),
-        None => rewrite::update(context, &table, update, error),
+        None => rewrite::update(context, table, update, error),
     };
     let engine = &context.planner.engine;
     let assignments = Assignments::new(&table.record, &update.assignments, |expr| {

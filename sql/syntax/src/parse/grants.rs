@@ -1,21 +1,22 @@
-//! Parses GRANT and REVOKE.
+//! Parses GRANT, REVOKE and ALTER DEFAULT PRIVILEGES.
 
 use sqlparser::tokenizer::Location;
 use types::Result;
-use types::grant::{Grantee, Privilege};
-use types::schema::Role;
+use types::grant::{Grantee, PUBLIC, Privilege};
 
 use super::tokens::{Tokens, unsupported};
 use super::users::role;
-use crate::statement::{ChangeGrants, GrantTargets, NamedObject, NoEffect, Statement};
+use crate::statement::{
+    ChangeGrants, DefaultPrivileges, GrantTargets, NamedObject, NoEffect, Statement,
+};
 
 /// Privileges of PostgreSQL that do not exist here.
 const OTHERS: [&str; 6] = ["USAGE", "CREATE", "CONNECT", "TEMPORARY", "TEMP", "EXECUTE"];
 
-/// The notice for GRANT ALL ON SCHEMA.
-const ALL_ON_SCHEMA: &str = "ALL ON SCHEMA changes nothing, because every user has USAGE and CREATE \
-                             needs the role dba (ALL ON NAMESPACE grants access to its tables and \
-                             topics), skipping";
+/// The notice for GRANT USAGE or ALL ON SCHEMA to others than PUBLIC.
+const USAGE_OF_USER: &str = "this changes nothing, because only PUBLIC has USAGE and CREATE needs \
+                             the role dba (SELECT or ALL ON NAMESPACE grants access to its \
+                             tables), skipping";
 
 /// Parses the statement after its first word, which is GRANT or REVOKE.
 pub(super) fn change(tokens: &mut Tokens<'_>, is_grant: bool) -> Result<Statement> {
@@ -32,22 +33,24 @@ pub(super) fn change(tokens: &mut Tokens<'_>, is_grant: bool) -> Result<Statemen
         true => ("GRANT", "TO"),
         false => ("REVOKE", "FROM"),
     };
-    // In PostgreSQL, ALL on a schema gives no access to its tables.
-    let is_of_schema = is_grant
-        && names.is_none()
-        && !tokens.peek_words(&["SCHEMA", end])
-        && tokens.peek_words(&["SCHEMA"]);
-    let (names, message) = match is_of_schema {
-        true => (Some(vec!["USAGE"]), ALL_ON_SCHEMA),
-        false => (names, "these objects have no such privileges, skipping"),
+    let is_all_on_schema =
+        names.is_none() && !tokens.peek_words(&["SCHEMA", end]) && tokens.peek_words(&["SCHEMA"]);
+    let is_usage = match names.as_deref() {
+        Some(["USAGE", "CREATE"] | ["CREATE", "USAGE"]) => !is_grant,
+        Some(names) => names.iter().all(|name| *name == "USAGE"),
+        // In PostgreSQL, ALL on a schema gives no access to its tables.
+        None => is_grant && is_all_on_schema,
     };
+    if is_usage && take_namespace(tokens) {
+        return usage(tokens, is_grant);
+    }
     if let Some(objects) = unprotected(tokens, names.as_deref(), is_grant)? {
         tokens.expect_words(&[end])?;
         tokens.list(grantee)?;
         return Ok(Statement::NoEffect(NoEffect {
             kind,
             objects,
-            message: message.to_owned(),
+            message: "these objects have no such privileges, skipping".to_owned(),
         }));
     }
     let privileges = names.map(|mut names| {
@@ -60,13 +63,73 @@ pub(super) fn change(tokens: &mut Tokens<'_>, is_grant: bool) -> Result<Statemen
     let targets = targets(tokens, privileges.as_deref(), end)?;
     tokens.expect_words(&[end])?;
     let grantees = tokens.list(grantee)?;
-    let _either =
-        !is_grant && (tokens.take_words(&["RESTRICT"]) || tokens.take_words(&["CASCADE"]));
+    skip_behavior(tokens, is_grant);
     Ok(Statement::ChangeGrants(ChangeGrants {
         is_grant,
         privileges,
+        changes_usage: is_all_on_schema && grantees.contains(&PUBLIC),
         targets,
         grantees,
+    }))
+}
+
+/// Skips RESTRICT or CASCADE after a REVOKE. No privilege depends on another one.
+fn skip_behavior(tokens: &mut Tokens<'_>, is_grant: bool) {
+    let _either =
+        !is_grant && (tokens.take_words(&["RESTRICT"]) || tokens.take_words(&["CASCADE"]));
+}
+
+/// Parses a statement about the privilege USAGE after ON SCHEMA. Only PUBLIC has this privilege.
+fn usage(tokens: &mut Tokens<'_>, is_grant: bool) -> Result<Statement> {
+    let names = tokens.list(|tokens| tokens.name("a namespace"))?;
+    tokens.expect_words(&[if is_grant { "TO" } else { "FROM" }])?;
+    let at = tokens.location();
+    let is_public = tokens.list(grantee)?.contains(&PUBLIC);
+    skip_behavior(tokens, is_grant);
+    match (is_public, is_grant) {
+        (true, _) => Ok(Statement::ChangeGrants(ChangeGrants {
+            is_grant,
+            privileges: Some(Vec::new()),
+            changes_usage: true,
+            targets: GrantTargets::Namespaces(names),
+            grantees: vec![PUBLIC],
+        })),
+        (false, true) => Ok(Statement::NoEffect(NoEffect {
+            kind: "GRANT",
+            objects: names.into_iter().map(NamedObject::Namespace).collect(),
+            message: USAGE_OF_USER.to_owned(),
+        })),
+        (false, false) => Err(unsupported(
+            "not supported: REVOKE USAGE from others than PUBLIC; revoke it FROM PUBLIC, and grant \
+             SELECT to those who may read the tables",
+            at,
+        )),
+    }
+}
+
+/// Parses the statement after ALTER DEFAULT PRIVILEGES. `unsupported.txt` has the error for all
+/// forms that this function refuses.
+pub(super) fn default_privileges(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let mut namespaces = Vec::new();
+    if tokens.take_words(&["IN"]) {
+        if !take_namespace(tokens) {
+            return Err(tokens.expected("SCHEMA"));
+        }
+        namespaces = tokens.list(|tokens| tokens.name("a namespace"))?;
+    }
+    let is_grant = tokens.take_words(&["GRANT"]);
+    if !is_grant {
+        tokens.expect_words(&["REVOKE"])?;
+    }
+    if !tokens.take_words(&["ALL", "PRIVILEGES"]) && !tokens.take_words(&["ALL"]) {
+        tokens.expect_words(&["SELECT"])?;
+    }
+    let end = if is_grant { "TO" } else { "FROM" };
+    tokens.expect_words(&["ON", "TABLES", end, "PUBLIC"])?;
+    skip_behavior(tokens, is_grant);
+    Ok(Statement::DefaultPrivileges(DefaultPrivileges {
+        is_grant,
+        namespaces,
     }))
 }
 
@@ -143,8 +206,7 @@ fn unprotected(
         tokens.list(|tokens| tokens.name("a database"))?;
         return Ok(Some(Vec::new()));
     }
-    let of_namespaces = if is_grant { "USAGE" } else { "CREATE" };
-    if are_of(&[of_namespaces]) && take_namespace(tokens) {
+    if !is_grant && are_of(&["CREATE"]) && take_namespace(tokens) {
         let names = tokens.list(|tokens| tokens.name("a namespace"))?;
         return Ok(Some(
             names.into_iter().map(NamedObject::Namespace).collect(),
@@ -201,7 +263,7 @@ fn targets(
 
 pub(super) fn grantee(tokens: &mut Tokens<'_>) -> Result<Grantee> {
     if tokens.take_words(&["PUBLIC"]) {
-        return Ok(Grantee::Role(Role::User));
+        return Ok(PUBLIC);
     }
     if tokens.take_words(&["ROLE"]) {
         return role(tokens).map(Grantee::Role);

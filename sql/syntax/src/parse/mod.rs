@@ -359,6 +359,8 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         domains::alter(tokens)
     } else if tokens.take_words(&["POLICY"]) {
         policies::alter(tokens)
+    } else if tokens.take_words(&["DEFAULT", "PRIVILEGES"]) {
+        grants::default_privileges(tokens)
     } else if tokens.take_words(&["INDEX"]) {
         indexes::alter_index(tokens)
     } else if tokens.take_words(&["VIEW"]) {

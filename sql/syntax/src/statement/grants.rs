@@ -1,4 +1,4 @@
-//! GRANT and REVOKE.
+//! GRANT, REVOKE and ALTER DEFAULT PRIVILEGES.
 
 use types::grant::{Grantee, Privilege};
 
@@ -11,6 +11,9 @@ pub struct ChangeGrants {
     pub is_grant: bool,
     /// The privileges. `None` stands for all that the objects have.
     pub privileges: Option<Vec<Privilege>>,
+    /// True if the statement also opens or closes its namespaces for PUBLIC, which is then among
+    /// the grantees.
+    pub changes_usage: bool,
     /// The objects after ON.
     pub targets: GrantTargets,
     /// The users and roles after TO or FROM.
@@ -28,4 +31,13 @@ pub enum GrantTargets {
     Tables(Vec<QualifiedName>),
     /// Topics.
     Topics(Vec<QualifiedName>),
+}
+
+/// An ALTER DEFAULT PRIVILEGES statement, which decides whether new tables are public.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DefaultPrivileges {
+    /// True for GRANT.
+    pub is_grant: bool,
+    /// The names after IN SCHEMA. Empty for the setting of the whole cluster.
+    pub namespaces: Vec<String>,
 }

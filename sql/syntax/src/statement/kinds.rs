@@ -88,6 +88,7 @@ impl Statement {
             Statement::DropUsers(_) => "DROP USER",
             Statement::ChangeGrants(change) if change.is_grant => "GRANT",
             Statement::ChangeGrants(_) => "REVOKE",
+            Statement::DefaultPrivileges(_) => "ALTER DEFAULT PRIVILEGES",
             Statement::ChangePolicy(change) => change.kind(),
             Statement::ExecuteAs(_) => "EXECUTE AS USER",
             Statement::CreateTopic(_) => "CREATE TOPIC",

@@ -77,6 +77,7 @@ impl World {
             table_id: 1,
             op: RowOp::Insert.into(),
             user: "u".to_owned(),
+            writer: String::new(),
             message_key: "k".to_owned(),
             before: None,
             targets: vec![RouteTarget {

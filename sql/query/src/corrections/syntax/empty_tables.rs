@@ -1,4 +1,4 @@
-//! Simplifies queries of tables that never have rows, such as `pg_policy`.
+//! Simplifies queries of tables that never have rows, such as `pg_trigger`.
 //!
 //! Clients ask for kinds of objects that Duet does not have. Their queries contain expressions that
 //! the planner does not support. These expressions are removed, because the result has no rows

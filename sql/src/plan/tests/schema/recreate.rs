@@ -110,6 +110,25 @@ fn a_namespace_is_created_again_with_all_its_properties() {
     );
 }
 
+#[test]
+fn tables_of_a_closed_namespace_stay_closed() {
+    let database = Database::with(&[
+        "CREATE NAMESPACE demo",
+        "CREATE USER alice WITH PASSWORD 'password' ROLE 'user'",
+        "CREATE TABLE t (id INT PRIMARY KEY)",
+        "REVOKE USAGE ON SCHEMA demo FROM PUBLIC",
+        "ALTER DEFAULT PRIVILEGES IN SCHEMA demo REVOKE SELECT ON TABLES FROM PUBLIC",
+    ]);
+    let reads = |name| (database.plan_or_read("alice", &format!("SELECT * FROM {name}"))).is_ok();
+    create(&database, &namespace("demo", "copied"));
+    create(&database, &table("t", "alone"));
+    database.ok("root", "CREATE TABLE copied.later (id INT)");
+    assert!(!reads("copied.t"));
+    database.ok("root", "GRANT USAGE ON SCHEMA demo, copied TO PUBLIC");
+    let names = ["copied.t", "copied.later", "demo.alone"];
+    assert_eq!(names.map(reads), [true, false, false]);
+}
+
 /// Objects that depend on the tables of [`SCHEMA`].
 const DEPENDENTS: &str = "
     CREATE USER ann WITH PASSWORD 'password';

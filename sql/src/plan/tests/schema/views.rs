@@ -147,11 +147,11 @@ fn a_view_shows_only_rows_that_the_user_may_read() {
             "mine|SELECT * FROM own"
         ]
     );
-    // Through views too, EXECUTE AS USER can read only USER tables.
+    // Through views too, EXECUTE AS USER can read only what its user may read.
     let as_ann = |view: &str| format!("EXECUTE AS USER 'ann' (SELECT * FROM {view})");
     assert_eq!(database.texts("worker", &as_ann("mine")), ["1|ann"]);
     let error = database.run("worker", &as_ann("hidden")).unwrap_err();
-    assert_error(&error, ErrorCode::PermissionDenied, "works only on USER");
+    assert_error(&error, ErrorCode::PermissionDenied, "reading requires");
     // DROP USER deletes the user's rows. It must skip views, which have none.
     database.ok("root", "CREATE USER ann WITH PASSWORD 'password'");
     database.ok("root", "DROP USER ann");

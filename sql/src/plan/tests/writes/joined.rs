@@ -177,9 +177,9 @@ fn users_join_only_what_they_may_read() {
         ErrorCode::PermissionDenied,
         "permission denied for table secret",
     );
-    let as_ann = "EXECUTE AS USER 'ann' (DELETE FROM own USING u WHERE u.t = own.id)";
+    let as_ann = "EXECUTE AS USER 'ann' (DELETE FROM own USING secret)";
     let error = database.run("worker", as_ann).unwrap_err();
-    assert_error(&error, ErrorCode::PermissionDenied, "works only on USER");
+    assert_error(&error, ErrorCode::PermissionDenied, "table secret");
     assert_eq!(
         database.texts("root", "EXPLAIN UPDATE t SET b = c FROM u WHERE u.t = t.id")[0],
         "write|UPDATE: demo.t"

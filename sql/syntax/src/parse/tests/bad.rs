@@ -434,7 +434,7 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
     ),
     (
         "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO a",
-        (1, 7),
+        (1, 52),
         "not supported: ALTER DEFAULT PRIVILEGES",
     ),
     ("EXPLAIN SHOW TABLES", (1, 9), "expected SELECT"),

@@ -96,6 +96,7 @@ fn grants_name_objects_of_one_kind() {
         ChangeGrants {
             is_grant: true,
             privileges: Some(vec![Privilege::Select, Privilege::Consume]),
+            changes_usage: false,
             targets: GrantTargets::Namespaces(vec!["a".to_owned(), "b".to_owned()]),
             grantees: vec![
                 Grantee::User("Ann".to_owned()),

@@ -1,0 +1,127 @@
+//! Creates the statements for policies.
+//!
+//! A new table has row security before it has rows, and only permissive policies open it. So each
+//! of those waits for the policies without which it would admit more rows than the original.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use sql_catalog::failure::Result;
+use sql_query::definitions::names::identifier;
+use sql_query::definitions::policies::Naming;
+use types::grant::Grantee;
+use types::schema::{Policy, Predicate};
+
+use super::objects::{NewTable, Objects};
+
+/// A statement that creates a policy, or several in one transaction. It can fail, because it may
+/// name users and tables that no longer exist in the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewPolicy {
+    /// A description with the original names, such as `policy reads on table desk.messages`.
+    pub what: String,
+    /// The statement.
+    pub statement: String,
+    /// The positions of earlier statements in the list. This one may only run if they succeeded.
+    pub needs: Range<usize>,
+}
+
+impl Objects<'_> {
+    /// Returns the policies, in the order in which they must be created.
+    pub fn policies(&self) -> Result<Vec<NewPolicy>> {
+        let (mut policies, mut last) = (Vec::new(), Vec::new());
+        for table in &self.tables {
+            let (restrictive, permissive): (Vec<&Policy>, Vec<&Policy>) =
+                (table.original.policies.iter()).partition(|policy| policy.is_restrictive);
+            let first = policies.len();
+            for policy in &restrictive {
+                policies.push(self.policy(table, policy, 0..0)?);
+            }
+            let needs = first..policies.len();
+            for policy in permissive {
+                let new = self.policy(table, policy, needs.clone())?;
+                let mut own = restrictive.iter().chain([&policy]);
+                match own.any(|policy| self.needs_hidden_rows(table, policy)) {
+                    true => last.push(new),
+                    false => policies.push(new),
+                }
+            }
+        }
+        // These can also depend on each other, so they are created together.
+        if !last.is_empty() {
+            let (what, statements): (Vec<String>, Vec<String>) = last
+                .into_iter()
+                .map(|new| (new.what, new.statement))
+                .unzip();
+            policies.push(NewPolicy {
+                what: what.join(", "),
+                statement: format!("BEGIN; {}; COMMIT", statements.join("; ")),
+                needs: 0..policies.len(),
+            });
+        }
+        Ok(policies)
+    }
+
+    /// Returns true if a policy may admit more rows as long as another new table lacks some of its
+    /// policies, as `NOT IN` does.
+    fn needs_hidden_rows(&self, own: &NewTable, policy: &Policy) -> bool {
+        let is_closed = |id| {
+            let source = self.new_table(id);
+            id != own.original.id && source.is_some_and(|new| new.original.row_security)
+        };
+        policy.using.iter().chain(&policy.check).any(negates)
+            && policy.sources().into_iter().any(is_closed)
+    }
+
+    fn policy(&self, own: &NewTable, policy: &Policy, needs: Range<usize>) -> Result<NewPolicy> {
+        let mut tables = BTreeMap::new();
+        for id in policy.sources().into_iter().chain([own.original.id]) {
+            if let Some(found) = self.catalog.table_by_id(self.read, id)? {
+                let name = self.new_name(&found.record);
+                tables.insert(id, (found.record, name));
+            }
+        }
+        let naming = Naming {
+            tables,
+            types: &self.type_names,
+            quotes_all: true,
+        };
+        let grantees = policy.grantees.iter().map(|grantee| match grantee {
+            Grantee::User(name) => format!("USER {}", identifier(name)),
+            Grantee::Role(role) => format!("ROLE {}", role.as_str()),
+        });
+        let kind = match policy.is_restrictive {
+            true => "RESTRICTIVE",
+            false => "PERMISSIVE",
+        };
+        let mut statement = format!(
+            "CREATE POLICY {} ON {} AS {kind} FOR {} TO {}",
+            identifier(&policy.name),
+            own.name,
+            policy.command.map_or("ALL", |of| of.as_str()),
+            Vec::from_iter(grantees).join(", ")
+        );
+        for (clause, condition) in [("USING", &policy.using), ("WITH CHECK", &policy.check)] {
+            if let Some(condition) = condition {
+                let condition = naming.condition(own.original.id, condition)?;
+                statement += &format!(" {clause} ({condition})");
+            }
+        }
+        let (name, table) = (&policy.name, own.original.qualified_name());
+        Ok(NewPolicy {
+            what: format!("policy {name} on table {table}"),
+            statement,
+            needs,
+        })
+    }
+}
+
+/// Returns true if a condition has NOT before a subquery.
+fn negates(condition: &Predicate) -> bool {
+    match condition {
+        Predicate::Expr(_) => false,
+        Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(negates),
+        Predicate::Not(_) => true,
+        Predicate::Subquery(subquery) => negates(&subquery.condition),
+    }
+}

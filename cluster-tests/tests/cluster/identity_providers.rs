@@ -1,6 +1,6 @@
 //! End users log in with the tokens of their own identity provider.
 
-mod issuer;
+pub mod issuer;
 
 use std::sync::atomic::Ordering;
 
@@ -12,7 +12,7 @@ use serde_json::json;
 use self::issuer::{Issuer, Key, base64, signed_part};
 
 /// Starts a cluster that finds the keys of one provider by discovery, and is told those of another.
-async fn start(nodes: usize, issuer: &Issuer) -> (Cluster, User) {
+pub async fn start(nodes: usize, issuer: &Issuer) -> (Cluster, User) {
     let url = &issuer.url;
     let providers = format!(
         "name=acme,issuer={url},audience=web,audience=chat;\

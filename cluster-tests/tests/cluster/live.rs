@@ -2,7 +2,7 @@
 
 mod answers;
 mod commits;
-mod costs;
+pub mod costs;
 mod rights;
 mod several;
 mod socket;

@@ -58,10 +58,11 @@ async fn check_part(name: &str) {
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 14] = [
     "docs/data-model.md",
     "docs/files.md",
     "docs/permissions.md",
+    "docs/policies.md",
     "docs/sql/clients.md",
     "docs/sql/functions.md",
     "docs/sql/queries.md",

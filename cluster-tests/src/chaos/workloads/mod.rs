@@ -17,6 +17,7 @@
 //! - [`constraints`] (W12): foreign keys, unique values, and indexes that are built during writes
 //! - [`queues`] (W13): order by key, dead letters and scheduled messages
 //! - [`subscribers`] (W14): copies of tables that follow their changes from node to node
+//! - [`rooms`] (W15): policies that keep users out of the rooms that they have left
 
 pub mod backups;
 pub mod bank;
@@ -31,6 +32,7 @@ pub mod leases;
 pub mod lists;
 pub mod queues;
 pub mod register;
+pub mod rooms;
 pub mod rows;
 pub mod sessions;
 pub mod subscribers;
@@ -50,12 +52,13 @@ use crate::{Cluster, User};
 
 /// All optional workloads, in the order in which they start and stop. [`rows`] is not in the list,
 /// because it is part of every run. Its acknowledged writes show whether the cluster works.
-const KINDS: [&[Kind]; 15] = [
+const KINDS: [&[Kind]; 16] = [
     changes::KINDS,
     groups::KINDS,
     leases::KINDS,
     queues::KINDS,
     subscribers::KINDS,
+    rooms::KINDS,
     lists::KINDS,
     bank::KINDS,
     register::KINDS,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{notes, open};
 
 /// Returns the number of keys that the only node has read until now.
-async fn keys_read(cluster: &Cluster, user: &User) -> f64 {
+pub async fn keys_read(cluster: &Cluster, user: &User) -> f64 {
     // The node keeps its metrics for a moment, so wait until they include a later request.
     let marker =
         r#"duet_http_request_duration_seconds_count{operation="auth_status",status="200"}"#;

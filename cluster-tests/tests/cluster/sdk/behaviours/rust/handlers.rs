@@ -318,3 +318,30 @@ async fn a_worker_runs_until_idle() {
     let expected = json!([["caused"], ["opens"], ["slow"]]);
     assert_eq!(app.alice.cells(ANSWERS).await, expected);
 }
+
+#[tokio::test]
+async fn a_message_of_a_shared_row_names_its_writer() {
+    let app = App::start(1).await;
+    let rooms = "
+        CREATE TABLE app.posts (id TEXT PRIMARY KEY, author TEXT);
+        INSERT INTO app.posts VALUES ('hidden', 'bob');
+        GRANT SELECT, INSERT ON app.posts TO alice;
+        ALTER TABLE app.posts ENABLE ROW LEVEL SECURITY;
+        CREATE POLICY own ON app.posts USING (author = current_user);
+        ALTER TOPIC app.asked ADD SOURCE app.posts ON INSERT";
+    app.root.ok(rooms).await;
+    let post = "INSERT INTO app.posts VALUES ('a', 'alice')";
+    app.alice.ok(post).await;
+    let handler = async |job: Job| {
+        assert_eq!((&job.user, job.writer.as_deref()), (&None, Some("alice")));
+        let writer = job.writer.as_deref().unwrap();
+        let posts = "SELECT id FROM app.posts";
+        let seen = job.query_as(writer, posts, vec![]).await?;
+        assert_eq!(seen.rows, Some(vec![vec![json!("a")]]));
+        reply(&job);
+        Ok(())
+    };
+    app.worker(|_| {}).run_until_idle(handler).await.unwrap();
+    app.assert_dead(&[]).await;
+    assert_eq!(app.root.cells(ANSWERS).await, json!([["a"]]));
+}

@@ -19,6 +19,8 @@ def root(ns):
         schema = (ROOT / "examples/chat/schema.sql").read_text()
         client.sql(re.sub(r"\bchat\b", ns, schema))
         client.sql(f"ALTER CONSUMER GROUP 'agent' ON {ns}.questions WITH (backoff_ms = 1)")
+        # The tests' users also write rows with the author `agent`, which start no job.
+        client.sql("ALTER TABLE messages DISABLE ROW LEVEL SECURITY")
         yield client
 
 

@@ -108,41 +108,43 @@ async function keysRead() {
 }
 
 /** Adds old exchanges to the chat and to another one. The source of the topic ignores them. */
-function addHistory(alice, from, to) {
-  return alice.sql(
+function addHistory({ root, ns }, from, to) {
+  return root.sql(
     `INSERT INTO messages (id, chat_id, author, reply_to, body)
      SELECT '00' || chat || n || suffix, chat, 'old',
             CASE WHEN suffix <> '' THEN '00' || chat || n END, 'old'
      FROM generate_series(${1000 + from}, ${999 + to}) AS numbers (n),
           (VALUES ('c'), ('d')) AS chats (chat), (VALUES (''), ('-a')) AS kinds (suffix)`,
+    [],
+    { asUser: ns },
   );
 }
 
 /** Checks that ten times the rows cost no more keys. A scan of the chat would cost 540 more. */
-async function assertConstantCost(alice, action) {
+async function assertConstantCost(app, action) {
   const cost = async () => {
     const before = await keysRead();
     await action();
     return (await keysRead()) - before;
   };
-  await addHistory(alice, 0, 30);
+  await addHistory(app, 0, 30);
   await action();
   const small = await cost();
-  await addHistory(alice, 30, 300);
+  await addHistory(app, 30, 300);
   const large = await cost();
   // The worker's polls for the stop button vary with its speed.
   assert(small > 0 && large < small + 200, `${small} keys have become ${large}`);
 }
 
 test("a_question_reads_no_history", async (t) => {
-  const { alice, ns } = await setUp();
+  const { root, alice, ns } = await setUp(0, { policies: true });
   let asked;
   await exampleWorker(t, ns, async (turns) => {
     if (turns.at(-1) !== "wait") return `${turns.length} turns`;
     asked.open();
     await gate();
   });
-  await assertConstantCost(alice, async () => {
+  await assertConstantCost({ root, ns }, async () => {
     const { chat, transport } = await load(alice, {}, 2);
     await chat.resumeStream();
     await chat.sendMessage({ text: "one" });
@@ -156,13 +158,13 @@ test("a_question_reads_no_history", async (t) => {
   });
 
   // A table of an earlier release has fewer indexes.
-  const old = await setUp();
+  const old = await setUp(0, { policies: true });
   const sql = "SELECT indexname FROM pg_indexes WHERE schemaname = $1 AND indexdef LIKE $2";
   const { rows } = await old.root.sql(sql, [old.ns, "%reply_to%"]);
   assert.equal(rows.length, 2);
   for (const { indexname } of rows) await old.root.sql(`DROP INDEX ${old.ns}.${indexname}`);
   answerWith(t, old.root, () => ["yes"]);
-  await assertConstantCost(old.alice, async () => {
+  await assertConstantCost(old, async () => {
     const chat = new Chat({ id: "c", transport: new DuetChatTransport(old.alice, TABLES) });
     await chat.sendMessage({ text: "one" });
     assert.deepEqual(texts(chat), ["one", "yes"]);
@@ -170,7 +172,7 @@ test("a_question_reads_no_history", async (t) => {
 });
 
 test("a_disconnected_chat_gets_the_whole_answer", async (t) => {
-  const { root, alice, ns } = await setUp();
+  const { root, alice, ns } = await setUp(0, { policies: true });
   let [begin, finish] = [];
   answerWith(t, root, async function* ({ row }) {
     const [beginning, finishing] = row.body === "next" ? [] : [begin, finish];
@@ -228,7 +230,7 @@ test("a_disconnected_chat_gets_the_whole_answer", async (t) => {
 });
 
 test("a_dead_letter_ends_the_chat", async (t) => {
-  const { root, alice, ns } = await setUp();
+  const { root, alice, ns } = await setUp(0, { policies: true });
   let isBroken = true;
   answerWith(t, root, function* () {
     if (isBroken) throw new Reject("no model");
@@ -250,7 +252,7 @@ test("a_dead_letter_ends_the_chat", async (t) => {
 });
 
 test("an_edit_drops_a_removed_file", async (t) => {
-  const { root, alice } = await setUp();
+  const { root, alice } = await setUp(0, { policies: true });
   answerWith(t, root, async function* (job) {
     const { attachment } = job.row;
     yield attachment ? await (await job.download(attachment)).text() : "no file";
@@ -274,7 +276,7 @@ test("an_edit_drops_a_removed_file", async (t) => {
 });
 
 test("a_redriven_question_has_one_answer", async (t) => {
-  const { root, alice, ns } = await setUp();
+  const { root, alice, ns } = await setUp(0, { policies: true });
   let isBroken = true;
   await exampleWorker(t, ns, () => (isBroken ? undefined : "yes"));
   const answers = async () =>
@@ -297,7 +299,7 @@ test("a_redriven_question_has_one_answer", async (t) => {
   assert.deepEqual(await answers(), [{ body: "yes", error: null }]);
 
   // Another worker may add a row with its apology, which must not hide the answer.
-  await alice.sql(REPLY, ["z", id, "", "late"]);
+  await root.sql(REPLY, ["z", id, "", "late"], { asUser: ns });
   assert.deepEqual(texts((await load(alice)).chat), ["one", "yes"]);
 });
 

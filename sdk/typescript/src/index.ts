@@ -16,7 +16,7 @@ export {
   WriteConflict,
 } from "./errors.js";
 export type { Change, FollowOptions, Query } from "./follow.js";
-export type { Job, WriteOptions } from "./job.js";
+export type { Job, QueryOptions, StreamOptions, WriteOptions } from "./job.js";
 export type { LiveOptions, LiveRows, LiveState } from "./live.js";
 export type { DeadLetter } from "./lease.js";
 export type { Params, Result } from "./sql.js";

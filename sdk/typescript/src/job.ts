@@ -2,8 +2,8 @@
 
 import { LeaseLost } from "./errors.js";
 import type { DeadLetter, Lease } from "./lease.js";
-import { ANY, checked, checkNoOptions, either, FILES, FLAG, USER } from "./options.js";
-import { qualified, statement, type Params, type Result } from "./sql.js";
+import { ANY, checked, checkNoOptions, either, FILES, FLAG, RECORD, USER } from "./options.js";
+import { identifier, qualified, statement, type Params, type Result } from "./sql.js";
 import { streamTokens } from "./tokens.js";
 import { decodeRow, type FileCell, type Row } from "./values.js";
 import type { Writes } from "./writes.js";
@@ -15,12 +15,32 @@ export interface WriteOptions {
   files?: Record<string, Blob>;
 }
 
+export interface QueryOptions {
+  /**
+   * The user whose rows it reads: by default the message's, and with `false` the worker. Passing
+   * `undefined` is an error, so that a message without a writer does not get the worker's rights.
+   */
+  asUser?: boolean | string | undefined;
+}
+
+export interface StreamOptions {
+  /** The value of the column `question`, by default the column `id` of the message. */
+  question?: unknown;
+  /** The values of further columns, which are the same in each row. */
+  columns?: Row;
+  /** The user whose rows it writes: by default the message's, and with `false` the worker. */
+  asUser?: boolean | string | undefined;
+}
+
+const AS_USER = either(FLAG, USER);
 const WRITE = /^\s*(insert|update|delete|merge|publish)\b/i;
 
 /** A message that a handler is working on. */
 export class Job<R = Row> {
   /** The owner of the row, or undefined for a SHARED table. */
   readonly user: string | undefined;
+  /** The user who wrote the row of a SHARED table, or undefined for other messages. */
+  readonly writer: string | undefined;
   readonly op: "insert" | "update" | "delete";
   readonly key: string | undefined;
   /** The number of this attempt, from 1. */
@@ -44,6 +64,7 @@ export class Job<R = Row> {
   ) {
     const { message } = lease;
     this.user = message.user;
+    this.writer = message.writer;
     this.op = message.op.toLowerCase() as Job["op"];
     this.key = message.key;
     this.attempt = message.deliveries;
@@ -73,20 +94,26 @@ export class Job<R = Row> {
    * user. SHARED tables need `asUser: false`. Throws once the handler has returned.
    */
   write(sql: string, params?: Params, options: WriteOptions = {}): void {
-    const { asUser = true, files } = checked(options, { asUser: either(FLAG, USER), files: FILES });
+    const { asUser, files } = checked(options, { asUser: AS_USER, files: FILES });
     this.#checkRunning();
-    const user = asUser === true ? this.user : asUser || undefined;
-    this.#writes.add(statement(sql, params, user), files);
+    this.#writes.add(statement(sql, params, this.#userFor(asUser)), files);
   }
 
-  /** Runs a query now, as the message's user. It does not see the job's writes. */
-  async query<Q = Row>(sql: string, params?: Params, ...none: never[]): Promise<Result<Q>> {
-    checkNoOptions(none);
+  /** Runs a query now, as the message's user or `asUser`. It does not see the job's writes. */
+  async query<Q = Row>(
+    sql: string,
+    params?: Params,
+    options: QueryOptions = {},
+  ): Promise<Result<Q>> {
+    const { asUser } = checked(options, { asUser: AS_USER });
+    if (asUser === undefined && "asUser" in options) {
+      throw new TypeError("the option asUser is undefined; pass a name, or false for the worker");
+    }
     if (WRITE.test(sql)) {
       throw new TypeError("use job.write, so that the write commits with the acknowledgement");
     }
     const { api } = this.#lease;
-    return api.result((await api.sql(statement(sql, params, this.user))).at(-1));
+    return api.result((await api.sql(statement(sql, params, this.#userFor(asUser)))).at(-1));
   }
 
   /** Returns the content of a file of the message's user, by default in its table. */
@@ -98,28 +125,37 @@ export class Job<R = Row> {
   }
 
   /**
-   * Appends tokens to the table `into` as they arrive, and returns the whole text. Each row names
-   * the `question`, by default the column `id` of the message.
+   * Appends tokens to the table `into` as they arrive, and returns the whole text. If the message
+   * has no user, the worker writes them, unless `asUser` names another user.
    */
   async stream(
     tokens: AsyncIterable<string> | Iterable<string>,
     into: string,
-    options: { question?: unknown } = {},
+    options: StreamOptions = {},
   ): Promise<string> {
-    checked(options, { question: ANY });
+    const kinds = { question: ANY, columns: RECORD, asUser: AS_USER };
+    const { columns = {}, asUser } = checked(options, kinds);
     const { question = (this.row as Row).id } = options;
     if (typeof into !== "string") throw new TypeError("the table must be a string");
     this.#checkRunning();
     this.#writes.streamed.add(tokens);
     if (question == null) throw new TypeError("the message has no column `id`; pass `question`");
     const lease = this.#lease;
-    const sql = `INSERT INTO ${qualified(lease.api.name(into))} (question, attempt, n, text)
-                 VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`;
+    const [table, user] = [lease.api.name(into), this.#userFor(asUser)];
+    const names = ["question", "attempt", "n", "text", ...Object.keys(columns).map(identifier)];
+    const further = Object.values(columns);
+    const sql = `INSERT INTO ${qualified(table)} (${names.join(", ")})
+                 VALUES (${names.map((_, at) => `$${at + 1}`).join(", ")}) ON CONFLICT DO NOTHING`;
     const write = (text: string): Promise<void> => {
       this.#checkRunning();
-      return lease.write(statement(sql, [question, lease.id, this.#tokenRows++, text], this.user));
+      const params = [question, lease.id, this.#tokenRows++, text, ...further];
+      return lease.write(statement(sql, params, user));
     };
     return streamTokens(tokens, write, this.signal);
+  }
+
+  #userFor(asUser: boolean | string = true): string | undefined {
+    return asUser === true ? this.user : asUser || undefined;
   }
 
   #checkRunning(): void {

@@ -29,6 +29,7 @@ export interface Message {
   deliveries: number;
   key?: string;
   user?: string;
+  writer?: string;
   dead_letter?: DeadLetter;
 }
 

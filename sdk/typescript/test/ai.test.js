@@ -35,7 +35,7 @@ function answerWith(t, root, model) {
 }
 
 test("an answer is replayed after a reload, and a retry replaces its text", async (t) => {
-  const { root, alice, ns } = await setUp();
+  const { root, alice, ns } = await setUp(0, { policies: true });
   const [fail, finish] = [gate(), gate()];
   answerWith(t, root, async function* ({ attempt }) {
     yield attempt === 1 ? "A first try" : "Yes, ";
@@ -68,7 +68,7 @@ test("an answer is replayed after a reload, and a retry replaces its text", asyn
 });
 
 test("regenerating and editing replace the stored messages, and keep the file", async (t) => {
-  const { root, alice, ns } = await setUp();
+  const { root, alice, ns } = await setUp(0, { policies: true });
   let count = 0;
   answerWith(t, root, async function* (job) {
     const { body, attachment } = job.row;
@@ -88,7 +88,7 @@ test("regenerating and editing replace the stored messages, and keep the file", 
 });
 
 test("the worker learns of a stop, and its error reaches the page", async (t) => {
-  const { root, alice, ns } = await setUp();
+  const { root, alice, ns } = await setUp(0, { policies: true });
   answerWith(t, root, async function* (job) {
     if (job.row.body === "fail") return;
     yield "Half";

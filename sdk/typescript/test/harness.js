@@ -13,13 +13,17 @@ export const URLS = process.env.DUET_URL.split(",");
 export const PASSWORD = "correct horse";
 const SCHEMA = readFileSync(new URL("../../../examples/chat/schema.sql", import.meta.url), "utf8");
 
-/** Creates a namespace with the tables of the example. `alice` starts at the node `first`. */
-export async function setUp(first = 0) {
+/**
+ * Creates a namespace with the tables of the example. `alice` starts at the node `first`. Without
+ * `policies` she can also write rows with the author `agent`, which start no job.
+ */
+export async function setUp(first = 0, { policies = false } = {}) {
   const ns = `t${randomBytes(4).toString("hex")}`;
   const root = new Client(URLS, { namespace: ns });
   await root.sql(`${SCHEMA.replace(/\bchat\b/g, ns)}
     ALTER CONSUMER GROUP 'agent' ON ${ns}.questions WITH (backoff_ms = 1);
     CREATE USER ${ns} WITH PASSWORD '${PASSWORD}'`);
+  if (!policies) await root.sql("ALTER TABLE messages DISABLE ROW LEVEL SECURITY");
   const urls = [...URLS.slice(first), ...URLS.slice(0, first)];
   return { ns, root, alice: new Client(urls, { user: ns, password: PASSWORD, namespace: ns }) };
 }

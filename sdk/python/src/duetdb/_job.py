@@ -35,6 +35,8 @@ class Message:
     payload: Any
     #: The origin and last error of a dead letter.
     dead_letter: dict[str, Any] | None
+    #: The user who wrote the row of a SHARED table, or None for other messages.
+    writer: str | None = None
 
 
 async def decode(lease: Lease) -> Message:
@@ -61,6 +63,7 @@ async def decode(lease: Lease) -> Message:
         attempt=message["deliveries"],
         payload=payload,
         dead_letter=message.get("dead_letter"),
+        writer=message.get("writer"),
     )
 
 
@@ -98,12 +101,22 @@ class AsyncJob(Message):
             raise TypeError(f"as_user must be True, False or the name of a user, not {kind}")
         return self.user if as_user else None
 
-    async def query(self, sql: str, params: Params = ()) -> Result:
-        """Runs a query now, as the message's user. It does not see the job's writes."""
+    async def query(
+        self, sql: str, params: Params = (), *, as_user: bool | str | None = True
+    ) -> Result:
+        """Runs a query now, as the message's user or the one named, such as `job.writer`.
+
+        It does not see the job's writes. With `as_user=False` it runs as the worker. None is an
+        error, so that a message without a writer does not get the worker's rights.
+        """
         if _WRITE.match(sql):
             raise ValueError("use job.write, so that the write commits with the acknowledgement")
+        if as_user is None:
+            raise ValueError("as_user is None; pass the name of a user, or False for the worker")
         api = self._lease.api
-        request = api.request(statement(sql, params, self.user), {}, is_background=True)
+        request = api.request(
+            statement(sql, params, self._user_for(as_user)), {}, is_background=True
+        )
         return await self._lease.during_handler(lambda: api.result(request))
 
     async def download(self, file: File, table: str | None = None) -> bytes:
@@ -115,22 +128,37 @@ class AsyncJob(Message):
         return await self._lease.during_handler(download)
 
     async def stream(
-        self, tokens: AsyncIterable[str], into: str, *, question: object = None
+        self,
+        tokens: AsyncIterable[str],
+        into: str,
+        *,
+        question: object = None,
+        columns: Mapping[str, object] | None = None,
+        as_user: bool | str = True,
     ) -> str:
         """Appends tokens to the table `into` as they arrive, and returns the whole text.
 
-        Each row names the `question`, by default the column `id` of the message.
+        Each row names the `question`, by default the column `id` of the message, and has the values
+        of further `columns`. It is written as in `write`, so as the worker if the message has no
+        user.
         """
-        async with aclosing(self._writer(into, question)) as writer:
+        async with aclosing(self._writer(into, question, columns, as_user)) as writer:
             async for token in tokens:
                 await writer.add(token)
             return await writer.finish()
 
-    def _writer(self, table: str, question: object) -> TokenWriter:
+    def _writer(
+        self, table: str, question: object, columns: Mapping[str, object] | None, as_user: object
+    ) -> TokenWriter:
         self._lease.check()
         if not isinstance(table, str):
             raise TypeError(f"into must be the name of a table, not {type(table).__name__}")
         question = self.row.get("id") if question is None else question
         if question is None:
             raise ValueError("the message has no column `id`; pass `question`")
-        return TokenWriter(self._lease, table, question, self._token_numbers)
+        columns = {} if columns is None else columns
+        if not isinstance(columns, Mapping) or not all(isinstance(name, str) for name in columns):
+            raise TypeError("columns must be a dict with a value for each name")
+        lease, user = self._lease, self._user_for(as_user)
+        table = lease.api.name(table)
+        return TokenWriter(lease, table, user, question, columns, self._token_numbers)

@@ -86,20 +86,34 @@ class Job(Message):
         """
         self._job.write(sql, params, as_user=as_user, files=files)
 
-    def query(self, sql: str, params: Params = ()) -> Result:
-        """Runs a query now, as the message's user. It does not see the job's writes."""
-        return wait(self._job.query(sql, params))
+    def query(self, sql: str, params: Params = (), *, as_user: bool | str | None = True) -> Result:
+        """Runs a query now, as the message's user or the one named, such as `job.writer`.
+
+        It does not see the job's writes. With `as_user=False` it runs as the worker. None is an
+        error, so that a message without a writer does not get the worker's rights.
+        """
+        return wait(self._job.query(sql, params, as_user=as_user))
 
     def download(self, file: File, table: str | None = None) -> bytes:
         """Returns the content of a file of the message's user, by default in its table."""
         return wait(self._job.download(file, table))
 
-    def stream(self, tokens: Iterable[str], into: str, *, question: object = None) -> str:
+    def stream(
+        self,
+        tokens: Iterable[str],
+        into: str,
+        *,
+        question: object = None,
+        columns: Mapping[str, object] | None = None,
+        as_user: bool | str = True,
+    ) -> str:
         """Appends tokens to the table `into` as they arrive, and returns the whole text.
 
-        Each row names the `question`, by default the column `id` of the message.
+        Each row names the `question`, by default the column `id` of the message, and has the values
+        of further `columns`. It is written as in `write`, so as the worker if the message has no
+        user.
         """
-        writer = self._job._writer(into, question)
+        writer = self._job._writer(into, question, columns, as_user)
         try:
             for token in tokens:
                 wait(writer.add(token))

@@ -2,11 +2,11 @@
 
 import asyncio
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from ._json import join_surrogates
 from ._lease import Lease
-from ._sql import qualified, statement
+from ._sql import identifier, qualified, statement
 
 # Each write is a commit, so let some tokens gather.
 _PAUSE_SECONDS = 0.04
@@ -17,13 +17,25 @@ _ROW_CHARACTERS = 100_000
 class TokenWriter:
     """Keeps one write in flight, and puts the tokens that arrive meanwhile into the next row."""
 
-    def __init__(self, lease: Lease, table: str, question: object, numbers: Iterator[int]) -> None:
+    def __init__(
+        self,
+        lease: Lease,
+        table: str,
+        user: str | None,
+        question: object,
+        columns: Mapping[str, object],
+        numbers: Iterator[int],
+    ) -> None:
         self._lease = lease
+        self._user = user
         self._question = question
+        self._further = list(columns.values())
         # The numbers belong to the lease, so that a second stream continues the first.
         self._numbers = numbers
-        self._sql = f"""INSERT INTO {qualified(lease.api.name(table))} (question, attempt, n, text)
-                        VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING"""
+        names = ["question", "attempt", "n", "text", *map(identifier, columns)]
+        values = ", ".join(f"${at + 1}" for at in range(len(names)))
+        self._sql = f"""INSERT INTO {qualified(table)} ({", ".join(names)})
+                        VALUES ({values}) ON CONFLICT DO NOTHING"""
         self._tokens: list[str] = []
         self._unsent = ""
         # The first half of a surrogate pair, which waits for the next token.
@@ -70,5 +82,5 @@ class TokenWriter:
             await asyncio.sleep(max(0, self._next_write_at - time.monotonic()))
             self._next_write_at = time.monotonic() + _PAUSE_SECONDS
             text, self._unsent = self._unsent[:_ROW_CHARACTERS], self._unsent[_ROW_CHARACTERS:]
-            params = [self._question, lease.id, next(self._numbers), text]
-            await lease.write(statement(self._sql, params, lease.message.get("user")))
+            params = [self._question, lease.id, next(self._numbers), text, *self._further]
+            await lease.write(statement(self._sql, params, self._user))

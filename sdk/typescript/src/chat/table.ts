@@ -76,19 +76,24 @@ export class ChatTable {
     const insert = (attachment: string): string =>
       `INSERT INTO ${this.#table} (chat_id, author, body, attachment)
        VALUES ($1, 'user', $2, ${attachment}) RETURNING id`;
-    const remove = `DELETE FROM ${this.#table} WHERE chat_id = $1 AND coalesce(reply_to, id) >= $2`;
+    const remove = (first: string): string =>
+      `DELETE FROM ${this.#table} WHERE chat_id = $1 AND coalesce(reply_to, id) >= ${first}`;
     if (!(file instanceof File)) {
-      const results = await client.batch([
-        ...(earlier ? [[remove, [chatId, earlier.id]] as const] : []),
-        [insert("$3"), [chatId, body, file]],
+      // This is one statement, because under policies only the file of a visible row can be copied.
+      const sql = earlier ? `WITH gone AS (${remove("$4")}) ${insert("$3")}` : insert("$3");
+      const { rows } = await client.sql(sql, [
+        chatId,
+        body,
+        file,
+        ...(earlier ? [earlier.id] : []),
       ]);
-      return results.at(-1)?.rows[0]?.id as string;
+      return rows[0]?.id as string;
     }
     // A request with a file can have only one statement.
     const { rows } = await client.sql(insert("FILE('file')"), [chatId, body], { files: { file } });
     const id = rows[0]?.id as string;
     if (earlier) {
-      await client.sql(`${remove} AND coalesce(reply_to, id) < $3`, [chatId, earlier.id, id]);
+      await client.sql(`${remove("$2")} AND coalesce(reply_to, id) < $3`, [chatId, earlier.id, id]);
     }
     return id;
   }

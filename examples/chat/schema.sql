@@ -16,10 +16,19 @@ CREATE INDEX ON chat.messages (chat_id);
 CREATE INDEX ON chat.messages (reply_to, chat_id);
 CREATE INDEX ON chat.messages (chat_id, coalesce(reply_to, id), reply_to NULLS FIRST);
 
+-- Users write only questions, so nobody can forge an answer. They may delete any of their rows.
+ALTER TABLE chat.messages ENABLE ROW LEVEL SECURITY;
+CREATE POLICY reads ON chat.messages FOR SELECT USING (true);
+CREATE POLICY deletes ON chat.messages FOR DELETE USING (true);
+CREATE POLICY asks ON chat.messages FOR ALL
+  USING (author = 'user' AND reply_to IS NULL AND error IS NULL);
+
 -- The parts of the answers that are being written.
 CREATE STREAM TABLE chat.tokens (
   question TEXT, attempt TEXT, n INT, text TEXT, PRIMARY KEY (question, attempt, n)
 ) WITH (TTL_SECONDS = 600);
+ALTER TABLE chat.tokens ENABLE ROW LEVEL SECURITY;
+CREATE POLICY reads ON chat.tokens FOR SELECT USING (true);
 
 CREATE TOPIC chat.questions;
 CREATE TOPIC chat.dead;

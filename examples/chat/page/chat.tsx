@@ -1,12 +1,13 @@
-// The list of chats and the open one. Everything that they show is a live row.
+// The lists of chats and rooms, and the open one. Everything that they show is a live row.
 
 import { AuthenticationError, type Client } from "duetdb";
 import { useLiveRows } from "duetdb/react";
 import { useEffect, useSyncExternalStore, type ReactNode } from "react";
 
-import type { Message } from "../src/shared.js";
+import type { Member, Message } from "../src/shared.js";
 import { Composer } from "./composer.js";
 import { Exchange } from "./exchange.js";
+import { Room, roomOf, Rooms } from "./room.js";
 
 interface Props {
   db: Client;
@@ -30,6 +31,8 @@ function onHashChange(listener: () => void): () => void {
 export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
   const chatId = useSyncExternalStore(onHashChange, () => location.hash.slice(1) || "first");
   const messages = useLiveRows<Message>(db, "chat.messages", { last: 2000 });
+  const members = useLiveRows<Member>(db, "chat.members");
+  const room = roomOf(chatId);
   const { error } = messages;
   useEffect(() => {
     if (error instanceof AuthenticationError) onLogOut();
@@ -65,6 +68,7 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
             </a>
           ))}
         </nav>
+        <Rooms {...{ db, user, room, members: members.rows }} />
         <footer>
           <span>{user}</span>
           <button className="quiet" onClick={onLogOut}>
@@ -79,21 +83,27 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
             {STATUS[messages.status]}
           </span>
         </header>
-        <div className="scroll">
-          <div className="conversation" role="log">
-            {messages.status === "live" && questions.length === 0 && (
-              <p className="empty">
-                Ask anything. Then reload the page or kill a node during the answer: it goes on.
-              </p>
-            )}
-            {questions.map((question) => {
-              const answer = answers.get(question.id);
-              return <Exchange key={question.id} {...{ db, question, answer }} />;
-            })}
-            {error && <p role="alert">{error.message}</p>}
-          </div>
-        </div>
-        <Composer onSend={send} onStop={waiting.length > 0 ? stop : undefined} />
+        {room ? (
+          <Room key={room} {...{ db, user, room, members: members.rows }} />
+        ) : (
+          <>
+            <div className="scroll">
+              <div className="conversation" role="log">
+                {messages.status === "live" && questions.length === 0 && (
+                  <p className="empty">
+                    Ask anything. Then reload the page or kill a node during the answer: it goes on.
+                  </p>
+                )}
+                {questions.map((question) => {
+                  const answer = answers.get(question.id);
+                  return <Exchange key={question.id} {...{ db, question, answer }} />;
+                })}
+                {error && <p role="alert">{error.message}</p>}
+              </div>
+            </div>
+            <Composer onSend={send} onStop={waiting.length > 0 ? stop : undefined} />
+          </>
+        )}
       </main>
     </div>
   );

@@ -5,10 +5,11 @@ import { useRef, useState, type KeyboardEvent, type ReactNode } from "react";
 interface Props {
   onSend: (body: string, file: File | undefined) => Promise<void>;
   /** Given while an answer is missing. */
-  onStop: (() => Promise<void>) | undefined;
+  onStop?: () => Promise<void>;
+  takesFiles?: boolean;
 }
 
-export function Composer({ onSend, onStop }: Props): ReactNode {
+export function Composer({ onSend, onStop, takesFiles = true }: Props): ReactNode {
   const [body, setBody] = useState("");
   const [file, setFile] = useState<File>();
   const [isSending, setSending] = useState(false);
@@ -63,7 +64,7 @@ export function Composer({ onSend, onStop }: Props): ReactNode {
             {file.name} ×
           </button>
         ) : (
-          <button className="quiet" onClick={() => picker.current?.click()}>
+          <button className="quiet" disabled={!takesFiles} onClick={() => picker.current?.click()}>
             Attach a file
           </button>
         )}

@@ -12,6 +12,12 @@ interface Props {
   answer: Message | undefined;
 }
 
+interface StreamedProps {
+  db: Client;
+  table: string;
+  where: { question: string; room?: string };
+}
+
 const PREVIEW_MAX_BYTES = 10_000_000;
 
 export function Exchange({ db, question, answer }: Props): ReactNode {
@@ -22,7 +28,11 @@ export function Exchange({ db, question, answer }: Props): ReactNode {
         {question.body && <p>{question.body}</p>}
       </article>
       <article className="answer" aria-busy={!answer}>
-        {answer ? <p>{answer.body}</p> : <Streamed db={db} question={question.id} />}
+        {answer ? (
+          <p>{answer.body}</p>
+        ) : (
+          <Streamed db={db} table="chat.tokens" where={{ question: question.id }} />
+        )}
         {answer?.stopped && <small>Stopped</small>}
         {answer?.error && <small role="alert">No answer: {answer.error}</small>}
       </article>
@@ -31,11 +41,11 @@ export function Exchange({ db, question, answer }: Props): ReactNode {
 }
 
 /** Shows as much of an answer as the worker has streamed. */
-function Streamed({ db, question }: { db: Client; question: string }): ReactNode {
-  const { rows, error } = useLiveRows<TokenRow>(db, "chat.tokens", { where: { question } });
+export function Streamed({ db, table, where }: StreamedProps): ReactNode {
+  const { rows, error } = useLiveRows<TokenRow>(db, table, { where });
   return (
     <>
-      <p>{currentAnswer(rows, question)}</p>
+      <p>{currentAnswer(rows, where.question)}</p>
       {error && <small role="alert">{error.message}</small>}
     </>
   );

@@ -1,4 +1,4 @@
-// Runs the nodes and the worker, and starts each again if it is killed.
+// Runs the nodes and the workers, and starts each again if it is killed.
 
 import { spawn, type ChildProcess, type StdioOptions } from "node:child_process";
 import { once } from "node:events";

@@ -14,6 +14,22 @@ export interface Message {
   error: string | null;
 }
 
+/** A row of `chat.members`. */
+export interface Member {
+  who: string;
+  room: string;
+}
+
+/** A row of `chat.posts`. The agent's have no author. */
+export interface Post {
+  room: string;
+  id: string;
+  author: string | null;
+  body: string;
+  reply_to: string | null;
+  error: string | null;
+}
+
 /** The content of `/config.json`. */
 export interface Config {
   nodes: string[];

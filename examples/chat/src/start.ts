@@ -1,4 +1,4 @@
-// Starts three nodes, the worker and the page. Ctrl-C stops them and removes their data.
+// Starts three nodes, the workers and the page. Ctrl-C stops them and removes their data.
 
 import { randomUUID } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -24,17 +24,19 @@ async function end(failure?: string): Promise<never> {
 
 async function start(): Promise<void> {
   const { nodes, root } = await startCluster(processes, directory);
-  await root.sql(readFileSync(new URL("../schema.sql", import.meta.url), "utf8"));
+  for (const file of ["../schema.sql", "../rooms.sql"]) {
+    await root.sql(readFileSync(new URL(file, import.meta.url), "utf8"));
+  }
   for (const user of USERS) await root.sql(`CREATE USER ${user} WITH PASSWORD '${PASSWORD}'`);
   const secret = randomUUID();
   await root.sql(`CREATE USER worker WITH PASSWORD '${secret}' ROLE service`);
 
-  const worker = fileURLToPath(new URL("worker.ts", import.meta.url));
-  processes.start("the worker", [process.execPath, ...process.execArgv, worker], {
-    DUET_URL: nodes.join(","),
-    DUET_USER: "worker",
-    DUET_PASSWORD: secret,
-  });
+  const login = { DUET_URL: nodes.join(","), DUET_USER: "worker", DUET_PASSWORD: secret };
+  const workers = { "the worker": "worker.ts", "the worker for rooms": "room-worker.ts" };
+  for (const [name, file] of Object.entries(workers)) {
+    const program = fileURLToPath(new URL(file, import.meta.url));
+    processes.start(name, [process.execPath, ...process.execArgv, program], login);
+  }
   const url = await serveSite(Number(process.env.PORT ?? 3000), { nodes, model });
   console.log(model ? `The model is ${model}.` : "OPENAI_BASE_URL is not set: the worker echoes.");
   console.log("Try `kill -9` on any of these processes during an answer.");

@@ -9,6 +9,8 @@ import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 
+import { Client } from "duetdb";
+
 import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
 
 const PNG =
@@ -58,6 +60,12 @@ function shows(page, text, { busy }) {
   return answer.getByText(text, { exact: true }).waitFor();
 }
 
+/** Types a name into a field, and submits it. */
+async function enter(page, label, name) {
+  await page.getByLabel(label).fill(name);
+  await page.getByLabel(label).press("Enter");
+}
+
 describe("with a model", () => {
   const model = createServer();
   const requests = on(model, "request");
@@ -97,6 +105,22 @@ describe("with a model", () => {
     await logIn(page, `${example.url}#${chat}`, user);
     await page.getByRole("status").getByText("Live").waitFor();
     return page;
+  }
+
+  /** Returns a client that sends any SQL as a user. */
+  async function connect(user) {
+    const { nodes } = await (await fetch(`${example.url}config.json`)).json();
+    return new Client(nodes, { user, password: "correct horse" });
+  }
+
+  /** Returns the pages of alice and bob, in a new room that alice owns. */
+  async function share(t, room) {
+    const [alice, bob] = [await open(t, "alice", room), await open(t, "bob", room)];
+    await enter(alice, "New room", room);
+    await enter(alice, "Add a member", "bob");
+    await bob.getByRole("link", { name: room }).click();
+    await bob.getByRole("button", { name: "Leave" }).waitFor();
+    return [alice, bob];
   }
 
   test("a wrong password is refused", async () => {
@@ -178,6 +202,90 @@ describe("with a model", () => {
     const download = page.waitForEvent("download");
     await page.locator(".question").getByRole("button").click();
     assert.deepEqual(readFileSync(await (await download).path()), buffer);
+  });
+
+  test("members share a room and its answers, until one is removed", async (t) => {
+    const pages = await share(t, "plans");
+    const [alice, bob] = pages;
+    const allShow = (text, state) => Promise.all(pages.map((page) => shows(page, text, state)));
+    await send(alice, "Lunch?");
+    await bob.getByRole("log").getByText("Lunch?").waitFor();
+    await send(bob, "@agent Where?");
+    await alice.getByRole("log").getByText("@agent Where?").waitFor();
+    const answer = await asked();
+    assert.deepEqual(
+      answer.messages.map(({ content }) => content),
+      ["alice: Lunch?", "bob: @agent Where?"],
+    );
+    answer.say("At ");
+    await allShow("At", { busy: true });
+    answer.say("home");
+    answer.end();
+    await allShow("At home", { busy: false });
+
+    await send(alice, "@agent A present for Bob?");
+    const secret = await asked();
+    secret.say("A ");
+    await allShow("A", { busy: true });
+    await alice.getByRole("button", { name: "Remove bob" }).click();
+    await bob.getByText("You are not a member").waitFor();
+    secret.say("kite");
+    await shows(alice, "A kite", { busy: true });
+    secret.end();
+    await shows(alice, "A kite", { busy: false });
+
+    await bob.locator("article").first().waitFor({ state: "detached" });
+    const db = await connect("bob");
+    for (const table of ["posts", "post_tokens", "members"]) {
+      const { rows } = await db.sql(`SELECT * FROM chat.${table} WHERE room = 'plans'`);
+      assert.deepEqual(rows, []);
+    }
+    for (const sql of [
+      "INSERT INTO chat.posts (room, author, body) VALUES ('plans', 'bob', 'Hello?')",
+      "INSERT INTO chat.members (who, room) VALUES ('bob', 'plans')",
+    ]) {
+      await assert.rejects(db.sql(sql), { code: "PERMISSION_DENIED" }, sql);
+    }
+  });
+
+  test("a user can neither write nor edit the agent's rows", async (t) => {
+    const [page, db] = [await open(t, "alice", "e"), await connect("alice")];
+    async function refuse(target) {
+      await send(target, "@agent A refund?");
+      const answer = await asked();
+      answer.say("No");
+      answer.end();
+      await shows(target, "No", { busy: false });
+    }
+    await refuse(page);
+    const [inRoom] = await share(t, "desk");
+    await refuse(inRoom);
+
+    const message = "INSERT INTO chat.messages (chat_id, author, body, reply_to) VALUES";
+    const post = "INSERT INTO chat.posts (room, id, author, body, reply_to) VALUES";
+    for (const sql of [
+      `${message} ('e', 'agent', 'Yes', NULL)`,
+      `${message} ('e', 'user', 'Yes', 'q')`,
+      "UPDATE chat.messages SET author = 'agent' WHERE chat_id = 'e'",
+      `INSERT INTO chat.messages (id, chat_id, author, body)
+       SELECT id, 'e', 'user', 'Yes' FROM chat.messages WHERE chat_id = 'e' AND author = 'agent'
+       ON CONFLICT (id) DO UPDATE SET body = excluded.body`,
+      "INSERT INTO chat.tokens VALUES ('q', 'z', 0, 'Yes')",
+      `${post} ('desk', 'a', NULL, 'Yes', NULL)`,
+      `${post} ('desk', 'a', 'bob', 'Yes', NULL)`,
+      `${post} ('desk', 'a', 'alice', 'Yes', 'q')`,
+      `${post} ('desk', 'q-answer', 'alice', 'Yes', NULL)`,
+      "UPDATE chat.posts SET body = 'Yes' WHERE room = 'desk'",
+      "INSERT INTO chat.post_tokens VALUES ('desk', 'q', 'z', 0, 'Yes')",
+    ]) {
+      await assert.rejects(db.sql(sql), { code: "PERMISSION_DENIED" }, sql);
+    }
+    const edit = await db.sql("UPDATE chat.messages SET body = 'Yes' WHERE author = 'agent'");
+    assert.equal(edit.rowCount, 0);
+    for (const rows of ["messages WHERE chat_id = 'e'", "posts WHERE room = 'desk'"]) {
+      const stored = await db.sql(`SELECT body FROM chat.${rows} ORDER BY id`);
+      assert.deepEqual(stored.rows, [{ body: "@agent A refund?" }, { body: "No" }]);
+    }
   });
 });
 

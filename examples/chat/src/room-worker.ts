@@ -1,0 +1,46 @@
+// The worker that answers in rooms. Their tables are SHARED, so it writes as itself.
+
+import { Client, Reject, type Job } from "duetdb";
+
+import { answer, type Turn } from "./model.js";
+import type { Post } from "./shared.js";
+
+// As in a private chat, a question has one answer, which can replace an apology.
+const REPLY = `
+  INSERT INTO chat.posts AS stored (room, id, reply_to, body, error) VALUES ($1, $2, $3, $4, $5)
+  ON CONFLICT (room, id) DO UPDATE SET body = excluded.body, error = excluded.error
+  WHERE stored.error IS NOT NULL`;
+
+function post(job: Job<Post>, body: string, error: string | null): void {
+  const { room, id } = job.row;
+  job.write(REPLY, [room, `${id}-answer`, id, body, error]);
+}
+
+async function reply(job: Job<Post>): Promise<void> {
+  const { room, id } = job.row;
+  // The model gets only what the user who asked may see.
+  const { rows } = await job.query<Post>(
+    "SELECT author, body FROM chat.posts WHERE room = $1 AND id <= $2 ORDER BY id DESC LIMIT 20",
+    [room, id],
+    { asUser: job.writer },
+  );
+  if (rows.length === 0) throw new Reject(`${job.writer} has left the room`);
+  const turns = rows.reverse().map(({ author, body }): Turn => {
+    return author === null
+      ? { role: "assistant", content: body }
+      : { role: "user", content: `${author}: ${body}` };
+  });
+  const tokens = answer(turns, job.signal);
+  post(job, await job.stream(tokens, "chat.post_tokens", { columns: { room } }), null);
+}
+
+/** Tells the room about a question whose last attempt has failed. */
+function apologise(job: Job<Post>): void {
+  post(job, "", job.deadLetter?.error ?? "no worker has answered");
+}
+
+const db = new Client();
+await Promise.all([
+  db.worker("chat.mentions", "agent", reply, { leaseSeconds: 6 }).run(),
+  db.worker("chat.dead_mentions", "apologies", apologise).run(),
+]);

@@ -38,10 +38,10 @@ fn users_see_only_their_own_rows() {
         .select_as(&as_alice, "SELECT id FROM demo.messages", &[])
         .expect("rows");
     assert_eq!(hers.rows.len(), 4);
-    let shared = database.select_as(&as_alice, "SELECT * FROM demo.authors", &[]);
+    let authors = |session| database.select_as(session, "SELECT * FROM demo.authors", &[]);
     assert_eq!(
-        shared.expect_err("not as another user").code,
-        ErrorCode::PermissionDenied
+        authors(&as_alice).expect("rows").rows,
+        authors(&bert).expect("rows").rows
     );
 }
 

@@ -69,11 +69,11 @@ async fn execute_as_user_needs_the_right_role() {
         user.refused(&select(target), 403, "PERMISSION_DENIED")
             .await;
     }
-    let shared = own.sql("EXECUTE AS USER 'x' (SELECT * FROM {ns}.shared)");
+    let shared = own.sql("EXECUTE AS USER 'x' (DELETE FROM {ns}.shared)");
     let reply = own.root.sql(&shared).await;
     assert!(
         (400..500).contains(&reply.status),
-        "EXECUTE AS USER is only for USER and STREAM tables: {reply:?}"
+        "EXECUTE AS USER writes only USER and STREAM tables: {reply:?}"
     );
 }
 

@@ -44,9 +44,11 @@ CREATE POLICY posts ON chat.posts FOR INSERT WITH CHECK (
 GRANT SELECT, INSERT ON chat.posts TO ROLE user;
 
 -- The parts of the answers that are being written. Only the worker writes them.
+-- They stay in memory. As in schema.sql, these five statements also replace an earlier table.
+DROP TABLE IF EXISTS chat.post_tokens;
 CREATE TABLE chat.post_tokens (
   room TEXT, question TEXT, attempt TEXT, n INT, text TEXT, PRIMARY KEY (room, question, attempt, n)
-) WITH (TTL_SECONDS = 600);
+) WITH (TTL_SECONDS = 300, durable = false);
 ALTER TABLE chat.post_tokens ENABLE ROW LEVEL SECURITY;
 CREATE POLICY reads ON chat.post_tokens FOR SELECT
   USING (room IN (SELECT room FROM chat.members WHERE who = current_user));

@@ -23,10 +23,12 @@ CREATE POLICY deletes ON chat.messages FOR DELETE USING (true);
 CREATE POLICY asks ON chat.messages FOR ALL
   USING (author = 'user' AND reply_to IS NULL AND error IS NULL);
 
--- The parts of the answers that are being written.
+-- The parts of the answers that are being written. They stay in memory, and bypass the log.
+-- `durable` cannot be altered, so these four statements also replace an earlier table.
+DROP TABLE IF EXISTS chat.tokens;
 CREATE STREAM TABLE chat.tokens (
   question TEXT, attempt TEXT, n INT, text TEXT, PRIMARY KEY (question, attempt, n)
-) WITH (TTL_SECONDS = 600);
+) WITH (TTL_SECONDS = 300, durable = false);
 ALTER TABLE chat.tokens ENABLE ROW LEVEL SECURITY;
 CREATE POLICY reads ON chat.tokens FOR SELECT USING (true);
 

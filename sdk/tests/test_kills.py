@@ -14,6 +14,7 @@ from duetdb import Client
 from harness import PASSWORD, ROOT, WAIT, fault, until
 
 WORKER_KILLS, LEADER_KILLS = 50, 5
+JOBS_AT_ONCE = 6
 ASK = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $2)"
 HERE = Path(__file__).parent
 
@@ -94,4 +95,6 @@ def check(name, db, asked, followed):
     latest = {row["question"]: row["text"] for row in streamed}
     for answer in answers:
         assert answer["body"].startswith(f"{prompts[answer['reply_to']]['body']} for {name} by ")
-        assert answer["body"] == latest[answer["reply_to"]]
+    # The tokens are in memory. A killed node may take the last ones of each running job with it.
+    incomplete = [row for row in answers if row["body"] != latest.get(row["reply_to"])]
+    assert len(incomplete) <= LEADER_KILLS * JOBS_AT_ONCE, incomplete

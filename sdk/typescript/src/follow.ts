@@ -1,5 +1,6 @@
 // Follows the rows of a table, and resumes on any node.
 
+import { noteOrigin } from "./answers.js";
 import type { Api } from "./api.js";
 import { parameters } from "./connection.js";
 import { LASTING } from "./request.js";
@@ -27,12 +28,12 @@ export interface FollowOptions extends Query {
 
 /**
  * An event of a table. docs/live.md describes the kinds. A `position` is opaque. `more` is true if
- * further events of the same commit follow.
+ * further events of the same commit follow. `durable` is false for a table in memory.
  */
 export type Change<R = Row> =
   | { kind: "row"; row: R; key: string; position?: undefined }
   | { kind: "insert" | "update" | "delete"; row: R; key: string; position: string; more?: boolean }
-  | { kind: "ready"; position: string }
+  | { kind: "ready"; position: string; durable?: false }
   | { kind: "reset"; position?: undefined };
 
 function selection({ where, columns, last }: Query): Selection {
@@ -84,6 +85,7 @@ export async function* batches<R>(
   const close = (reason: unknown): void => subscription.close(reason);
   const ends = [onAbort(options.signal, close), onAbort(user.signal, close)];
   const lasting = api.with({ ...LASTING, user, signal: subscription.signal });
+  const origin = { isInMemory: false };
   try {
     Streams.of(api.transport, user).add(subscription);
     for (let columns: Decoders | undefined; ;) {
@@ -93,11 +95,13 @@ export async function* batches<R>(
           columns = undefined;
           changes.push({ kind });
         } else if (kind === "ready") {
-          changes.push({ kind, position });
+          origin.isInMemory = data?.durable === false;
+          changes.push(origin.isInMemory ? { kind, position, durable: false } : { kind, position });
         } else if (data) {
           columns ??= await lasting.columns(name, false);
           const { key, more = false } = data;
-          const row = decodeRow(data.row, columns) as R;
+          const row = decodeRow(data.row, columns) as R & Row;
+          noteOrigin(row, origin);
           const changed = {
             kind: kind as "insert" | "update" | "delete",
             row,

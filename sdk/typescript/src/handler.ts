@@ -3,6 +3,7 @@
 import { Job } from "./job.js";
 import type { Lease } from "./lease.js";
 import { typeName } from "./options.js";
+import type { Sender } from "./sender.js";
 import { abortable, after } from "./waiting.js";
 import { Writes } from "./writes.js";
 
@@ -32,12 +33,13 @@ function checkResult(result: unknown, writes: Writes): void {
 /** Returns the writes of a handler. After its timeout or `outOfTime`, it does not wait for it. */
 export async function handle<R>(
   lease: Lease,
+  sender: Sender,
   handler: Handler<R>,
   timeoutSeconds: number,
   outOfTime: AbortSignal,
 ): Promise<Writes> {
   const writes = new Writes();
-  const job = await abortable(Job.decode<R>(lease, writes), outOfTime);
+  const job = await abortable(Job.decode<R>(lease, writes, sender), outOfTime);
   const run = async (): Promise<void> => {
     try {
       checkResult(await handler(job), writes);

@@ -3,9 +3,10 @@
 import { LeaseLost } from "./errors.js";
 import type { DeadLetter, Lease } from "./lease.js";
 import { ANY, checked, checkNoOptions, either, FILES, FLAG, RECORD, USER } from "./options.js";
-import { identifier, qualified, statement, type Params, type Result } from "./sql.js";
-import { streamTokens } from "./tokens.js";
-import { decodeRow, type FileCell, type Row } from "./values.js";
+import type { Sender } from "./sender.js";
+import { statement, type Params, type Result } from "./sql.js";
+import { Answer } from "./tokens.js";
+import { decodeRow, encode, type FileCell, type Row } from "./values.js";
 import type { Writes } from "./writes.js";
 
 export interface WriteOptions {
@@ -52,7 +53,9 @@ export class Job<R = Row> {
   readonly signal: AbortSignal;
   readonly #lease: Lease;
   readonly #writes: Writes;
-  #tokenRows = 0;
+  readonly #sender: Sender;
+  /** The number of streamed rows for each table and question. */
+  readonly #tokenRows = new Map<string, number>();
 
   private constructor(
     /** The row with native values. For the payload `'diff'` it has `before` and `after`. */
@@ -61,6 +64,7 @@ export class Job<R = Row> {
     readonly table: string | undefined,
     lease: Lease,
     writes: Writes,
+    sender: Sender,
   ) {
     const { message } = lease;
     this.user = message.user;
@@ -73,20 +77,21 @@ export class Job<R = Row> {
     this.signal = lease.signal;
     this.#lease = lease;
     this.#writes = writes;
+    this.#sender = sender;
   }
 
   /** Converts the cells of a message by the types that its table has. */
-  static async decode<R>(lease: Lease, writes: Writes): Promise<Job<R>> {
+  static async decode<R>(lease: Lease, writes: Writes, sender: Sender): Promise<Job<R>> {
     const { payload } = lease.message;
     const fields = (typeof payload === "object" && !Array.isArray(payload) && payload) || {};
     const { _table: table, _deleted: deleted, ...cells } = fields as Row;
-    if (typeof table !== "string") return new Job(fields as R, undefined, lease, writes);
+    if (typeof table !== "string") return new Job(fields as R, undefined, lease, writes, sender);
     const isDiff = deleted === undefined && "before" in cells && "after" in cells;
     const names = Object.keys(isDiff ? (cells.after ?? cells.before ?? {}) : cells);
     const columns = await lease.api.payloadColumns(table, names);
     const side = (row: unknown): Row | null => (row ? decodeRow(row as Row, columns) : null);
     const row = isDiff ? { before: side(cells.before), after: side(cells.after) } : side(cells);
-    return new Job(row as R, table, lease, writes);
+    return new Job(row as R, table, lease, writes, sender);
   }
 
   /**
@@ -141,18 +146,16 @@ export class Job<R = Row> {
     this.#checkRunning();
     this.#writes.streamed.add(tokens);
     if (question == null) throw new TypeError("the message has no column `id`; pass `question`");
-    const lease = this.#lease;
-    const [table, user] = [lease.api.name(into), this.#userFor(asUser)];
-    const names = ["question", "attempt", "n", "text", ...Object.keys(columns).map(identifier)];
-    const further = Object.values(columns);
-    const sql = `INSERT INTO ${qualified(table)} (${names.join(", ")})
-                 VALUES (${names.map((_, at) => `$${at + 1}`).join(", ")}) ON CONFLICT DO NOTHING`;
-    const write = (text: string): Promise<void> => {
-      this.#checkRunning();
-      const params = [question, lease.id, this.#tokenRows++, text, ...further];
-      return lease.write(statement(sql, params, user));
+    const [table, user] = [this.#lease.api.name(into), this.#userFor(asUser)];
+    const key = JSON.stringify([table, String(encode(question)[0])]);
+    const nextNumber = (): number => {
+      const n = this.#tokenRows.get(key) ?? 0;
+      this.#tokenRows.set(key, n + 1);
+      return n;
     };
-    return streamTokens(tokens, write, this.signal);
+    const checkRunning = (): void => this.#checkRunning();
+    const target = { table, user, question, columns: { ...columns }, nextNumber, checkRunning };
+    return new Answer(this.#lease, this.#sender, target).stream(tokens);
   }
 
   #userFor(asUser: boolean | string = true): string | undefined {

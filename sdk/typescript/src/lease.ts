@@ -75,6 +75,11 @@ export class Lease {
     return message && new Lease(claims, delivery.lease_id, message);
   }
 
+  /** The fields that name this lease in a request. */
+  get fence(): object {
+    return { topic_id: this.message.topic_id, group_id: this.claims.group, lease_id: this.id };
+  }
+
   /** Cancels the work on the message. */
   cancel(reason: unknown): void {
     this.#end.abort(reason);
@@ -104,6 +109,16 @@ export class Lease {
   /** Commits a statement that may be repeated, if the lease still lasts. */
   async write(write: Statement): Promise<void> {
     await this.#noticingLoss(this.api.sql([this.#own("FENCE"), write], this.#brief));
+  }
+
+  /** Adds rows to tables in memory. Each write has its own fence, and may be repeated. */
+  append<T>(writes: object[]): Promise<T> {
+    return this.api.json<T>({ ...this.#brief, path: "/v1/api/tables/append", body: { writes } });
+  }
+
+  /** Cancels the work if an error says that the lease is lost. */
+  noticeLoss(error: unknown): void {
+    if (error instanceof LeaseLost && !this.signal.aborted) this.#lose(error);
   }
 
   /**
@@ -156,7 +171,7 @@ export class Lease {
     try {
       return await request;
     } catch (error) {
-      if (error instanceof LeaseLost && !this.signal.aborted) this.#lose(error);
+      this.noticeLoss(error);
       throw error;
     }
   }
@@ -172,8 +187,7 @@ export class Lease {
   }
 
   async #post(api: Api, route: string, fields: object): Promise<void> {
-    const { topic_id } = this.message;
-    const body = { topic_id, group_id: this.claims.group, lease_id: this.id, ...fields };
+    const body = { ...this.fence, ...fields };
     await api.json({ ...this.#brief, path: `/v1/api/topics/${route}`, body });
   }
 }

@@ -1,5 +1,6 @@
 // Keeps a copy of the rows of a table.
 
+import { noteShown, type Shown } from "./answers.js";
 import type { Api } from "./api.js";
 import { batches, search, subscriber, type Change, type Query } from "./follow.js";
 import { notify } from "./platform.js";
@@ -26,6 +27,8 @@ export class LiveRows<R> implements AsyncIterable<R[]> {
   /** The changes of a commit whose end has not arrived. */
   #uncommitted: Change<R>[] = [];
   #position: string | undefined;
+  /** Set for a table in memory. */
+  #shown: Shown | undefined;
   readonly #listeners = new Set<() => void>();
   readonly #page = (globalThis as { document?: Partial<Document> }).document;
   #following: AbortController | undefined;
@@ -49,7 +52,7 @@ export class LiveRows<R> implements AsyncIterable<R[]> {
       // Never show the rows of a user who is no longer signed in.
       const { error } = this.#state;
       this.#state = error ? { rows: [], status: "failed", error } : { rows: [], status: "loading" };
-      this.#user = this.#position = undefined;
+      this.#user = this.#position = this.#shown = undefined;
       this.#rows.clear();
     }
     return this.#state;
@@ -136,6 +139,9 @@ export class LiveRows<R> implements AsyncIterable<R[]> {
       this.#uncommitted.push(change);
       if ("more" in change && change.more) continue;
       if (change.kind === "ready" || change.kind === "reset") isLive = change.kind === "ready";
+      if (change.kind === "ready") {
+        this.#shown = change.durable === false ? (this.#shown ?? new Map()) : undefined;
+      }
       for (const each of this.#uncommitted.splice(0)) {
         if (each.kind === "reset") this.#rows.clear();
         else if (each.kind === "delete") this.#rows.delete(each.key);
@@ -144,7 +150,9 @@ export class LiveRows<R> implements AsyncIterable<R[]> {
       [this.#position, hasChanged] = [change.position, true];
     }
     if (isLive && hasChanged) {
-      this.#publish({ rows: [...this.#rows.values()], status: "live" });
+      const rows = [...this.#rows.values()];
+      if (this.#shown) noteShown(rows, this.#shown);
+      this.#publish({ rows, status: "live" });
     } else if (!isLive && this.#state.status === "live") {
       // Until `ready`, keep showing the last complete rows.
       this.#publish({ ...this.#state, status: "reconnecting" });

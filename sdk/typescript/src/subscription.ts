@@ -14,7 +14,7 @@ export interface Selection {
 export interface Event {
   kind: string;
   id?: string;
-  data?: { key: string; row: Row; more?: boolean };
+  data?: { key: string; row: Row; more?: boolean; durable?: boolean };
   /** The number of characters that it had in the stream. */
   size: number;
 }

@@ -1,52 +1,208 @@
 // Writes the tokens of an answer to a table while the model produces them.
 
+import type { DuetError } from "./errors.js";
+import type { Lease } from "./lease.js";
+import { PAUSE_SECONDS, type Sender } from "./sender.js";
+import { identifier, qualified, statement } from "./sql.js";
+import { encode, type Row } from "./values.js";
 import { abortable, now, pause } from "./waiting.js";
 
-/** Each write is a commit, so let some tokens gather. */
-const PAUSE_SECONDS = 0.04;
 /** Far below the limit of a row. */
 const ROW_CHARACTERS = 100_000;
+/** The most bytes that a character takes in JSON. */
+const CHARACTER_BYTES = 6;
+/** After so many transient errors in a row, an answer uses SQL, whose retries have a backoff. */
+const FAILURES_MAX = 3;
+/** Behind a load balancer, each response can come from another node. An answer must still end. */
+const REWINDS_MAX = 3;
 
-/**
- * Keeps one write in flight, and puts the tokens that arrive meanwhile into the next.
- * Returns the whole text.
- */
-export async function streamTokens(
-  tokens: AsyncIterable<string> | Iterable<string>,
-  write: (text: string) => Promise<void>,
-  signal: AbortSignal,
-): Promise<string> {
-  let [whole, unsent, nextWriteAt, isWriting] = ["", "", 0, false];
-  let writing = Promise.resolve();
-  const failure = new AbortController();
+/** Where the tokens of an answer go. */
+export interface Target {
+  table: string;
+  user: string | undefined;
+  question: unknown;
+  /** The values of further columns. */
+  columns: Row;
+  /** Returns the `n` of a new row. */
+  nextNumber: () => number;
+  /** Throws once the handler has ended. */
+  checkRunning: () => void;
+}
 
-  // A token can end within a character, whose first half alone is no valid text.
-  const sendable = (): string => unsent.slice(0, ROW_CHARACTERS).replace(/[\ud800-\udbff]$/, "");
-  const drain = async (): Promise<void> => {
-    isWriting = true;
-    while (sendable()) {
-      if (now() < nextWriteAt) await pause(nextWriteAt - now(), signal);
-      nextWriteAt = now() + PAUSE_SECONDS;
-      const text = sendable();
-      unsent = unsent.slice(text.length);
-      await write(text.toWellFormed());
+interface Piece {
+  n: number;
+  text: string;
+  /** The row as a request has it, and at least its size there. */
+  cells: unknown[];
+  bytes: number;
+}
+
+/** The rows of one call of `job.stream`. They are kept, because a node may lose them. */
+export class Answer {
+  /** The fields of a write other than its rows, and at least their size in a request. */
+  readonly head: { columns: string[] };
+  readonly headBytes: number;
+  /** The number of first rows that the current node has accepted. */
+  sent = 0;
+  readonly #rows: Piece[] = [];
+  /** The cells of the question and the further columns, and at least the size of an empty row. */
+  readonly #cells: unknown[];
+  readonly #rowBytes: number;
+  /** The text that is in no row yet. */
+  #text = "";
+  #isComplete = false;
+  #mostSent = 0;
+  /** The rewinds since `#mostSent` has grown. */
+  #rewinds = 0;
+  #failures = 0;
+  #usesSql = false;
+  #isWriting = false;
+  #nextWriteAt = 0;
+  readonly #failure = new AbortController();
+  #onSent = (): void => undefined;
+
+  constructor(
+    readonly lease: Lease,
+    private readonly sender: Sender,
+    private readonly target: Target,
+  ) {
+    const { table, user, question, columns } = target;
+    const names = ["question", "attempt", "n", "text", ...Object.keys(columns)];
+    const head = { table, user, fence: lease.fence, columns: names };
+    this.head = head;
+    this.headBytes = jsonBytes({ ...head, rows: [] });
+    this.#cells = [question, ...Object.values(columns)].map((value) => encode(value)[0]);
+    this.#rowBytes = jsonBytes([...this.#cells, lease.id, Number.MAX_SAFE_INTEGER, ""]);
+    sender.add(this);
+  }
+
+  /** Returns the whole text, once a node has accepted its last row. */
+  async stream(tokens: AsyncIterable<string> | Iterable<string>): Promise<string> {
+    const [ended, failed] = [this.lease.signal, this.#failure.signal];
+    let whole = "";
+    const read = async (): Promise<void> => {
+      for await (const token of tokens) {
+        ended.throwIfAborted();
+        failed.throwIfAborted();
+        if (typeof token !== "string") throw new TypeError(`a token must be a string`);
+        whole += token;
+        this.#text += token;
+        this.#wake();
+      }
+      this.#isComplete = true;
+      if (!this.hasUnsent) return;
+      await new Promise<void>((resolve) => {
+        this.#onSent = resolve;
+        this.#wake();
+      });
+    };
+    await abortable(abortable(read(), failed), ended);
+    return whole.toWellFormed();
+  }
+
+  get hasUnsent(): boolean {
+    return this.sent < this.#rows.length || this.#nextText() !== "";
+  }
+
+  /** Returns the rows from `sent` on, if the sender is to send them. */
+  waiting(): Piece[] {
+    if (this.#usesSql || !this.#goesOn()) return [];
+    this.#cut();
+    return this.#rows.slice(this.sent);
+  }
+
+  /** Notes that a node has accepted the rows at these positions. */
+  accept(from: number, to: number): void {
+    this.#failures = 0;
+    if (to > this.#mostSent) [this.#mostSent, this.#rewinds] = [to, 0];
+    if (from === this.sent) this.sent = to;
+    if (!this.hasUnsent) this.#onSent();
+  }
+
+  /** Handles the error of a write, which is undefined if it cannot be read. */
+  refuse(error: DuetError | undefined): void {
+    // A repeated row can arrive after the acknowledgement, which has ended the lease.
+    if (!this.#goesOn()) return;
+    if (error && !error.retryable && !error.maybeApplied) {
+      this.#failure.abort(error);
+      this.lease.noticeLoss(error);
+    } else if ((this.#failures += 1) >= FAILURES_MAX) {
+      this.useSql();
     }
-    isWriting = false;
-  };
-  const read = async (): Promise<void> => {
-    for await (const token of tokens) {
-      signal.throwIfAborted();
-      failure.signal.throwIfAborted();
-      if (typeof token !== "string") throw new TypeError(`a token must be a string`);
-      whole += token;
-      unsent += token;
-      if (!isWriting) writing = drain().catch((error: unknown) => failure.abort(error));
+  }
+
+  /** Starts again at the first row. Returns true if there is anything to repeat. */
+  rewind(): boolean {
+    if (this.#usesSql || this.sent === 0 || this.#rewinds >= REWINDS_MAX) return false;
+    [this.sent, this.#rewinds] = [0, this.#rewinds + 1];
+    return true;
+  }
+
+  /** Writes all rows with FENCE and INSERT from now on, which any table and node accepts. */
+  useSql(): void {
+    [this.#usesSql, this.sent] = [true, 0];
+    this.#wake();
+  }
+
+  #wake(): void {
+    if (!this.#usesSql) this.sender.wake(this);
+    else if (!this.#isWriting) this.#insert().catch((error: unknown) => this.#failure.abort(error));
+  }
+
+  /** Keeps one INSERT in flight. Each is a commit, so it lets some tokens gather. */
+  async #insert(): Promise<void> {
+    this.#isWriting = true;
+    const { lease, target } = this;
+    const names = this.head.columns;
+    const sql = `INSERT INTO ${qualified(target.table)} (${names.map(identifier).join(", ")})
+                 VALUES (${names.map((_, at) => `$${at + 1}`).join(", ")}) ON CONFLICT DO NOTHING`;
+    while (this.hasUnsent) {
+      if (this.sent === this.#rows.length) {
+        if (now() < this.#nextWriteAt) await pause(this.#nextWriteAt - now(), lease.signal);
+        this.#cut();
+      }
+      target.checkRunning();
+      this.#nextWriteAt = now() + PAUSE_SECONDS;
+      const { n, text } = this.#rows[this.sent] as Piece;
+      const params = [target.question, lease.id, n, text, ...Object.values(target.columns)];
+      await lease.write(statement(sql, params, target.user));
+      this.sent += 1;
     }
-    await writing;
-    failure.signal.throwIfAborted();
-    // The second half of the last character has never come.
-    if (unsent) await write(unsent.toWellFormed());
-  };
-  await abortable(abortable(read(), failure.signal), signal);
-  return whole.toWellFormed();
+    this.#isWriting = false;
+    this.#onSent();
+  }
+
+  /** Returns false if the answer has failed, which it does once its handler has ended. */
+  #goesOn(): boolean {
+    try {
+      this.target.checkRunning();
+    } catch (error) {
+      this.#failure.abort(error);
+    }
+    return !this.#failure.signal.aborted;
+  }
+
+  /** Returns the text of the next row. */
+  #nextText(): string {
+    const text = this.#text.slice(0, ROW_CHARACTERS);
+    if (this.#isComplete && text.length === this.#text.length) return text;
+    // A token can end within a character, whose first half alone is no valid text.
+    return text.replace(/[\ud800-\udbff]$/, "");
+  }
+
+  /** Turns the text so far into rows, which never change afterwards. */
+  #cut(): void {
+    const [question, ...further] = this.#cells;
+    for (let next = this.#nextText(); next; next = this.#nextText()) {
+      this.#text = this.#text.slice(next.length);
+      const [n, text] = [this.target.nextNumber(), next.toWellFormed()];
+      const cells = [question, this.lease.id, n, text, ...further];
+      this.#rows.push({ n, text, cells, bytes: this.#rowBytes + text.length * CHARACTER_BYTES });
+    }
+  }
+}
+
+/** Returns the size of a value in a JSON array. */
+function jsonBytes(value: unknown): number {
+  return new TextEncoder().encode(JSON.stringify(value)).length + 1;
 }

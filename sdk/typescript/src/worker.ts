@@ -9,6 +9,7 @@ import { Lease } from "./lease.js";
 import { checked, FLAG, FUNCTION, NUMBER } from "./options.js";
 import { notify, stopAtSignals } from "./platform.js";
 import { LASTING } from "./request.js";
+import { Sender } from "./sender.js";
 import { Shutdown } from "./shutdown.js";
 import type { Row } from "./values.js";
 import { abortable, after, backoff, pause } from "./waiting.js";
@@ -52,6 +53,7 @@ export class Worker<R = Row> {
   readonly #options: Required<WorkerOptions>;
   readonly #shutdown = new Shutdown();
   readonly #claims: Claims;
+  readonly #sender = new Sender();
   readonly #jobs = new Set<Promise<void>>();
   /** The polls that wait for a job to end. */
   readonly #waiting = new Set<() => void>();
@@ -218,7 +220,8 @@ export class Worker<R = Row> {
     const { handlers, commits } = this.#shutdown;
     void lease.keep();
     try {
-      const writes = await handle(lease, this.handler, this.#options.timeoutSeconds, handlers);
+      const { timeoutSeconds } = this.#options;
+      const writes = await handle(lease, this.#sender, this.handler, timeoutSeconds, handlers);
       lease.signal.throwIfAborted();
       return await abortable(lease.commit(writes, !this.#isStopping), commits);
     } catch (error) {

@@ -47,6 +47,17 @@ describe("workers", { concurrency: true }, () => {
     assert.deepEqual(await answers(root), []);
   });
 
+  test("tokens can go to an ordinary table", async (t) => {
+    const { root, alice, ns } = await setUp();
+    await root.sql(`CREATE STREAM TABLE kept (question TEXT, attempt TEXT, n INT, text TEXT,
+                    PRIMARY KEY (question, attempt, n)) WITH (TTL_SECONDS = 600)`);
+    await ask(alice, ["a"]);
+    work(t, root, (job) => job.stream(["a", "é".repeat(250_000)], "kept", { question: "q" }));
+    await done(root, ns);
+    const { rows } = await alice.sql("SELECT * FROM kept");
+    assert.equal(currentAnswer(rows, "q"), `a${"é".repeat(250_000)}`);
+  });
+
   test("a failure discards the writes and returns the message", async (t) => {
     const { root, alice, ns } = await setUp();
     let delays = 4;

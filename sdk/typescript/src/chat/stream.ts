@@ -43,6 +43,7 @@ export async function writeAnswer(
 async function* texts(source: AnswerSource, signal: AbortSignal): AsyncGenerator<string> {
   const { question, answer, tokens, timeoutSeconds } = source;
   let [hasSettled, shown, silentSeconds] = [false, "", 0];
+  let latest = { attempt: "", n: -1 };
   let wake = (): void => undefined;
   let timer: ReturnType<typeof setTimeout> | undefined;
   const settle = (): void => {
@@ -55,6 +56,11 @@ async function* texts(source: AnswerSource, signal: AbortSignal): AsyncGenerator
     while (!hasSettled) {
       const { rows, status, error } = tokens.getSnapshot();
       if (error) throw error;
+      // A token behind a gap is not shown, but its worker is not silent.
+      for (const { attempt, n } of rows) {
+        const isNew = attempt === latest.attempt ? n > latest.n : attempt > latest.attempt;
+        if (isNew) [latest, silentSeconds] = [{ attempt, n }, 0];
+      }
       const text = currentAnswer(rows, question);
       if (text !== shown) {
         [shown, silentSeconds] = [text, 0];

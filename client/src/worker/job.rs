@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::failure::Failure;
 use super::lease::{Lease, Writes, may_pass};
-use super::tokens::TokenWriter;
+use super::tokens::{Streams, TokenWriter};
 use super::write::{JobWrite, Write, Writer, qualified, statement};
 use crate::files::FileInMemory;
 use crate::lock::lock;
@@ -44,10 +44,11 @@ pub struct Job {
     /// The origin and last error of a dead letter.
     pub dead_letter: Option<DeadLetter>,
     lease: Arc<Lease>,
+    streams: Arc<Streams>,
 }
 
 impl Job {
-    pub(super) async fn decode(lease: Arc<Lease>) -> Result<Job, Failure> {
+    pub(super) async fn decode(lease: Arc<Lease>, streams: Arc<Streams>) -> Result<Job, Failure> {
         let message = &lease.message;
         let mut row: Value = serde_json::from_str(message.payload.get())
             .map_err(|error| format!("the payload of the message cannot be read: {error}"))?;
@@ -71,6 +72,7 @@ impl Job {
             attempt: message.deliveries,
             dead_letter: message.dead_letter.clone(),
             lease,
+            streams,
         })
     }
 
@@ -170,7 +172,8 @@ impl Job {
 
     /// Returns a writer that appends the tokens of the answer to `question` to the table `into`.
     pub fn stream(&self, into: &str, question: impl Into<Value>) -> TokenWriter {
-        TokenWriter::start(Arc::clone(&self.lease), into, question.into())
+        let lease = Arc::clone(&self.lease);
+        self.streams.start(lease, into, question.into())
     }
 }
 

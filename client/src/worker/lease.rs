@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use api::append::AppendFence;
 use api::topics::{ConsumeRequest, ExtendRequest, NackRequest, Op, StartPosition};
 use api::workers::{ConsumeBody, DeadLetter, NackBody, PayloadFormat, SqlBody, SqlStatement};
 use api::{SqlRequest, SqlResponse, paths};
@@ -116,7 +117,6 @@ impl Group {
             message: delivery.messages.pop()?,
             writes: Mutex::new(Writes::Open(Vec::new())),
             transaction: Mutex::default(),
-            token_rows: AtomicU32::new(0),
             extensions: AtomicU32::new(0),
             is_over: AtomicBool::new(false),
             lost: Notify::new(),
@@ -135,6 +135,15 @@ pub enum Writes {
     Discarded,
 }
 
+/// The failures of one request of a job.
+#[derive(Debug, Default)]
+pub struct Failures {
+    /// The number of those that no outage explains.
+    own: u32,
+    /// The number of extensions at the last one.
+    extensions: Option<u32>,
+}
+
 /// A worker's claim to a message.
 #[derive(Debug)]
 pub struct Lease {
@@ -144,8 +153,6 @@ pub struct Lease {
     pub writes: Mutex<Writes>,
     /// The id of the open transaction in which the writes are being sent.
     pub transaction: Mutex<Option<String>>,
-    /// The number of the next row of tokens.
-    pub token_rows: AtomicU32,
     /// The number of successful extensions.
     extensions: AtomicU32,
     /// True if the lease is no longer extended.
@@ -206,11 +213,22 @@ impl Lease {
             ..SqlBody::default()
         };
         let written = self.post::<IgnoredAny>(paths::SQL, &body, &options);
-        written.await.map(drop).inspect_err(|error| {
-            if error.code() == Some(ErrorCode::LeaseLost) {
-                self.lost.notify_one();
-            }
-        })
+        written
+            .await
+            .map(drop)
+            .inspect_err(|error| self.note(error))
+    }
+
+    /// Ends the handler if the error of a fenced write says that the lease is lost.
+    pub fn note(&self, error: &Error) {
+        if error.code() == Some(ErrorCode::LeaseLost) {
+            self.lost.notify_one();
+        }
+    }
+
+    /// Returns the condition that the lease still lasts.
+    pub fn fence(&self) -> AppendFence {
+        AppendFence::new(&self.group.topic, &self.group.name, &self.id)
     }
 
     /// Returns the message to its group.
@@ -306,30 +324,31 @@ impl Lease {
     }
 
     /// Repeats a request for as long as an outage lasts.
-    ///
-    /// An extension between two failures shows that the cluster works. The request itself is then
-    /// the cause, like a query that always exceeds its deadline, and must not keep the message for
-    /// ever.
     pub async fn repeat<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let (mut own_failures, mut seen) = (0, None);
+        let mut failures = Failures::default();
         loop {
-            let error = match request().await {
-                Err(error) if may_pass(&error) => error,
+            match request().await {
+                Err(error) if may_pass(&error) && !self.gives_up(&mut failures) => {}
                 result => return result,
-            };
-            let extensions = self.extensions.load(Ordering::Relaxed);
-            let is_extended = seen
-                .replace(extensions)
-                .is_some_and(|seen| seen < extensions);
-            own_failures += u32::from(is_extended || self.is_over.load(Ordering::Relaxed));
-            if own_failures == OWN_FAILURES_MAX {
-                return Err(error);
             }
             tokio::time::sleep(PAUSE).await;
         }
+    }
+
+    /// Counts a failure that may pass. Returns true if the request must not be repeated.
+    ///
+    /// An extension between two failures shows that the cluster works. The request itself is then
+    /// the cause, like a query that always exceeds its deadline, and must not keep the message for
+    /// ever.
+    pub fn gives_up(&self, failures: &mut Failures) -> bool {
+        let extensions = self.extensions.load(Ordering::Relaxed);
+        let seen = failures.extensions.replace(extensions);
+        let is_extended = seen.is_some_and(|seen| seen < extensions);
+        failures.own += u32::from(is_extended || self.is_over.load(Ordering::Relaxed));
+        failures.own >= OWN_FAILURES_MAX
     }
 }
 

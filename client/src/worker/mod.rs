@@ -1,10 +1,12 @@
 //! A worker: runs a handler for each message of a consumer group.
 
+mod answer;
 mod commit;
 mod failure;
 mod job;
 mod lease;
 mod places;
+mod sender;
 mod tokens;
 mod write;
 

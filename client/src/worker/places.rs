@@ -13,6 +13,8 @@ use super::commit::{commit, roll_back};
 use super::failure::{Failure, panicked};
 use super::job::Job;
 use super::lease::{Group, Lease, PAUSE, Writes, may_pass};
+use super::sender::TokenSender;
+use super::tokens::Streams;
 use crate::Error;
 use crate::lock::lock;
 
@@ -36,6 +38,7 @@ pub enum Phase {
 pub struct Places<H> {
     group: Arc<Group>,
     handler: H,
+    sender: TokenSender,
     timeout_seconds: Option<u64>,
     until_idle: bool,
     polls: Semaphore,
@@ -67,6 +70,7 @@ where
         Arc::new(Places {
             group,
             handler,
+            sender: TokenSender::start(),
             timeout_seconds,
             until_idle,
             // An empty poll shows that the worker is idle only if no other one can lease a message.
@@ -149,7 +153,9 @@ where
 
     /// Runs the handler. Dropping the future cancels it.
     async fn attempt(self: &Arc<Self>, lease: &Arc<Lease>) -> Result<(), Failure> {
-        let job = Job::decode(Arc::clone(lease)).await?;
+        // The handler may drop its job before it ends.
+        let streams = Arc::new(Streams::new(self.sender.clone()));
+        let job = Job::decode(Arc::clone(lease), Arc::clone(&streams)).await?;
         // A task turns a panic into an error, and cannot keep its place if it never ends.
         let (mut task, places) = (JoinSet::new(), Arc::clone(self));
         task.spawn(async move { (places.handler)(job).await });

@@ -2,6 +2,7 @@
 
 mod faults;
 mod handlers;
+mod in_memory;
 mod urls;
 mod values;
 

@@ -6,6 +6,8 @@ use cluster_tests::live::path;
 use cluster_tests::user::PASSWORD;
 use cluster_tests::{Cluster, Reply, User, wait};
 use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio_postgres::NoTls;
 use tokio_postgres::error::SqlState;
 
@@ -107,12 +109,39 @@ async fn an_account_loses_everything(cluster: &Cluster, root: &User) {
     assert_eq!(by_key.sql("SELECT 1").await.status, 401);
 }
 
+/// Locks out a user whose form is admitted, but whose file has not arrived yet.
+async fn an_upload_ends(cluster: &Cluster, root: &User) {
+    // A node that stores the file finds that no statement names it, and responds with 400.
+    const FORM: &str =
+        "--b\r\nContent-Disposition: form-data; name=\"file:f\"\r\n\r\ntext\r\n--b--\r\n";
+    let eve = root.create("eve", "user").await;
+    let address = cluster.urls()[0].replace("http://", "");
+    let head = format!(
+        "POST /v1/api/sql HTTP/1.1\r\nHost: {address}\r\nAuthorization: {}\r\n\
+         Content-Type: multipart/form-data; boundary=b\r\nContent-Length: {}\r\n\
+         Expect: 100-continue\r\nConnection: close\r\n\r\n",
+        eve.bearer(),
+        FORM.len()
+    );
+    let mut socket = TcpStream::connect(&address).await.unwrap();
+    socket.write_all(head.as_bytes()).await.unwrap();
+    let mut admitted = [0; 25];
+    socket.read_exact(&mut admitted).await.unwrap();
+    assert_eq!(&admitted, b"HTTP/1.1 100 Continue\r\n\r\n");
+    root.ok("ALTER USER eve NOLOGIN").await;
+    socket.write_all(FORM.as_bytes()).await.unwrap();
+    let mut status = [0; 12];
+    socket.read_exact(&mut status).await.unwrap();
+    assert_eq!(String::from_utf8_lossy(&status), "HTTP/1.1 401");
+}
+
 #[tokio::test]
 async fn nologin_ends_everything_of_a_user_on_every_node() {
     let key = Key::ecdsa();
     let issuer = Issuer::start(vec![key.jwk("e")]).await;
     let (cluster, root) = start(3, &issuer).await;
     an_account_loses_everything(&cluster, &root).await;
+    an_upload_ends(&cluster, &root).await;
 
     let claims = issuer.claims("auth0|Bob", &json!({}));
     let bob = root.with_token("", &key.token("e", &claims));

@@ -205,3 +205,27 @@ fn too_large() -> DataFusionError {
                    they are used; use shorter constants or fewer nested expressions";
     DataFusionError::External(Box::new(Error::new(ErrorCode::SqlExecutionError, message)))
 }
+
+#[cfg(test)]
+mod tests {
+    use datafusion::logical_expr::{col, lit};
+    use types::limits::STATEMENT_INLINE_STEPS;
+
+    use super::*;
+
+    fn nested(levels: usize) -> Expr {
+        (0..levels).fold(col("a"), |inner, _| inner.between(lit(false), lit(true)))
+    }
+
+    #[test]
+    fn nested_between_leaves_the_serving_threads_and_is_refused_if_deep() {
+        let inline = |levels| {
+            work::briefly(STATEMENT_INLINE_STEPS, || {
+                check_copied([&nested(levels)]).is_ok()
+            })
+        };
+        assert_eq!([1, 2, 9].map(inline), [Some(true), None, None]);
+        check_copied([&nested(9)]).unwrap();
+        check_copied([&nested(30)]).unwrap_err();
+    }
+}

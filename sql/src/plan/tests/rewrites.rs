@@ -112,6 +112,19 @@ fn readers_see_all_of_a_large_update_or_nothing() {
 }
 
 #[test]
+fn a_job_ends_when_its_user_is_locked_out() {
+    let database = large();
+    database.ok("root", "CREATE USER admin ROLE 'dba'");
+    let plan = database.plan("admin", "UPDATE t SET n = -1").unwrap();
+    database.apply(&plan.expectations, &plan.commands).unwrap();
+    database.ok("root", "ALTER USER admin NOLOGIN");
+    let error = database.end_job(plan.job.expect("a job")).unwrap_err();
+    assert_error(&error, ErrorCode::PermissionDenied, "locked out");
+    assert_eq!(one(&database, "SELECT COUNT(*) FROM t WHERE n = -1"), "0");
+    assert_eq!(stored(&database), STORED * ROWS);
+}
+
+#[test]
 fn the_answer_counts_the_affected_rows() {
     let database = large();
     let update = "UPDATE t SET wide = wide || $1 WHERE n <> $2";

@@ -43,7 +43,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         | Index | UniqueIndex | RowTime | Schedule | ChangeLog | Change | LastChange | Message
         | Tail | DeadLetter | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd
         | Queue | QueueIndex | MessageLimit | MessageCount | BulkAudit | UserSettings
-        | UserBytes | ByteLimit => return None,
+        | UserBytes | ByteLimit | LastDrop => return None,
     })
 }
 

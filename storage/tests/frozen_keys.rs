@@ -69,6 +69,7 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (catalog::topic_name(7, "e"), "00010800000007650001"),
         (catalog::user("ann"), "000109616e6e0001"),
         (catalog::user_settings("ann"), "000136616e6e0001"),
+        (catalog::last_drop("ann"), "00013749915e0d7d4b402e3017d010bc1c0e83cac6c797d6c16e66340fe3268693a6a1"),
         (storage::keys::user_bytes::limit(), "00011d"),
         (storage::keys::user_bytes::cursor(), "00011c00"),
         (storage::keys::user_bytes::of_table(7, "ann"), "00011c010000000701616e6e0001"),

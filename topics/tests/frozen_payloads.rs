@@ -47,6 +47,7 @@ fn table(schema_version: u32, columns: Vec<Column>, primary_key: Vec<u32>) -> Ta
         kind: TableKind::User,
         access: AccessLevel::Private,
         ttl_seconds: None,
+        relayed: false,
         schema_version,
         next_column_id: 100,
         columns,

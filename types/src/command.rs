@@ -8,6 +8,7 @@ mod audit;
 mod groups;
 mod purge;
 mod queues;
+mod relay;
 mod user_bytes;
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ pub use self::groups::{
 };
 pub use self::purge::{PURGE_VERSION, Purge};
 pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
+pub use self::relay::{Relay, RelayedRow};
 pub use self::user_bytes::{COUNTS_BYTES, CountBytes, UseBytes};
 use crate::ids::{JobId, LeaseTimeMs, LogIndex, PartitionId, Term, TopicId, Version, WallTimeUs};
 use crate::message_limit::{CountMessages, MESSAGE_LIMITS_VERSION};
@@ -68,6 +70,7 @@ use crate::schema::{PayloadMode, RowOp};
 ///   It adds `CountMessages`.
 ///   It adds `Purge`, and groups skip the messages that it has erased.
 ///   It adds `UseBytes` and `CountBytes`, and `Write` counts the bytes of users if one has a limit.
+///   Builds that support it can read tables with `durable = false`.
 pub const APPLY_VERSION: u32 = 12;
 
 /// The version of apply since which the state has the log index of the last write to each table.
@@ -313,12 +316,22 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, \
-                22, 23, 24, 25, 30"
+                22, 23, 24, 25, 26, 30"
     )]
     pub kind: Option<CommandKind>,
 }
 
 impl Command {
+    /// Returns true if the command adds rows to a table in memory.
+    pub fn is_relay(&self) -> bool {
+        matches!(self.kind, Some(CommandKind::Relay(_)))
+    }
+
+    /// Returns true if the command writes a record of the audit log.
+    pub fn is_audit(&self) -> bool {
+        matches!(self.kind, Some(CommandKind::Audit(_)))
+    }
+
     /// Returns true if apply can refuse a command of this kind, and then has to undo the earlier
     /// commands of the Envelope.
     pub fn may_be_refused(&self) -> bool {
@@ -426,6 +439,9 @@ pub enum CommandKind {
     /// Counts the bytes of old files and rows.
     #[prost(message, tag = "24")]
     CountBytes(CountBytes),
+    /// Adds rows to a table in memory. It never enters the log.
+    #[prost(message, tag = "26")]
+    Relay(Relay),
     /// Stops nodes whose state differs from the majority's.
     #[prost(message, tag = "30")]
     CompareDigest(CompareDigest),
@@ -449,6 +465,7 @@ impl CommandKind {
             AdvanceSequence(_) => 5,
             UseBytes(_) | CountBytes(_) => COUNTS_BYTES,
             CountMessages(_) => MESSAGE_LIMITS_VERSION,
+            Relay(_) => u32::MAX,
         }
     }
 }

@@ -38,6 +38,11 @@ pub const BODY_DISCARD_MAX_MS: u64 = 5_000;
 pub const SQL_MAX_BYTES: usize = MIB;
 /// Maximum number of statements in one request. Beyond: 400 `INVALID_SQL`.
 pub const STATEMENTS_MAX: usize = 1_000;
+/// Maximum number of writes in one request that appends to tables in memory. Beyond: 400
+/// `INVALID_INPUT`.
+pub const APPEND_WRITES_MAX: usize = 1_000;
+/// Maximum number of rows in such a request. Beyond: 400 `INVALID_INPUT`.
+pub const APPEND_ROWS_MAX: usize = 10_000;
 /// Deepest nesting of expressions and queries. Beyond: 400 `INVALID_SQL`.
 pub const SQL_DEPTH_MAX: usize = 64;
 /// Maximum number of operators and keywords on the longest branch of an expression. Chains of
@@ -131,6 +136,11 @@ pub const STOPPING_POLL_MS: u64 = 200;
 
 /// Largest encoded row. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const ROW_MAX_BYTES: usize = 16 * MIB;
+/// Largest encoded row of a table in memory, with its key. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const RELAYED_ROW_MAX_BYTES: usize = MIB;
+/// Largest transaction that inserts into tables in memory, in encoded bytes. Beyond: 400
+/// `VALUE_TOO_LARGE`.
+pub const RELAYED_TRANSACTION_MAX_BYTES: usize = 16 * MIB;
 /// Time after which a transaction that stays open between requests is rolled back if it gets no
 /// statement, unless it has run statements that have neither changed nor locked anything.
 pub const TRANSACTION_IDLE_MAX_MS: u64 = 60_000;
@@ -1056,6 +1066,17 @@ pub const LIVE_STALL_MAX_MS: u64 = 30_000;
 /// Interval at which a stream of tables sends a comment. Clients probe a node that has been silent
 /// for 2 s.
 pub const LIVE_KEEP_ALIVE_MS: u64 = 1_500;
+/// Memory for the rows of tables with `durable = false` on one node. Beyond: the oldest rows of
+/// the user with the most are dropped.
+pub const RELAY_MEMORY_MAX_BYTES: usize = 256 * MIB;
+/// Maximum number of changes of such a table that a subscription has not read. Beyond: `reset`.
+pub const RELAY_INBOX_MAX: usize = 4_096;
+/// Time between two removals of such rows that have expired.
+pub const RELAY_EXPIRY_INTERVAL_MS: u64 = 250;
+/// Time after which a node that has no such rows to send says that it is alive.
+pub const RELAY_KEEP_ALIVE_MS: u64 = 1_000;
+/// Time for which a node may send nothing. Beyond: its rows are requested from the other nodes.
+pub const RELAY_SILENCE_MAX_MS: u64 = 3_000;
 /// Maximum number of subscriptions in one stream of events. Beyond: 400 `INVALID_INPUT`.
 pub const LIVE_STREAM_SUBSCRIPTIONS_MAX: usize = 100;
 /// Maximum number of WebSockets on one node that have not logged in. One address can have at most

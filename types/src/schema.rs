@@ -7,6 +7,7 @@
 mod foreign_keys;
 mod indexes;
 mod policies;
+mod relayed;
 mod routes;
 
 use std::fmt;
@@ -299,6 +300,8 @@ const JSONB_VERSION: u32 = 10;
 const CHECK_OPTION_VERSION: u32 = 10;
 /// The first version of apply whose builds support [`Check::depends_on_session`].
 const SESSION_CHECK_VERSION: u32 = 10;
+/// The first version of apply whose builds support tables with `durable = false`.
+pub const RELAY_VERSION: u32 = 12;
 
 /// A table. The record under its id is the current definition. Older definitions are stored under
 /// the id and the schema version, while rows or messages of that version exist.
@@ -319,6 +322,9 @@ pub struct Table {
     /// Time after its last write at which a row expires. Every STREAM table has one. See
     /// [`crate::row::WRITTEN_AT`].
     pub ttl_seconds: Option<u64>,
+    /// See [`Table::is_relayed`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub relayed: bool,
     /// Incremented when columns or names change.
     pub schema_version: u32,
     /// The columns, in the order of `SELECT *`.
@@ -448,6 +454,9 @@ impl Table {
             column.second_digits.is_some()
                 || matches!(column.default, Some(DefaultExpr::Expression(_)))
         };
+        if self.relayed {
+            return RELAY_VERSION;
+        }
         if self.row_security || !self.policies.is_empty() {
             return POLICY_VERSION;
         }

@@ -378,5 +378,10 @@ fn run(
         CompareDigest(_) => Ok(CommandResult::Done),
         // `apply_entry` has already refused entries that this build cannot apply.
         RequireVersion(_) => Ok(CommandResult::Done),
+        // No version of apply supports this command, so the leader never proposes it.
+        Relay(_) => Err(types::Error::new(
+            types::ErrorCode::InternalError,
+            "the rows of a table with durable = false cannot be in the log",
+        )),
     })
 }

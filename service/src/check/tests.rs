@@ -72,6 +72,7 @@ fn a_missing_record_is_reported_unless_nothing_refers_to_it() {
         Staged,
         BulkAudit,
         UserSettings,
+        LastDrop,
     ];
     assert_eq!(unnoticed(|_, _| None), alone);
 }

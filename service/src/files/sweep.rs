@@ -425,6 +425,7 @@ mod tests {
             kind: TableKind::Shared,
             access: AccessLevel::Private,
             ttl_seconds: None,
+            relayed: false,
             schema_version: 1,
             columns: vec![column],
             next_column_id: 3,

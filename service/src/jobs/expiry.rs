@@ -80,7 +80,10 @@ impl JobService {
     async fn expiry_round(&self, places: &mut Places) -> Result<Duration, CallFailure> {
         let state = self.consensus.local_view().state;
         let tables = self.consensus.stored(self.catalog.all_tables(&*state))?;
-        let has_ttl = |table: &&Found<Table>| table.record.ttl_seconds.is_some();
+        // Each node removes the rows of tables in memory itself.
+        let has_ttl = |table: &&Found<Table>| {
+            table.record.ttl_seconds.is_some() && !table.record.is_relayed()
+        };
         let mut next = INTERVAL;
         for table in tables.iter().filter(has_ttl) {
             match self.expire_some(table.record.id, places).await {

@@ -70,7 +70,7 @@ fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>,
             let job: types::job::Job = serde_json::from_slice(&stored[Version::LEN..]).unwrap();
             format!("{} {:?}", job.statement, job.state).into_bytes()
         }
-        Schedule | ChangeLog | MessageCount | Group => Vec::new(),
+        Schedule | ChangeLog | MessageCount | Group | LastDrop => Vec::new(),
         Message => {
             // The key of a partition ends before the offset.
             let partition = key[..key.len() - size_of::<u64>()].to_vec();

@@ -52,6 +52,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         TopicName => objects::topic_name,
         User => objects::user,
         UserSettings => objects::user_settings,
+        LastDrop => objects::last_drop,
         Audit | BulkAudit => objects::audit,
         Job => objects::job,
         Sequence => objects::sequence,

@@ -97,6 +97,13 @@ pub(super) fn user_settings(_: &State<'_>, key: &[u8], stored: &[u8]) -> Result<
     Ok(())
 }
 
+/// The key has a SHA-256, and the value only a version.
+pub(super) fn last_drop(_: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
+    ensure!(key.len() == keys::last_drop("").len(), "the key is invalid");
+    ensure!(versioned(stored)?.1.is_empty(), "the value is not empty");
+    Ok(())
+}
+
 pub(super) fn audit(state: &State<'_>, key: &[u8], line: &[u8]) -> Result<()> {
     let AuditRecord { action, .. } = decode::<AuditRecord>(key, line)?;
     let (section, ..) = keys::split_audit(key).map_err(|_| violation("the key is invalid"))?;

@@ -38,6 +38,7 @@ pub(super) fn row(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
         return Ok(());
     };
     let (table, in_table) = (&*found.record, fields.rest());
+    ensure!(!table.is_relayed(), "a table in memory has a stored row");
     let owner = fields.owner()?;
     let row = reader.row(state.read, (key.to_vec(), stored.to_vec()))?;
     let row = row.ok_or_else(|| violation("the row is hidden from the checker"))?;

@@ -29,6 +29,7 @@ pub(super) fn table(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
         table.id
     );
     identity(state, table)?;
+    in_memory(table)?;
     columns(state, table)?;
     indexes(state, table)?;
     for key in &table.foreign_keys {
@@ -63,6 +64,22 @@ fn identity(state: &State<'_>, table: &Table) -> Result<()> {
     let user = state.storages.get(&table.storage_id());
     let is_alone = table.view.is_some() || user == Some(&Storage::Current(id));
     ensure!(is_alone, "table {name} shares its storage");
+    Ok(())
+}
+
+/// A table in memory has a TTL, and nothing that needs its rows in the state.
+fn in_memory(table: &Table) -> Result<()> {
+    let is_plain = table.ttl_seconds.is_some()
+        && table.storage_id.is_none()
+        && table.indexes.is_empty()
+        && table.foreign_keys.is_empty()
+        && table.routes.is_empty()
+        && table.jobs().next().is_none();
+    ensure!(
+        is_plain || !table.is_relayed(),
+        "the definition of {} does not fit a table in memory",
+        table.qualified_name()
+    );
     Ok(())
 }
 

@@ -15,6 +15,7 @@ use types::{Error, ErrorCode, SqlState};
 use super::context::Context;
 use super::draft::Plan;
 use super::rows::references::Enforcer;
+use super::rows::relayed;
 
 pub(super) async fn plan(context: &Context<'_>, block: &DoBlock) -> Result<Plan> {
     let is_ignored = |error: &Error| {
@@ -145,6 +146,7 @@ async fn run(context: &Context<'_>, step: &DoStep) -> Result<Plan> {
             let (session, in_transaction) = (&context.session, context.in_transaction);
             let plan = planner.plan(read, statement, session, &[], in_transaction);
             let plan = Box::pin(plan).await?;
+            relayed::refuse(context, &plan, "INSERT in DO")?;
             match plan.answer {
                 Answer::Done {
                     returning: None, ..

@@ -16,7 +16,7 @@ use types::command::{
 };
 use types::ids::{JobId, LogIndex, NamespaceId, TableId};
 use types::job::Job;
-use types::limits::PLAN_MAX_BYTES;
+use types::limits::{PLAN_MAX_BYTES, RELAYED_TRANSACTION_MAX_BYTES};
 use types::schema::{AuditRecord, Namespace, Table};
 use types::temporary::is_temporary;
 use types::value::Value;
@@ -72,6 +72,11 @@ impl Plan {
             locked_tables: Vec::new(),
             next_round: None,
         }
+    }
+
+    /// Returns true if the plan inserts into a table in memory.
+    pub fn is_relayed(&self) -> bool {
+        self.commands.iter().any(Command::is_relay)
     }
 
     /// Returns true if the plan changes or checks anything, so that a transaction must contain it.
@@ -336,6 +341,15 @@ pub(super) fn within_plan(bytes: usize) -> types::Result<()> {
 pub(super) fn exceeds_plan() -> Error {
     let message =
         format!("the statement changes more than {MAX_BYTES} bytes; split it into smaller ones");
+    Error::new(ErrorCode::ValueTooLarge, message)
+}
+
+/// Returns the error for more than [`RELAYED_TRANSACTION_MAX_BYTES`].
+pub(super) fn exceeds_relay() -> Error {
+    let message = format!(
+        "a transaction that inserts into a table with durable = false can have at most \
+         {RELAYED_TRANSACTION_MAX_BYTES} bytes; split it into smaller ones"
+    );
     Error::new(ErrorCode::ValueTooLarge, message)
 }
 

@@ -46,6 +46,8 @@ impl Rule {
             TableVersion | Audit | BulkAudit | Node | NodeNonce => Rule::Nothing,
             // Older members do not know this kind. A plan that replaces such a record expects it.
             UserSettings => Rule::Nothing,
+            // Plans write this without reading it. It only hides rows in memory.
+            LastDrop => Rule::Nothing,
             // Apply reads these when it counts. Plans write them without reading them.
             MessageLimit | MessageCount => Rule::Nothing,
             // The same holds for the limit, and only apply writes the counts.

@@ -118,7 +118,11 @@ impl Planner {
             return Err(failure.into());
         }
         let transaction = in_transaction.then_some(&context);
-        let plan = sequences::with_changes(planned?, sequences.finish(), transaction)?;
+        let (plan, numbers) = (planned?, sequences.finish());
+        if !numbers.is_empty() {
+            rows::relayed::refuse(&context, &plan, "nextval and setval in INSERT")?;
+        }
+        let plan = sequences::with_changes(plan, numbers, transaction)?;
         // The session's namespace can be newer than the snapshot of its transaction.
         if let Some(own) = session.temporary {
             lookups.forget(&own.key);

@@ -12,6 +12,7 @@ mod holders;
 pub(super) mod index_entries;
 pub(super) mod policies;
 pub(super) mod references;
+pub(super) mod relayed;
 pub(super) mod row_rules;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,6 +117,7 @@ impl<'a> RowWriter<'a> {
             let rules = WriteRules::new(context, &table.record, privileges, usage)?;
             Ok(Arc::clone(&policies.insert(rules).found))
         })?;
+        relayed::check_usage(&table.record, privileges, usage)?;
         let mut writer = RowWriter::open(context, table, access)?;
         writer.policies = policies;
         // A copy of existing rows needs no privileges. A purge changes the account of an owner.
@@ -159,7 +161,11 @@ impl<'a> RowWriter<'a> {
             without_messages: false,
             has_released: false,
             is_redefined: table.version.index == PROVISIONAL_INDEX,
-            reader: access.reader(context.snapshot())?,
+            // An INSERT into a table in memory reads none of its rows.
+            reader: match table.record.is_relayed() {
+                true => access.with_expired(),
+                false => access.reader(context.snapshot())?,
+            },
             times: Mutex::default(),
             policies: None,
             has_account,
@@ -408,12 +414,15 @@ impl<'a> RowWriter<'a> {
             let rows = changes.iter().filter(|change| is_copy(change) != are_new);
             self.check(rows.filter_map(RowChange::after), are_new)?;
         }
-        let values = changes.iter().filter_map(RowChange::after).flatten();
-        self.draft.require_values(values);
         if !self.copies_rows {
             let (draft, table) = (&mut self.draft, &self.prepared.table);
             files::refer(self.context, draft, table, self.owner, changes)?;
         }
+        if self.prepared.table.is_relayed() {
+            return self.relay(changes);
+        }
+        let values = changes.iter().filter_map(RowChange::after).flatten();
+        self.draft.require_values(values);
         let expired = self.expired_holders(changes)?;
         let changes: Vec<&RowChange> = expired.iter().chain(changes).collect();
         let mut sets = KeySets::default();

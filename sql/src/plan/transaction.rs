@@ -9,6 +9,7 @@ pub(super) mod lock_table;
 pub(super) mod locking;
 mod read_set;
 mod reads;
+mod relayed;
 mod reshaped;
 pub(super) mod set_constraints;
 mod spill;
@@ -78,6 +79,8 @@ pub struct Transaction {
     /// Number of `deferred` that [`Transaction::due`] has examined since the last SET CONSTRAINTS.
     examined: usize,
     check_times: Arc<CheckTimes>,
+    /// The size of all plans, if one of them inserts into a table in memory.
+    relayed_bytes: Option<usize>,
 }
 
 /// A point to which a [`Transaction`] can be rolled back.
@@ -88,6 +91,7 @@ pub struct Mark {
     deferred: usize,
     reshaped: usize,
     check_times: Arc<CheckTimes>,
+    relayed_bytes: Option<usize>,
 }
 
 impl Transaction {
@@ -108,6 +112,7 @@ impl Transaction {
             deferred: Vec::new(),
             examined: 0,
             check_times: Arc::default(),
+            relayed_bytes: None,
         }
     }
 
@@ -157,6 +162,7 @@ impl Transaction {
             deferred: self.deferred.len(),
             reshaped: self.reshaped.len(),
             check_times: Arc::clone(&self.check_times),
+            relayed_bytes: self.relayed_bytes,
         }
     }
 
@@ -184,6 +190,7 @@ impl Transaction {
         self.reshaped.truncate(mark.reshaped);
         self.examined = self.examined.min(mark.deferred);
         self.check_times = mark.check_times;
+        self.relayed_bytes = mark.relayed_bytes;
     }
 
     /// Returns true if the transaction has to check references after this plan, which is not pushed
@@ -214,9 +221,11 @@ impl Transaction {
     ///
     /// # Errors
     /// `VALUE_TOO_LARGE` if the transaction has removed too many rows for the plan (see
-    /// [`prefix_unchanged`]), or has too many deferred references. The transaction must then be
-    /// rolled back, at least to an earlier [`Mark`].
+    /// [`prefix_unchanged`]), or has too many deferred references. `INVALID_SQL` if it would have
+    /// rows of a table in memory and other changes. The transaction must then be rolled back, at
+    /// least to an earlier [`Mark`].
     pub fn push(&mut self, plan: Plan) -> Result<()> {
+        let relayed_bytes = self.relayed_bytes_with(&plan)?;
         if let Some(spill) = &self.spill {
             spill.check_next(&plan)?;
         }
@@ -243,6 +252,7 @@ impl Transaction {
             }
         }
         self.commands.extend(plan.commands);
+        self.relayed_bytes = relayed_bytes;
         Ok(())
     }
 

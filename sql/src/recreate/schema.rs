@@ -140,6 +140,9 @@ impl Objects<'_> {
         if let Some(seconds) = table.ttl_seconds {
             options.push(format!("TTL_SECONDS = {seconds}"));
         }
+        if table.is_relayed() {
+            options.push("durable = false".to_owned());
+        }
         let options = with(&options);
         let (kind, elements) = (table.kind.as_str(), elements.join(", "));
         Ok(format!(

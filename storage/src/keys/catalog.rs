@@ -1,6 +1,7 @@
 //! Keys of the catalog: namespaces, tables, sequences, types, files, topics, users, grants, nodes,
 //! counters and the audit log.
 
+use sha2::{Digest, Sha256};
 use types::command::AuditSection;
 use types::file::{FileId, UploadPeriod};
 use types::grant::{GrantObject, Grantee};
@@ -45,6 +46,14 @@ pub fn dropped_topic(qualified_name: &str) -> Vec<u8> {
 /// name. It is stored like [`dropped_topic`].
 pub fn dropped_user(name: &str) -> Vec<u8> {
     counter(&format!("dropped user {name}"))
+}
+
+/// The key that DROP USER writes if a table in memory exists. The name's rows in such tables are
+/// void if they are older than its version. The key has only a hash of the name.
+pub fn last_drop(name: &str) -> Vec<u8> {
+    let mut key = Kind::LastDrop.prefix();
+    key.extend_from_slice(&Sha256::digest(name.as_bytes()));
+    key
 }
 
 /// The key that exists as long as a temporary namespace has this id, so that no other namespace

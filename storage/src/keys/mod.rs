@@ -54,6 +54,7 @@
 //! | Staged | 52 | id (u64), part (u32), piece (u32) | version, bytes of the part |
 //! | BulkAudit | 53 | section (u8), log index (u64), ordinal (u32) | JSON |
 //! | UserSettings | 54 | name | version, JSON |
+//! | LastDrop | 55 | SHA-256 of a user name (32 bytes) | version |
 //!
 //! The table id in the keys of rows, index entries, row times and changes is the table's storage
 //! id. It differs from the id of the table after a statement that has rewritten all rows.
@@ -184,6 +185,8 @@ pub enum Kind {
     BulkAudit = 53,
     /// The settings of user names, with or without an account.
     UserSettings = 54,
+    /// The last DROP USER of each name, which makes its older rows in memory void.
+    LastDrop = 55,
 }
 
 /// The kinds by their numbers. This table makes the lookup fast, because every read and write needs
@@ -200,7 +203,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 48] = [
+    pub const ALL: [Kind; 49] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -249,6 +252,7 @@ impl Kind {
         Kind::Staged,
         Kind::BulkAudit,
         Kind::UserSettings,
+        Kind::LastDrop,
     ];
 
     /// Returns the kind of a key, or `None` if it is not a key of the state database.

@@ -57,7 +57,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName | User
         | Node | NodeNonce | IndexName | Audit | Job | Sequence | SequencePosition | File
         | Grant | Type | Row | Index | UniqueIndex | RowTime | Schedule | Idempotency
-        | IdempotencyAge | Staged | BulkAudit | UserSettings | UserBytes | ByteLimit => {
+        | IdempotencyAge | Staged | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop => {
             return None;
         }
     })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use raft::apply::apply_entry;
 use sql::{Plan, Planner, Session, Uploads};
-use storage::keys::staged;
+use storage::keys::{catalog, staged};
 use storage::memory::MemoryEngine;
 use storage::{Batch, Durability, Engine, Snapshot};
 use topics::changes::upkeep;
@@ -40,6 +40,7 @@ const DEFINITIONS: &str = "
     REVOKE USAGE ON SCHEMA demo FROM PUBLIC;
     ALTER DEFAULT PRIVILEGES IN SCHEMA demo REVOKE SELECT ON TABLES FROM PUBLIC;
     CREATE POLICY known ON child TO ann USING (other IN (SELECT id FROM parent));
+    CREATE STREAM TABLE typing (room INT PRIMARY KEY) WITH (TTL_SECONDS = 5, durable = false);
     CREATE TOPIC events;
     CREATE TOPIC dead;
     ALTER TOPIC events ADD SOURCE parent ON INSERT KEY (size);
@@ -173,24 +174,28 @@ impl Database {
         grant.lease_id.clone()
     }
 
-    /// Adds a node, an idempotency key, a piece of a large transaction, a count of messages, a
-    /// session with temporary tables and a running job.
+    /// Adds a node, an idempotency key, a piece of a large transaction, a count of messages, the
+    /// last drop of a name, a session with temporary tables and a running job.
     fn records_without_statements(&mut self) {
         let register = RegisterNode {
             nonce: vec![1; 16].into(),
             requested_id: 1,
         };
-        let piece = Write {
+        let put = |key: Vec<u8>, value: Vec<u8>| Change {
+            key: key.into(),
+            after: Some(value.into()),
+            event: None,
+        };
+        let write = Write {
             delete_ranges: Vec::new(),
-            changes: vec![Change {
-                key: staged::piece(1, 0, 0).into(),
-                after: Some(vec![1].into()),
-                event: None,
-            }],
+            changes: vec![
+                put(staged::piece(1, 0, 0), vec![1]),
+                put(catalog::last_drop("carl"), Vec::new()),
+            ],
         };
         let commands = [
             CommandKind::RegisterNode(register),
-            CommandKind::Write(piece),
+            CommandKind::Write(write),
             CommandKind::CountMessages(CountMessages {
                 topic_id: 1,
                 user: "ann".to_owned(),

@@ -107,6 +107,7 @@ impl QueryEngine {
                     continue;
                 };
                 allowed.require(&table, UPDATE)?;
+                table.require_durable("FOR UPDATE and FOR SHARE")?;
                 let problem = if table.view.is_some() {
                     "cannot be applied to a view"
                 } else if relation.is_nullable {

@@ -137,6 +137,7 @@ const TABLES: Columns = &[
     ("schema_version", DataType::BigInt),
     ("created_at", DataType::Timestamp),
     ("ttl_seconds", DataType::BigInt),
+    ("durable", DataType::Boolean),
 ];
 const COLUMNS: Columns = &[
     ("namespace_id", DataType::Text),
@@ -356,6 +357,7 @@ fn tables(read: &dyn Read, catalog: &Catalog, session: &Session<'_>) -> storage:
             number(table.schema_version),
             Value::Timestamp(table.created_at),
             optional_number(table.ttl_seconds),
+            Value::Boolean(!table.is_relayed()),
         ]);
     }
     Ok(rows)

@@ -93,6 +93,7 @@ pub(super) fn schemas(
             "table_type": table.kind.as_str(),
             "access_level": access,
             "ttl_seconds": table.ttl_seconds,
+            "durable": !table.is_relayed(),
         });
         let text = |text: &str| Value::Text(text.to_owned());
         rows.rows.push(vec![

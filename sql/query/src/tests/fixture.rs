@@ -176,6 +176,7 @@ impl Database {
             kind,
             access: AccessLevel::Public,
             ttl_seconds: None,
+            relayed: false,
             schema_version: 1,
             next_column_id: 100,
             primary_key: columns

@@ -24,7 +24,8 @@ use crate::plan::transaction::locking;
 use crate::plan::writes::{delete, insert, merge, update};
 
 /// Plans the inner statement on the rows of the target user. The caller keeps their own role. Every
-/// use is audited, even if it only reads or changes nothing.
+/// use is audited, even if it only reads or changes nothing, except an INSERT into a table in
+/// memory.
 pub(in crate::plan) async fn plan(context: &Context<'_>, execute: &ExecuteAs) -> Result<Plan> {
     let inner_params = highest_param(&execute.statement)?;
     let own_params = execute.user.number().unwrap_or(0);
@@ -75,6 +76,10 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, execute: &ExecuteAs) ->
     }
     if plan.next_round.is_some() {
         // The last round records the statement.
+        return Ok(plan);
+    }
+    if plan.is_relayed() {
+        // The statement does not enter the log, and has read no rows.
         return Ok(plan);
     }
     plan.commands.push(audit(&context.session, execute, &user)?);

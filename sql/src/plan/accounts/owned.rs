@@ -27,11 +27,11 @@ use crate::plan::unchanged::{key_unchanged, rows_unchanged};
 /// `VALUE_TOO_LARGE` if a table with a route ON DELETE, or with a foreign key to a SHARED table,
 /// has more of these rows than one statement can delete.
 pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str) -> Result<()> {
-    // The plan would miss the rows of a table that is created in the meantime.
-    let tables = catalog::counter(catalog::COUNTER_TABLE);
-    draft.expect([key_unchanged(context.snapshot(), tables.into())?]);
+    expect_no_new_table(context, draft)?;
+    void_relayed(context, draft, owner)?;
     for table in context.search_tables()? {
-        if !table.record.kind.has_owner() || table.record.view.is_some() {
+        let is_stored = table.record.view.is_none() && !table.record.is_relayed();
+        if !table.record.kind.has_owner() || !is_stored {
             continue;
         }
         let rows = keys::owner_prefix(table.record.storage_id(), Some(owner));
@@ -58,6 +58,29 @@ pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str
             draft.expect([Expectation::prefix_empty(rows)]);
         }
     }
+    Ok(())
+}
+
+/// Makes the rows of `owner` in tables in memory void, if there are such tables.
+pub(in crate::plan) fn void_relayed(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    owner: &str,
+) -> Result<()> {
+    let tables = context.search_tables()?;
+    let Some(table) = tables.iter().find(|table| table.record.is_relayed()) else {
+        return expect_no_new_table(context, draft);
+    };
+    // Members with an older version do not know this kind of key, and have no such table.
+    draft.expect_unchanged(table);
+    draft.put(catalog::last_drop(owner), Vec::new());
+    Ok(())
+}
+
+/// The plan would miss the rows of a table that is created in the meantime.
+fn expect_no_new_table(context: &Context<'_>, draft: &mut Draft) -> Result<()> {
+    let tables = catalog::counter(catalog::COUNTER_TABLE);
+    draft.expect([key_unchanged(context.snapshot(), tables.into())?]);
     Ok(())
 }
 

@@ -301,6 +301,7 @@ fn purge(context: &Context<'_>, name: &str) -> Result<Plan> {
         None => None,
     };
     draft.put(keys::dropped_user(name), purges::UNFINISHED.to_vec());
+    owned::void_relayed(context, &mut draft, name)?;
     user_settings::change(context, &mut draft, name, |settings| {
         settings.max_bytes = None;
         settings.former_role = (settings.former_role).max(role.filter(|of| *of > Role::Service));

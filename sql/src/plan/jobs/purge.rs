@@ -60,7 +60,7 @@ fn erasure(kind: Kind) -> Option<Erasure> {
         // The statement itself removes these.
         User | Grant | MessageLimit | MessageCount => None,
         // These have at most the name. A lock-out and the audit log must outlive the user.
-        UserSettings | Audit | BulkAudit | Counter | LastChange => None,
+        UserSettings | Audit | BulkAudit | Counter | LastChange | LastDrop => None,
         // The parts of a transaction are removed when it commits or fails.
         Staged => None,
         // Definitions belong to no user, except those of temporary tables, which are dropped.
@@ -113,7 +113,8 @@ pub(super) fn step(
     }
     for table in context.search_tables()? {
         let own = KeyRange::prefix(&rows::owner_prefix(table.record.storage_id(), Some(user)));
-        if !table.record.kind.has_owner() || !has_keys(&**read, &own)? {
+        if !table.record.kind.has_owner() || table.record.is_relayed() || !has_keys(&**read, &own)?
+        {
             continue;
         }
         if table.record.rewrite.is_some() {
@@ -216,6 +217,7 @@ fn search(
     if result.next.is_none() {
         let now = context.session.now.to_be_bytes().to_vec();
         result.draft.put(catalog::dropped_user(user), now);
+        owned::void_relayed(context, &mut result.draft, user)?;
     }
     Ok(result)
 }

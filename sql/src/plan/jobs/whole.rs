@@ -21,6 +21,9 @@ const SMALL: ChunkSize = ChunkSize {
     bytes: ROWS_AT_ONCE_MAX_BYTES,
 };
 
+/// Names these statements in the error for a table in memory.
+pub(in crate::plan) const READS_ROWS: &str = "a change that checks or rewrites existing rows";
+
 /// The way in which a statement processes the rows of a table that is larger than [`SMALL`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::plan) enum Large {
@@ -63,6 +66,7 @@ pub(in crate::plan) fn few_rows(
     draft: &mut Draft,
     table: &Table,
 ) -> Result<Option<Vec<StoredRow>>> {
+    table.require_durable(READS_ROWS)?;
     let first = rows_from(SystemReason::Job, &*context.read, table, &[], SMALL)?;
     work::step(first.rows.len())?;
     let is_all = first.next.is_none() && expect_unchanged(context, draft, table, &first.rows)?;
@@ -78,6 +82,7 @@ pub(in crate::plan) fn rows_at_once(
     draft: &mut Draft,
     table: &Table,
 ) -> Result<Vec<StoredRow>> {
+    table.require_durable(READS_ROWS)?;
     let too_many = || {
         too_large(&format!(
             "table \"{}\" has more than {ROWS_PER_STATEMENT_MAX} rows or \

@@ -30,6 +30,7 @@ pub(in crate::plan) fn add(context: &Context<'_>, add: &AddSource) -> Result<Pla
     if table.is_temporary() {
         return Err(invalid("a temporary table cannot be the source of a topic").into());
     }
+    table.require_durable("ADD SOURCE")?;
     if position(&table, &topic, add.op).is_some() {
         let message = format!(
             "source {} ON {} of topic {} already exists",

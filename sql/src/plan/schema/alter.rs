@@ -46,7 +46,7 @@ use super::constraints::contains_null_error;
 use super::dependents::drop_readers_of_column;
 use super::expressions::compile_route_text;
 use super::{
-    column_sequences, file_indexes, foreign_keys, indexes, policies, sequences, temporary,
+    column_sequences, file_indexes, foreign_keys, indexes, policies, relayed, sequences, temporary,
 };
 use crate::plan::context::{Context, failed, invalid, no_column};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
@@ -97,6 +97,9 @@ fn plan_alter(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
 fn plan_changes(context: &Context<'_>, alter: &AlterTable, table: &Table) -> Result<Plan> {
     let implied = cascade::dropped_key(table, &alter.changes);
     let mut changes: Vec<&TableChange> = implied.iter().chain(&alter.changes).collect();
+    for change in &changes {
+        relayed::check_change(table, change)?;
+    }
     // USING reads the old row, so a column that it names is dropped after the changes of types.
     let read = cascade::read_by_using(&alter.changes);
     changes.sort_by_key(|change| match change {
@@ -200,6 +203,7 @@ fn plan_part(context: &Context<'_>, alter: &AlterTable, progress: &mut Progress)
     let Edit {
         table, mut draft, ..
     } = edit;
+    relayed::check_definition(&table)?;
     draft.require_support(&table);
     require_defaults(context, &mut draft, &table)?;
     type_users::register(context, &mut draft, &table)?;
@@ -567,6 +571,7 @@ impl Edit<'_> {
 
     /// Returns `problem` if the table has rows.
     fn expect_no_rows(&mut self, problem: Error) -> Result<()> {
+        self.table.require_durable(whole::READS_ROWS)?;
         let prefix = row_keys::table_prefix(self.table.storage_id());
         let range = storage::KeyRange::prefix(&prefix);
         let first = self

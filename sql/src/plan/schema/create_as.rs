@@ -32,6 +32,12 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, create: &CreateTableAs)
             false => Err(SqlState::DuplicateTable.failed(message).into()),
         };
     }
+    if create.table.relayed {
+        let name = &name.name;
+        let message =
+            format!("not supported: CREATE TABLE AS, because table \"{name}\" has durable = false");
+        return Err(SqlState::Unsupported.invalid(message).into());
+    }
     let engine = &context.planner.engine;
     let (read, query) = (context.for_query(), &create.query);
     let rows = engine.rows_for_table(

@@ -97,6 +97,8 @@ pub(super) fn add_foreign_key(
         true => Arc::new(Table::clone(table)),
         false => context.table(&parent)?.record,
     };
+    table.require_durable("foreign keys")?;
+    parent.require_durable("foreign keys")?;
     if parent.kind.has_owner() && !table.kind.has_owner() {
         let message = "a SHARED table cannot reference a USER table, in which every user has \
                        separate rows";

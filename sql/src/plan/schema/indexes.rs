@@ -190,6 +190,7 @@ pub(super) fn add(
     rows: Option<Vec<StoredRow>>,
     large: Large,
 ) -> Result<()> {
+    table.require_durable("indexes")?;
     if table.indexes.len() >= INDEXES_MAX {
         return Err(invalid(format!("a table can have at most {INDEXES_MAX} indexes")).into());
     }

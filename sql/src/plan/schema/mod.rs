@@ -17,6 +17,7 @@ pub(super) mod namespaces;
 pub(super) mod owner;
 pub(super) mod policies;
 pub(super) mod reindex;
+mod relayed;
 mod retype;
 pub(super) mod sequences;
 pub(super) mod tables;

@@ -16,7 +16,7 @@ use super::constraints::{self, index_name};
 use super::dependents::{drop_with_dependents, named};
 use super::edits::Edits;
 use super::foreign_keys::{add_foreign_key, referencing, wait_for_parents};
-use super::{column_sequences, expressions, indexes, likes, temporary};
+use super::{column_sequences, expressions, indexes, likes, relayed, temporary};
 use crate::plan::accounts::default_privileges;
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json, touch};
@@ -100,6 +100,7 @@ fn definition(
         kind: create.kind,
         access: default_privileges::access_level(context, create, &namespace.record)?,
         ttl_seconds: create.ttl_seconds,
+        relayed: create.relayed,
         primary_key,
         on_commit: create.on_commit,
         ..new_table(context, id, &namespace.record, &create.name.name, columns)
@@ -109,6 +110,7 @@ fn definition(
     table.key_name = constraints::key_name(&table, key_name)?;
     check_options(create, &table)?;
     add_unique_indexes(context, &mut table, create)?;
+    relayed::check_definition(&table)?;
     for column in &table.columns {
         expressions::compile_generated(context, &table, column)?;
     }
@@ -149,6 +151,7 @@ pub(super) fn new_table(
         kind: TableKind::Shared,
         access: AccessLevel::Public,
         ttl_seconds: None,
+        relayed: false,
         schema_version: 1,
         next_column_id: next_column_id(&columns),
         columns,

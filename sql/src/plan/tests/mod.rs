@@ -12,6 +12,7 @@ mod join_lookups;
 mod messages;
 mod purge;
 mod refusals;
+mod relayed;
 mod rewrites;
 mod rows;
 mod schema;

@@ -191,6 +191,7 @@ impl Planner {
         let lookups = Lookups::new(Arc::clone(read), false);
         let context = self.load_context(&lookups.state(), session);
         let table = context.table(name)?;
+        table.record.require_durable("COPY with FREEZE")?;
         let job = context.catalog().job(&**current, load.job)?;
         let job =
             job.ok_or_else(|| failed("the background job of COPY does not exist any more"))?;
@@ -228,6 +229,7 @@ impl Planner {
 fn is_empty_and_alone(context: &Context<'_>, table: &Table) -> Result<bool> {
     let is_alone = table.kind == TableKind::Shared
         && !table.is_temporary()
+        && !table.is_relayed()
         && table.routes.is_empty()
         && table.foreign_keys.is_empty()
         && table.referenced_by.is_empty()

@@ -27,6 +27,7 @@ pub(in crate::plan) fn plan(context: &Context<'_>, lock: &LockTable) -> Result<P
         let found = context.table(name)?;
         let table = &found.record;
         context.permissions().require(table, permissions::UPDATE)?;
+        table.require_durable("LOCK TABLE")?;
         let (id, owner) = (table.storage_id(), owner(table, &context.session));
         expectations.push(rows_unchanged(context.snapshot(), id, owner)?);
         if owner.is_none() {

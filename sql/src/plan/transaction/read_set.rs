@@ -46,7 +46,7 @@ impl Record {
         let reads = match Kind::of(key)? {
             Table | TableName | Row | Index | UniqueIndex => &mut self.data,
             // These never belong to the snapshot of a transaction.
-            Grant | SequencePosition => return None,
+            Grant | SequencePosition | LastDrop => return None,
             // No plan expects the settings that it has only read.
             UserSettings | ByteLimit => return None,
             Counter | Job | File | RowTime | Schedule => &mut self.others,

@@ -63,7 +63,8 @@ impl Transaction {
     }
 
     /// Moves the plans in memory to disk, so that [`Transaction::state`] has all changes. `space`
-    /// is called the first time. Blocks on the disk.
+    /// is called the first time. Blocks on the disk. Does nothing if the transaction
+    /// [inserts into a table in memory](Transaction::is_relayed).
     ///
     /// # Errors
     /// `VALUE_TOO_LARGE` beyond [`TRANSACTION_MAX_BYTES`], and those of [`SpillSpace::write`]. The
@@ -72,7 +73,7 @@ impl Transaction {
         &mut self,
         space: impl FnOnce() -> types::Result<Arc<dyn SpillSpace>>,
     ) -> Result<()> {
-        if self.expectations.is_empty() && self.commands.is_empty() {
+        if self.is_relayed() || (self.expectations.is_empty() && self.commands.is_empty()) {
             return Ok(());
         }
         let spill = match &mut self.spill {

@@ -160,7 +160,8 @@ fn check_written(bytes: usize) -> types::Result<()> {
 
 /// Returns `SQL_EXECUTION_ERROR` for a STREAM table, whose rows cannot be changed.
 pub(in crate::plan) fn check_kind(table: &Table) -> types::Result<()> {
-    if table.kind != TableKind::Stream {
+    // `RowWriter` has another error for a table in memory, whose rows cannot be deleted either.
+    if table.kind != TableKind::Stream || table.is_relayed() {
         return Ok(());
     }
     let message = format!(

@@ -67,6 +67,10 @@ async fn plan_for(
         context.require(Role::Dba, WITHOUT_MESSAGES)?;
         writer.without_messages = true;
     }
+    let is_relayed = table.record.is_relayed();
+    if is_relayed {
+        check_in_memory(context, &table.record, insert)?;
+    }
     if let Some(plan) = jobs::wait_for_rewrite(&table.record) {
         return Ok(plan);
     }
@@ -74,11 +78,14 @@ async fn plan_for(
     let returning = InsertReturning::new(context, &table.record, insert)?;
     let mut rows = source_rows(context, &writer, &table.record, insert, is_implied).await?;
     writer.generate(&mut rows)?;
+    let inserted = |values: Vec<Value>| RowChange::Insert { values };
     let changes = match &insert.on_conflict {
-        None => rows
-            .into_iter()
-            .map(|values| RowChange::Insert { values })
-            .collect(),
+        None => rows.into_iter().map(inserted).collect(),
+        Some(on_conflict) if is_relayed => {
+            // This only checks the target. The nodes drop repeated keys themselves.
+            Upsert::new(context, &writer, alias, on_conflict)?;
+            rows.into_iter().map(inserted).collect()
+        }
         Some(on_conflict) => {
             // As in PostgreSQL, rows that are skipped or replaced must satisfy the constraints too.
             writer.check_proposed(&rows)?;
@@ -101,7 +108,7 @@ async fn plan_for(
         return Ok(writer.draft.into_checks(answer));
     }
     let owner = writer.owner;
-    if insert.without_messages {
+    if insert.without_messages && !is_relayed {
         let entry = AuditEntry {
             action: WITHOUT_MESSAGES,
             target: &table.record.qualified_name(),
@@ -113,6 +120,18 @@ async fn plan_for(
     }
     let plan = writer.draft.into_plan(answer)?;
     references::enforce(context, &table.record, owner, changes, plan)
+}
+
+/// Refuses the forms of INSERT that a table in memory does not support.
+fn check_in_memory(context: &Context<'_>, table: &Table, insert: &Insert) -> types::Result<()> {
+    if context.planner.part.is_some() {
+        table.require_durable("INSERT in a statement with WITH")?;
+    }
+    // The statement writes no line to the audit log, so it must not read the rows of a user.
+    if needs_query(insert) {
+        table.require_durable("INSERT with a SELECT or subquery")?;
+    }
+    Ok(())
 }
 
 /// Returns the rows that the statement inserts, with the defaults of the other columns.

@@ -33,6 +33,7 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, truncate: &Truncate) ->
     for name in &truncate.tables {
         let found = context.table(name)?;
         require(context, &found.record)?;
+        found.record.require_durable("TRUNCATE")?;
         if let Some(plan) = jobs::wait_for_rewrite(&found.record) {
             return Ok(plan);
         }

@@ -199,7 +199,12 @@ pub(super) fn table_change(tokens: &mut Tokens<'_>) -> Result<Option<TableChange
         if !tokens.at(&Token::LParen) {
             return Err(tokens.expected("LOGGED, UNLOGGED or storage options in parentheses"));
         }
+        let at = tokens.location();
         let mut options = Options::list(tokens)?;
+        if options.take("durable").is_some() || options.take("ttl_seconds").is_some() {
+            let message = "not supported: changing TTL_SECONDS or durable; create a new table";
+            return Err(unsupported(message, at));
+        }
         options.ignore_storage();
         options.none_left("those of PostgreSQL for storage, such as fillfactor")?;
         "SET storage options"

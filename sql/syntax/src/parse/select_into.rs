@@ -36,6 +36,7 @@ pub(super) fn statement(into: &SelectInto, query: Box<Query>, at: Location) -> R
         kind: TableKind::Shared,
         access: None,
         ttl_seconds: None,
+        relayed: false,
         columns: Vec::new(),
         likes: Vec::new(),
         primary_key: None,

@@ -61,7 +61,7 @@ pub(super) fn kind_before_table(tokens: &mut Tokens<'_>) -> Option<Option<TableK
         (&["SHARED", "TABLE"], Some(TableKind::Shared)),
         (&["STREAM", "TABLE"], Some(TableKind::Stream)),
         (&["TABLE"], None),
-        // UNLOGGED has no effect, because all tables are replicated and durable.
+        // UNLOGGED has no effect. Only `durable = false` keeps rows out of the log.
         (&["UNLOGGED", "TABLE"], None),
     ]
     .into_iter()
@@ -128,6 +128,7 @@ pub(super) fn create_table(tokens: &mut Tokens<'_>, kind: Option<TableKind>) -> 
         kind,
         access: options.access,
         ttl_seconds: options.ttl_seconds,
+        relayed: options.relayed,
         columns: elements.columns,
         likes: elements.likes,
         primary_key: elements.primary_key,
@@ -442,6 +443,7 @@ struct TableOptions {
     kind: Option<TableKind>,
     access: Option<AccessLevel>,
     ttl_seconds: Option<u64>,
+    relayed: bool,
 }
 
 fn table_options(tokens: &mut Tokens<'_>) -> Result<TableOptions> {
@@ -472,15 +474,23 @@ fn table_options(tokens: &mut Tokens<'_>) -> Result<TableOptions> {
         OptionValue::Number(seconds @ 1..=TTL_MAX_SECONDS) => Ok(seconds),
         _ => Err(entry.expected(&format!("a whole number from 1 to {TTL_MAX_SECONDS}"))),
     });
+    let relayed = options.take("durable").map(|entry| match entry.boolean() {
+        Some(false) if ttl_seconds.is_none() => {
+            Err(entry.expected("true for a table whose rows do not expire; add TTL_SECONDS = …"))
+        }
+        Some(is_durable) => Ok(!is_durable),
+        None => Err(entry.expected("true or false")),
+    });
     options.ignore_storage();
     for name in WITHOUT_EFFECT {
         options.take(name);
     }
-    options.none_left("TYPE, ACCESS_LEVEL and TTL_SECONDS")?;
+    options.none_left("TYPE, ACCESS_LEVEL, TTL_SECONDS and DURABLE")?;
     Ok(TableOptions {
         kind: kind.transpose()?,
         access: access.transpose()?,
         ttl_seconds: ttl_seconds.transpose()?,
+        relayed: relayed.transpose()?.unwrap_or(false),
     })
 }
 

@@ -63,6 +63,8 @@ pub struct CreateTable {
     pub access: Option<AccessLevel>,
     /// TTL_SECONDS. Every STREAM table has it.
     pub ttl_seconds: Option<u64>,
+    /// True for `durable = false`. Such a table has a TTL.
+    pub relayed: bool,
     /// The columns, in order.
     pub columns: Vec<ColumnDefinition>,
     /// The LIKE clauses. The planner replaces them by copies of columns.

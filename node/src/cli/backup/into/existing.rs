@@ -59,6 +59,8 @@ pub struct ExistingColumn {
 #[derive(Deserialize)]
 struct Options {
     ttl_seconds: Option<u64>,
+    /// `None` if the server has only durable tables.
+    durable: Option<bool>,
 }
 
 /// A source, as `system.topics` describes it.
@@ -72,7 +74,7 @@ impl Existing {
     /// Reads the definition of a table.
     ///
     /// # Errors
-    /// [`CliError::Backup`] if it does not exist, or has no primary key.
+    /// [`CliError::Backup`] if it does not exist, has no primary key, or is in memory.
     pub async fn read(client: &Client, name: &FullName) -> Result<Existing, CliError> {
         let mut found: Vec<[String; 6]> = query(client, TABLE, names(name)).await?;
         let text = name.text();
@@ -89,6 +91,12 @@ impl Existing {
             )));
         }
         let options: Options = parsed(&options)?;
+        if options.durable == Some(false) {
+            return Err(CliError::Backup(format!(
+                "{text} has durable = false, so it would not keep the rows; restore the table with \
+                 --as"
+            )));
+        }
         let now: WallTimeUs = parsed(&now)?;
         let oldest = |ttl: u64| now.saturating_sub_unsigned(ttl.saturating_mul(1_000_000));
         let quoted = vec![Json::from(name.to_string())];

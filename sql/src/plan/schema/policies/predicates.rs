@@ -124,6 +124,7 @@ impl Names<'_> {
         if table.view.is_some() || table.is_temporary() {
             return Err(unsupported("reads a view or a temporary table"));
         }
+        table.require_durable("this subquery in a policy")?;
         if self.tables.len() > POLICY_TABLES_MAX {
             let message =
                 format!("a policy's condition can read at most {POLICY_TABLES_MAX} tables");

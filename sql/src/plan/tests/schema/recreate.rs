@@ -83,6 +83,18 @@ fn table(from: &str, to: &str) -> Selection {
 }
 
 #[test]
+fn a_table_in_memory_is_created_again_in_memory() {
+    let database = Database::with(&[
+        "CREATE NAMESPACE demo",
+        "CREATE TABLE m (id INT PRIMARY KEY, seen TIMESTAMPTZ CHECK (seen <= now()))
+            WITH (TTL_SECONDS = 5, durable = false)",
+    ]);
+    create(&database, &table("m", "again"));
+    let listed = "SELECT table_name, ttl_seconds FROM system.tables WHERE NOT durable ORDER BY 1";
+    assert_eq!(database.texts("root", listed), ["again|5", "m|5"]);
+}
+
+#[test]
 fn a_namespace_is_created_again_with_all_its_properties() {
     let database = database();
     let new = create(&database, &namespace("demo", "Copy"));

@@ -5,6 +5,7 @@ import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from itertools import count, takewhile
 from pathlib import Path
 
 ROOT = Path(__file__).parent.parent
@@ -38,6 +39,13 @@ def until(ask):
 def answers(db, **options):
     sql = "SELECT body FROM messages WHERE author = 'agent' ORDER BY body"
     return [row["body"] for row in db.sql(sql, **options)]
+
+
+def shown(tokens):
+    """Returns the text of the greatest attempt in these rows, up to the first gap."""
+    attempt = max((row["attempt"] for row in tokens), default=None)
+    texts = {row["n"]: row["text"] for row in tokens if row["attempt"] == attempt}
+    return "".join(texts[n] for n in takewhile(texts.__contains__, count()))
 
 
 def group(root, ns, name="agent"):

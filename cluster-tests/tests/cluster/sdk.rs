@@ -7,6 +7,7 @@
 
 mod behaviours;
 mod rust;
+mod streamed_kills;
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -90,8 +90,8 @@ def follower():
     return (fault("leader") + 1) % len(URLS)
 
 
-def log_in(user):
-    login = {"user": user, "password": PASSWORD}
+def log_in(user, password=PASSWORD):
+    login = {"user": user, "password": password}
     response = httpx.post(f"{URLS[0]}/v1/api/auth/login", json=login, timeout=WAIT)
     return response.json()["access_token"]
 

@@ -23,6 +23,25 @@ def test_each_commit_of_a_busy_worker_leases_its_next_message(root, alice, ns, c
     assert answers(alice) == ["1", "1", "1"]
 
 
+def test_tokens_can_go_to_an_ordinary_table(root, alice):
+    root.sql("""CREATE USER TABLE kept (question TEXT, attempt TEXT, n INT, text TEXT,
+                PRIMARY KEY (question, attempt, n))""")
+
+    def model(job):
+        yield "a"
+        until(lambda: job.query("SELECT * FROM kept WHERE question = $1", [job.key]))
+        yield "b"
+
+    def answer(job):
+        job.write(REPLY, [job.stream(model(job), "kept", question=job.key)])
+
+    alice.batch((ASK, [key]) for key in "xy")
+    root.worker("questions", "agent", answer, concurrency=1).run_until_idle()
+    rows = alice.sql("SELECT n, text FROM kept ORDER BY question, n")
+    assert [tuple(row.values()) for row in rows] == [(0, "a"), (1, "b")] * 2
+    assert answers(alice) == ["ab", "ab"]
+
+
 def test_a_failure_discards_the_writes_and_returns_the_message(root, alice, ns):
     delays = iter([True] * 4 + [False])
 

@@ -1,17 +1,17 @@
 """What a handler gets: one message, and the means to answer it."""
 
-import itertools
 import re
 from collections.abc import AsyncIterable, Mapping
-from contextlib import aclosing
+from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal
 
 from ._lease import Lease
 from ._options import check_values
+from ._sender import Sender
 from ._sql import Params, Result, statement
-from ._tokens import TokenWriter
+from ._tokens import Numbers, Target, TokenWriter
 from ._values import File, Row, Upload, decode_row
 
 _WRITE = re.compile(r"\s*(insert|update|delete|merge|publish)\b", re.IGNORECASE)
@@ -70,11 +70,12 @@ async def decode(lease: Lease) -> Message:
 class AsyncJob(Message):
     """A message that a handler is working on."""
 
-    def __init__(self, message: Message, lease: Lease) -> None:
+    def __init__(self, message: Message, lease: Lease, sender: Sender) -> None:
         super().__init__(**vars(message))
         self._message = message
         self._lease = lease
-        self._token_numbers = itertools.count()
+        self._sender = sender
+        self._token_numbers: Numbers = {}
 
     def write(
         self,
@@ -143,9 +144,9 @@ class AsyncJob(Message):
         of further `columns`. It is written as in `write`, so as the worker if the message has no
         user.
         """
-        async with aclosing(self._writer(into, question, columns, as_user)) as writer:
+        with closing(self._writer(into, question, columns, as_user)) as writer:
             async for token in tokens:
-                await writer.add(token)
+                writer.add(token)
             return await writer.finish()
 
     def _writer(
@@ -160,6 +161,5 @@ class AsyncJob(Message):
         columns = {} if columns is None else columns
         if not isinstance(columns, Mapping) or not all(isinstance(name, str) for name in columns):
             raise TypeError("columns must be a dict with a value for each name")
-        lease, user = self._lease, self._user_for(as_user)
-        table = lease.api.name(table)
-        return TokenWriter(lease, table, user, question, columns, self._token_numbers)
+        target = Target(self._lease.api.name(table), self._user_for(as_user), question, columns)
+        return self._sender.writer(self._lease, target, self._token_numbers)

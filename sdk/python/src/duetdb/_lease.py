@@ -43,7 +43,7 @@ class Lease:
         self._seconds = seconds
         self._extended_at = time.monotonic()
         # A node that hangs must not use up the lease, so leave time to try another one.
-        self._timeout = min(max(seconds / 6, 1), 10)
+        self.timeout = min(max(seconds / 6, 1), 10)
         self._handler_requests: set[asyncio.Timeout] = set()
 
     def check(self) -> None:
@@ -77,10 +77,14 @@ class Lease:
                 await asyncio.sleep(self._extended_at + self._seconds / 3 - time.monotonic())
                 await self._extend()
 
+    def fence(self) -> dict[str, str]:
+        """Returns the fields with which a request names the lease."""
+        return {"topic_id": self.message["topic_id"], "group_id": self._group, "lease_id": self.id}
+
     async def write(self, write: Statement) -> None:
         """Commits a statement that may be repeated, if the lease still lasts."""
         body = [self._own("FENCE"), write]
-        request = self.api.request(body, {}, timeout=self._timeout, is_background=True)
+        request = self.api.request(body, {}, timeout=self.timeout, is_background=True)
         try:
             await self.during_handler(lambda: self.api.transport.send(request))
         except LeaseLost:
@@ -199,6 +203,5 @@ class Lease:
         return statement(f"{verb} {topic} GROUP {group} LEASE $1", [self.id])
 
     def _request(self, route: str, fields: dict[str, Any], headers: dict[str, str]) -> Request:
-        names = {"topic_id": self.message["topic_id"], "group_id": self._group, "lease_id": self.id}
-        path, content = f"/v1/api/topics/{route}", {"json": names | fields}
-        return Request("POST", path, content, headers, timeout=self._timeout, is_background=True)
+        path, content = f"/v1/api/topics/{route}", {"json": self.fence() | fields}
+        return Request("POST", path, content, headers, timeout=self.timeout, is_background=True)

@@ -12,6 +12,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
+from contextlib import closing
 from typing import Self, TypeVar, Unpack
 
 from ._client import AsyncClient, ClientOptions, SqlOptions
@@ -114,13 +115,10 @@ class Job(Message):
         of further `columns`. It is written as in `write`, so as the worker if the message has no
         user.
         """
-        writer = self._job._writer(into, question, columns, as_user)
-        try:
+        with closing(self._job._writer(into, question, columns, as_user)) as writer:
             for token in tokens:
-                wait(writer.add(token))
+                writer.add(token)
             return wait(writer.finish())
-        finally:
-            wait(writer.aclose())
 
 
 class Worker:

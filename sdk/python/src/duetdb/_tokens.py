@@ -1,86 +1,252 @@
-"""Writes the tokens of an answer to a table while the model produces them."""
+"""Turns the tokens of an answer into rows, and keeps track of those that a node has accepted."""
 
 import asyncio
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Coroutine, Mapping
+from typing import Any, NamedTuple, TypeAlias
 
-from ._json import join_surrogates
-from ._lease import Lease
+from ._errors import Error, LeaseLost, is_transient
+from ._json import dumps, join_surrogates, utf8
+from ._lease import LOST, Lease
 from ._sql import identifier, qualified, statement
+from ._values import encode
 
-# Each write is a commit, so let some tokens gather.
-_PAUSE_SECONDS = 0.04
+#: The time in which tokens gather.
+PAUSE_SECONDS = 0.04
 # Far below the limit of a row.
 _ROW_CHARACTERS = 100_000
+# A write ends with the row that reaches one of these.
+_WRITE_ROWS = 500
+_WRITE_BYTES = 128 * 1024
+# A proxy may send each request to another node. A long answer must still reach its end.
+_REWINDS_MAX = 3
+
+#: The next `n` of a lease, by table and question.
+Numbers: TypeAlias = dict[tuple[str, str], int]
+
+
+class Target(NamedTuple):
+    """Where the rows of an answer go."""
+
+    table: str
+    user: str | None
+    question: object
+    columns: Mapping[str, object]
+
+
+class Write(NamedTuple):
+    """The rows of an answer from `start` until `end`, as an element of `writes`."""
+
+    json: bytes
+    start: int
+    end: int
+    #: True if further rows did not fit.
+    has_more: bool
 
 
 class TokenWriter:
-    """Keeps one write in flight, and puts the tokens that arrive meanwhile into the next row."""
+    """The rows of one stream. Any thread can create it, and call `add` and `close`.
+
+    The worker's sender fetches the rows with `take`. If their table is an ordinary one, the writer
+    commits them itself.
+    """
 
     def __init__(
-        self,
-        lease: Lease,
-        table: str,
-        user: str | None,
-        question: object,
-        columns: Mapping[str, object],
-        numbers: Iterator[int],
+        self, lease: Lease, target: Target, numbers: Numbers, wake: Callable[[], None]
     ) -> None:
-        self._lease = lease
-        self._user = user
-        self._question = question
-        self._further = list(columns.values())
+        self.lease = lease
+        self.table = target.table
+        #: True if each row is a commit of its own.
+        self.is_durable = False
+        self._user = target.user
+        self._wake = wake
         # The numbers belong to the lease, so that a second stream continues the first.
         self._numbers = numbers
-        names = ["question", "attempt", "n", "text", *map(identifier, columns)]
-        values = ", ".join(f"${at + 1}" for at in range(len(names)))
-        self._sql = f"""INSERT INTO {qualified(table)} ({", ".join(names)})
-                        VALUES ({values}) ON CONFLICT DO NOTHING"""
+        self._key = (target.table, encode(target.question)[0].strip('"'))
+        self._names = ["question", "attempt", *target.columns, "n", "text"]
+        self._values = [target.question, lease.id, *target.columns.values()]
+        cells = ",".join(encode(value)[0] for value in self._values)
+        self._row_head = utf8(f"[{cells},", "the question or a column")
+        head = {"table": target.table, "fence": lease.fence(), "columns": self._names}
+        if target.user is not None:
+            head["user"] = target.user
+        self._write_head = utf8(dumps(head)[:-1], "a name")
+        # The tokens that are in no row yet. Only the event loop removes some for a row.
         self._tokens: list[str] = []
-        self._unsent = ""
         # The first half of a surrogate pair, which waits for the next token.
         self._half = ""
-        self._next_write_at = 0.0
-        self._writing: asyncio.Task[None] | None = None
+        self._rows: list[tuple[int, str]] = []
+        # The number of rows that the current node has accepted, and that any node has.
+        self._sent = self._accepted = 0
+        self._rewinds = 0
+        self._has_ended = False
+        self._is_over = asyncio.Event()
+        self._error: Exception | None = None
+        self._next_commit_at = 0.0
+        # Commits rows, or repeats a write. The sender leaves the writer alone meanwhile, unless
+        # the task waits for the outcome of a write.
+        self._task: asyncio.Task[None] | None = None
+        self._outcome: asyncio.Future[Exception | None] | None = None
 
-    async def add(self, token: str) -> None:
+    def add(self, token: str) -> None:
         """Adds a token without waiting. Raises the error of an earlier write."""
         if not isinstance(token, str):
             raise TypeError(f"a token must be a str, not {type(token).__name__}")
-        token, self._half = self._half + token, ""
-        if "\ud800" <= token[-1:] <= "\udbff":
-            token, self._half = token[:-1], token[-1]
-        self._append(token)
-
-    def _append(self, token: str) -> None:
-        self._lease.check()
-        token = join_surrogates(token)
+        self.lease.check()
+        if self._error:
+            raise self._error
         self._tokens.append(token)
-        self._unsent += token
-        if self._writing and self._writing.done():
-            self._writing.result()
-            self._writing = None
-        self._writing = self._writing or asyncio.create_task(self._write())
+        # A task looks for new tokens when it ends.
+        if not self._task:
+            self._wake()
 
     async def finish(self) -> str:
-        """Waits for the last write, and returns the whole text."""
-        if self._half:
-            self._append(self._half)
-        if self._writing:
-            await self._writing
-        return "".join(self._tokens)
+        """Waits until a node has accepted the last row, and returns the whole text."""
+        self._has_ended = True
+        self._cut()
+        self._advance()
+        await self.lease.during_handler(self._is_over.wait)
+        if self._error:
+            raise self._error
+        return "".join(text for _, text in self._rows)
 
-    async def aclose(self) -> None:
-        """Stops writing."""
-        if self._writing:
-            self._writing.cancel()
-            await asyncio.gather(self._writing, return_exceptions=True)
+    def close(self) -> None:
+        """Drops the tokens that are in no row. Rows are still sent, so that `n` has no gap."""
+        self._tokens.clear()
 
-    async def _write(self) -> None:
-        lease = self._lease
-        while self._unsent:
-            await asyncio.sleep(max(0, self._next_write_at - time.monotonic()))
-            self._next_write_at = time.monotonic() + _PAUSE_SECONDS
-            text, self._unsent = self._unsent[:_ROW_CHARACTERS], self._unsent[_ROW_CHARACTERS:]
-            params = [self._question, lease.id, next(self._numbers), text, *self._further]
-            await lease.write(statement(self._sql, params, self._user))
+    @property
+    def is_due(self) -> bool:
+        """True if the sender should call `take`."""
+        if self._error or (self._task and not self._outcome):
+            return False
+        return bool(self._tokens) or self._sent < len(self._rows)
+
+    def take(self) -> Write | None:
+        """Returns the next write for the sender, which reports its outcome."""
+        if self.is_durable:
+            self._advance()
+            return None
+        self._cut()
+        rows, size = [], 0
+        for n, text in self._rows[self._sent : self._sent + _WRITE_ROWS]:
+            rows.append(b"%b%d,%b]" % (self._row_head, n, dumps(text).encode()))
+            size += len(rows[-1])
+            if size >= _WRITE_BYTES:
+                break
+        if not rows:
+            return None
+        json = b'%b,"rows":[%b]}' % (self._write_head, b",".join(rows))
+        end = self._sent + len(rows)
+        return Write(json, self._sent, end, end < len(self._rows))
+
+    def rewind(self) -> None:
+        """Sends all rows again, because the node that has accepted them may have lost them."""
+        if self._sent and not self.is_durable and self._rewinds < _REWINDS_MAX:
+            self._sent = 0
+            self._rewinds += 1
+
+    def accept(self, write: Write) -> None:
+        """Notes that a node has the rows of a write."""
+        self._accepted = max(self._accepted, write.end)
+        if write.start == self._sent:
+            self._sent = write.end
+        if self._sent == len(self._rows):
+            self._rewinds = 0
+        self._settle(None)
+
+    def refuse(self, error: Exception) -> None:
+        """Notes that a write has failed."""
+        self._settle(error)
+
+    def fall_back(self) -> None:
+        """Continues with FENCE and INSERT, from the first row that was not accepted."""
+        self.is_durable = True
+        self._settle(None)
+
+    def _settle(self, error: Exception | None) -> None:
+        if outcome := self._outcome:
+            self._outcome = None
+            if not outcome.done():
+                outcome.set_result(error)
+        elif error is None:
+            self._advance()
+        elif is_transient(error):
+            self._start(self._repeat)
+        else:
+            self._fail(error)
+
+    def _cut(self) -> None:
+        """Moves the tokens into new rows."""
+        # Another thread may append meanwhile.
+        tokens = self._tokens[:]
+        del self._tokens[: len(tokens)]
+        text, self._half = self._half + "".join(tokens), ""
+        if not text.isascii():
+            if not self._has_ended and "\ud800" <= text[-1] <= "\udbff":
+                text, self._half = text[:-1], text[-1]
+            text = join_surrogates(text)
+        for at in range(0, 0 if self._error else len(text), _ROW_CHARACTERS):
+            n = self._numbers.get(self._key, 0)
+            self._numbers[self._key] = n + 1
+            self._rows.append((n, text[at : at + _ROW_CHARACTERS]))
+
+    def _advance(self) -> None:
+        if self._task or self._error:
+            return
+        if not self.is_due:
+            if self._has_ended:
+                self._is_over.set()
+        elif self.is_durable:
+            self._start(self._commit)
+        else:
+            self._wake()
+
+    def _start(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        async def run() -> None:
+            try:
+                await work()
+            except Exception as error:
+                self._fail(error)
+            finally:
+                self._task = self._outcome = None
+            self._advance()
+
+        self._task = asyncio.create_task(run())
+
+    def _fail(self, error: Exception) -> None:
+        self._error = error
+        self._is_over.set()
+        if isinstance(error, LeaseLost):
+            self.lease.end_handler(LOST)
+        # The handler may go on with another stream, which takes the numbers of the refused rows.
+        refused = self._rows[self._accepted :]
+        is_certain = isinstance(error, Error) and not error.maybe_applied
+        if refused and is_certain and self._numbers[self._key] == refused[0][0] + len(refused):
+            self._numbers[self._key] = refused[0][0]
+
+    async def _repeat(self) -> None:
+        """Repeats a write in the sender's requests, for as long as any request of a handler."""
+
+        async def attempt() -> None:
+            self._outcome = asyncio.get_running_loop().create_future()
+            self._wake()
+            if error := await self._outcome:
+                raise error
+
+        await self.lease.during_handler(attempt)
+
+    async def _commit(self) -> None:
+        """Keeps one commit in flight. The tokens that arrive meanwhile go into the next row."""
+        names = ", ".join(map(identifier, self._names))
+        values = ", ".join(f"${at + 1}" for at in range(len(self._names)))
+        sql = f"""INSERT INTO {qualified(self.table)} ({names})
+                  VALUES ({values}) ON CONFLICT DO NOTHING"""
+        while self._tokens or self._sent < len(self._rows):
+            await asyncio.sleep(self._next_commit_at - time.monotonic())
+            self._cut()
+            if self._sent < len(self._rows):
+                self._next_commit_at = time.monotonic() + PAUSE_SECONDS
+                params = [*self._values, *self._rows[self._sent]]
+                await self.lease.write(statement(sql, params, self._user))
+                self._sent += 1
+                self._accepted = max(self._accepted, self._sent)

@@ -35,6 +35,8 @@ _TOKEN_CALL_SECONDS = 30
 _TOKEN_BACKGROUND_SECONDS = 10
 # The user of a client whose token function has no token after `forget_token`.
 _NOBODY: User = ("", "nobody")
+# The number of background requests that begin in one turn of the event loop.
+_STARTS_MAX = 2
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout)
 
 
@@ -57,6 +59,8 @@ class Request:
     needs_token: bool = True
     #: True for workers and streams, to which a failure of the token function is an outage.
     is_background: bool = False
+    #: True for the tokens of answers, which must not wait behind other requests.
+    is_urgent: bool = False
     #: The token that it was last sent with. If it begins with one, it keeps that token's user.
     bearer: Bearer | None = None
     #: Becomes true when an attempt fails that may have taken effect.
@@ -88,7 +92,11 @@ class Transport:
         self._has_reported_token = False
         # Streams and polls keep their connections, so a limit would let them block other requests.
         limits = httpx.Limits(max_connections=None, max_keepalive_connections=32)
-        self._http = httpx.AsyncClient(limits=limits, verify=ssl or True)
+        ssl = ssl or httpx.create_ssl_context()
+        self._http = httpx.AsyncClient(limits=limits, verify=ssl)
+        # A pool examines all its connections for each request, and keeps none while many are busy.
+        self._urgent_http = httpx.AsyncClient(limits=limits, verify=ssl)
+        self._starts = asyncio.Semaphore(_STARTS_MAX)
         self._nodes = Nodes(urls, self._http)
 
     @property
@@ -100,6 +108,7 @@ class Transport:
         self.credentials.close()
         self._nodes.close()
         await self._http.aclose()
+        await self._urgent_http.aclose()
 
     def check_user(self, bearer: Bearer | None) -> None:
         """Raises AuthenticationError if the client has since got the token of another user."""
@@ -112,6 +121,11 @@ class Transport:
 
     async def send(self, request: Request) -> httpx.Response:
         """Returns the first successful response, or raises the last error."""
+        if request.is_background and not request.is_urgent:
+            # A request takes many turns of the loop. If hundreds of jobs began theirs at once, each
+            # turn would be long, and the tokens of other jobs would wait for all of them.
+            async with self._starts:
+                await asyncio.sleep(0)
         retry_for = self._retry_for if request.retry_for is None else request.retry_for
         count = len(self._nodes.all)
         give_up_at: float | None = None
@@ -248,7 +262,8 @@ class Transport:
         self, node: Node, bound: httpx.Request, request: Request
     ) -> httpx.Response | Error:
         is_stream = request.stream_silence is not None
-        response = await self._http.send(bound, stream=is_stream)
+        http = self._urgent_http if request.is_urgent else self._http
+        response = await http.send(bound, stream=is_stream)
         self.has_connected = True
         if not response.is_success:
             await response.aread()

@@ -5,7 +5,7 @@ import inspect
 import logging
 import math
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any, TypedDict, TypeVar, Unpack
 
 from ._api import Api
@@ -15,6 +15,7 @@ from ._job import AsyncJob, decode
 from ._lease import LOST, Lease
 from ._options import check_options, or_default
 from ._polls import Polls
+from ._sender import Sender
 from ._signals import stop_at_signals
 from ._transport import backoff
 
@@ -99,9 +100,12 @@ class AsyncWorker:
 
         names = (self._topic, self._group)
         polls = Polls(self._api, *names, self._lease_seconds, until_idle=until_idle)
-        with stop_at_signals(stop, signals):
+        with stop_at_signals(stop, signals), closing(Sender(self._api.transport)) as sender:
             out_of_time = self._start(self._out_of_time.wait())
-            places = [self._start(self._work(polls, out_of_time)) for _ in range(self._concurrency)]
+            places = [
+                self._start(self._work(polls, sender, out_of_time))
+                for _ in range(self._concurrency)
+            ]
             working = self._start(asyncio.wait(places))
             tasks: list[asyncio.Task[Any]] = [out_of_time, self._start(self._end_grace()), *places]
             try:
@@ -135,13 +139,13 @@ class AsyncWorker:
         await asyncio.sleep(self._grace_seconds)
         self._out_of_time.set()
 
-    async def _work(self, polls: Polls, out_of_time: asyncio.Task[Any]) -> None:
+    async def _work(self, polls: Polls, sender: Sender, out_of_time: asyncio.Task[Any]) -> None:
         """Handles one message after the other."""
         try:
             while not self._stopping.is_set() and not polls.is_idle:
                 lease = await self._poll(polls)
                 while lease:
-                    following = await self._process(lease, polls, out_of_time)
+                    following = await self._process(lease, polls, sender, out_of_time)
                     polls.replace(lease, following)
                     lease = following
         except Exception as error:
@@ -165,7 +169,7 @@ class AsyncWorker:
             failures += 1
 
     async def _process(
-        self, lease: Lease, polls: Polls, out_of_time: asyncio.Task[Any]
+        self, lease: Lease, polls: Polls, sender: Sender, out_of_time: asyncio.Task[Any]
     ) -> Lease | None:
         """Runs the handler while the lease lasts, and commits or releases the message.
 
@@ -175,7 +179,7 @@ class AsyncWorker:
             await self._release(lease, RetryLater(0))
             return None
         overdue: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        handling = self._start(self._handle(lease, overdue))
+        handling = self._start(self._handle(lease, sender, overdue))
         keeping = self._start(lease.keep())
         ends: list[asyncio.Future[Any]] = [handling, overdue, out_of_time]
         reason = LOST
@@ -202,11 +206,13 @@ class AsyncWorker:
             keeping.cancel()
             lease.writes.discard()
 
-    async def _handle(self, lease: Lease, overdue: asyncio.Future[None]) -> BaseException | None:
+    async def _handle(
+        self, lease: Lease, sender: Sender, overdue: asyncio.Future[None]
+    ) -> BaseException | None:
         """Returns what the handler raises. A task that raised SystemExit would end the loop."""
         timer = None
         try:
-            job = AsyncJob(await decode(lease), lease)
+            job = AsyncJob(await decode(lease), lease, sender)
             if self._timeout_seconds < math.inf:
                 loop = asyncio.get_running_loop()
                 timer = loop.call_later(self._timeout_seconds, overdue.set_result, None)

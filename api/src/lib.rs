@@ -6,6 +6,7 @@
 //!
 //! This crate knows no sockets, HTTP libraries, SQL, Raft or storage.
 
+pub mod append;
 pub mod auth;
 pub mod backup;
 pub mod cluster;

@@ -31,6 +31,8 @@ pub const TOPICS_LATEST_OFFSETS: &str = "/v1/api/topics/latest-offsets";
 pub const TABLE_STREAM: &str = "/v1/api/tables/{table}/stream";
 /// Streams several subscriptions to tables as server-sent events.
 pub const TABLES_STREAM: &str = "/v1/api/tables/stream";
+/// Adds rows to tables in memory.
+pub const TABLE_APPEND: &str = "/v1/api/tables/append";
 /// Follows the rows of tables over a WebSocket.
 pub const SOCKET: &str = "/v1/ws";
 

@@ -216,6 +216,21 @@ impl Clock {
         self.state().advance(monotonic, applied)
     }
 
+    /// The current lease time on any node. A node that does not lead counts from `last`, as it
+    /// would after an election. So a lease does not outlast its end while no entry arrives.
+    pub fn lease_time(&self, last: LastStamped) -> LeaseTimeMs {
+        let monotonic = self.source.monotonic();
+        let mut state = self.state();
+        let known = state.advance(monotonic, last.stamps).lease_time;
+        match state.seen {
+            Some((index, at)) if index == last.index && !state.leads => {
+                let passed = monotonic.saturating_sub(at).as_millis();
+                known.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
+            }
+            _ => known,
+        }
+    }
+
     /// Sets the time of day by comparing this machine's wall clock with other voters' clocks.
     /// `others` has the difference between each voter's wall clock and this machine's monotonic
     /// time, in µs. `applied` is the wall time of the last applied entry, or 0.
@@ -414,6 +429,17 @@ mod tests {
         // A second report of the same term does not restart the clock.
         clock.lead(3, entry(8, 2_500, 0));
         assert_eq!(clock.now(stamps(500, 0)).lease_time, 2_750);
+    }
+
+    #[test]
+    fn a_follower_counts_the_lease_time_between_entries() {
+        let (machine, clock) = TestClocks::clock(10_000, 0);
+        clock.saw_applied(entry(7, 500, 0));
+        machine.set(12_000, 0);
+        assert_eq!(clock.lease_time(entry(7, 500, 0)), 2_500);
+        assert_eq!(clock.lease_time(entry(8, 2_400, 0)), 2_400);
+        clock.lead(3, entry(7, 500, 0));
+        assert_eq!(clock.lease_time(entry(7, 500, 0)), 2_500);
     }
 
     #[test]

@@ -172,6 +172,12 @@ impl Raft {
         self.replica.clock.now(self.last_stamps())
     }
 
+    /// The current lease time, which also advances between the entries on a follower.
+    pub fn lease_time(&self) -> types::ids::LeaseTimeMs {
+        let last = leadership::last_stamped(&self.replica.store);
+        self.replica.clock.lease_time(last)
+    }
+
     /// The time stamps of the last entry that this node has applied.
     pub fn last_stamps(&self) -> Stamps {
         leadership::last_stamped(&self.replica.store).stamps

@@ -109,6 +109,16 @@ impl Dispatcher {
         self.services.files.receive(user, deadline).await
     }
 
+    /// Returns the rows in memory, which other nodes pull.
+    pub(crate) fn relay(&self) -> &crate::relay::Relay {
+        self.services.live.relay()
+    }
+
+    /// Returns what the rows in the memory of this node take.
+    pub fn memory_tables(&self) -> crate::relay::Usage {
+        self.relay().usage()
+    }
+
     /// Returns the number of open subscriptions to rows.
     pub fn subscriptions(&self) -> usize {
         self.services.live.subscriptions()
@@ -208,7 +218,7 @@ impl Dispatcher {
         let tried_at = self.consensus.raft().applied();
         let is_follower = !leadership.is_leader && leadership.leader.is_some();
         let is_sql = call.operation == Sql::OPERATION;
-        let outcome = match is_follower && is_sql && Sql::needs_leader(call) {
+        let outcome = match is_follower && is_sql && self.sql().needs_leader(call) {
             true => Err(CallFailure::NotLeader),
             false => self.run(call).await,
         };

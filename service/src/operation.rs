@@ -206,7 +206,7 @@ impl ErrorShape {
             path.strip_prefix(base)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
-        if below(api::paths::SQL) {
+        if below(api::paths::SQL) || path == api::paths::TABLE_APPEND {
             ErrorShape::Sql
         } else if below("/v1/api/auth") {
             ErrorShape::Auth

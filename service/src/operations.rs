@@ -18,7 +18,9 @@ use crate::handler::{CallContext, ClientRequest, Handler, Request, Schemas, sche
 use crate::live::Follow;
 use crate::operation::Operation;
 use crate::services::Services;
-use crate::sql::{BeginLoad, BeginTransaction, Describe, HoldSession, HoldTemporary, Inspect, Sql};
+use crate::sql::{
+    Append, BeginLoad, BeginTransaction, Describe, HoldSession, HoldTemporary, Inspect, Sql,
+};
 use crate::topics::{Ack, AckAndClaim, Claim, Consume, Extend, LatestOffsets, Nack, Release};
 
 /// An operation and the function that runs it.
@@ -37,6 +39,7 @@ type Run = for<'a> fn(&'a Services, CallContext<'a>) -> BoxFuture<'a, Result<Rep
 /// All operations, in any order.
 pub static ALL: &[Entry] = &[
     entry::<Sql>(),
+    entry::<Append>(),
     entry::<Consume>(),
     internal::<Claim>(),
     internal::<Release>(),

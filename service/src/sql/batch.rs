@@ -31,6 +31,8 @@ pub struct StatementBatch<'a> {
     pub(super) request: &'a BoundStatement,
     pub(super) running: &'a Running,
     pub(super) state: &'a mut RequestState,
+    /// True if this follower runs the statements, which insert into tables in memory.
+    pub(super) stays_here: bool,
     /// Read index of the request. It is taken when it is first needed.
     fresh_from: Option<LogIndex>,
     results: Vec<Fragment>,
@@ -68,6 +70,7 @@ impl<'a> StatementBatch<'a> {
             request,
             running,
             state,
+            stays_here: false,
             fresh_from: None,
             results: Vec::with_capacity(statements.len()),
             rows: None,
@@ -318,13 +321,17 @@ impl<'a> StatementBatch<'a> {
     /// Returns a snapshot with the freshness that the request requires. It includes everything that
     /// this batch has committed.
     pub(super) async fn view(&mut self) -> Result<View> {
-        let consensus = &self.service.consensus;
+        let (consensus, wanted) = (&self.service.consensus, self.wanted_index().await?);
+        consensus.view_at(wanted, self.call.deadline).await
+    }
+
+    /// Returns the log index that [`StatementBatch::view`] includes at least.
+    pub(super) async fn wanted_index(&mut self) -> Result<LogIndex> {
         let wanted = match self.call.consistency {
             api::headers::Consistency::Local => 0,
             api::headers::Consistency::Linearizable => self.fresh_from().await?,
         };
-        let wanted = wanted.max(self.call.min_index).max(self.index());
-        consensus.view_at(wanted, self.call.deadline).await
+        Ok(wanted.max(self.call.min_index).max(self.index()))
     }
 
     /// Returns the read index of this request, which is taken once.

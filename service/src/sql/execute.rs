@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use api::workers::{SqlBody, SqlReply};
 use serde::Deserialize;
+use sql::names::QualifiedName;
 use sql::{Parsed, Statement, Uploads};
+use types::limits::NAME_MAX_BYTES;
 use types::{ErrorCode, Result, SqlState};
 
 use super::batch::StatementBatch;
@@ -83,30 +85,75 @@ const WRITES: [&str; 3] = ["INSERT", "UPDATE", "DELETE"];
 
 impl Sql {
     /// Returns true if certainly only the leader can run the statements of the call. This is much
-    /// faster than parsing them.
-    pub fn needs_leader(call: &Call) -> bool {
+    /// faster than parsing them. `is_in_memory` gets the table of an INSERT, and the namespace of
+    /// the request.
+    fn needs_leader(
+        call: &Call,
+        is_in_memory: impl FnOnce(&QualifiedName, Option<&str>) -> bool,
+    ) -> bool {
         #[derive(Deserialize)]
         struct Text<'a> {
             #[serde(borrow)]
             sql: Cow<'a, str>,
+            namespace_id: Option<Cow<'a, str>>,
         }
 
         if call.session.transaction.is_some() {
             return true;
         }
-        let text = match &call.statement {
-            Some(statement) => Cow::Borrowed(statement.text.as_str()),
+        let (text, namespace) = match &call.statement {
+            Some(statement) => {
+                let namespace = statement.namespace.as_deref().map(Cow::Borrowed);
+                (Cow::Borrowed(statement.text.as_str()), namespace)
+            }
             None => match call.json() {
-                Ok(Text { sql }) => sql,
+                Ok(Text { sql, namespace_id }) => (sql, namespace_id),
                 Err(_) => return false,
             },
         };
         let word = text.split_whitespace().next().unwrap_or_default();
         WRITES.iter().any(|write| write.eq_ignore_ascii_case(word))
+            && !inserted_table(&text).is_some_and(|name| is_in_memory(&name, namespace.as_deref()))
     }
 }
 
+/// Returns the table if the text begins with INSERT INTO. This only selects the node that parses
+/// the text, so it may miss unusual spellings.
+fn inserted_table(text: &str) -> Option<QualifiedName> {
+    let mut rest = &text[..text.floor_char_boundary(4 * NAME_MAX_BYTES)];
+    if take_name(&mut rest)? != "insert" || take_name(&mut rest)? != "into" {
+        return None;
+    }
+    let first = take_name(&mut rest)?;
+    let (namespace, name) = match rest.trim_start().strip_prefix('.') {
+        Some(mut rest) => (Some(first), take_name(&mut rest)?),
+        None => (None, first),
+    };
+    Some(QualifiedName { namespace, name })
+}
+
+/// Removes the first word or quoted name from the text, and returns it folded.
+fn take_name(text: &mut &str) -> Option<String> {
+    let all = text.trim_start();
+    if let Some(quoted) = all.strip_prefix('"') {
+        let (name, rest) = quoted.split_once('"')?;
+        *text = rest;
+        return Some(name.to_owned());
+    }
+    let (name, rest) = all.split_at(all.find(|c: char| !c.is_alphanumeric() && c != '_')?);
+    *text = rest;
+    Some(name.to_ascii_lowercase())
+}
+
 impl SqlService {
+    /// Returns true if a follower can forward the call without parsing its statements.
+    pub(crate) fn needs_leader(&self, call: &Call) -> bool {
+        Sql::needs_leader(call, |table, namespace| {
+            let state = self.consensus.local_view().state;
+            self.is_in_memory(&*state, table, (call, namespace))
+        })
+    }
+
     /// Returns the files that the request contains.
     ///
     /// # Errors
@@ -181,14 +228,15 @@ impl SqlService {
         // Another node forwards a read only together with writes, and then the read must see the
         // leader's state.
         let needs_leader = !reads || call.forwarded || call.session.transaction.is_some();
-        if needs_leader && !self.consensus.raft().leadership().is_leader {
+        let stays_here = needs_leader && !self.consensus.raft().leadership().is_leader;
+        if stays_here && !self.follower_relays(&statements, request, call) {
             return Err(CallFailure::NotLeader);
         }
         let now = self.consensus.raft().now().wall_time;
         let running = self.activity.begin(call, request, &statements, now)?;
-        StatementBatch::new(self, call, &statements, request, &running, &mut state)
-            .run()
-            .await
+        let mut batch = StatementBatch::new(self, call, &statements, request, &running, &mut state);
+        batch.stays_here = stays_here;
+        batch.run().await
     }
 }
 
@@ -229,14 +277,23 @@ mod tests {
             ),
             (r#"{"sql":"DELETE FROM t; SELECT 1"}"#, true),
             (r#"{"sql":"SELECT 'INSERT INTO t'"}"#, false),
+            (r#"{"sql":"INSERT INTO A . \"Mem\"(n) VALUES (1)"}"#, false),
+            (r#"{"sql":"INSERT INTO a.Mem VALUES (1)"}"#, true),
+            (
+                r#"{"sql":"INSERT INTO \"Mem\" ","namespace_id":"a"}"#,
+                false,
+            ),
             (r#"{"sql":""}"#, false),
             (r#"{"sql":7}"#, false),
             ("INSERT", false),
         ] {
             let mut call = Call::new(Sql::OPERATION, Bytes::from_static(body.as_bytes()));
-            assert_eq!(Sql::needs_leader(&call), expected, "{body}");
+            let is_in_memory = |table: &QualifiedName, namespace: Option<&str>| {
+                table.namespace.as_deref().or(namespace) == Some("a") && table.name == "Mem"
+            };
+            assert_eq!(Sql::needs_leader(&call, is_in_memory), expected, "{body}");
             call.session.transaction = Some("t".to_owned());
-            assert!(Sql::needs_leader(&call), "{body}");
+            assert!(Sql::needs_leader(&call, is_in_memory), "{body}");
         }
     }
 }

@@ -6,8 +6,11 @@
 //! statements run on their own threads (`evaluate.rs`, `threads.rs`). A large result can be sent
 //! while its query runs (`streamed.rs`). In all these cases, `planning.rs` checks the client's
 //! account and passes the statement to the planner.
+//!
+//! INSERTs into tables in memory bypass the log, and need no leader (`relayed.rs`, `append.rs`).
 
 mod activity;
+mod append;
 mod batch;
 mod consume;
 mod describe;
@@ -19,6 +22,7 @@ mod lock_outs;
 mod locks;
 mod open;
 mod planning;
+mod relayed;
 mod stored_answers;
 mod streamed;
 mod temporary;
@@ -51,6 +55,7 @@ use super::jobs::JobService;
 use super::topics::TopicService;
 use crate::counters::Metrics;
 
+pub use self::append::Append;
 pub use self::describe::{Describe, DescribeRequest, Described};
 pub use self::execute::Sql;
 pub use self::hold_temporary::{HoldTemporary, HoldTemporaryRequest, TemporaryHeld};

@@ -3,7 +3,9 @@
 mod background;
 pub(super) mod changes;
 pub(super) mod contention;
+mod idempotency;
 mod prediction;
+mod relayed;
 mod rounds;
 pub(super) mod spills;
 mod transaction;
@@ -13,17 +15,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use raft::apply::idempotency;
-use sha2::{Digest, Sha256};
 use sql::statement::Isolation;
-use sql::{Answer, RowLock, Spill, Statement};
+use sql::{RowLock, Spill, Statement};
 use storage::Snapshot;
-use types::command::{
-    Change, Command, CommandKind, EXPECTS_VALUES, Envelope, Expectation, Idempotency,
-};
+use types::command::{Change, Command, CommandKind, EXPECTS_VALUES, Envelope, Expectation};
 use types::ids::{JobId, LogIndex, TableId, Term};
-use types::limits::{IDEMPOTENCY_ANSWER_FREE_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES, REPLAN_MAX};
-use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection, Replayed};
+use types::limits::REPLAN_MAX;
+use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection};
 use types::{Error, ErrorCode, Result};
 
 use self::changes::UnitChanges;
@@ -150,7 +148,8 @@ impl Planned {
     /// Returns true if the results count only when apply has accepted one small envelope.
     fn is_plain_write(&self) -> bool {
         let waits = self.job.or(self.waits_for).is_some() || self.needs_lock.is_some();
-        !self.commands.is_empty() && self.spill.is_none() && !waits
+        let relays = self.commands.iter().any(Command::is_relay);
+        !self.commands.is_empty() && self.spill.is_none() && !waits && !relays
     }
 }
 
@@ -167,9 +166,6 @@ enum Attempt {
     Contended { key: Bytes },
 }
 
-/// Separates the stored results of a unit. JSON text never contains it.
-const SEPARATOR: char = '\u{1e}';
-
 impl StatementBatch<'_> {
     /// Commits a unit. The receipt is in its last result. An error names its statement.
     ///
@@ -179,6 +175,9 @@ impl StatementBatch<'_> {
         &mut self,
         unit: &Unit<'_>,
     ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
+        if self.stays_here {
+            return Box::pin(self.relay_on_follower(unit)).await;
+        }
         let service = self.service;
         let mut turn = None;
         let mut conflicts = 0;
@@ -254,6 +253,9 @@ impl StatementBatch<'_> {
         if waited.map_err(|e| at_end(e.into()))? {
             return Ok(Attempt::Outdated);
         }
+        if self.is_for_memory(unit, &view, &planned) {
+            return Box::pin(self.relay_on_leader(unit, (&view, term), planned)).await;
+        }
         // An error, or a result without changes, must reflect every write that was acknowledged
         // before the request arrived. If the snapshot is older, plan again.
         let proposes = planned.as_ref().is_ok_and(Planned::has_commands);
@@ -282,6 +284,19 @@ impl StatementBatch<'_> {
         let proposed = self.propose(&mut planned, (term, last), turn).await;
         let (index, outcome) = proposed.map_err(at_end)?;
         drop(in_flight);
+        self.concluded(unit, planned, (index, outcome), turn).await
+    }
+
+    /// Returns the result of an attempt whose envelope has had this outcome at this log index.
+    async fn concluded(
+        &mut self,
+        unit: &Unit<'_>,
+        planned: Planned,
+        (index, outcome): (LogIndex, Outcome),
+        turn: &mut Option<Turn<'_>>,
+    ) -> Result<Attempt, (usize, CallFailure)> {
+        let (service, last) = (self.service, unit.last());
+        let at_end = |failure: CallFailure| (last, failure);
         let fragments = match outcome {
             Outcome::Applied(applied) => {
                 // Release the turn: writers that wait for the same contended key need not wait for
@@ -622,90 +637,6 @@ impl StatementBatch<'_> {
             idempotency,
             staged: None,
         })
-    }
-
-    /// Returns true if the result must be stored even if there is nothing to commit. Otherwise a
-    /// retry with the same idempotency key could change something later. Reads are not stored.
-    fn is_remembered(&self, unit: &Unit<'_>) -> bool {
-        self.call.idempotency_key.is_some() && !unit.statements.iter().all(Statement::is_read)
-    }
-
-    pub(super) fn idempotency(&self, results: &[String], last: usize) -> Option<Idempotency> {
-        let key = self.call.idempotency_key.clone()?;
-        let answer = results.join(&SEPARATOR.to_string());
-        let fits = self.may_store(answer.len());
-        Some(Idempotency {
-            key,
-            ordinal: u32::try_from(last).unwrap_or(u32::MAX),
-            request_hash: self.request_hash(),
-            answer: if fits { answer.into() } else { Bytes::new() },
-        })
-    }
-
-    /// Returns true if a response of this size can be stored with its idempotency key.
-    fn may_store(&self, bytes: usize) -> bool {
-        let (service, Some(caller)) = (self.service, &self.call.caller) else {
-            return false;
-        };
-        if bytes <= IDEMPOTENCY_ANSWER_FREE_BYTES || bytes > IDEMPOTENCY_ANSWER_MAX_BYTES {
-            return bytes <= IDEMPOTENCY_ANSWER_MAX_BYTES;
-        }
-        let (view, now) = (
-            service.consensus.local_view(),
-            service.consensus.raft().now(),
-        );
-        let limit = service.catalog.max_bytes(&*view.state, &caller.user);
-        let limit = service.consensus.stored(limit).ok().flatten();
-        limit.is_none_or(|max| {
-            (service.stored_answers).take(&caller.user, bytes, max, now.wall_time)
-        })
-    }
-
-    /// Returns a hash that distinguishes requests with the same idempotency key.
-    fn request_hash(&self) -> Bytes {
-        // The hash is stored, and is so fast that a password could be guessed from it.
-        let mut hash = match self.request.without_passwords(self.statements) {
-            Some(rest) => Sha256::new_with_prefix(rest),
-            None => Sha256::new_with_prefix(self.call.encoded_body()),
-        };
-        if let Some(uploads) = &self.state.uploads {
-            hash.update(uploads.content());
-        }
-        Bytes::copy_from_slice(&hash.finalize())
-    }
-
-    /// Returns the first response if this request was committed before.
-    fn replay(&self, view: &View, last: usize, statements: usize) -> Result<Option<Vec<Fragment>>> {
-        let Some(key) = &self.call.idempotency_key else {
-            return Ok(None);
-        };
-        let service = self.service;
-        let ordinal = u32::try_from(last).unwrap_or(u32::MAX);
-        let now = service.consensus.raft().now();
-        let caller = self.caller()?;
-        let found = idempotency::lookup(&*view.state, &caller.user, key, ordinal, now);
-        let Some(record) = service.consensus.stored(found)? else {
-            return Ok(None);
-        };
-        service.accounts.check_own(&*view.state, caller, &record)?;
-        match record.answer_to(&self.request_hash()) {
-            Outcome::Replayed(replayed) => self.replayed(&replayed, statements).map(Some),
-            _ => Err(key_reused()),
-        }
-    }
-
-    /// Returns the stored results. If they were too large to be stored, each statement gets a
-    /// result that says so.
-    fn replayed(&self, replayed: &Replayed, statements: usize) -> Result<Vec<Fragment>> {
-        let stored = String::from_utf8(replayed.answer.to_vec()).unwrap_or_default();
-        let results = if stored.is_empty() {
-            let answer = Answer::done("Already done; the result was too large to be stored");
-            let result = render::result(&answer, "DONE", &self.caller()?.user, self.room())?;
-            vec![result + render::RESULT_LOST; statements]
-        } else {
-            stored.split(SEPARATOR).map(str::to_owned).collect()
-        };
-        self.fragments(results, replayed.index, &replayed.messages)
     }
 
     /// Returns the results of a committed unit. The last one has the receipt.

@@ -204,7 +204,7 @@ impl StatementBatch<'_> {
     }
 
     /// Returns true if all conditions hold in a state. Many are checked on a thread of their own.
-    async fn all_hold(&self, view: &View, conditions: Vec<Expectation>) -> Result<bool> {
+    pub(super) async fn all_hold(&self, view: &View, conditions: Vec<Expectation>) -> Result<bool> {
         let keys: u64 = conditions.iter().map(|condition| condition.count + 1).sum();
         let (service, state) = (self.service, Arc::clone(&view.state));
         let check = async move { all_hold(&*state, &conditions) };

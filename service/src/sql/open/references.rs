@@ -10,7 +10,7 @@ use super::OpenTransaction;
 use crate::sql::batch::StatementBatch;
 
 /// See [`sql::CheckedReferences::violations`].
-type Violations = BTreeMap<Bytes, Error>;
+pub(super) type Violations = BTreeMap<Bytes, Error>;
 
 impl StatementBatch<'_> {
     /// Checks the references that are due. At the end of the transaction, all of them are due, and

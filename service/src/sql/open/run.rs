@@ -8,12 +8,13 @@ use raft::apply::idempotency::{self, StoredAnswer};
 use sql::statement::Consume;
 use sql::{Answer, Round, Statement};
 use storage::keys::Kind;
-use types::command::{AuditSection, CommandKind, Envelope, Idempotency};
+use types::command::{AuditSection, Command, CommandKind, Envelope, Expectation, Idempotency};
 use types::ids::{LogIndex, Term};
 use types::limits::DEADLINE_MAX_MS;
 use types::outcome::{AppendedRange, Outcome, Rejection};
 use types::{Error, ErrorCode, Result, SqlState};
 
+use super::references::Violations;
 use super::{Held, OpenTransaction, not_open};
 use crate::call::CallFailure;
 use crate::consensus::{View, too_late};
@@ -219,7 +220,17 @@ impl StatementBatch<'_> {
         let current = service.consensus.local_view();
         let session = self.session_in(open, &current)?;
         open.grants.update(Arc::clone(&current.state));
-        let is_audited = self.audit_in(at, (&session, &current), open.term).await?;
+        // An INSERT into a table in memory writes no line, but needs the same rights.
+        let names = (self.call, session.namespace.as_deref());
+        let is_relayed = matches!(statement, Statement::ExecuteAs(_))
+            && service.only_relays(&*open.state(), &self.statements[at..=at], names);
+        let is_audited = match is_relayed {
+            true => {
+                let line = session.audit(&*current.state, statement, self.params(at));
+                service.checked(line).map(|_| false)?
+            }
+            false => self.audit_in(at, (&session, &current), open.term).await?,
+        };
         let evaluated = self.evaluate_current(at, open, session, (is_first, is_latest));
         let mut evaluated = evaluated.await?;
         if let Some(first) = evaluated.plan.next_round.take() {
@@ -356,6 +367,10 @@ impl StatementBatch<'_> {
         }
         expectations.extend(reads);
         expectations.extend(grants.expectations());
+        if commands.iter().any(Command::is_relay) {
+            service.open.remove(&id);
+            return self.relay_open(expectations, commands, (index, term)).await;
+        }
         let envelope = Envelope {
             staged: None,
             request_id: Bytes::copy_from_slice(&self.call.request),
@@ -412,6 +427,16 @@ impl StatementBatch<'_> {
                 return Err(too_late(message).maybe_applied().into());
             }
         };
+        self.ended(outcome, (loads, term), violations).await
+    }
+
+    /// Returns the result of COMMIT. `loads` remove the rows that were written ahead of it.
+    async fn ended(
+        &self,
+        outcome: Outcome,
+        (loads, term): (Vec<Command>, Term),
+        violations: Violations,
+    ) -> Result<Fragment, CallFailure> {
         match outcome {
             Outcome::Applied(applied) => self.committed(applied.index, &appended(&applied.results)),
             Outcome::Replayed(replayed) => self.committed(replayed.index, &replayed.messages),
@@ -430,6 +455,25 @@ impl StatementBatch<'_> {
                 })
             }
         }
+    }
+
+    /// Commits a transaction that has inserted into tables in memory, and has seen the state at
+    /// `index`. No record of it remains, so its COMMIT cannot be repeated.
+    async fn relay_open(
+        &self,
+        expectations: Vec<Expectation>,
+        commands: Vec<Command>,
+        (index, term): (LogIndex, Term),
+    ) -> Result<Fragment, CallFailure> {
+        let latest = self.latest(term).await?;
+        let holds = self.all_hold(&latest, expectations).await?;
+        let rows = self.service.relay_check().rows(commands);
+        let rows = rows.map_err(|(_, error)| error)?;
+        if !holds {
+            return Err(conflict(&[]));
+        }
+        self.service.planning.relay().insert(index, rows);
+        self.committed(latest.index, &[])
     }
 
     /// Rolls the transaction back for a COMMIT, whose result says so.

@@ -82,7 +82,8 @@ impl<'a> StatementBatch<'a> {
     /// Returns the state and the session with which the first statement will run.
     async fn first_state(&mut self) -> Result<(View, StatementSession), CallFailure> {
         let consensus = &self.service.consensus;
-        let current = match self.open.is_none() && self.statements.iter().all(Statement::is_read) {
+        let reads = self.open.is_none() && self.statements.iter().all(Statement::is_read);
+        let current = match reads || self.stays_here {
             true => self.view().await?,
             false => consensus.planning_view_for(self.call).await?.0,
         };

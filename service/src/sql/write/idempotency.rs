@@ -1,0 +1,116 @@
+//! Stores the results of a unit under the request's idempotency key, and finds them again.
+
+use bytes::Bytes;
+use raft::apply::idempotency;
+use sha2::{Digest, Sha256};
+use sql::{Answer, Statement};
+use types::Result;
+use types::command::Idempotency;
+use types::limits::{IDEMPOTENCY_ANSWER_FREE_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES};
+use types::outcome::{Outcome, Replayed};
+
+use super::Unit;
+use crate::call::key_reused;
+use crate::consensus::View;
+use crate::sql::Fragment;
+use crate::sql::batch::StatementBatch;
+use crate::sql::values::render;
+
+/// Separates the stored results of a unit. JSON text never contains it.
+const SEPARATOR: char = '\u{1e}';
+
+impl StatementBatch<'_> {
+    /// Returns true if the result must be stored even if there is nothing to commit. Otherwise a
+    /// retry with the same idempotency key could change something later. Reads are not stored.
+    pub(super) fn is_remembered(&self, unit: &Unit<'_>) -> bool {
+        self.call.idempotency_key.is_some() && !unit.statements.iter().all(Statement::is_read)
+    }
+
+    pub(in crate::sql) fn idempotency(
+        &self,
+        results: &[String],
+        last: usize,
+    ) -> Option<Idempotency> {
+        let key = self.call.idempotency_key.clone()?;
+        let answer = results.join(&SEPARATOR.to_string());
+        let fits = self.may_store(answer.len());
+        Some(Idempotency {
+            key,
+            ordinal: u32::try_from(last).unwrap_or(u32::MAX),
+            request_hash: self.request_hash(),
+            answer: if fits { answer.into() } else { Bytes::new() },
+        })
+    }
+
+    /// Returns true if a response of this size can be stored with its idempotency key.
+    fn may_store(&self, bytes: usize) -> bool {
+        let (service, Some(caller)) = (self.service, &self.call.caller) else {
+            return false;
+        };
+        if bytes <= IDEMPOTENCY_ANSWER_FREE_BYTES || bytes > IDEMPOTENCY_ANSWER_MAX_BYTES {
+            return bytes <= IDEMPOTENCY_ANSWER_MAX_BYTES;
+        }
+        let (view, now) = (
+            service.consensus.local_view(),
+            service.consensus.raft().now(),
+        );
+        let limit = service.catalog.max_bytes(&*view.state, &caller.user);
+        match service.consensus.stored(limit) {
+            Ok(None) => true,
+            Ok(Some(max)) => (service.stored_answers).take(&caller.user, bytes, max, now.wall_time),
+            Err(_) => false,
+        }
+    }
+
+    /// Returns a hash that distinguishes requests with the same idempotency key.
+    fn request_hash(&self) -> Bytes {
+        // The hash is stored, and is so fast that a password could be guessed from it.
+        let mut hash = match self.request.without_passwords(self.statements) {
+            Some(rest) => Sha256::new_with_prefix(rest),
+            None => Sha256::new_with_prefix(self.call.encoded_body()),
+        };
+        if let Some(uploads) = &self.state.uploads {
+            hash.update(uploads.content());
+        }
+        Bytes::copy_from_slice(&hash.finalize())
+    }
+
+    /// Returns the first response if this request was committed before.
+    pub(super) fn replay(
+        &self,
+        view: &View,
+        last: usize,
+        statements: usize,
+    ) -> Result<Option<Vec<Fragment>>> {
+        let Some(key) = &self.call.idempotency_key else {
+            return Ok(None);
+        };
+        let service = self.service;
+        let ordinal = u32::try_from(last).unwrap_or(u32::MAX);
+        let now = service.consensus.raft().now();
+        let caller = self.caller()?;
+        let found = idempotency::lookup(&*view.state, &caller.user, key, ordinal, now);
+        let Some(record) = service.consensus.stored(found)? else {
+            return Ok(None);
+        };
+        service.accounts.check_own(&*view.state, caller, &record)?;
+        match record.answer_to(&self.request_hash()) {
+            Outcome::Replayed(replayed) => self.replayed(&replayed, statements).map(Some),
+            _ => Err(key_reused()),
+        }
+    }
+
+    /// Returns the stored results. If they were too large to be stored, each statement gets a
+    /// result that says so.
+    pub(super) fn replayed(&self, replayed: &Replayed, statements: usize) -> Result<Vec<Fragment>> {
+        let stored = String::from_utf8(replayed.answer.to_vec()).unwrap_or_default();
+        let results = if stored.is_empty() {
+            let answer = Answer::done("Already done; the result was too large to be stored");
+            let result = render::result(&answer, "DONE", &self.caller()?.user, self.room())?;
+            vec![result + render::RESULT_LOST; statements]
+        } else {
+            stored.split(SEPARATOR).map(str::to_owned).collect()
+        };
+        self.fragments(results, replayed.index, &replayed.messages)
+    }
+}

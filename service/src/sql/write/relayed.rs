@@ -1,0 +1,94 @@
+//! Units that insert into tables in memory. Their plans go to this node's memory instead of the
+//! log. They store nothing for an idempotency key.
+
+use types::Result;
+use types::command::Command;
+use types::ids::Term;
+
+use super::{Attempt, Planned, Unit, Unplanned};
+use crate::call::CallFailure;
+use crate::consensus::View;
+use crate::sql::Fragment;
+use crate::sql::batch::StatementBatch;
+
+impl StatementBatch<'_> {
+    /// Returns true if the plan has rows for a table in memory. Also returns true for INSERTs into
+    /// such tables that have failed, so that they write nothing to the log.
+    pub(super) fn is_for_memory(
+        &self,
+        unit: &Unit<'_>,
+        view: &View,
+        planned: &Result<Planned, Unplanned>,
+    ) -> bool {
+        match planned {
+            Ok(planned) => planned.commands.iter().any(Command::is_relay),
+            Err(_) => self.only_relays(unit, view),
+        }
+    }
+
+    fn only_relays(&self, unit: &Unit<'_>, view: &View) -> bool {
+        let names = (self.call, self.state.namespace.as_deref());
+        self.service
+            .only_relays(&*view.state, unit.statements, names)
+    }
+
+    /// Plans and inserts the rows of a unit on a follower.
+    pub(super) async fn relay_on_follower(
+        &mut self,
+        unit: &Unit<'_>,
+    ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
+        let view = self.view().await;
+        let view = view.map_err(|error| (unit.first, error.into()))?;
+        // The tables may have been replaced since this node decided to keep the request.
+        if !self.only_relays(unit, &view) {
+            return Err((unit.first, CallFailure::NotLeader));
+        }
+        match self.plan(&view, unit).await {
+            Ok(planned) if planned.waits_for.is_some() => Err((unit.first, CallFailure::NotLeader)),
+            planned => self.relay(unit, &view, planned),
+        }
+    }
+
+    /// Inserts the rows that the leader has planned, if the snapshot is recent enough.
+    pub(super) async fn relay_on_leader(
+        &mut self,
+        unit: &Unit<'_>,
+        (view, term): (&View, Term),
+        mut planned: Result<Planned, Unplanned>,
+    ) -> Result<Attempt, (usize, CallFailure)> {
+        let at_end = |error: types::Error| (unit.last(), CallFailure::from(error));
+        if view.index < self.wanted_index().await.map_err(at_end)? {
+            self.view().await.map_err(at_end)?;
+            return Ok(Attempt::Outdated);
+        }
+        let audits = match &mut planned {
+            Ok(Planned { audits, .. }) | Err(Unplanned { audits, .. }) => std::mem::take(audits),
+        };
+        // Other statements may show the rows of another user.
+        if !audits.is_empty() && !self.only_relays(unit, view) {
+            let audited = self.audit(audits, term).await;
+            audited.map_err(|failure| (unit.last(), failure))?;
+        }
+        self.relay(unit, view, planned).map(Attempt::Done)
+    }
+
+    /// Checks the commands of a unit that was planned on `view`, and inserts its rows.
+    fn relay(
+        &self,
+        unit: &Unit<'_>,
+        view: &View,
+        planned: Result<Planned, Unplanned>,
+    ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
+        let (service, last) = (self.service, unit.last());
+        let mut planned = planned.map_err(|failed| (failed.at, failed.error.into()))?;
+        let commands = std::mem::take(&mut planned.commands);
+        let rows = service.relay_check().rows(commands);
+        let rows = rows.map_err(|(command, error)| {
+            let at = unit.first + planned.statement_of(command);
+            (at.min(last), error.into())
+        })?;
+        service.planning.relay().insert(view.index, rows);
+        let fragments = self.fragments(planned.results, view.index, &[]);
+        fragments.map_err(|error| (last, error.into()))
+    }
+}

@@ -22,6 +22,8 @@ const ROUNDS_MAX: u64 = 100;
 const GIB_MAX: u64 = 1_000;
 /// Largest table on which an index is built, in millions of rows.
 const ROWS_MILLIONS_MAX: u64 = 1_000;
+/// Largest number of tokens of an answer.
+const TOKENS_MAX: u64 = 2_500;
 /// The server's limit for the messages of one response.
 const LIMIT_MAX: u64 = 10_000;
 /// Separates the workloads that follow `cluster … --`.
@@ -82,7 +84,7 @@ pub enum Command {
     /// Start three nodes on this machine, run workloads against them, and stop them
     Cluster(ClusterArgs),
     /// Compare Duet with other systems, three nodes of each on this machine, and write a page
-    Compare(CompareArgs),
+    Compare(Box<CompareArgs>),
     /// Return the same row for every request; `compare` starts this in a process of its own
     #[command(hide = true)]
     Handler(HandlerArgs),
@@ -190,8 +192,8 @@ pub struct CompareArgs {
     /// Path of pgmq.sql, from PGMQ's package for Python; without it, jobs leave out PGMQ
     #[arg(long, value_name = "PATH")]
     pub pgmq: Option<PathBuf>,
-    /// Directory for comparison.md, performance.json and performance.svg. The table between the
-    /// performance markers of ../README.md is updated too, if there are any
+    /// Directory for answers.json, comparison.md, performance.json and performance.svg. The tables
+    /// between the markers of performance.md and ../README.md are updated too, if there are any
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
     /// Directory for the servers' data; it must be on a disk, because fsync costs nothing in memory
@@ -213,12 +215,37 @@ pub struct CompareArgs {
     #[arg(long, default_value_t = 1,
           value_parser = RangedU64ValueParser::<u32>::new().range(1..=ROWS_MILLIONS_MAX))]
     pub rows_millions: u32,
-    /// Number of times to start and measure each system; results are medians
+    /// Number of times to start and measure each system, except for `answers`; results are medians
     #[arg(long, default_value_t = 3,
           value_parser = RangedU64ValueParser::<u32>::new().range(1..=ROUNDS_MAX))]
     pub rounds: u32,
     #[command(flatten)]
     pub steps: Steps,
+    #[command(flatten)]
+    pub answers: AnswerArgs,
+}
+
+/// Options of the part `answers`.
+#[derive(Args, Debug)]
+pub struct AnswerArgs {
+    /// Numbers of streamed answers at once; the costs are those with the smallest
+    #[arg(long, value_delimiter = ',', default_values_t = [20, 60, 100, 200, 400],
+          value_parser = RangedU64ValueParser::<u32>::new().range(1..=CLIENTS_MAX))]
+    pub answers: Vec<u32>,
+    /// Number of tokens of an answer, at 50 a second
+    #[arg(long, default_value_t = 500,
+          value_parser = RangedU64ValueParser::<u32>::new().range(1..=TOKENS_MAX))]
+    pub tokens: u32,
+    /// Number of rounds of the streamed answers
+    #[arg(long, default_value_t = 5,
+          value_parser = RangedU64ValueParser::<u32>::new().range(1..=ROUNDS_MAX))]
+    pub answer_rounds: u32,
+    /// Python for the workers, with the packages of bench/requirements.txt
+    #[arg(long, value_name = "PATH", default_value = "python3")]
+    pub python: PathBuf,
+    /// Duet's repository, with the chat example, the SDK and the workers
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    pub checkout: PathBuf,
 }
 
 impl CompareArgs {
@@ -226,13 +253,15 @@ impl CompareArgs {
     /// valid if a default changes.
     pub fn command(&self) -> String {
         let clients: Vec<String> = self.steps.clients.iter().map(u32::to_string).collect();
+        let answers: Vec<String> = self.answers.answers.iter().map(u32::to_string).collect();
         let baseline = match &self.baseline {
             Some(path) => format!(" --baseline {}", path.display()),
             None => String::new(),
         };
         format!(
             "cargo xtask bench --out docs --systems {} --parts {} --clients {} --seconds {} \
-             --warm-up-seconds {} --rounds {} --rows-millions {} --gib {}{baseline}",
+             --warm-up-seconds {} --rounds {} --rows-millions {} --gib {} --answers {} \
+             --tokens {} --answer-rounds {}{baseline}",
             names(&self.systems),
             names(&self.parts),
             clients.join(","),
@@ -240,7 +269,10 @@ impl CompareArgs {
             self.steps.warm_up_seconds,
             self.rounds,
             self.rows_millions,
-            self.gib
+            self.gib,
+            answers.join(","),
+            self.answers.tokens,
+            self.answers.answer_rounds
         )
     }
 }
@@ -267,6 +299,8 @@ pub enum System {
 /// A part of the comparison.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
+    /// Streamed answers, with Duet and with PostgreSQL and Redis
+    Answers,
     /// Questions that workers answer, with Duet and with queues in PostgreSQL
     Jobs,
     /// Writes, reads and messages, with all systems
@@ -289,7 +323,9 @@ impl Part {
         match self {
             Part::Jobs => !matches!(system, System::Etcd | System::Nats),
             Part::Systems => true,
-            Part::Pgbench | Part::Sql => matches!(system, System::Duet | System::Postgres),
+            Part::Answers | Part::Pgbench | Part::Sql => {
+                matches!(system, System::Duet | System::Postgres)
+            }
             Part::Protocols | Part::Files | Part::Backup => system == System::Duet,
         }
     }
@@ -403,7 +439,8 @@ mod tests {
             other => panic!("{other:?}"),
         };
         let options = "--systems duet,etcd --parts sql,backup --clients 1,64 --seconds 3 \
-                       --warm-up-seconds 1 --rounds 2 --rows-millions 20 --gib 10";
+                       --warm-up-seconds 1 --rounds 2 --rows-millions 20 --gib 10 \
+                       --answers 20,200 --tokens 100 --answer-rounds 3";
         let command = compare(&format!("bench compare --duet duet --out x {options}")).command();
         assert_eq!(command, format!("cargo xtask bench --out docs {options}"));
         let repeated = command.replace("cargo xtask bench", "bench compare --duet duet");

@@ -35,6 +35,14 @@ pub enum BenchError {
         answers: i64,
         answered: i64,
     },
+    #[error("an answer of {tokens} tokens is wrong: received {received:?}, stored {stored:?}")]
+    WrongText {
+        tokens: u32,
+        received: String,
+        stored: String,
+    },
+    #[error("{0} users did not get their whole answers; see worker.log")]
+    Unfinished(u32),
     #[error("found offset {found} instead of {expected}")]
     Gap { expected: u64, found: u64 },
     #[error("the topic {0} is empty; run `insert` first")]
@@ -67,7 +75,7 @@ pub enum BenchError {
     },
     #[error("{step}: no request succeeded: {errors}")]
     NoSuccess { step: String, errors: String },
-    #[error("cannot read the servers' CPU time and written bytes from /proc, which only Linux has")]
+    #[error("cannot read the servers' CPU time from /proc, which only Linux has")]
     NoUsage,
     #[error("cannot find {0} free ports")]
     Ports(usize),

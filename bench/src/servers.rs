@@ -146,7 +146,8 @@ impl Servers {
         }
     }
 
-    fn log_path(&self, name: &str) -> PathBuf {
+    /// Returns the path of the file with a server's errors.
+    pub fn log_path(&self, name: &str) -> PathBuf {
         self.directory.join(format!("{name}.log"))
     }
 

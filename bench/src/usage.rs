@@ -1,5 +1,5 @@
-//! Measures the CPU time, the written bytes and the memory of processes. The values come from
-//! `/proc`, which only Linux has.
+//! Measures the CPU time and the memory of processes. The values come from `/proc`, which only
+//! Linux has.
 
 use std::fs;
 use std::time::Duration;
@@ -32,23 +32,22 @@ impl Process {
         }
     }
 
-    /// Returns the CPU time and disk writes since the start of the process. Returns none if the
-    /// system does not provide them, or if the process has ended.
-    fn usage(&self) -> Option<Usage> {
+    /// Returns the CPU time since the start of the process, in seconds. Returns none if the system
+    /// does not provide it, or if the process has ended.
+    fn cpu_seconds(&self) -> Option<f64> {
         if !self.is_server {
-            return Usage::of(self.id);
+            return cpu_seconds(self.id);
         }
         // The main process of PostgreSQL has one thread, which starts all children.
         let children = format!("/proc/{0}/task/{0}/children", self.id);
         let children = fs::read_to_string(children).ok()?;
         // Read the values of the children before those of the parent. If a child ends in between,
         // its values are part of the parent's.
-        let living = children
+        let living: f64 = children
             .split_whitespace()
-            .filter_map(|child| Usage::of(child.parse().ok()?));
-        let mut total = living.fold(Usage::default(), Usage::plus);
-        total = total.plus(Usage::of(self.id)?);
-        Some(total)
+            .filter_map(|child| cpu_seconds(child.parse().ok()?))
+            .sum();
+        Some(living + cpu_seconds(self.id)?)
     }
 
     /// Returns the highest resident memory since the start of the process, in MB. Returns none if
@@ -59,50 +58,26 @@ impl Process {
     }
 }
 
-/// CPU time and disk writes of a process since its start.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Usage {
-    cpu_seconds: f64,
-    /// Bytes that the process caused to be written to a disk.
-    written_bytes: u64,
+/// Returns the CPU time of one process and of the children that it has waited for.
+fn cpu_seconds(id: u32) -> Option<f64> {
+    let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+    Some(ticks(&stat)? as f64 / TICKS_PER_SECOND)
 }
 
-impl Usage {
-    /// Reads the values of one process and of the children that it has waited for.
-    fn of(id: u32) -> Option<Usage> {
-        let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
-        let io = fs::read_to_string(format!("/proc/{id}/io")).ok()?;
-        Some(Usage {
-            cpu_seconds: ticks(&stat)? as f64 / TICKS_PER_SECOND,
-            written_bytes: written_bytes(&io)?,
-        })
-    }
-
-    fn plus(self, other: Usage) -> Usage {
-        Usage {
-            cpu_seconds: self.cpu_seconds + other.cpu_seconds,
-            written_bytes: self.written_bytes + other.written_bytes,
-        }
-    }
-}
-
-/// CPU time and disk writes of each process since its start. None if the system does not provide
-/// them.
+/// CPU time of each process since its start, in seconds. None if the system does not provide it.
 #[derive(Clone, Debug)]
-pub struct Sample(Vec<Option<Usage>>);
+pub struct Sample(Vec<Option<f64>>);
 
-/// CPU time and disk writes of the client and all servers between two samples.
+/// CPU time of the client and all servers between two samples.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Used {
     pub client_cpu_seconds: f64,
     pub server_cpu_seconds: f64,
-    /// Bytes that the servers caused to be written to a disk.
-    pub server_written_bytes: f64,
 }
 
 impl Sample {
     pub fn take(processes: &[Process]) -> Sample {
-        Sample(processes.iter().map(Process::usage).collect())
+        Sample(processes.iter().map(Process::cpu_seconds).collect())
     }
 
     /// Returns the average number of CPU cores that each process used since `earlier`.
@@ -117,7 +92,7 @@ impl Sample {
             .zip(self.0.iter().zip(&earlier.0))
             .filter_map(|(process, usage)| match usage {
                 (Some(now), Some(then)) => {
-                    let cpu_seconds = now.cpu_seconds - then.cpu_seconds;
+                    let cpu_seconds = now - then;
                     Some((process.name.clone(), cpu_seconds / elapsed.as_secs_f64()))
                 }
                 _ => None,
@@ -125,20 +100,17 @@ impl Sample {
             .collect()
     }
 
-    /// Returns the CPU time and disk writes since `earlier`, or none if a value is missing.
+    /// Returns the CPU time since `earlier`, or none if a value is missing.
     pub fn used_since(&self, earlier: &Sample, processes: &[Process]) -> Option<Used> {
         let mut used = Used {
             client_cpu_seconds: 0.0,
             server_cpu_seconds: 0.0,
-            server_written_bytes: 0.0,
         };
         for (process, (now, then)) in processes.iter().zip(self.0.iter().zip(&earlier.0)) {
             let (now, then) = ((*now)?, (*then)?);
-            let cpu_seconds = now.cpu_seconds - then.cpu_seconds;
+            let cpu_seconds = now - then;
             if process.is_server {
                 used.server_cpu_seconds += cpu_seconds;
-                let bytes = now.written_bytes.saturating_sub(then.written_bytes);
-                used.server_written_bytes += bytes as f64;
             } else {
                 used.client_cpu_seconds += cpu_seconds;
             }
@@ -158,13 +130,6 @@ fn ticks(stat: &str) -> Option<u64> {
         sum += fields.next()?.parse::<u64>().ok()?;
     }
     Some(sum)
-}
-
-/// Returns the written bytes in `/proc/PID/io`, see proc(5).
-fn written_bytes(io: &str) -> Option<u64> {
-    let mut lines = io.lines();
-    let value = lines.find_map(|line| line.strip_prefix("write_bytes: "))?;
-    value.parse().ok()
 }
 
 /// Returns the highest resident memory in `/proc/PID/status`, see proc(5).
@@ -194,13 +159,6 @@ mod tests {
         assert_eq!(peak_memory_mb("Name:\tduet\n"), None);
     }
 
-    #[test]
-    fn written_bytes_exclude_cancelled_ones() {
-        let io = "wchar: 9\nread_bytes: 1\nwrite_bytes: 4096\ncancelled_write_bytes: 5\n";
-        assert_eq!(written_bytes(io), Some(4096));
-        assert_eq!(written_bytes("wchar: 9\n"), None);
-    }
-
     fn process(name: &str, is_server: bool) -> Process {
         Process {
             name: name.into(),
@@ -209,18 +167,11 @@ mod tests {
         }
     }
 
-    fn usage(cpu_seconds: f64, written_bytes: u64) -> Option<Usage> {
-        Some(Usage {
-            cpu_seconds,
-            written_bytes,
-        })
-    }
-
     #[test]
     fn cores_are_cpu_time_per_second() {
         let processes = [process("a", false), process("b", true)];
-        let earlier = Sample(vec![usage(1.0, 0), usage(2.0, 0)]);
-        let later = Sample(vec![usage(4.0, 0), None]);
+        let earlier = Sample(vec![Some(1.0), Some(2.0)]);
+        let later = Sample(vec![Some(4.0), None]);
         let cores = later.cores_since(&earlier, Duration::from_secs(2), &processes);
         assert_eq!(cores, [("a".to_owned(), 1.5)]);
         assert_eq!(later.used_since(&earlier, &processes), None);
@@ -233,12 +184,11 @@ mod tests {
             process("a", true),
             process("b", true),
         ];
-        let earlier = Sample(vec![usage(1.0, 10), usage(2.0, 20), usage(3.0, 30)]);
-        let later = Sample(vec![usage(1.5, 99), usage(3.0, 21), usage(5.0, 32)]);
+        let earlier = Sample(vec![Some(1.0), Some(2.0), Some(3.0)]);
+        let later = Sample(vec![Some(1.5), Some(3.0), Some(5.0)]);
         let expected = Used {
             client_cpu_seconds: 0.5,
             server_cpu_seconds: 3.0,
-            server_written_bytes: 3.0,
         };
         assert_eq!(later.used_since(&earlier, &processes), Some(expected));
     }

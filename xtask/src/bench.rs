@@ -1,7 +1,7 @@
 //! `cargo xtask bench`: compares Duet with other systems on this machine.
 
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -29,11 +29,14 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
         .arg("compare")
         .arg("--duet")
         .arg(programs.join("duet"));
-    match pgmq(workspace) {
+    let python = python(workspace.root())?;
+    bench.arg("--python").arg(&python);
+    bench.arg("--checkout").arg(workspace.root());
+    match pgmq(&python) {
         Ok(sql) => {
             bench.arg("--pgmq").arg(sql);
         }
-        Err(error) => eprintln!("xtask: cannot install PGMQ: {error:#}"),
+        Err(error) => eprintln!("xtask: cannot find PGMQ: {error:#}"),
     }
     if let Some(directory) = default_directory(workspace, args)? {
         bench.arg(OUT).arg(directory);
@@ -41,10 +44,14 @@ pub fn run(workspace: &Workspace, args: &[String]) -> Result<()> {
     Err(anyhow::Error::new(bench.args(args).exec()).context("cannot start the measurement"))
 }
 
-/// Installs PGMQ's package for Python, and returns the path of the SQL in it.
-fn pgmq(workspace: &Workspace) -> Result<PathBuf> {
-    let requirements = workspace.root().join("bench/requirements.txt");
-    let python = setup::python::environment("bench-python", &requirements)?.join("python");
+/// Installs the packages of the workers and of PGMQ, and returns the Python that has them.
+pub fn python(root: &Path) -> Result<PathBuf> {
+    let requirements = root.join("bench/requirements.txt");
+    Ok(setup::python::environment("bench-python", &requirements)?.join("python"))
+}
+
+/// Returns the path of the SQL in PGMQ's package.
+fn pgmq(python: &Path) -> Result<PathBuf> {
     let script = "import sysconfig; print(sysconfig.get_path('purelib'))";
     let packages = Command::new(python).args(["-c", script]).output()?.stdout;
     let sql = PathBuf::from(String::from_utf8(packages)?.trim()).join("pgmq/sql/pgmq.sql");

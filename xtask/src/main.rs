@@ -42,13 +42,12 @@ usage: cargo xtask COMMAND
                         --seed S, --first N, --refused
   backlog [ARGS]        build, then compare claims with a small and a large backlog; --messages N,
                         --shapes one-key,many-keys,scheduled
-  subscribers [ARGS]    build, then measure idle subscribers and streamed answers; --idle N,
-                        --rooms N, --answers N
-  bench [ARGS]          build a release, compare Duet with PostgreSQL, etcd and NATS, and write
-                        docs/comparison.md and the table in README.md; takes an hour. A trial with
+  subscribers [ARGS]    build, then measure idle subscribers; --idle N, --rooms N
+  bench [ARGS]          build a release, compare Duet with PostgreSQL, Redis, etcd and NATS, and
+                        write the results into docs and README.md; takes 80 minutes. A trial with
                         ARGS writes to target/bench: --seconds N, --systems duet,nats,
-                        --parts files,backup, --gib N, --rows-millions N, --clients 1,64,
-                        --rounds N, --out DIR
+                        --parts answers,backup, --gib N, --rows-millions N, --clients 1,64,
+                        --rounds N, --answers 20,200, --answer-rounds N, --out DIR
   dist [OPTIONS]        build a release and package it in target/dist; --binary PATH packages an
                         existing binary, --target TRIPLE is its platform, --native PATH is the same
                         version for this machine
@@ -123,6 +122,7 @@ fn run(command: &str, args: &[String]) -> Result<()> {
             prepare(&workspace)?;
             setup::ensure_unit_tests()?;
             setup::ensure_cluster_tests()?;
+            bench::python(workspace.root())?;
             setup::report();
         }
         "demo" => {

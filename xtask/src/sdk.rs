@@ -69,9 +69,9 @@ fn npm(root: &Path, args: &[&str]) -> Command {
     npm
 }
 
-/// Returns the arguments of ruff for the SDK and for the tests of libraries for agents.
+/// Returns the arguments of ruff for the SDK, the tests of libraries for agents, and the benchmark.
 fn ruff<'a>(command: &[&'a str]) -> Vec<&'a str> {
-    let files = [".", "../cluster-tests/drivers/agents"];
+    let files = [".", "../cluster-tests/drivers/agents", "../bench/workers"];
     [command, &["--quiet", "--config", "ruff.toml"], &files].concat()
 }
 

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cargo::{self, Workspace};
 use crate::steps::{self, Steps};
-use crate::{Usage, readme, releases, sdk, setup};
+use crate::{Usage, bench, readme, releases, sdk, setup};
 
 /// Environment variable with the path of the server's binary, for the tests in `cluster-tests`.
 const DUET_BIN: &str = "DUET_BIN";
@@ -27,6 +27,8 @@ const OPTIMISED: [&str; 4] = [
 ];
 /// Environment variable with the Python that has the packages for the tests of the SDKs.
 const DUET_TEST_PYTHON: &str = "DUET_TEST_PYTHON";
+/// Environment variable with the Python that has the packages for the workers of the benchmark.
+const DUET_BENCH_PYTHON: &str = "DUET_BENCH_PYTHON";
 /// Environment variable with the number of tests that run at the same time.
 const THREADS: &str = "NEXTEST_TEST_THREADS";
 /// Number of tests in the list of the slowest.
@@ -121,6 +123,7 @@ fn install(workspace: &Workspace, tier: Tier) -> Result<Variables> {
     let python = sdk::install(workspace.root())?.join("python");
     sdk::build(workspace.root())?;
     let mut variables = vec![(DUET_TEST_PYTHON, python.into())];
+    variables.push((DUET_BENCH_PYTHON, bench::python(workspace.root())?.into()));
     if tier == Tier::Full {
         let path = env::var_os("PATH").unwrap_or_default();
         let programs = setup::full::ensure(workspace.root())?;

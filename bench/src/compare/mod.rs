@@ -4,6 +4,7 @@
 //! Only one system runs at a time, so that idle servers use no CPU. Each part of a round starts its
 //! systems anew, in another order than in the last round.
 
+mod answers;
 mod backup;
 mod chart;
 mod content;
@@ -29,7 +30,6 @@ mod session;
 mod sql;
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
@@ -48,8 +48,6 @@ const ROUND_TRIP_DURATION: Duration = Duration::from_millis(200);
 const PAGE: &str = "comparison.md";
 const DATA: &str = "performance.json";
 const PLOT: &str = "performance.svg";
-/// Path of the README from the directory of the written files.
-const README: &str = "../README.md";
 
 /// Runs all parts and writes the page, the results as JSON, and the plot.
 pub async fn run(args: &CompareArgs) -> Result<(), BenchError> {
@@ -75,6 +73,14 @@ pub async fn run(args: &CompareArgs) -> Result<(), BenchError> {
         return Err(BenchError::Usage(
             "none of the systems can be measured".into(),
         ));
+    }
+    if parts.contains(&Part::Answers) {
+        answers::run(args, &systems).await?;
+    }
+    // That part has its own rounds and files. Alone, it leaves the other files as they are.
+    parts.retain(|&part| part != Part::Answers);
+    if parts.is_empty() {
+        return Ok(());
     }
     for _ in 0..args.rounds {
         results.rounds += 1;
@@ -110,17 +116,8 @@ fn write(directory: &Path, results: &Results) -> Result<(), BenchError> {
         let path = directory.join(name);
         fs::write(&path, text).map_err(BenchError::at(&path))?;
     }
-    let path = directory.join(README);
-    let readme = match fs::read_to_string(&path) {
-        Ok(readme) => readme,
-        // The results of a trial are not in a checkout.
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(BenchError::at(&path)(error)),
-    };
-    if let Some(readme) = readme::update(&readme, results, &rows) {
-        fs::write(&path, readme).map_err(BenchError::at(&path))?;
-    }
-    Ok(())
+    let update = |page: &str| readme::update(page, results, &rows);
+    readme::edit(&directory.join(readme::PATH), update)
 }
 
 /// Returns the reason why a system cannot be measured, or none.
@@ -151,6 +148,7 @@ async fn measure(
         _ => &args.duet,
     };
     match (part, system) {
+        (Part::Answers, _) => unreachable!("this part has its own rounds"),
         (Part::Jobs, System::Postgres) => {
             jobs::postgres::measure(servers, args.pgmq.as_deref(), results).await
         }

@@ -133,10 +133,10 @@ them and wrote the page:
 - **Values**: medians of {} rounds, each with new servers and another order of the systems. A step
   takes {} s after a warm-up of {} s. [performance.json](performance.json) has all results.
 - **CPU**: time per operation, of all servers together and of the clients.
-- **Written**: bytes per operation that all servers together write to disks.
 
 [Performance](performance.md#reading-the-comparison) says how far the values can be compared and
-what limits Duet's speed, and has all other measurements.
+what limits Duet's speed. It also has the main result, the
+[streamed answers](performance.md#streamed-answers), and all other measurements.
 ",
         results.date,
         results.command,
@@ -392,21 +392,20 @@ fn details(rows: &[&Row]) -> String {
     // The sort is stable, so the systems keep their order.
     rows.sort_by_key(|row| row.clients);
     let mut table = "\
-| clients | system | p50 ms | p99 ms | server CPU µs | client CPU µs | written bytes |
-|---|---|---|---|---|---|---|
+| clients | system | p50 ms | p99 ms | server CPU µs | client CPU µs |
+|---|---|---|---|---|---|
 "
     .to_owned();
     for row in &rows {
         let figures = row.figures;
         table += &format!(
-            "| {} | {} | {:.2} | {:.2} | {} | {} | {} |\n",
+            "| {} | {} | {:.2} | {:.2} | {} | {} |\n",
             row.clients,
             row.subject,
             figures.p50_ms,
             figures.p99_ms,
             thousands(figures.server_cpu_us),
             thousands(figures.client_cpu_us),
-            thousands(figures.written_bytes),
         );
     }
     for row in rows.iter().filter(|row| row.errors > 0) {
@@ -452,7 +451,7 @@ mod tests {
             "medians of 3 rounds",
             "| clients | Duet, at the leader | etcd |\n|---|---|---|\n| 1 | 200/s | 200/s |\n\
              | 16 | 3,200/s | 3,200/s |\n",
-            "| 1 | etcd | 1.25 | 12.50 | 330 | 20 | 12,346 |\n\
+            "| 1 | etcd | 1.25 | 12.50 | 330 | 20 |\n\
              | 16 | Duet, at the leader |",
             "these took 0.50 ms (p50) and 1.50 ms\n(p99) in the same run. The round trip alone took \
              0.025 ms (p50).\n",

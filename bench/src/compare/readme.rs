@@ -1,28 +1,52 @@
-//! Writes the headline rates into README.md, between two markers.
+//! Writes tables into README.md and other pages, between two markers.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
 
 use super::page::rates;
 use super::results::{Results, Row, headline};
+use crate::error::BenchError;
 
-const START: &str = "<!-- performance: start -->\n";
-const END: &str = "<!-- performance: end -->\n";
+/// Path of the README from the directory of the written files.
+pub const PATH: &str = "../README.md";
+
+/// Changes a page, unless it does not exist or `change` returns none.
+pub fn edit(path: &Path, change: impl FnOnce(&str) -> Option<String>) -> Result<(), BenchError> {
+    let page = match fs::read_to_string(path) {
+        Ok(page) => page,
+        // The results of a trial are not in a checkout.
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(BenchError::at(path)(error)),
+    };
+    change(&page).map_or(Ok(()), |page| {
+        fs::write(path, page).map_err(BenchError::at(path))
+    })
+}
+
+/// Returns the page with `text` between the markers of this name, or none if it lacks them.
+pub fn replace(page: &str, name: &str, text: &str) -> Option<String> {
+    let [start, end] = ["start", "end"].map(|side| format!("<!-- {name}: {side} -->\n"));
+    let (before, rest) = page.split_once(&start)?;
+    let (_, after) = rest.split_once(&end)?;
+    Some(format!("{before}{start}\n{text}\n{end}{after}"))
+}
 
 /// Returns the README with a new table. Returns none if it has no place for one, or if neither jobs
 /// nor writes were measured.
 pub fn update(readme: &str, results: &Results, rows: &[Row]) -> Option<String> {
-    let (before, rest) = readme.split_once(START)?;
-    let (_, after) = rest.split_once(END)?;
     let (title, rows) = headline(rows);
     if rows.is_empty() {
         return None;
     }
     let (table, date, machine) = (rates(&rows), &results.date, &results.machine);
-    Some(format!(
-        "{before}{START}\n{table}\n\
+    let text = format!(
+        "{table}\n\
          {title}, measured on {date} with {machine}.\n\
          [docs/comparison.md](docs/comparison.md) has the settings and the other \
-         workloads.\n\n\
-         {END}{after}"
-    ))
+         workloads.\n"
+    );
+    replace(readme, "performance", &text)
 }
 
 #[cfg(test)]
@@ -30,6 +54,9 @@ mod tests {
     use super::super::results::tests::results;
     use super::super::results::{BASELINE, Operation};
     use super::*;
+
+    const START: &str = "<!-- performance: start -->\n";
+    const END: &str = "<!-- performance: end -->\n";
 
     #[test]
     fn the_table_replaces_the_text_between_the_markers() {

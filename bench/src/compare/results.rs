@@ -197,7 +197,7 @@ pub struct Outcome {
     pub errors: BTreeMap<String, u64>,
 }
 
-/// The measured values. CPU time and bytes are per operation.
+/// The measured values. CPU times are per operation.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Figures {
     pub per_second: f64,
@@ -206,8 +206,6 @@ pub struct Figures {
     /// CPU time of all servers, in microseconds.
     pub server_cpu_us: f64,
     pub client_cpu_us: f64,
-    /// Bytes that all servers caused to be written to disks.
-    pub written_bytes: f64,
 }
 
 /// The medians of all rounds of a step.
@@ -262,7 +260,6 @@ impl Finished<'_> {
             p99_ms: latency.p99_ms,
             server_cpu_us: microseconds(used.server_cpu_seconds),
             client_cpu_us: microseconds(used.client_cpu_seconds),
-            written_bytes: per_operation(used.server_written_bytes),
         }
     }
 }
@@ -358,7 +355,6 @@ impl Results {
                     p99_ms: median(|figures| figures.p99_ms),
                     server_cpu_us: median(|figures| figures.server_cpu_us),
                     client_cpu_us: median(|figures| figures.client_cpu_us),
-                    written_bytes: median(|figures| figures.written_bytes),
                 },
                 errors: same.flat_map(|outcome| outcome.errors.values()).sum(),
             });
@@ -474,7 +470,6 @@ pub mod tests {
                             p99_ms: 12.5,
                             server_cpu_us: 330.4,
                             client_cpu_us: 20.0,
-                            written_bytes: 12_345.6,
                         },
                         errors: BTreeMap::new(),
                     });
@@ -540,7 +535,6 @@ pub mod tests {
             used: Some(Used {
                 client_cpu_seconds: 0.1,
                 server_cpu_seconds: 0.5,
-                server_written_bytes: 4_000_000.0,
             }),
         };
         let mut results = results();
@@ -549,7 +543,6 @@ pub mod tests {
         assert_eq!(figures.per_second, 500.0);
         assert!((figures.server_cpu_us - 500.0).abs() < 0.001);
         assert!((figures.client_cpu_us - 100.0).abs() < 0.001);
-        assert_eq!(figures.written_bytes, 4_000.0);
     }
 
     #[test]

@@ -6,9 +6,8 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::{
-    Need, PEER_NEEDS, Packages, apt_as_root, ensure_all, missing, on_path, python, succeeds,
+    Need, PEER_NEEDS, Packages, ensure_all, ensure_without_service, on_path, python, succeeds,
 };
-use crate::cargo;
 
 /// File with the versions of the programs from PyPI, relative to the workspace.
 const REQUIREMENTS: &str = "cluster-tests/requirements.txt";
@@ -66,19 +65,6 @@ const NGINX_NEEDS: &[Need] = &[Need {
 pub fn ensure(root: &Path) -> Result<PathBuf> {
     ensure_all(NEEDS)?;
     ensure_all(PEER_NEEDS)?;
-    ensure_nginx()?;
+    ensure_without_service(NGINX_NEEDS, "nginx")?;
     python::environment("python", &root.join(REQUIREMENTS))
-}
-
-/// Installs nginx without its service, which Debian's package starts on port 80, also at every
-/// boot. Does not change an existing installation.
-fn ensure_nginx() -> Result<()> {
-    if missing(NGINX_NEEDS).is_empty() {
-        return Ok(());
-    }
-    ensure_all(NGINX_NEEDS)?;
-    let stop = "service nginx stop >&2 && update-rc.d nginx disable >&2";
-    let mut words = apt_as_root().unwrap_or_default().to_vec();
-    words.extend(["sh", "-c", stop]);
-    cargo::run(Command::new(words[0]).args(&words[1..]))
 }

@@ -218,7 +218,17 @@ const COUNTING_NEEDS: &[Need] = &[Need {
     },
 }];
 
-/// Servers that the benchmark compares with Duet, besides PostgreSQL.
+const REDIS_NEEDS: &[Need] = &[Need {
+    what: "redis-server",
+    why: "the benchmark and its test stream answers through it",
+    packages: Packages {
+        apt: "redis-server",
+        ..Packages::named("redis")
+    },
+    present: || on_path(&["redis-server"]),
+}];
+
+/// Servers that the benchmark compares with Duet, besides PostgreSQL and Redis.
 const PEER_NEEDS: &[Need] = &[
     Need {
         what: "etcd",
@@ -291,6 +301,7 @@ const KEY_NEEDS: &[Need] = &[Need {
 pub fn ensure_cluster_tests() -> Result<()> {
     ensure_lab()?;
     ensure_npm()?;
+    ensure_without_service(REDIS_NEEDS, "redis-server")?;
     let mut needs = [CLOCK_NEEDS, REFERENCE_NEEDS, DRIVER_NEEDS, KEY_NEEDS].into_iter();
     needs.try_for_each(ensure_all)
 }
@@ -303,6 +314,22 @@ pub fn install_peers() {
             eprintln!("xtask: {error:#}");
         }
     }
+    if let Err(error) = ensure_without_service(REDIS_NEEDS, "redis-server") {
+        eprintln!("xtask: {error:#}");
+    }
+}
+
+/// Installs a server without its service, which Debian's package starts, also at every boot. Does
+/// not change an existing installation.
+fn ensure_without_service(needs: &'static [Need], service: &str) -> Result<()> {
+    if missing(needs).is_empty() {
+        return Ok(());
+    }
+    ensure_all(needs)?;
+    let stop = format!("service {service} stop >&2 && update-rc.d {service} disable >&2");
+    let mut words: Vec<&str> = apt_as_root().unwrap_or_default().to_vec();
+    words.extend(["sh", "-c", &stop]);
+    cargo::run(Command::new(words[0]).args(&words[1..]))
 }
 
 fn ensure_all(needs: &'static [Need]) -> Result<()> {
@@ -337,6 +364,7 @@ pub fn report() {
         NEEDS,
         CLOCK_NEEDS,
         REFERENCE_NEEDS,
+        REDIS_NEEDS,
         NPM_NEEDS,
         DRIVER_NEEDS,
         COUNTING_NEEDS,

@@ -4,9 +4,10 @@ mod server;
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use client::{Client, FileReference, RequestOptions, Upload};
-use cluster_tests::{Api, Cluster, ROOT_PASSWORD, User, ports};
+use cluster_tests::{Api, Cluster, ROOT_PASSWORD, User, ports, wait};
 use futures::StreamExt;
 use serde_json::{Value, json};
 use tokio_tungstenite::WebSocketStream;
@@ -88,6 +89,7 @@ async fn the_configuration_serves_clients_under_a_prefix() {
     events_arrive(&root).await;
     a_client_cannot_forge_its_address(&nginx, &root).await;
     a_page_opens_a_socket(&nginx, &root).await;
+    the_log_has_no_tickets(&nginx, &root).await;
     a_long_poll_gets_a_new_message(&root).await;
     let client = Client::builder().url(format!("{}/", nginx.url));
     let client = client.authorities(nginx.authority.clone());
@@ -120,6 +122,16 @@ async fn a_client_cannot_forge_its_address(nginx: &Nginx, root: &User) {
     let request = request.json(&json!({"sql": "CREATE TABLE app.audited (id INT)"}));
     assert_eq!(request.send().await.unwrap().status(), 200);
     assert_eq!(audited_address(root).await, "127.0.0.2");
+}
+
+async fn the_log_has_no_tickets(nginx: &Nginx, root: &User) {
+    root.get("/logged?ticket=secret").await;
+    let log = wait::until("nginx logs the path", Duration::from_secs(60), async || {
+        let log = std::fs::read_to_string(&nginx.log_file).unwrap();
+        log.contains("GET /duet/logged").then_some(log)
+    })
+    .await;
+    assert!(!log.contains("secret"), "{log}");
 }
 
 async fn a_page_opens_a_socket(nginx: &Nginx, root: &User) {

@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::files::{content, form, upload};
 use crate::open_transactions::Open;
 use crate::postgres_clients::connect;
+use crate::postgres_copies::copy_in;
 
 const TOO_LARGE: &str = "VALUE_TOO_LARGE";
 const SCHEMA: &str = "
@@ -108,6 +109,14 @@ async fn temporary_tables_count(cluster: &Cluster, root: &User) {
     ] {
         let error = cy.batch_execute(sql).await.unwrap_err();
         assert!(format!("{error:?}").contains("user_max_bytes"), "{error:?}");
+    }
+    // FREEZE does not help against this limit, whether COPY needs one statement or several.
+    for rows in [1_000, 3_000] {
+        let lines = "a row of some bytes\n".repeat(rows);
+        let error = copy_in(&cy, "COPY t FROM STDIN", &lines).await.unwrap_err();
+        let error = error.as_db_error().unwrap();
+        assert!(error.message().contains("user_max_bytes"), "{error:?}");
+        assert_eq!(error.hint(), None);
     }
     assert!(bytes_of(root, "cy").await > Some(90_000));
     assert_sound(root).await;

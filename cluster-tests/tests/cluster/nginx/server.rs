@@ -25,6 +25,8 @@ pub struct Nginx {
     /// The authority of nginx's certificate, in PEM.
     pub authority: Vec<u8>,
     pub authority_file: PathBuf,
+    /// The access log of deploy/nginx.conf.
+    pub log_file: PathBuf,
     process: Child,
     _directory: TempDir,
 }
@@ -36,6 +38,7 @@ impl Nginx {
         let files = authority.issue(directory.path(), "nginx", &authority);
         let (secure, plain) = (ports::free(), ports::free());
         let node = |at: usize| cluster.nodes()[at % cluster.nodes().len()].http;
+        let log_file = directory.path().join("duet.log");
         let mut deployed = DEPLOYED.to_owned();
         for (old, new) in [
             ("listen 443", format!("listen {secure}")),
@@ -47,6 +50,7 @@ impl Nginx {
                 files.certificate.display().to_string(),
             ),
             ("/etc/duet/http.key", files.key.display().to_string()),
+            ("/var/log/nginx/duet.log", log_file.display().to_string()),
         ] {
             assert!(deployed.contains(old), "deploy/nginx.conf lacks {old}");
             deployed = deployed.replace(old, &new);
@@ -61,6 +65,7 @@ impl Nginx {
             url_with_defaults: format!("http://{plain}/duet"),
             authority: authority.pem().as_bytes().to_vec(),
             authority_file: files.authorities,
+            log_file,
             process: command.spawn().expect("nginx is installed"),
             _directory: directory,
         };

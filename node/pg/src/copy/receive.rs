@@ -12,6 +12,7 @@ use pgwire::api::{ClientInfo, PgWireConnectionState};
 use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyFail, CopyInResponse};
+use pgwire::messages::response::TransactionStatus;
 use sql::Param;
 use sql::names::QualifiedName;
 use sql::statement::{CopyFormat, CopyOptions};
@@ -158,6 +159,9 @@ impl Input {
         let rows = values.len() / self.columns.len();
         let text = self.table.insert(&self.columns, rows);
         let (first, last) = (self.inserted_line + 1, self.reader.line());
+        // The limits of a user refuse a commit, with the same SQLSTATE as a transaction that is too
+        // large. Outside of a transaction, this statement is that commit.
+        let in_transaction = session.status().await != TransactionStatus::Idle;
         let inserted = session
             .run(&text, values.into_iter().map(Param::from).collect())
             .await;
@@ -166,7 +170,7 @@ impl Input {
             if self.in_parts {
                 return errors::within(error, format!("{place}; the lines before are committed"));
             }
-            let is_too_large = errors::is_too_large(&error);
+            let is_too_large = in_transaction && errors::is_too_large(&error);
             let error = errors::within(error, place);
             match is_too_large {
                 true => errors::with_hint(error, IN_PARTS_HINT),

@@ -3,9 +3,9 @@
 //! The state holds everything about a job, so the next leader continues it. Each step is one log
 //! entry. A job continues when its client disconnects.
 //!
-//! While others write to the log, the pause after a step is as long as the step, so that they get
-//! at least half of the time. Otherwise there is no pause, the steps are larger, and the next rows
-//! are read while the last step is being replicated.
+//! The next step is prepared while the last one is being replicated, if the job allows it
+//! ([`ReadAhead`]). While others write to the log, a pause follows each step. Otherwise there is no
+//! pause, and the steps are larger.
 //!
 //! [`expiry`] removes the rows of tables with a TTL.
 
@@ -33,12 +33,15 @@ use super::sql::rendered;
 /// Timeout of a proposal. A step that is lost is planned again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// While others write, the pause after a step is the step's duration divided by this.
+const PAUSE_DIVISOR: u32 = 4;
+
 /// What a step of a job leaves for the next one.
 #[derive(Default)]
 struct LastStep {
     /// Index of the step's log entry. `None` if others have written to the log too.
     index: Option<LogIndex>,
-    /// The next rows. They are current if nothing was applied after `index`.
+    /// The next step, if it could be prepared.
     ahead: Option<ReadAhead>,
 }
 
@@ -133,7 +136,7 @@ impl JobService {
             index: view.index,
             now: self.consensus.raft().now().wall_time,
             is_idle,
-            ahead: last.ahead.filter(|_| is_idle),
+            ahead: last.ahead,
         };
         let state = Arc::clone(&view.state);
         let planned = self.planned(move |planner| planner.job_step(&state, id, input));
@@ -161,7 +164,7 @@ impl JobService {
         }
         let index = index.filter(|_| is_applied && !is_shared);
         if index.is_none() {
-            tokio::time::sleep(began.elapsed()).await;
+            tokio::time::sleep(began.elapsed() / PAUSE_DIVISOR).await;
         }
         let ahead = ahead?;
         Ok(Some(LastStep { index, ahead }))
@@ -196,15 +199,11 @@ impl JobService {
         }
     }
 
-    /// Reads the rows of the next step while the current one, which was planned on `view`, is being
-    /// replicated. `job` is the job's record after the current step. Reads nothing if others write
-    /// too, because the rows may then change.
+    /// Prepares the next step while the current one, which was planned on `view`, is being
+    /// replicated. `job` is the job's record after the current step.
     async fn read_ahead(&self, view: &View, job: &Job, is_idle: bool) -> Result<Option<ReadAhead>> {
-        if !is_idle {
-            return Ok(None);
-        }
-        let (state, job) = (Arc::clone(&view.state), job.clone());
-        let read = self.planned(move |planner| planner.read_ahead(&state, &job));
+        let (state, job, index) = (Arc::clone(&view.state), job.clone(), view.index);
+        let read = self.planned(move |planner| planner.read_ahead(&state, &job, index, is_idle));
         read.await
     }
 

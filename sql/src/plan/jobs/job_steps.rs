@@ -54,20 +54,47 @@ pub struct StepInput {
     pub index: LogIndex,
     /// The current time.
     pub now: WallTimeUs,
-    /// True if nobody else writes to the log, so that a step can be larger.
+    /// True if nobody else has written to the log since the last step was planned, so that a step
+    /// can be larger.
     pub is_idle: bool,
-    /// The rows of the step, if they were read earlier and have not changed since.
+    /// The step, if it was prepared on an earlier state. It is ignored if it does not fit.
     pub ahead: Option<ReadAhead>,
 }
 
-/// The rows for the next step of an index build, which were read before the last step was applied.
+/// The next step of a job, prepared before the last step was applied.
+///
+/// Others may write meanwhile. For the step, that is the same as a write between its planning and
+/// its log entry: it expects the definitions that it has read, and the write obeys the job's mark.
 pub struct ReadAhead {
     job: JobId,
     /// The version of the table's record.
     table: Version,
     /// The position at which the step has to begin.
     next: Vec<u8>,
+    /// Index of the last log entry in the state that was read.
+    index: LogIndex,
+    /// True if the step has the size for a log that nobody else writes to.
+    is_large: bool,
+    lookups: Arc<Lookups>,
     result: StepResult,
+}
+
+impl ReadAhead {
+    /// Returns true if this is the step of the job that begins at `next`, and is not too large.
+    fn fits(&self, job: JobId, table: &Found<Table>, next: &[u8], is_idle: bool) -> bool {
+        (self.job, self.table, self.next.as_slice()) == (job, table.version, next)
+            && (is_idle || !self.is_large)
+    }
+
+    /// Returns the last log index at which the rows are known to be unchanged. The state is at
+    /// `index` now.
+    fn read_at(&self, index: LogIndex, is_idle: bool) -> LogIndex {
+        // The only entry since then is the last step, which changes no rows.
+        match is_idle && self.index + 1 == index {
+            true => index,
+            false => self.index,
+        }
+    }
 }
 
 impl Planner {
@@ -108,11 +135,15 @@ impl Planner {
         // namespace.
         let namespace = table.as_ref().map(|table| table.record.namespace.as_str());
         sequences.begin(read, &self.sequences, true, namespace);
-        let is_for = |ahead: &ReadAhead, table: &Found<Table>| {
-            (ahead.job, ahead.table, &ahead.next) == (id, table.version, next)
-        };
+        let ahead = ahead.zip(table.as_ref());
+        let ahead = ahead.filter(|(ahead, table)| ahead.fits(id, table, next, is_idle));
+        let (mut read_at, mut earlier) = (index, None);
         let result = match (&table, ahead) {
-            (Some(table), Some(ahead)) if is_for(&ahead, table) => Ok(ahead.result),
+            (_, Some((ahead, _))) => {
+                read_at = ahead.read_at(index, is_idle);
+                earlier = Some(ahead.lookups);
+                Ok(ahead.result)
+            }
             (Some(table), _) => {
                 let place = (next.as_slice(), now, is_idle);
                 self.run_step(read, &table.record, &found.record, place, &sequences)
@@ -155,32 +186,55 @@ impl Planner {
             backfill::unlist((catalog, &**read), &mut draft, &table.record, &after)?;
             draft.put(table.key, json(&after));
         }
-        draft.job_step(&job, entries, Some(index));
-        let plan = draft.into_plan(Answer::done(""))?;
-        let plan = lookups.complete(with_changes(plan, sequences.finish(), None)?)?;
+        draft.job_step(&job, entries, Some(read_at));
+        let mut plan = with_changes(draft.into_plan(Answer::done(""))?, sequences.finish(), None)?;
+        // The earlier reads come first, because the first expectation for a key is kept.
+        for lookups in earlier.iter().chain([&lookups]) {
+            plan = lookups.complete(plan)?;
+        }
         Ok(Some(JobPlan { plan, job }))
     }
 
-    /// Reads the rows for the next step of an index build. `job` is the record of the job after the
-    /// current step, which need not be in the state yet. Returns `None` for other jobs, and if the
-    /// step has to be planned on a later state because it would fail.
+    /// Prepares the next step of a job. `read`, `index` and `is_idle` are those with which the
+    /// current step was planned, and `job` is the record after it, which need not be in the state.
+    /// Returns `None` if the step has to be planned on a later state, because it would fail or
+    /// depends on what the current step writes.
     ///
     /// # Errors
     /// Only [`Failure::Storage`].
-    pub fn read_ahead(&self, read: &Arc<dyn Snapshot>, job: &Job) -> Result<Option<ReadAhead>> {
-        let (JobWork::BuildIndex, JobState::Running { next }) = (&job.work, &job.state) else {
+    pub fn read_ahead(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        job: &Job,
+        index: LogIndex,
+        is_idle: bool,
+    ) -> Result<Option<ReadAhead>> {
+        let is_independent = match job.work {
+            // Apply refuses an entry whose key the current step gives to another row.
+            JobWork::BuildIndex | JobWork::CheckNotNull | JobWork::CheckConstraint => true,
+            JobWork::Rewrite(_)
+            | JobWork::Backfill
+            | JobWork::Load { .. }
+            | JobWork::Purge { .. } => false,
+        };
+        let (true, JobState::Running { next }) = (is_independent, &job.state) else {
             return Ok(None);
         };
+        let lookups = Lookups::new(Arc::clone(read), false);
+        let read = &lookups.state();
         let catalog = self.engine.catalog();
         let Some(table) = catalog.table_by_id(&**read, job.table_id)? else {
             return Ok(None);
         };
-        let place = (next.as_slice(), job.updated_at, true);
+        let place = (next.as_slice(), job.updated_at, is_idle);
         match self.run_step(read, &table.record, job, place, &Arc::default()) {
             Ok(result) => Ok(Some(ReadAhead {
                 job: job.id,
                 table: table.version,
                 next: next.clone(),
+                index,
+                is_large: is_idle,
+                lookups,
                 result,
             })),
             Err(Failure::Refused(_)) => Ok(None),

@@ -136,15 +136,15 @@ struct Statement<'a> {
 }
 
 impl Statement<'_> {
-    fn obstacle(&self, context: &Context<'_>, table: &Table) -> Option<&'static str> {
-        let counts_bytes = || !matches!(ByteLimit::load(context.snapshot()), Ok(None));
-        if context.in_transaction {
+    fn obstacle(&self, context: &Context<'_>, table: &Table) -> Result<Option<&'static str>> {
+        let may_count = table.is_temporary() && context.session.role == Role::User;
+        Ok(if context.in_transaction {
             Some("it is part of a transaction")
         } else if context.planner.part.is_some() {
             Some("it is part of a WITH statement")
         } else if table.kind != TableKind::Shared {
             Some("it changes a USER or STREAM table")
-        } else if table.is_temporary() && context.session.role == Role::User && counts_bytes() {
+        } else if may_count && ByteLimit::load(context.snapshot())?.is_some() {
             Some("a copy of the rows would count towards user_max_bytes")
         } else if table.row_security && context.session.role == Role::User {
             Some("policies apply to it")
@@ -161,7 +161,7 @@ impl Statement<'_> {
             Some("the disks have no room for a copy of the other rows")
         } else {
             self.obstacle_to_parts().or(self.obstacle)
-        }
+        })
     }
 
     /// Returns true if the statement, a default or a constraint may call `auth.jwt()`.
@@ -206,7 +206,7 @@ fn start(
         );
         Err(error.into())
     };
-    if let Some(obstacle) = statement.obstacle(context, table) {
+    if let Some(obstacle) = statement.obstacle(context, table)? {
         return without_job(obstacle, error);
     }
     // Wait for jobs that build an index or check for NULL, because they use the current keys of the

@@ -1,5 +1,7 @@
 //! Tests background jobs with writes between their steps.
 
+mod read_ahead;
+
 use std::collections::BTreeSet;
 
 use rand::rngs::StdRng;
@@ -208,38 +210,6 @@ fn a_step_skips_rows_that_changed_since_it_was_planned() {
         database.texts("root", "SELECT id FROM t WHERE b = 77"),
         ["0"]
     );
-}
-
-#[test]
-fn a_step_can_use_rows_that_were_read_before_the_last_step() {
-    let database = large();
-    let id = start(&database, "CREATE INDEX by_b ON t (b)");
-    let before = database.storage.snapshot();
-    let JobPlan { plan, job } = database.plan_job(id).unwrap();
-    database.apply(&plan.expectations, &plan.commands).unwrap();
-    let ahead = database.planner.read_ahead(&before, &job).unwrap();
-    assert!(ahead.is_some());
-
-    let last = ROWS - 1;
-    database.ok("root", &format!("UPDATE t SET b = 99 WHERE id = {last}"));
-    let state = database.storage.snapshot();
-    let next = |ahead| {
-        let input = StepInput {
-            is_idle: true,
-            ahead,
-            ..StepInput::default()
-        };
-        database.planner.job_step(&state, id, input).unwrap()
-    };
-    let early = next(ahead).unwrap().plan;
-    assert_ne!(early, next(None).unwrap().plan);
-    database
-        .apply(&early.expectations, &early.commands)
-        .unwrap();
-    assert_eq!(database.job(id).unwrap().state, JobState::Done);
-    assert_eq!(entries(&database), ROWS);
-    let found = database.texts("root", "SELECT id FROM t WHERE b = 99");
-    assert_eq!(found, [last.to_string()]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Generates the gRPC servers for forwarded requests and for file chunks. Their messages are prost
-//! structs in Rust, so the build needs neither a .proto file nor protoc.
+//! Generates the gRPC servers for forwarded requests, file chunks and rows in memory. Their
+//! messages are prost structs in Rust, so the build needs neither a .proto file nor protoc.
 
 use tonic_build::manual::{Builder, Method, Service};
 
@@ -34,8 +34,21 @@ fn main() {
         .method(call("get", "Get", "GetRequest", "GetResponse"))
         .method(call("discard", "Discard", "DiscardRequest", "Done"))
         .build();
+    let pull = Method::builder()
+        .name("pull")
+        .route_name("Pull")
+        .input_type("crate::relay::wire::Pull")
+        .output_type("crate::relay::wire::Frame")
+        .codec_path("tonic_prost::ProstCodec")
+        .server_streaming()
+        .build();
+    let relay = Service::builder()
+        .name("Relay")
+        .package("duet.node.v1")
+        .method(pull)
+        .build();
     Builder::new()
         .build_client(false)
-        .compile(&[forward, files]);
+        .compile(&[forward, files, relay]);
     println!("cargo::rerun-if-changed=build.rs");
 }

@@ -44,6 +44,7 @@ impl Background {
         tokio::spawn(sql.jobs().clone().count_old_bytes());
         tokio::spawn(sql.temporary().clone().run());
         tokio::spawn(self.services.live.clone().tend_logs());
+        self.services.live.start_relay();
         let services = Arc::clone(&self.services);
         tokio::spawn(async move { services.sql.end_locked_out().await });
         tokio::spawn(files.clone().keep_chunks());

@@ -37,6 +37,7 @@ pub mod operation;
 pub mod operations;
 pub mod quorum;
 pub mod readiness;
+pub mod relay;
 pub mod reserve;
 mod services;
 pub mod session;

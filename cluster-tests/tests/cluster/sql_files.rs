@@ -58,13 +58,14 @@ async fn check_part(name: &str) {
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
-const PAGES: [&str; 15] = [
+const PAGES: [&str; 16] = [
     "docs/data-model.md",
     "docs/files.md",
     "docs/permissions.md",
     "docs/policies.md",
     "docs/sql/clients.md",
     "docs/sql/functions.md",
+    "docs/memory-tables.md",
     "docs/sql/queries.md",
     "docs/sql/schema.md",
     "docs/sql/topic-statements.md",

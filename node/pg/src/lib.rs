@@ -6,6 +6,9 @@
 //!
 //! This crate does not know HTTP, the configuration, or how connections are accepted.
 
+// The proof that the services are `Send` passes through the nested types of the SQL parser.
+#![recursion_limit = "256"]
+
 mod arrays;
 mod calls;
 mod connection;

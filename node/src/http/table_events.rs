@@ -28,8 +28,11 @@ pub fn encoded(events: Events, number: Option<usize>) -> Bytes {
         let (name, position, data) = match event {
             Event::Reset(reason) => ("reset", None, json!({"reason": reason}).to_string()),
             Event::Ready { position, .. } => {
-                let data = json!({"index": position.index}).to_string();
-                ("ready", Some(*position), data)
+                let mut data = json!({"index": position.index});
+                if !events.is_durable {
+                    data["durable"] = false.into();
+                }
+                ("ready", Some(*position), data.to_string())
             }
             Event::Row(row) => ("row", None, row_data(row, columns)),
             Event::Insert(row) => ("insert", Some(row.version), row_data(row, columns)),

@@ -142,6 +142,7 @@ impl Sources {
             requests: self.requests.taken(),
             forwarded: self.dispatcher.forwarded_in_flight(),
             subscriptions: self.dispatcher.subscriptions(),
+            memory_tables: self.dispatcher.memory_tables(),
         };
         requests::render(&mut text, &self.metrics, in_flight);
         // Until recovery ends, the state may be older than before the restart. Prometheus would

@@ -14,6 +14,14 @@ const SUBSCRIPTIONS: Family = Family::gauge(
     "duet_live_subscriptions",
     "Open subscriptions to the rows of tables.",
 );
+const MEMORY_TABLES: Family = Family::gauge(
+    "duet_memory_table_bytes",
+    "Memory of the rows of tables with durable = false.",
+);
+const MEMORY_DROPPED: Family = Family::counter(
+    "duet_memory_table_dropped_rows_total",
+    "Rows of such tables that were dropped before their time, because the memory was full.",
+);
 const FORWARDED: Family = Family::gauge(
     "duet_forward_in_flight_requests",
     "Requests in flight that this node forwarded to the leader.",
@@ -40,6 +48,8 @@ pub struct InFlight {
     pub forwarded: usize,
     /// Subscriptions to rows.
     pub subscriptions: usize,
+    /// The rows of tables in memory.
+    pub memory_tables: service::relay::Usage,
 }
 
 /// Writes the metrics about requests.
@@ -52,6 +62,8 @@ pub fn render(text: &mut Text, metrics: &Metrics, in_flight: InFlight) {
     text.one(&HTTP_IN_FLIGHT, in_flight.requests);
     text.one(&FORWARDED, in_flight.forwarded);
     text.one(&SUBSCRIPTIONS, in_flight.subscriptions);
+    text.one(&MEMORY_TABLES, in_flight.memory_tables.bytes);
+    text.one(&MEMORY_DROPPED, in_flight.memory_tables.dropped);
     text.one(&KEYS_READ, metrics.keys_read_total());
     let mut statements = text.family(&STATEMENTS);
     for (kind, count) in metrics.statements_done() {

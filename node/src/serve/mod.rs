@@ -334,13 +334,15 @@ fn serve_rpc(
     runtime: &tokio::runtime::Handle,
 ) -> oneshot::Sender<()> {
     let files = files::service(forwarded.clone(), service.authenticator());
+    let relay = service::relay::service(forwarded.clone(), service.authenticator());
     let forward = forward::service(forwarded, service.authenticator());
     let (stop, stopped) = oneshot::channel::<()>();
     runtime.spawn(async move {
         let server = raft::rpc::server()
             .add_service(service)
             .add_service(forward)
-            .add_service(files);
+            .add_service(files)
+            .add_service(relay);
         let stopped = async { drop(stopped.await) };
         let served = match tls {
             Some(tls) => {

@@ -27,7 +27,7 @@ pub struct KeyWatch {
 
 impl KeyWatches {
     /// Watches keys of the kinds `LastChange`, `Table`, `User` and `UserSettings`. The prefix of
-    /// the kind `Grant` or `UserSettings` stands for all keys of that kind.
+    /// the kind `Grant`, `LastDrop` or `UserSettings` stands for all keys of that kind.
     pub fn watch(&self, keys: Vec<Vec<u8>>) -> KeyWatch {
         let changed = Arc::new(Notify::new());
         let mut watches = self.lock();
@@ -72,6 +72,7 @@ impl KeyWatches {
                     wake(key);
                     wake(&Kind::UserSettings.prefix());
                 }
+                Some(Kind::LastDrop) => wake(&Kind::LastDrop.prefix()),
                 Some(Kind::Grant) => has_grants = true,
                 _ => {}
             }

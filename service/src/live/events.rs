@@ -73,6 +73,8 @@ pub struct Events {
     pub columns: Arc<[Column]>,
     /// Makes the ids of their positions.
     pub ids: EventIds,
+    /// False if their table is in memory.
+    pub is_durable: bool,
     /// Their memory. Keep it until they are sent.
     pub memory: Share<String>,
 }

@@ -13,10 +13,12 @@ use types::{Error, ErrorCode};
 
 use super::events::{Column, Event, Row};
 use crate::consensus::View;
+use crate::relay::Unread;
 use crate::share::Share;
 
 /// Reasons of [`Event::Reset`].
 pub(super) const TOO_OLD: &str = "the changes since this position are no longer kept";
+pub(super) const IN_MEMORY: &str = "a table in memory keeps no changes from which to resume";
 const CLEARED: &str = "all rows were removed";
 
 /// The query of a subscription, with the columns of its events.
@@ -60,6 +62,8 @@ pub(super) enum Reached {
         position: Version,
         searched: Version,
     },
+    /// This many changes of a table in memory were read.
+    Relayed { count: usize, has_more: bool },
     /// All changes of the snapshot were read.
     End,
     /// The subscription must begin again, for this reason.
@@ -174,6 +178,19 @@ impl Followed {
             reached = searched.map_or(at, |searched| searched.max(at));
         }
         Ok((found, Reached::End))
+    }
+
+    /// Returns the events for the next changes of a table in memory.
+    pub fn relayed(&self, unread: &Unread) -> sql::Result<(Found, Reached)> {
+        let (reader, mut found) = (self.query.changes(), Found::default());
+        for (at, change) in &unread.changes {
+            if !found.has_room_after(self.event(&reader, *at, change)?)? {
+                break;
+            }
+        }
+        let count = found.count;
+        let has_more = unread.has_more || count < unread.changes.len();
+        Ok((found, Reached::Relayed { count, has_more }))
     }
 
     /// Returns the changes after `position`, or none if one is no longer kept. With `searched`,

@@ -16,6 +16,7 @@ use super::fan_out::FanOut;
 use crate::access::Accounts;
 use crate::consensus::Consensus;
 use crate::readiness::Readiness;
+use crate::relay::Relay;
 use crate::share::{Shares, Turns};
 use crate::sql::{Planning, StatementThreads, catch_panic};
 
@@ -83,6 +84,17 @@ impl LiveService {
     /// Returns the number of open subscriptions.
     pub fn subscriptions(&self) -> usize {
         self.places.taken()
+    }
+
+    /// Returns the rows in the memory of this node.
+    pub(crate) fn relay(&self) -> &Relay {
+        self.planning.relay()
+    }
+
+    /// Starts the tasks that get rows in memory from other nodes, and remove them.
+    pub(crate) fn start_relay(&self) {
+        tokio::spawn(self.relay().clone().keep_links());
+        tokio::spawn(self.relay().clone().remove_rows(self.catalog.clone()));
     }
 
     /// Returns the permission to ask for a renewal, or none if there are enough in flight.

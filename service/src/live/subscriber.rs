@@ -15,7 +15,7 @@ use super::begin::{REDEFINED, Start};
 use super::events::{Column, Events, OVERHEAD_BYTES};
 use super::logs::{Follow, FollowRequest};
 use super::position::EventIds;
-use super::read::{FirstRows, Followed, Found, Reached, TOO_OLD};
+use super::read::{FirstRows, Followed, Found, IN_MEMORY, Reached, TOO_OLD};
 use super::service::LiveService;
 use super::sets::{self, OTHER_ROWS};
 use super::watch::Watch;
@@ -86,6 +86,10 @@ impl Progress {
             Reached::Part(position) => self.position = position,
             Reached::Undecided { position, searched } => {
                 (self.position, self.searched) = (position, Some(searched));
+            }
+            Reached::Relayed { count, has_more } => {
+                (self.watch.relayed.iter()).for_each(|relayed| relayed.inbox.consume(count));
+                (self.position, self.is_idle) = (Version::end_of(index), !has_more);
             }
             Reached::End => (self.position, self.is_idle) = (Version::end_of(index), true),
             Reached::Reset(reason) => drop(self.end(reason)),
@@ -167,7 +171,7 @@ impl Subscriber {
             view = service.consensus.view_at(reply.index, deadline).await?;
             view = service.planning.counted(view);
         };
-        let watch = Watch::new(service, &followed.query, user);
+        let watch = Watch::new(service, &followed.query, user, &mut view)?;
         let cluster = service.consensus.checked(founding::cluster(&*view.state))?;
         let cluster = cluster.map(|record| record.cluster_id).unwrap_or_default();
         let ids = EventIds::of([&*cluster, user].into_iter().chain(self.select.texts()));
@@ -178,9 +182,11 @@ impl Subscriber {
         let valid_from = valid_from.max(founded.map_or(valid_from, |(version, _)| version));
         let mut beginning = start.beginning(&view, &log, valid_from, ids)?;
         // A position does not say at which time and with which claims its rows were admitted.
-        if followed.query.may_age() && start.resumed().is_some() && beginning.reset.is_none() {
+        let is_relayed = watch.relayed.is_some();
+        let cannot_resume = is_relayed || followed.query.may_age();
+        if cannot_resume && start.resumed().is_some() && beginning.reset.is_none() {
             beginning = start.afresh().beginning(&view, &log, valid_from, ids)?;
-            beginning.reset = Some(OTHER_ROWS);
+            beginning.reset = Some(if is_relayed { IN_MEMORY } else { OTHER_ROWS });
         }
         let resumed = start.resumed().filter(|_| beginning.reset.is_none());
         let sets = vec![resumed.unwrap_or(beginning.position); followed.query.sets.len()];
@@ -334,6 +340,9 @@ impl Subscriber {
         followed: &Followed,
     ) -> Result<Version> {
         let (consensus, state) = (&self.service.consensus, &*view.state);
+        if followed.query.table.record.is_relayed() {
+            return Ok(Version::default());
+        }
         let mut earliest = log.was_stopped().then(|| log.started());
         for source in followed.query.sources() {
             let last = changes::last(state, source.table.record.storage_id(), source.owner);
@@ -391,6 +400,7 @@ impl Subscriber {
             is_unfinished: found.is_unfinished,
             columns: Arc::clone(&progress.followed.columns),
             ids: progress.ids,
+            is_durable: progress.watch.relayed.is_none(),
             memory,
         })
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use sql::LiveSelect;
+use topics::changes::ChangeLog;
 use types::ids::{LogIndex, Version};
 use types::limits::{DEADLINE_DEFAULT_MS, STREAM_PAUSE_MS};
 use types::{Error, ErrorCode, Result};
@@ -12,7 +13,7 @@ use utoipa::IntoParams;
 
 use super::begin::Start;
 use super::events::{Column, Event, Events};
-use super::read::{Found, Reached};
+use super::read::{Found, Reached, TOO_OLD};
 use super::service::LiveService;
 use super::subscriber::{Progress, Subscriber};
 use crate::consensus::{View, too_late};
@@ -180,14 +181,12 @@ impl Subscription {
             return Ok(events.unless_empty());
         }
         progress.skip(view.index);
-        let (position, searched) = (progress.position, progress.searched);
+        let position = progress.position;
         let mut reached = Reached::Part(position);
         let mut ready = progress.ready_at_once.map(|earliest| (position, earliest));
         if ready.is_none() {
             subscriber.renew(&log, followed.query.table.record.id);
-            let (state, read_log) = (Arc::clone(&view.state), log.clone());
-            let read = move || followed.changes(&*state, &read_log, position, searched);
-            (found, reached) = service.evaluate(user, deadline, read).await?;
+            (found, reached) = changes(subscriber, progress, (&view, &log), deadline).await?;
         }
         if matches!(reached, Reached::End) && !progress.is_ready {
             let earliest = subscriber.earliest(&view, &log, valid_from, &progress.followed)?;
@@ -204,6 +203,27 @@ impl Subscription {
         progress.advance(&reached, view.index);
         Ok(events.unless_empty())
     }
+}
+
+/// Reads the next changes, from the change log or from the memory of the node.
+async fn changes(
+    subscriber: &Subscriber,
+    progress: &Progress,
+    (view, log): (&View, &ChangeLog),
+    deadline: Instant,
+) -> Result<(Found, Reached)> {
+    let (service, user) = (&subscriber.service, &subscriber.caller.user);
+    let followed = Arc::clone(&progress.followed);
+    let Some(relayed) = &progress.watch.relayed else {
+        let (state, log) = (Arc::clone(&view.state), log.clone());
+        let (position, searched) = (progress.position, progress.searched);
+        let read = move || followed.changes(&*state, &log, position, searched);
+        return service.evaluate(user, deadline, read).await;
+    };
+    let Some(unread) = relayed.inbox.unread(view.index) else {
+        return Ok((Found::default(), Reached::Reset(TOO_OLD)));
+    };
+    (service.evaluate(user, deadline, move || followed.relayed(&unread))).await
 }
 
 impl Events {

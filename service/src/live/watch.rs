@@ -6,10 +6,13 @@ use raft::KeyWatch;
 use sql::LiveQuery;
 use storage::keys::{Kind, catalog, changes as change_keys};
 use tokio::sync::Notify;
+use types::Result;
 use types::ids::{LogIndex, Version};
 
 use super::fan_out::Interest;
 use super::service::LiveService;
+use crate::consensus::View;
+use crate::relay::Watching;
 
 /// Reports the changes that the state of the node gets after the watch was created.
 pub struct Watch {
@@ -17,17 +20,26 @@ pub struct Watch {
     matched: Arc<Notify>,
     /// One for each of [`LiveQuery::sources`]. None if all changes of the owner wake.
     interests: Vec<Option<Interest>>,
+    /// The changes of the followed table, if it is in memory.
+    pub relayed: Option<Watching>,
 }
 
 impl Watch {
-    pub fn new(service: &LiveService, query: &LiveQuery, user: &str) -> Watch {
+    /// Also adds the rows to `view` if the followed table is in memory.
+    pub fn new(
+        service: &LiveService,
+        query: &LiveQuery,
+        user: &str,
+        view: &mut View,
+    ) -> Result<Watch> {
         let (consensus, matched) = (&service.consensus, Arc::new(Notify::new()));
         let mut keys = vec![catalog::user(user), catalog::user_settings(user)];
         let mut interests = Vec::new();
         for source in query.sources() {
             let table = source.table;
             let register = |of| service.fan_out.register(consensus, table, of, &matched);
-            interests.push(source.equality.map(register));
+            let equality = source.equality.filter(|_| !table.record.is_relayed());
+            interests.push(equality.map(register));
             if source.equality.is_none() {
                 let id = table.record.storage_id();
                 keys.push(change_keys::last_change(id, source.owner));
@@ -35,11 +47,18 @@ impl Watch {
             keys.push(table.key.clone());
             keys.extend(source.owner.is_none().then(|| Kind::Grant.prefix()));
         }
-        Watch {
+        let mut relayed = None;
+        if query.table.record.is_relayed() {
+            let watched = (service.relay()).watch(view.clone(), query, Arc::clone(&matched));
+            let (watching, with_rows) = consensus.stored(watched)?;
+            (relayed, *view) = (Some(watching), service.planning.counted(with_rows));
+        }
+        Ok(Watch {
             keys: consensus.raft().key_watch(keys),
             matched,
             interests,
-        }
+            relayed,
+        })
     }
 
     /// Waits until something may have changed since the last wait ended.

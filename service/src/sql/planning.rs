@@ -26,6 +26,7 @@ use crate::call::{Call, ProviderClaims};
 use crate::consensus::{Consensus, View};
 use crate::counted::counted;
 use crate::counters::Metrics;
+use crate::relay::Relay;
 
 /// The state that the statements of one request share. The next request of the same client begins
 /// with a new one.
@@ -47,6 +48,7 @@ pub struct Planning {
     accounts: Accounts,
     consensus: Consensus,
     temporary: TemporarySessions,
+    relay: Relay,
     metrics: Arc<Metrics>,
 }
 
@@ -63,6 +65,7 @@ impl Planning {
         Planning {
             planner,
             accounts,
+            relay: Relay::new(consensus.clone()),
             consensus,
             temporary,
             metrics,
@@ -73,6 +76,11 @@ impl Planning {
     pub fn counted(&self, view: View) -> View {
         let state = counted(view.state, &self.metrics);
         View { state, ..view }
+    }
+
+    /// Returns the rows in the memory of this node.
+    pub fn relay(&self) -> &Relay {
+        &self.relay
     }
 
     /// Returns the sessions with temporary tables.
@@ -100,6 +108,7 @@ impl Planning {
             user: self.accounts.account(&*view.state, caller)??,
             temporary: self.temporary.of_call(view, call)?,
             planner: Arc::clone(&self.planner),
+            relay: self.relay.clone(),
             metrics: Arc::clone(&self.metrics),
             namespace: request.namespace.clone(),
             now: self.consensus.raft().now().wall_time,
@@ -139,6 +148,7 @@ pub struct StatementSession {
     /// The time zone in which the statement must run, see [`sql::time_zone`].
     pub time_zone: TimeZone,
     planner: Arc<Planner>,
+    relay: Relay,
     metrics: Arc<Metrics>,
     temporary: Option<Arc<Found<Namespace>>>,
     uploads: Option<Arc<Uploads>>,
@@ -161,7 +171,7 @@ impl StatementSession {
         params: &[Param],
         in_transaction: bool,
     ) -> sql::Result<Plan> {
-        let state = counted(state, &self.metrics);
+        let state = counted(self.relay.over(state), &self.metrics);
         let (planner, mut session) = (&self.planner, self.for_planner(&*state)?);
         if !statement.is_read() {
             let inner = match statement {
@@ -185,7 +195,7 @@ impl StatementSession {
         statement: &Statement,
         params: &[Param],
     ) -> sql::Result<RowStream> {
-        let state = counted(state, &self.metrics);
+        let state = counted(self.relay.over(state), &self.metrics);
         let session = self.for_planner(&*state)?;
         self.planner
             .stream(state, statement, &session, params)

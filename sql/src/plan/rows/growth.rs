@@ -1,6 +1,7 @@
 //! Tells apply by how much a statement changes the bytes of its user.
 
 use sql_catalog::failure::Result;
+use sql_catalog::unexpected::Reason;
 use sql_query::owner;
 use storage::user_bytes::{ByteLimit, exceeded, row_size};
 use types::command::{CommandKind, UseBytes};
@@ -21,12 +22,12 @@ pub(in crate::plan) fn command(context: &Context<'_>, table: &Table) -> Result<O
     if temporary.is_none() && !(is_bound && owner == Some(user)) {
         return Ok(None);
     }
-    let Some(limit) = ByteLimit::load(read)? else {
-        return Ok(None);
+    let max_bytes = match is_bound {
+        true => (context.catalog()).max_bytes(&context.unexpected(Reason::Limit), user)?,
+        false => None,
     };
-    let own = context.catalog().user_settings(read, user)?.max_bytes;
-    let max_bytes = own.or(limit.default).filter(|_| is_bound);
-    let is_needed = max_bytes.is_some() || temporary.is_some();
+    let is_needed =
+        max_bytes.is_some() || (temporary.is_some() && ByteLimit::load(read)?.is_some());
     Ok(is_needed.then(|| UseBytes {
         user: user.to_owned(),
         growth: 0,

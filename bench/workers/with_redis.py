@@ -12,7 +12,7 @@ from redis.asyncio import Redis
 
 # The same as in Duet's SDK and in the schema of the example.
 PAUSE_SECONDS = 0.04
-TTL_SECONDS = 120
+TTL_SECONDS = 300
 
 LEASES_MAX = 100
 LEASE = f"""

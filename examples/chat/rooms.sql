@@ -48,7 +48,7 @@ GRANT SELECT, INSERT ON chat.posts TO ROLE user;
 DROP TABLE IF EXISTS chat.post_tokens;
 CREATE TABLE chat.post_tokens (
   room TEXT, question TEXT, attempt TEXT, n INT, text TEXT, PRIMARY KEY (room, question, attempt, n)
-) WITH (TTL_SECONDS = 120, durable = false);
+) WITH (TTL_SECONDS = 300, durable = false);
 ALTER TABLE chat.post_tokens ENABLE ROW LEVEL SECURITY;
 CREATE POLICY reads ON chat.post_tokens FOR SELECT
   USING (room IN (SELECT room FROM chat.members WHERE who = current_user));

@@ -28,7 +28,7 @@ CREATE POLICY asks ON chat.messages FOR ALL
 DROP TABLE IF EXISTS chat.tokens;
 CREATE STREAM TABLE chat.tokens (
   question TEXT, attempt TEXT, n INT, text TEXT, PRIMARY KEY (question, attempt, n)
-) WITH (TTL_SECONDS = 120, durable = false);
+) WITH (TTL_SECONDS = 300, durable = false);
 ALTER TABLE chat.tokens ENABLE ROW LEVEL SECURITY;
 CREATE POLICY reads ON chat.tokens FOR SELECT USING (true);
 

@@ -14,7 +14,6 @@ from duetdb import Client
 from harness import PASSWORD, ROOT, WAIT, fault, until
 
 WORKER_KILLS, LEADER_KILLS = 50, 5
-JOBS_AT_ONCE = 6
 ASK = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $2)"
 HERE = Path(__file__).parent
 
@@ -34,6 +33,10 @@ def ask(db, stop):
 def test_every_prompt_has_exactly_one_answer(root, ns):
     options = "dead_letter = NULL, max_deliveries = NULL, backoff_max_ms = 50"
     root.sql(f"ALTER CONSUMER GROUP 'agent' ON {ns}.questions WITH ({options})")
+    # A killed node may take tokens in memory with it. Those of an ordinary table must be complete.
+    root.sql(f"""DROP TABLE {ns}.tokens;
+                 CREATE STREAM TABLE {ns}.tokens (question TEXT, attempt TEXT, n INT, text TEXT,
+                   PRIMARY KEY (question, attempt, n)) WITH (TTL_SECONDS = 3600)""")
     users = {}
     for name in ["ann", "bob"]:
         root.sql(f"CREATE USER IF NOT EXISTS {name} WITH PASSWORD '{PASSWORD}'")
@@ -95,6 +98,4 @@ def check(name, db, asked, followed):
     latest = {row["question"]: row["text"] for row in streamed}
     for answer in answers:
         assert answer["body"].startswith(f"{prompts[answer['reply_to']]['body']} for {name} by ")
-    # The tokens are in memory. A killed node may take the last ones of each running job with it.
-    incomplete = [row for row in answers if row["body"] != latest.get(row["reply_to"])]
-    assert len(incomplete) <= LEADER_KILLS * JOBS_AT_ONCE, incomplete
+        assert answer["body"] == latest[answer["reply_to"]]

@@ -23,6 +23,8 @@ impl AppendRequest {
 
 /// A write that equals `FENCE …; EXECUTE AS USER … (INSERT … ON CONFLICT DO NOTHING)`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+// A misspelt `fence` or `user` must not write without the check, or as the caller.
+#[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AppendWrite {
     /// The table as `namespace.table`, with exact names and without quotes.
@@ -151,6 +153,7 @@ mod tests {
         );
         let request: AppendRequest = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_string(&request).unwrap(), text);
+        serde_json::from_str::<AppendRequest>(&text.replace("fence", "lease")).unwrap_err();
     }
 
     #[test]

@@ -110,6 +110,16 @@ impl State {
         Some((row.n, &self.text[row.text.clone()]))
     }
 
+    /// Lets the next stream of the job take the numbers of refused rows, so that it has no gap.
+    fn give_back(&self, numbers: &AtomicU32) {
+        let refused = &self.rows[self.accepted..];
+        if let (false, Some(first)) = (self.is_resending, refused.first())
+            && numbers.load(Ordering::Relaxed) as usize == first.n as usize + refused.len()
+        {
+            numbers.store(first.n, Ordering::Relaxed);
+        }
+    }
+
     fn resend_if_due(&mut self, now: Instant) {
         if self.is_stale && !self.is_resending && self.resend_at.is_none_or(|at| at <= now) {
             (self.accepted, self.is_stale, self.is_resending) = (0, false, true);
@@ -247,6 +257,9 @@ impl Answer {
             // A writer that has outlived its handler may never be finished.
             tracing::warn!(lease = self.lease.id, ?failure, "tokens were not written");
             state.failure = Some(failure.clone());
+            if !may_pass {
+                state.give_back(&self.numbers);
+            }
         });
     }
 
@@ -277,9 +290,10 @@ impl Answer {
             let mut row = None;
             self.change(|state| {
                 let next = state.row(state.accepted, &self.numbers);
-                row = next.map(|(n, text)| (Value::from(n), Value::from(text)));
+                row = next.map(|(_, text)| Value::from(text));
             });
-            let Some((n, text)) = row else { continue };
+            let Some(text) = row else { continue };
+            let n = lease.token_rows.fetch_add(1, Ordering::Relaxed).into();
             let params = vec![self.question.clone(), lease.id.as_str().into(), n, text];
             match lease.write(lease.as_user(&sql, params)).await {
                 Ok(()) => self.change(|state| state.accepted += 1),
@@ -313,6 +327,18 @@ mod tests {
         assert_eq!(fitting(1, false), REQUEST_MAX_ROWS);
         assert_eq!(fitting(REQUEST_MAX_BYTES / 3, false), 3);
         assert_eq!(fitting(REQUEST_MAX_BYTES + 1, true), 1);
+    }
+
+    #[test]
+    fn the_numbers_of_refused_rows_are_free_again() {
+        let (mut state, numbers) = (State::default(), AtomicU32::new(5));
+        for position in 0..3 {
+            state.text.push('a');
+            state.row(position, &numbers).unwrap();
+        }
+        state.accept(0..1, Instant::now());
+        state.give_back(&numbers);
+        assert_eq!(numbers.into_inner(), 6);
     }
 
     #[test]

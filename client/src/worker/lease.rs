@@ -117,6 +117,7 @@ impl Group {
             message: delivery.messages.pop()?,
             writes: Mutex::new(Writes::Open(Vec::new())),
             transaction: Mutex::default(),
+            token_rows: AtomicU32::new(0),
             extensions: AtomicU32::new(0),
             is_over: AtomicBool::new(false),
             lost: Notify::new(),
@@ -153,6 +154,8 @@ pub struct Lease {
     pub writes: Mutex<Writes>,
     /// The id of the open transaction in which the writes are being sent.
     pub transaction: Mutex<Option<String>>,
+    /// The next `n` in ordinary tables, whose key need not include the question.
+    pub token_rows: AtomicU32,
     /// The number of successful extensions.
     extensions: AtomicU32,
     /// True if the lease is no longer extended.

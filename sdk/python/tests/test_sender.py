@@ -96,6 +96,16 @@ def test_an_answer_falls_back_to_inserts(refusal):
     run(test, script(refusal))
 
 
+def test_all_streams_of_a_job_share_their_numbers_in_an_ordinary_table():
+    async def test(node):
+        job = node.job()
+        await job.stream(at_once("a"), "a.t", question="first")
+        await job.stream(at_once("b"), "a.t", question="second")
+        assert node.inserts == [(0, "a"), (1, "b")]
+
+    run(test, lambda _: {"durable": [0]})
+
+
 @pytest.mark.parametrize("refusal", [failure("NO_LEADER", retryable=True), httpx.Response(503)])
 def test_a_transient_failure_is_repeated_with_the_same_rows(refusal):
     async def test(node):

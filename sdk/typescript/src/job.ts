@@ -55,7 +55,8 @@ export class Job<R = Row> {
   readonly #writes: Writes;
   readonly #sender: Sender;
   /** The number of streamed rows for each table and question. */
-  readonly #tokenRows = new Map<string, number>();
+  readonly #tokenRows = new Map<string, { next: number }>();
+  readonly #jobNumbers = { next: 0 };
 
   private constructor(
     /** The row with native values. For the payload `'diff'` it has `before` and `after`. */
@@ -148,13 +149,11 @@ export class Job<R = Row> {
     if (question == null) throw new TypeError("the message has no column `id`; pass `question`");
     const [table, user] = [this.#lease.api.name(into), this.#userFor(asUser)];
     const key = JSON.stringify([table, String(encode(question)[0])]);
-    const nextNumber = (): number => {
-      const n = this.#tokenRows.get(key) ?? 0;
-      this.#tokenRows.set(key, n + 1);
-      return n;
-    };
+    const numbers = this.#tokenRows.get(key) ?? { next: 0 };
+    this.#tokenRows.set(key, numbers);
     const checkRunning = (): void => this.#checkRunning();
-    const target = { table, user, question, columns: { ...columns }, nextNumber, checkRunning };
+    const numbering = { numbers, jobNumbers: this.#jobNumbers };
+    const target = { table, user, question, columns: { ...columns }, ...numbering, checkRunning };
     return new Answer(this.#lease, this.#sender, target).stream(tokens);
   }
 

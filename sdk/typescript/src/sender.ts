@@ -1,6 +1,6 @@
 // Sends the tokens of all answers of a worker together.
 
-import { fromBody } from "./errors.js";
+import { DuetError, fromBody } from "./errors.js";
 import type { Answer } from "./tokens.js";
 import { now, onAbort, pause } from "./waiting.js";
 
@@ -91,9 +91,10 @@ export class Sender {
     const writes = parts.map(({ answer, rows }) => ({ ...answer.head, rows }));
     try {
       this.#settle(parts, await lease.append<Appended>(writes));
-    } catch {
+    } catch (error) {
       // An older node lacks the route. With SQL, any other error reaches the answers it concerns.
-      if (!lease.signal.aborted) for (const { answer } of parts) answer.useSql();
+      const isOlder = error instanceof DuetError && !error.retryable && !error.maybeApplied;
+      if (!lease.signal.aborted) for (const { answer } of parts) answer.useSql(isOlder);
     }
   }
 
@@ -108,7 +109,7 @@ export class Sender {
     parts.forEach(({ answer, from, rows }, at) => {
       const error = errors.get(at);
       if (error) answer.refuse(fromBody(JSON.stringify({ error })));
-      else if (durable.includes(at)) answer.useSql();
+      else if (durable.includes(at)) answer.useSql(true);
       else answer.accept(from, from + rows.length);
     });
   }

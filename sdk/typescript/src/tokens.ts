@@ -23,8 +23,10 @@ export interface Target {
   question: unknown;
   /** The values of further columns. */
   columns: Row;
-  /** Returns the `n` of a new row. */
-  nextNumber: () => number;
+  /** The next `n` of this table and question, which a table in memory gets. */
+  numbers: { next: number };
+  /** The next `n` of the job, for ordinary tables, whose key need not include the question. */
+  jobNumbers: { next: number };
   /** Throws once the handler has ended. */
   checkRunning: () => void;
 }
@@ -56,6 +58,7 @@ export class Answer {
   #rewinds = 0;
   #failures = 0;
   #usesSql = false;
+  #isOrdinary = false;
   #isWriting = false;
   #nextWriteAt = 0;
   readonly #failure = new AbortController();
@@ -124,10 +127,13 @@ export class Answer {
     // A repeated row can arrive after the acknowledgement, which has ended the lease.
     if (!this.#goesOn()) return;
     if (error && !error.retryable && !error.maybeApplied) {
+      // The next stream of the job takes the numbers of the refused rows, so that it has no gap.
+      const [refused, { numbers }] = [this.#rows.slice(this.#mostSent), this.target];
+      if (refused[0] && numbers.next === refused[0].n + refused.length) numbers.next = refused[0].n;
       this.#failure.abort(error);
       this.lease.noticeLoss(error);
     } else if ((this.#failures += 1) >= FAILURES_MAX) {
-      this.useSql();
+      this.useSql(false);
     }
   }
 
@@ -139,7 +145,8 @@ export class Answer {
   }
 
   /** Writes all rows with FENCE and INSERT from now on, which any table and node accepts. */
-  useSql(): void {
+  useSql(isOrdinary: boolean): void {
+    this.#isOrdinary = isOrdinary && this.#mostSent === 0;
     [this.#usesSql, this.sent] = [true, 0];
     this.#wake();
   }
@@ -163,7 +170,8 @@ export class Answer {
       }
       target.checkRunning();
       this.#nextWriteAt = now() + PAUSE_SECONDS;
-      const { n, text } = this.#rows[this.sent] as Piece;
+      const { n: own, text } = this.#rows[this.sent] as Piece;
+      const n = this.#isOrdinary ? target.jobNumbers.next++ : own;
       const params = [target.question, lease.id, n, text, ...Object.values(target.columns)];
       await lease.write(statement(sql, params, target.user));
       this.sent += 1;
@@ -195,7 +203,7 @@ export class Answer {
     const [question, ...further] = this.#cells;
     for (let next = this.#nextText(); next; next = this.#nextText()) {
       this.#text = this.#text.slice(next.length);
-      const [n, text] = [this.target.nextNumber(), next.toWellFormed()];
+      const [n, text] = [this.target.numbers.next++, next.toWellFormed()];
       const cells = [question, this.lease.id, n, text, ...further];
       this.#rows.push({ n, text, cells, bytes: this.#rowBytes + text.length * CHARACTER_BYTES });
     }

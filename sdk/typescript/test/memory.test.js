@@ -168,6 +168,22 @@ describe("workers", { timeout: 60_000 }, () => {
     assert.deepEqual([requests.at(-1).at(-1).slice(0, 2), errors], ["2:", []]);
   });
 
+  test("all streams of a job share their numbers in an ordinary table", async () => {
+    const handler = async (job) => {
+      await job.stream(["a"], "tokens", { question: "first" });
+      await job.stream(["b"], "tokens", { question: "second" });
+    };
+    const { inserted } = await run(handler, () => ({ epoch: "1", durable: [0] }));
+    assert.deepEqual(inserted, ["0:a", "1:b"]);
+  });
+
+  test("the next stream takes the numbers of refused rows", async () => {
+    const handler = (job) => job.stream(["a"], "tokens").catch(() => job.stream(["b"], "tokens"));
+    const respond = (_, number) =>
+      number === 1 ? refusal("CHECK_VIOLATION", false) : { epoch: "1" };
+    assert.deepEqual((await run(handler, respond)).requests, [["0:a"], ["0:b"]]);
+  });
+
   test("an ordinary table, an older node and lasting errors get SQL", async () => {
     const responses = [
       () => ({ epoch: "1", durable: [0] }),

@@ -39,6 +39,8 @@ class Lease:
         self.id: str = delivery["lease_id"]
         self.message: dict[str, Any] = delivery["messages"][0]
         self.writes = Writes()
+        #: The `n` of tokens in ordinary tables, whose key need not include the question.
+        self.token_numbers = count()
         self._group = group
         self._seconds = seconds
         self._extended_at = time.monotonic()

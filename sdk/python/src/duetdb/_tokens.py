@@ -58,6 +58,7 @@ class TokenWriter:
         self.table = target.table
         #: True if each row is a commit of its own.
         self.is_durable = False
+        self._is_in_memory = False
         self._user = target.user
         self._wake = wake
         # The numbers belong to the lease, so that a second stream continues the first.
@@ -147,6 +148,7 @@ class TokenWriter:
 
     def accept(self, write: Write) -> None:
         """Notes that a node has the rows of a write."""
+        self._is_in_memory = True
         self._accepted = max(self._accepted, write.end)
         if write.start == self._sent:
             self._sent = write.end
@@ -241,12 +243,14 @@ class TokenWriter:
         values = ", ".join(f"${at + 1}" for at in range(len(self._names)))
         sql = f"""INSERT INTO {qualified(self.table)} ({names})
                   VALUES ({values}) ON CONFLICT DO NOTHING"""
+        is_ordinary = not self._is_in_memory
         while self._tokens or self._sent < len(self._rows):
             await asyncio.sleep(self._next_commit_at - time.monotonic())
             self._cut()
             if self._sent < len(self._rows):
                 self._next_commit_at = time.monotonic() + PAUSE_SECONDS
-                params = [*self._values, *self._rows[self._sent]]
+                n, text = self._rows[self._sent]
+                params = [*self._values, next(self.lease.token_numbers) if is_ordinary else n, text]
                 await self.lease.write(statement(sql, params, self._user))
                 self._sent += 1
                 self._accepted = max(self._accepted, self._sent)

@@ -92,10 +92,7 @@ class Transport:
         self._has_reported_token = False
         # Streams and polls keep their connections, so a limit would let them block other requests.
         limits = httpx.Limits(max_connections=None, max_keepalive_connections=32)
-        ssl = ssl or httpx.create_ssl_context()
-        self._http = httpx.AsyncClient(limits=limits, verify=ssl)
-        # A pool examines all its connections for each request, and keeps none while many are busy.
-        self._urgent_http = httpx.AsyncClient(limits=limits, verify=ssl)
+        self._http = httpx.AsyncClient(limits=limits, verify=ssl or True)
         self._starts = asyncio.Semaphore(_STARTS_MAX)
         self._nodes = Nodes(urls, self._http)
 
@@ -108,7 +105,6 @@ class Transport:
         self.credentials.close()
         self._nodes.close()
         await self._http.aclose()
-        await self._urgent_http.aclose()
 
     def check_user(self, bearer: Bearer | None) -> None:
         """Raises AuthenticationError if the client has since got the token of another user."""
@@ -262,8 +258,7 @@ class Transport:
         self, node: Node, bound: httpx.Request, request: Request
     ) -> httpx.Response | Error:
         is_stream = request.stream_silence is not None
-        http = self._urgent_http if request.is_urgent else self._http
-        response = await http.send(bound, stream=is_stream)
+        response = await self._http.send(bound, stream=is_stream)
         self.has_connected = True
         if not response.is_success:
             await response.aread()

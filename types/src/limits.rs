@@ -1069,8 +1069,9 @@ pub const LIVE_KEEP_ALIVE_MS: u64 = 1_500;
 /// Memory for the rows of tables with `durable = false` on one node. Beyond: the oldest rows of
 /// the user with the most are dropped.
 pub const RELAY_MEMORY_MAX_BYTES: usize = 256 * MIB;
-/// Maximum number of changes of such a table that a subscription has not read. Beyond: `reset`.
-pub const RELAY_INBOX_MAX: usize = 4_096;
+/// Maximum number of changes of such tables that a node keeps for its subscriptions. Beyond: those
+/// that lack the oldest get `reset`.
+pub const RELAY_CHANGES_MAX: usize = 131_072;
 /// Time between two removals of such rows that have expired.
 pub const RELAY_EXPIRY_INTERVAL_MS: u64 = 250;
 /// Time after which a node that has no such rows to send says that it is alive.

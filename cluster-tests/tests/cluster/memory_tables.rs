@@ -150,6 +150,19 @@ async fn rows_reach_every_node_without_the_log_and_outlive_one() {
     }
     later.ok("INSERT INTO app.tokens VALUES (0)").await;
     chat.everywhere(&later, IDS, json!([[0]])).await;
+
+    // Without a quorum, a node does not know whether the rights still hold.
+    chat.cluster.nodes_mut()[1].kill9();
+    chat.cluster.nodes_mut()[2].kill9();
+    let local = [("Duet-Consistency", "local"), ("Duet-Timeout-Ms", "500")];
+    let write = json!({"table": "app.tokens", "columns": ["id"], "rows": [[5]]});
+    for (route, body) in [
+        (SQL, json!({"sql": "INSERT INTO app.tokens VALUES (5)"})),
+        ("/v1/api/tables/append", json!({"writes": [write]})),
+    ] {
+        let reply = later.post_with(&chat.urls[0], route, &body, &local).await;
+        assert!(reply.status >= 500, "{}", reply.body);
+    }
 }
 
 #[tokio::test]

@@ -62,8 +62,8 @@ pub(super) enum Reached {
         position: Version,
         searched: Version,
     },
-    /// This many changes of a table in memory were read.
-    Relayed { count: usize, has_more: bool },
+    /// The changes of a table in memory were read up to the version `to`.
+    Relayed { to: Version, has_more: bool },
     /// All changes of the snapshot were read.
     End,
     /// The subscription must begin again, for this reason.
@@ -185,12 +185,12 @@ impl Followed {
         let (reader, mut found) = (self.query.changes(), Found::default());
         for (at, change) in &unread.changes {
             if !found.has_room_after(self.event(&reader, *at, change)?)? {
-                break;
+                let (to, has_more) = (*at, true);
+                return Ok((found, Reached::Relayed { to, has_more }));
             }
         }
-        let count = found.count;
-        let has_more = unread.has_more || count < unread.changes.len();
-        Ok((found, Reached::Relayed { count, has_more }))
+        let (to, has_more) = (unread.to, unread.has_more);
+        Ok((found, Reached::Relayed { to, has_more }))
     }
 
     /// Returns the changes after `position`, or none if one is no longer kept. With `searched`,

@@ -87,8 +87,8 @@ impl Progress {
             Reached::Undecided { position, searched } => {
                 (self.position, self.searched) = (position, Some(searched));
             }
-            Reached::Relayed { count, has_more } => {
-                (self.watch.relayed.iter()).for_each(|relayed| relayed.inbox.consume(count));
+            Reached::Relayed { to, has_more } => {
+                (self.watch.relayed.iter_mut()).for_each(|relayed| relayed.advance(to));
                 (self.position, self.is_idle) = (Version::end_of(index), !has_more);
             }
             Reached::End => (self.position, self.is_idle) = (Version::end_of(index), true),

@@ -220,7 +220,7 @@ async fn changes(
         let read = move || followed.changes(&*state, &log, position, searched);
         return service.evaluate(user, deadline, read).await;
     };
-    let Some(unread) = relayed.inbox.unread(view.index) else {
+    let Some(unread) = relayed.unread(view.index) else {
         return Ok((Found::default(), Reached::Reset(TOO_OLD)));
     };
     (service.evaluate(user, deadline, move || followed.relayed(&unread))).await

@@ -49,7 +49,7 @@ impl Watch {
         }
         let mut relayed = None;
         if query.table.record.is_relayed() {
-            let watched = (service.relay()).watch(view.clone(), query, Arc::clone(&matched));
+            let watched = (service.relay()).watch(view.clone(), query, &matched);
             let (watching, with_rows) = consensus.stored(watched)?;
             (relayed, *view) = (Some(watching), service.planning.counted(with_rows));
         }

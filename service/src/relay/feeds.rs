@@ -1,6 +1,10 @@
 //! Passes the changes of rows in memory to the subscriptions that they may concern.
+//!
+//! All subscriptions of one owner, or of one value of a column, share a queue: their feed. So a
+//! change costs the same for one subscription as for thousands, until they wake.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::Hash;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -8,33 +12,9 @@ use storage::keys::rows;
 use tokio::sync::Notify;
 use topics::changes::RowChange;
 use types::ids::{LogIndex, TableId, Version};
-use types::limits::{LIVE_READ_MAX, LIVE_READ_MAX_BYTES, RELAY_INBOX_MAX};
+use types::limits::{LIVE_READ_MAX, LIVE_READ_MAX_BYTES, RELAY_CHANGES_MAX};
 
 use super::held::Row;
-
-/// The changes that a subscription has not read yet. It keeps no row alive, so a slow subscriber
-/// takes little memory.
-pub struct Inbox {
-    /// Rows that arrived before this log index belonged to a dropped user.
-    not_before: LogIndex,
-    /// None after changes were lost.
-    changes: Mutex<Option<VecDeque<Change>>>,
-    arrived: Arc<Notify>,
-}
-
-struct Change {
-    /// The version of the row if it was inserted, and a later one if it was removed.
-    at: Version,
-    row: Weak<Row>,
-}
-
-/// The first changes of an inbox.
-pub struct Unread {
-    /// The changes with their versions.
-    pub changes: Vec<(Version, RowChange)>,
-    /// True if the inbox has further changes.
-    pub has_more: bool,
-}
 
 /// The rows that a subscription may need.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,158 +31,258 @@ pub type ColumnOf = (Version, usize);
 /// Returns the value of a column in a row, or none if it cannot be decoded.
 pub type ReadValue = Box<dyn Fn(&Row) -> Option<Vec<u8>> + Send + Sync>;
 
-type ById = BTreeMap<u64, Arc<Inbox>>;
-
-/// The inboxes of a node.
+/// The feeds of a node.
 #[derive(Default)]
-pub struct Inboxes {
+pub struct Feeds {
     tables: HashMap<TableId, OfTable>,
+    /// The version and the feed of each change that is kept, oldest first.
+    kept: VecDeque<(Version, Feed)>,
+    changed: Vec<Feed>,
     last_id: u64,
 }
 
 #[derive(Default)]
 struct OfTable {
-    by_owner: HashMap<Option<String>, ById>,
-    by_column: HashMap<ColumnOf, OfColumn>,
+    by_owner: HashMap<Option<String>, Feed>,
+    by_column: HashMap<ColumnOf, (ReadValue, HashMap<Vec<u8>, Feed>)>,
 }
 
-struct OfColumn {
-    reader: ReadValue,
-    by_value: HashMap<Vec<u8>, ById>,
+type Feed = Arc<Mutex<Queue>>;
+
+#[derive(Default)]
+struct Queue {
+    changes: VecDeque<Change>,
+    /// The version of the last change that is no longer kept.
+    forgotten: Version,
+    subscriptions: BTreeMap<u64, Arc<Notify>>,
+    /// True if the subscriptions are about to be woken.
+    is_changed: bool,
+}
+
+/// It keeps no row alive, so a slow subscriber takes no memory.
+#[derive(Clone)]
+struct Change {
+    /// The version of the row if it was inserted, and a later one if it was removed.
+    at: Version,
+    row: Weak<Row>,
+}
+
+/// The feeds whose subscriptions must be woken.
+pub struct Changed(Vec<Feed>);
+
+/// The feeds of a subscription, and its position in them.
+pub struct Inbox {
+    place: (TableId, Address),
+    id: u64,
+    feeds: Vec<Feed>,
+    /// The changes up to this version were read, or came before the subscription.
+    position: Version,
+    /// Rows from before the subscription that its first state was too old to show. None if there
+    /// were too many.
+    early: Option<Vec<Change>>,
+    /// Rows that arrived before this log index belonged to a dropped user.
+    not_before: LogIndex,
+}
+
+/// The next changes of a subscription.
+pub struct Unread {
+    /// The changes with their versions.
+    pub changes: Vec<(Version, RowChange)>,
+    /// The position after them.
+    pub to: Version,
+    /// True if there are further changes.
+    pub has_more: bool,
+}
+
+impl Change {
+    fn of(at: Version, row: &Arc<Row>) -> Change {
+        let row = Arc::downgrade(row);
+        Change { at, row }
+    }
 }
 
 impl Inbox {
-    /// Returns an empty inbox, which notifies `arrived` of each change.
-    pub(super) fn new(not_before: LogIndex, arrived: Arc<Notify>) -> Inbox {
-        Inbox {
-            not_before,
-            changes: Mutex::new(Some(VecDeque::new())),
-            arrived,
-        }
+    /// Puts the inserts of these rows before all other changes, and hides the rows that arrived
+    /// before a log index.
+    pub fn begin_with(&mut self, rows: &[&Arc<Row>], not_before: LogIndex) {
+        let early = rows.iter().map(|row| Change::of(row.version, row));
+        self.early = (rows.len() <= LIVE_READ_MAX).then(|| early.collect());
+        self.not_before = not_before;
     }
 
-    /// Adds a change, or discards all changes if there are too many.
-    pub(super) fn push(&self, at: Version, row: &Arc<Row>) {
-        if row.version.index < self.not_before {
-            return;
-        }
-        let mut changes = self.changes.lock();
-        changes.take_if(|changes| changes.len() == RELAY_INBOX_MAX);
-        if let Some(changes) = &mut *changes {
-            let row = Arc::downgrade(row);
-            changes.push_back(Change { at, row });
-        }
-        self.arrived.notify_one();
-    }
-
-    /// Returns the first changes that the state at `index` may judge, or none if one was lost.
+    /// Returns the next changes that the state at `index` may judge, or none if one was lost.
     pub fn unread(&self, index: LogIndex) -> Option<Unread> {
-        let all = self.changes.lock();
-        let (all, mut changes, mut bytes) = (all.as_ref()?, Vec::new(), 0);
-        for Change { at, row } in all.iter().take(LIVE_READ_MAX) {
-            if at.index > index || bytes >= LIVE_READ_MAX_BYTES {
+        let mut next = self.early.clone()?;
+        for feed in &self.feeds {
+            let Queue {
+                changes, forgotten, ..
+            } = &*feed.lock();
+            if *forgotten > self.position {
+                return None;
+            }
+            let first = changes.partition_point(|change| change.at <= self.position);
+            next.extend(changes.range(first..).take(LIVE_READ_MAX + 1).cloned());
+        }
+        next.sort_by_key(|change| change.at);
+        next.dedup_by_key(|change| change.at);
+        let (mut changes, mut to, mut bytes) = (Vec::new(), Version::default(), 0);
+        let mut has_more = false;
+        for (count, Change { at, row }) in next.into_iter().enumerate() {
+            has_more = at.index > index || count == LIVE_READ_MAX || bytes >= LIVE_READ_MAX_BYTES;
+            if has_more {
                 break;
             }
             let (row, mut change) = (row.upgrade()?, RowChange::default());
+            (to, bytes) = (at, bytes + row.stored.len());
             change.key = row.key.to_vec();
-            match *at == row.version {
+            match at == row.version {
                 true => change.after = Some(row.stored.to_vec()),
                 false => change.before = Some(row.stored.to_vec()),
             }
-            bytes += row.stored.len();
-            changes.push((*at, change));
+            changes.extend((row.version.index >= self.not_before).then_some((at, change)));
         }
-        let has_more = changes.len() < all.len();
-        Some(Unread { changes, has_more })
+        Some(Unread {
+            changes,
+            to,
+            has_more,
+        })
     }
 
-    /// Removes the first `count` changes.
-    pub fn consume(&self, count: usize) {
-        if let Some(changes) = &mut *self.changes.lock() {
-            changes.drain(..count.min(changes.len()));
-            if changes.is_empty() {
-                changes.shrink_to(LIVE_READ_MAX / 16);
-            }
+    /// Notes that the changes up to this version were read.
+    pub fn advance(&mut self, to: Version) {
+        self.position = self.position.max(to);
+        if let Some(early) = &mut self.early {
+            early.retain(|change| change.at > to);
         }
     }
 }
 
-impl Inboxes {
-    /// Adds an inbox, and returns its id. An address with values needs the reader of its column.
-    pub fn add(
+impl Feeds {
+    /// Returns an inbox for the changes after `position`, of which it notifies `arrived`. An
+    /// address with values needs the reader of its column.
+    pub fn open(
         &mut self,
-        (table, address): (TableId, &Address),
+        place: (TableId, Address),
         reader: Option<ReadValue>,
-        inbox: &Arc<Inbox>,
-    ) -> u64 {
+        position: Version,
+        arrived: &Arc<Notify>,
+    ) -> Inbox {
         self.last_id += 1;
-        let (id, table) = (self.last_id, self.tables.entry(table).or_default());
-        match (address, reader) {
+        let (id, table) = (self.last_id, self.tables.entry(place.0).or_default());
+        let join = |feed: &mut Feed| {
+            feed.lock().subscriptions.insert(id, Arc::clone(arrived));
+            Arc::clone(feed)
+        };
+        let feeds = match (&place.1, reader) {
             (Address::Owner(owner), _) => {
-                let of_owner = table.by_owner.entry(owner.clone()).or_default();
-                of_owner.insert(id, Arc::clone(inbox));
+                vec![join(table.by_owner.entry(owner.clone()).or_default())]
             }
             (Address::Values(column, values), Some(reader)) => {
-                let column = table.by_column.entry(*column).or_insert_with(|| OfColumn {
-                    reader,
-                    by_value: HashMap::new(),
-                });
-                for value in values {
-                    let of_value = column.by_value.entry(value.clone()).or_default();
-                    of_value.insert(id, Arc::clone(inbox));
-                }
+                let column = table.by_column.entry(*column);
+                let (_, by_value) = column.or_insert_with(|| (reader, HashMap::new()));
+                let of_value = |value: &Vec<u8>| join(by_value.entry(value.clone()).or_default());
+                values.iter().map(of_value).collect()
             }
-            (Address::Values(..), None) => {}
+            (Address::Values(..), None) => Vec::new(),
+        };
+        Inbox {
+            place,
+            id,
+            feeds,
+            position,
+            early: Some(Vec::new()),
+            not_before: 0,
         }
-        id
     }
 
-    /// Removes the inbox that was added with this address and id.
-    pub fn remove(&mut self, (table_id, address): (TableId, &Address), id: u64) {
-        let Some(table) = self.tables.get_mut(&table_id) else {
+    /// Ends the subscription of an inbox.
+    pub fn close(&mut self, Inbox { place, id, .. }: &Inbox) {
+        let Some(table) = self.tables.get_mut(&place.0) else {
             return;
         };
-        match address {
-            Address::Owner(owner) => forget(&mut table.by_owner, owner, id),
+        match &place.1 {
+            Address::Owner(owner) => leave(&mut table.by_owner, owner, *id),
             Address::Values(column, values) => {
-                if let Some(column) = table.by_column.get_mut(column) {
-                    (values.iter()).for_each(|value| forget(&mut column.by_value, value, id));
+                if let Some((_, by_value)) = table.by_column.get_mut(column) {
+                    values.iter().for_each(|value| leave(by_value, value, *id));
                 }
-                table.by_column.retain(|_, of| !of.by_value.is_empty());
+                table.by_column.retain(|_, (_, of)| !of.is_empty());
             }
         }
         if table.by_owner.is_empty() && table.by_column.is_empty() {
-            self.tables.remove(&table_id);
+            self.tables.remove(&place.0);
         }
     }
 
-    /// Adds a change to the inboxes that it may concern.
-    pub fn deliver(&self, at: Version, row: &Arc<Row>) {
+    /// Adds a change to the feeds that it may concern.
+    pub fn deliver(&mut self, at: Version, row: &Arc<Row>) {
         let table = rows::storage_id(&row.key).and_then(|id| self.tables.get(&id));
         let Some((table, (_, owner, _))) = table.zip(rows::split_row(&row.key).ok()) else {
             return;
         };
-        let deliver = |inboxes: &ById| inboxes.values().for_each(|inbox| inbox.push(at, row));
-        table.by_owner.get(&owner).into_iter().for_each(deliver);
-        for column in table.by_column.values() {
-            match (column.reader)(row) {
-                Some(value) => column.by_value.get(&value).into_iter().for_each(deliver),
-                // The subscribers read the row for themselves, and report the failure.
-                None => deliver(&column.by_value.values().flatten().map(cloned).collect()),
+        let mut push = |feed: &Feed| {
+            let mut queue = feed.lock();
+            queue.changes.push_back(Change::of(at, row));
+            self.kept.push_back((at, Arc::clone(feed)));
+            if !std::mem::replace(&mut queue.is_changed, true) {
+                self.changed.push(Arc::clone(feed));
             }
+        };
+        table.by_owner.get(&owner).into_iter().for_each(&mut push);
+        for (reader, by_value) in table.by_column.values() {
+            match reader(row) {
+                Some(value) => by_value.get(&value).into_iter().for_each(&mut push),
+                // The subscribers read the row for themselves, and report the failure.
+                None => by_value.values().for_each(&mut push),
+            }
+        }
+        while self.kept.len() > RELAY_CHANGES_MAX {
+            self.forget_oldest();
+        }
+    }
+
+    /// Removes the changes up to this version.
+    pub fn forget_up_to(&mut self, version: Version) {
+        while self.kept.front().is_some_and(|(at, _)| *at <= version) {
+            self.forget_oldest();
+        }
+    }
+
+    fn forget_oldest(&mut self) {
+        if let Some((at, feed)) = self.kept.pop_front() {
+            let mut queue = feed.lock();
+            queue.forgotten = at;
+            queue.changes.pop_front();
+            if queue.changes.len() < queue.changes.capacity() / 4 {
+                queue.changes.shrink_to_fit();
+            }
+        }
+    }
+
+    /// Returns the feeds that have got changes since the last call.
+    pub fn take_changed(&mut self) -> Changed {
+        Changed(std::mem::take(&mut self.changed))
+    }
+}
+
+impl Changed {
+    /// Wakes the subscriptions.
+    pub fn wake(self) {
+        for feed in self.0 {
+            let mut queue = feed.lock();
+            queue.is_changed = false;
+            queue.subscriptions.values().for_each(|of| of.notify_one());
         }
     }
 }
 
-fn cloned((id, inbox): (&u64, &Arc<Inbox>)) -> (u64, Arc<Inbox>) {
-    (*id, Arc::clone(inbox))
-}
-
-fn forget<K: Eq + std::hash::Hash>(all: &mut HashMap<K, ById>, key: &K, id: u64) {
-    if let Some(inboxes) = all.get_mut(key) {
-        inboxes.remove(&id);
-        if inboxes.is_empty() {
-            all.remove(key);
-        }
+fn leave<K: Eq + Hash>(feeds: &mut HashMap<K, Feed>, key: &K, id: u64) {
+    let is_last = feeds.get(key).is_some_and(|feed| {
+        let mut queue = feed.lock();
+        queue.subscriptions.remove(&id);
+        queue.subscriptions.is_empty()
+    });
+    if is_last {
+        feeds.remove(key);
     }
 }

@@ -4,21 +4,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use sql::LiveQuery;
 use sql::query::ColumnReader;
 use storage::Snapshot;
 use tokio::sync::{Notify, watch};
 use types::command::RelayedRow;
-use types::ids::{LogIndex, NodeId, TableId};
+use types::ids::{LogIndex, NodeId, Version};
 use types::limits::RELAY_MEMORY_MAX_BYTES;
 
+use super::feeds::{Address, Inbox, ReadValue, Unread};
 use super::held::{Epoch, last_drop};
-use super::inbox::{Address, Inbox, ReadValue};
 use super::overlay::Overlay;
 use super::store::{STEP_ROWS, Store, Usage};
 use super::wire::Arrival;
 use crate::consensus::{Consensus, View};
+
+/// Maximum number of rows that a task adds without letting the other tasks of its thread run.
+const INLINE_ROWS_MAX: usize = 4 * STEP_ROWS;
+/// Maximum number of feeds of a subscription. With more values, it reads all changes of its table.
+const VALUES_MAX: usize = 64;
 
 /// The rows in the memory of this node. Clones are cheap.
 #[derive(Clone)]
@@ -39,10 +44,8 @@ pub struct Shared {
 
 /// The inbox of a subscription. It gets changes until this is dropped.
 pub(crate) struct Watching {
-    pub inbox: Arc<Inbox>,
+    inbox: Inbox,
     store: Arc<RwLock<Store>>,
-    place: (TableId, Address),
-    id: u64,
 }
 
 impl std::ops::Deref for Relay {
@@ -83,12 +86,17 @@ impl Relay {
 
     /// Adds rows whose write was checked in the state at `index`. Drops those with a taken key.
     pub fn insert(&self, index: LogIndex, rows: Vec<RelayedRow>) {
-        self.receive(rows.into_iter().map(|row| Arrival {
+        let arrivals = rows.into_iter().map(|row| Arrival {
             origin: self.epoch,
             number: self.accepted.fetch_add(1, Ordering::Relaxed) + 1,
             checked_at: index,
             row,
-        }));
+        });
+        match arrivals.len() <= INLINE_ROWS_MAX {
+            true => self.receive(arrivals),
+            // Another thread takes the other tasks of this one meanwhile.
+            false => tokio::task::block_in_place(|| self.receive(arrivals)),
+        }
     }
 
     /// Adds rows. This node must have applied the entries at which they were checked.
@@ -99,16 +107,17 @@ impl Relay {
             let mut store = self.store.write();
             let view = self.consensus.local_view();
             for arrival in arrivals.by_ref().take(STEP_ROWS) {
-                let is_valid = || {
-                    let dropped = last_drop(&*view.state, &arrival.row.writer);
-                    let dropped = self.consensus.stored(dropped);
-                    dropped.is_ok_and(|dropped| dropped <= arrival.checked_at)
-                };
-                if store.is_new(&arrival) && arrival.row.expires_at > now && is_valid() {
-                    store.insert(&arrival, view.index);
+                if !store.is_new(&arrival) || arrival.row.expires_at <= now {
+                    continue;
+                }
+                let dropped = last_drop(&*view.state, &arrival.row.writer);
+                if let Ok(dropped) = self.consensus.stored(dropped)
+                    && dropped <= arrival.checked_at
+                {
+                    store.insert(&arrival, view.index, dropped);
                 }
             }
-            drop(store);
+            unlock(store);
             self.arrived.send_replace(());
         }
     }
@@ -124,10 +133,11 @@ impl Relay {
         &self,
         view: View,
         query: &LiveQuery,
-        arrived: Arc<Notify>,
+        arrived: &Arc<Notify>,
     ) -> storage::Result<(Watching, View)> {
         let (table, owner) = (&query.table, query.access.owner());
         let equality = query.sources().next().and_then(|own| own.equality);
+        let equality = equality.filter(|of| of.values.len() <= VALUES_MAX);
         let (address, reader) = match equality {
             Some(of) => (
                 Address::Values((table.version, of.column), of.values.clone()),
@@ -136,19 +146,17 @@ impl Relay {
             None => (Address::Owner(owner.map(str::to_owned)), None),
         };
         let not_before = owner.map_or(Ok(0), |owner| last_drop(&*view.state, owner))?;
-        let inbox = Arc::new(Inbox::new(not_before, arrived));
         let (table, prefix) = (table.record.storage_id(), query.access.prefix());
 
         let mut store = self.store.write();
-        let later = store.later_than(view.index).into_iter();
-        for row in later.filter(|row| row.key.starts_with(&prefix)) {
-            inbox.push(row.version, row);
-        }
+        let last = store.last;
+        let mut inbox = store.feeds.open((table, address), reader, last, arrived);
+        let mut later = store.later_than(view.index);
+        later.retain(|row| row.key.starts_with(&prefix));
+        inbox.begin_with(&later, not_before);
         let watching = Watching {
-            id: store.inboxes.add((table, &address), reader, &inbox),
             inbox,
             store: Arc::clone(&self.store),
-            place: (table, address),
         };
         let state = Overlay::over(view.state, &self.store, &store);
         Ok((watching, View { state, ..view }))
@@ -159,10 +167,29 @@ fn read_value(reader: ColumnReader) -> ReadValue {
     Box::new(move |row| reader.value(&row.key, &row.stored).ok().flatten())
 }
 
+/// Unlocks the store, and then wakes the subscriptions whose feeds have changed.
+pub(super) fn unlock(mut store: RwLockWriteGuard<'_, Store>) {
+    let changed = store.feeds.take_changed();
+    drop(store);
+    changed.wake();
+}
+
+impl Watching {
+    /// Returns the next changes that the state at `index` may judge, or none if one was lost.
+    pub fn unread(&self, index: LogIndex) -> Option<Unread> {
+        // No feed may get a change while the others are read.
+        let _store = self.store.read();
+        self.inbox.unread(index)
+    }
+
+    /// Notes that the changes up to this version were read.
+    pub fn advance(&mut self, to: Version) {
+        self.inbox.advance(to);
+    }
+}
+
 impl Drop for Watching {
     fn drop(&mut self) {
-        let (table, address) = &self.place;
-        let mut store = self.store.write();
-        store.inboxes.remove((*table, address), self.id);
+        self.store.write().feeds.close(&self.inbox);
     }
 }

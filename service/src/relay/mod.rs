@@ -2,11 +2,11 @@
 //! memory (`docs/adr/0057-tables-in-memory.md`).
 //!
 //! [`store`] has the rows of this node, and [`overlay`] shows them to statements as if they were in
-//! the state. [`inbox`] passes their changes to subscriptions. [`links`] gets the rows of the other
+//! the state. [`feeds`] passes their changes to subscriptions. [`links`] gets the rows of the other
 //! nodes, which [`server`] sends, and [`upkeep`] removes rows.
 
+mod feeds;
 mod held;
-mod inbox;
 mod links;
 mod memory;
 mod overlay;
@@ -18,7 +18,7 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::inbox::Unread;
+pub(crate) use self::feeds::Unread;
 pub use self::memory::Relay;
 pub(crate) use self::memory::Watching;
 pub use self::server::service;

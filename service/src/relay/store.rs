@@ -8,8 +8,8 @@ use storage::keys::rows;
 use storage::{Direction, KeyRange};
 use types::ids::{LogIndex, TableId, Version, WallTimeUs};
 
+use super::feeds::Feeds;
 use super::held::{Epoch, Row};
-use super::inbox::Inboxes;
 use super::wire::{Arrival, Pull};
 
 /// Number of rows that are read, sent or removed while the store is locked once.
@@ -37,13 +37,13 @@ pub struct Store {
     pub last: Version,
     /// The tables that have had rows, until they are dropped. Snapshots share the set.
     pub tables: Arc<BTreeSet<TableId>>,
-    pub inboxes: Inboxes,
+    pub feeds: Feeds,
     by_key: BTreeMap<Arc<[u8]>, Arc<Row>>,
     by_expiry: BTreeMap<(WallTimeUs, Version), Arc<Row>>,
     origins: BTreeMap<Epoch, Origin>,
     writers: HashMap<Arc<str>, Writer>,
     by_size: BTreeSet<(usize, Arc<str>)>,
-    /// Removed rows to which inboxes refer, oldest first, and their memory.
+    /// Removed rows to which feeds refer, oldest first, and their memory.
     removed: (VecDeque<Arc<Row>>, usize),
 }
 
@@ -83,15 +83,18 @@ impl Store {
     }
 
     /// Adds a row on a node that has applied the log up to `applied`, unless its key is taken.
-    pub fn insert(&mut self, arrival: &Arrival, applied: LogIndex) {
+    /// Its writer was last dropped at the log index `dropped`.
+    pub fn insert(&mut self, arrival: &Arrival, applied: LogIndex, dropped: LogIndex) {
         let new = &arrival.row;
         let Some(table) = rows::storage_id(&new.key) else {
             return;
         };
         if let Some(old) = self.by_key.get(&*new.key).cloned() {
+            let is_void = old.version.index < dropped && *old.writer == new.writer;
             // The node that has accepted the new row may have removed the old one sooner.
             match types::row::written_at(&new.row) {
                 Ok(Some(at)) if old.expires_at <= at => self.remove(&old),
+                _ if is_void => self.remove(&old),
                 _ => return,
             }
         }
@@ -119,7 +122,7 @@ impl Store {
             writer.rows.insert(version, held());
         });
         self.usage.bytes += row.bytes();
-        self.inboxes.deliver(version, &row);
+        self.feeds.deliver(version, &row);
         self.make_room();
     }
 
@@ -172,7 +175,7 @@ impl Store {
         });
         self.usage.bytes -= row.bytes();
         let at = self.next_version(self.last.index);
-        self.inboxes.deliver(at, row);
+        self.feeds.deliver(at, row);
         if Arc::weak_count(row) > 0 {
             self.removed.0.push_back(Arc::clone(row));
             self.removed.1 += row.bytes();
@@ -180,7 +183,7 @@ impl Store {
         }
     }
 
-    /// Frees the oldest removed rows if no inbox needs them, or if they take too much memory.
+    /// Frees the oldest removed rows if no feed needs them, or if they take too much memory.
     fn release(&mut self) {
         let (rows, bytes) = &mut self.removed;
         while let Some(row) = rows.front()

@@ -1,14 +1,14 @@
-//! Tests of the store and its inboxes, without a cluster.
+//! Tests of the store and its feeds, without a cluster.
 
 use std::sync::Arc;
 
 use storage::keys::rows;
 use storage::{Direction, KeyRange};
 use types::command::RelayedRow;
-use types::limits::RELAY_INBOX_MAX;
+use types::limits::RELAY_CHANGES_MAX;
 use types::value::Value;
 
-use super::inbox::{Address, Inbox};
+use super::feeds::{Address, Inbox};
 use super::store::Store;
 use super::wire::{Arrival, Pull};
 
@@ -30,7 +30,7 @@ fn arrival((origin, number): (u64, u64), owner: &str, n: i64) -> Arrival {
 
 fn add(store: &mut Store, arrival: &Arrival) {
     if store.is_new(arrival) {
-        store.insert(arrival, 1);
+        store.insert(arrival, 1, 0);
     }
 }
 
@@ -41,10 +41,10 @@ fn rows_of(store: &Store, owner: &str) -> Vec<i64> {
     rows.iter().map(|row| row.expires_at - 100).collect()
 }
 
-fn inbox_of(store: &mut Store, owner: &str, not_before: u64) -> Arc<Inbox> {
-    let inbox = Arc::new(Inbox::new(not_before, Arc::default()));
-    let address = Address::Owner(Some(owner.to_owned()));
-    store.inboxes.add((TABLE, &address), None, &inbox);
+fn inbox_of(store: &mut Store, owner: &str, not_before: u64) -> Inbox {
+    let place = (TABLE, Address::Owner(Some(owner.to_owned())));
+    let mut inbox = store.feeds.open(place, None, store.last, &Arc::default());
+    inbox.begin_with(&[], not_before);
     inbox
 }
 
@@ -79,7 +79,7 @@ fn full_memory_drops_the_oldest_rows_of_the_largest_writer() {
 #[test]
 fn a_subscriber_gets_each_change_of_its_owner_once() {
     let mut store = store_for(100);
-    let inbox = inbox_of(&mut store, "ann", 0);
+    let mut inbox = inbox_of(&mut store, "ann", 0);
     add(&mut store, &arrival((1, 1), "ann", 0));
     add(&mut store, &arrival((1, 2), "bob", 0));
     // The same row over another link, and the same key from another node.
@@ -89,7 +89,7 @@ fn a_subscriber_gets_each_change_of_its_owner_once() {
     store.expire(100);
     assert_eq!(rows_of(&store, "ann"), [1]);
     assert_eq!(unread(&inbox), Some(vec![true, true, false]));
-    inbox.consume(2);
+    inbox.advance(inbox.unread(1).unwrap().changes[1].0);
     assert_eq!(unread(&inbox), Some(vec![false]));
 }
 
@@ -97,20 +97,32 @@ fn a_subscriber_gets_each_change_of_its_owner_once() {
 fn a_change_waits_for_a_state_that_is_as_new_as_its_row() {
     let mut store = store_for(100);
     let inbox = inbox_of(&mut store, "ann", 0);
-    store.insert(&arrival((1, 1), "ann", 0), 5);
-    store.insert(&arrival((1, 2), "ann", 1), 9);
+    store.insert(&arrival((1, 1), "ann", 0), 5, 0);
+    store.insert(&arrival((1, 2), "ann", 1), 9, 0);
     let unread = inbox.unread(8).unwrap();
     assert_eq!((unread.changes.len(), unread.has_more), (1, true));
     assert_eq!([4, 5, 9].map(|at| store.later_than(at).len()), [2, 1, 0]);
+
+    // This subscription began after the second row, on a state from before it.
+    let mut late = inbox_of(&mut store, "ann", 0);
+    late.begin_with(&store.later_than(8), 0);
+    store.insert(&arrival((1, 3), "ann", 2), 9, 0);
+    let unread = late.unread(9).unwrap();
+    assert_eq!((unread.changes.len(), unread.has_more), (2, false));
+    late.advance(unread.to);
+    assert!(late.unread(9).unwrap().changes.is_empty());
 }
 
 #[test]
 fn a_subscriber_that_falls_behind_learns_that_it_has_lost_changes() {
-    let mut store = store_for(usize::from(u16::MAX));
-    let inbox = inbox_of(&mut store, "ann", 0);
-    let last = RELAY_INBOX_MAX as u64 + 1;
-    (1..=last).for_each(|n| add(&mut store, &arrival((1, n), "ann", n as i64)));
-    assert_eq!(unread(&inbox), None);
+    let mut store = store_for(100);
+    let [ann, bob] = ["ann", "bob"].map(|owner| inbox_of(&mut store, owner, 0));
+    add(&mut store, &arrival((1, 1), "ann", 0));
+    let row = store.later_than(0)[0].clone();
+    (1..RELAY_CHANGES_MAX).for_each(|_| store.feeds.deliver(row.version, &row));
+    assert!(unread(&ann).is_some());
+    store.feeds.deliver(row.version, &row);
+    assert_eq!([unread(&ann), unread(&bob)], [None, Some(Vec::new())]);
 
     let mut store = store_for(16);
     let inbox = inbox_of(&mut store, "ann", 0);
@@ -121,12 +133,22 @@ fn a_subscriber_that_falls_behind_learns_that_it_has_lost_changes() {
 #[test]
 fn a_new_user_of_a_name_learns_nothing_of_the_old_rows() {
     let mut store = store_for(100);
-    store.insert(&arrival((1, 1), "ann", 0), 5);
+    store.insert(&arrival((1, 1), "ann", 0), 5, 0);
+    store.insert(&arrival((1, 2), "ann", 1), 5, 0);
     let inbox = inbox_of(&mut store, "ann", 6);
-    store.insert(&arrival((1, 2), "ann", 1), 6);
+    store.insert(&arrival((1, 3), "ann", 1), 6, 6);
     store.remove_writer("ann", 6);
     assert_eq!(rows_of(&store, "ann"), [1]);
     assert_eq!(unread(&inbox), Some(vec![true]));
+}
+
+#[test]
+fn a_change_is_kept_once_for_all_its_subscribers() {
+    let mut store = store_for(100);
+    let inboxes: Vec<_> = (0..50).map(|_| inbox_of(&mut store, "ann", 0)).collect();
+    add(&mut store, &arrival((1, 1), "ann", 0));
+    assert_eq!(Arc::weak_count(store.later_than(0)[0]), 1);
+    assert!(inboxes.iter().all(|of| unread(of) == Some(vec![true])));
 }
 
 #[test]

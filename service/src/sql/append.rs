@@ -66,7 +66,8 @@ impl Handler for Append {
         let shown = Arc::new(BoundStatement::of_text(api::paths::TABLE_APPEND.to_owned()));
         let now = service.consensus.raft().now().wall_time;
         let running = (service.activity).begin(call, &shown, &Parsed::default(), now)?;
-        let view = service.consensus.view_for(call).await?;
+        // `Duet-Consistency: local` must not let a write pass with outdated rights.
+        let view = service.consensus.linearizable_view(call.deadline).await?;
         let index = view.index;
         let state = Arc::new(Definitions::new(view.state));
         let view = View { index, state };

@@ -321,17 +321,13 @@ impl<'a> StatementBatch<'a> {
     /// Returns a snapshot with the freshness that the request requires. It includes everything that
     /// this batch has committed.
     pub(super) async fn view(&mut self) -> Result<View> {
-        let (consensus, wanted) = (&self.service.consensus, self.wanted_index().await?);
-        consensus.view_at(wanted, self.call.deadline).await
-    }
-
-    /// Returns the log index that [`StatementBatch::view`] includes at least.
-    pub(super) async fn wanted_index(&mut self) -> Result<LogIndex> {
+        let consensus = &self.service.consensus;
         let wanted = match self.call.consistency {
             api::headers::Consistency::Local => 0,
             api::headers::Consistency::Linearizable => self.fresh_from().await?,
         };
-        Ok(wanted.max(self.call.min_index).max(self.index()))
+        let wanted = wanted.max(self.call.min_index).max(self.index());
+        consensus.view_at(wanted, self.call.deadline).await
     }
 
     /// Returns the read index of this request, which is taken once.

@@ -37,8 +37,9 @@ impl StatementBatch<'_> {
         &mut self,
         unit: &Unit<'_>,
     ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
-        let view = self.view().await;
-        let view = view.map_err(|error| (unit.first, error.into()))?;
+        // `Duet-Consistency: local` must not let a write pass with outdated rights.
+        let view = self.service.consensus.linearizable_view(self.call.deadline);
+        let view = view.await.map_err(|error| (unit.first, error.into()))?;
         // The tables may have been replaced since this node decided to keep the request.
         if !self.only_relays(unit, &view) {
             return Err((unit.first, CallFailure::NotLeader));
@@ -57,8 +58,7 @@ impl StatementBatch<'_> {
         mut planned: Result<Planned, Unplanned>,
     ) -> Result<Attempt, (usize, CallFailure)> {
         let at_end = |error: types::Error| (unit.last(), CallFailure::from(error));
-        if view.index < self.wanted_index().await.map_err(at_end)? {
-            self.view().await.map_err(at_end)?;
+        if !self.is_fresh(view).await.map_err(at_end)? {
             return Ok(Attempt::Outdated);
         }
         let audits = match &mut planned {

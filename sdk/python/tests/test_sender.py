@@ -10,6 +10,7 @@ import duetdb
 from duetdb._api import Api
 from duetdb._job import AsyncJob, Message
 from duetdb._lease import Lease
+from duetdb._pool import Pool
 from duetdb._sender import Sender
 from duetdb._transport import Transport
 from harness import WAIT
@@ -26,7 +27,7 @@ class Node:
         self.has_request = asyncio.Event()
         transport = Transport(["http://node"], "a token", 30, 0, None)
         http = httpx.AsyncClient(transport=httpx.MockTransport(self._handle))
-        transport._http = transport._urgent_http = http
+        transport._pool = Pool(lambda: http)
         self._api, self._sender = Api(transport, None, "strings"), Sender(transport)
 
     def job(self, question="q"):

@@ -6,6 +6,8 @@ import random
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
+from http.cookiejar import CookieJar
 from ssl import SSLContext
 from typing import Any, Literal, cast
 
@@ -22,6 +24,7 @@ from ._errors import (
 )
 from ._json import loads
 from ._nodes import Interrupted, Node, Nodes, WatchedStream
+from ._pool import Pool
 
 log = logging.getLogger("duetdb")
 
@@ -92,7 +95,11 @@ class Transport:
         self._has_reported_token = False
         # Streams and polls keep their connections, so a limit would let them block other requests.
         limits = httpx.Limits(max_connections=None, max_keepalive_connections=32)
-        self._http = httpx.AsyncClient(limits=limits, verify=ssl or True)
+        ssl = ssl or httpx.create_ssl_context()
+        # A load balancer may choose the node by a cookie.
+        new_client = partial(httpx.AsyncClient, limits=limits, verify=ssl, cookies=CookieJar())
+        self._http = new_client()
+        self._pool = Pool(new_client)
         self._starts = asyncio.Semaphore(_STARTS_MAX)
         self._nodes = Nodes(urls, self._http)
 
@@ -104,6 +111,7 @@ class Transport:
     async def close(self) -> None:
         self.credentials.close()
         self._nodes.close()
+        await self._pool.close()
         await self._http.aclose()
 
     def check_user(self, bearer: Bearer | None) -> None:
@@ -258,7 +266,8 @@ class Transport:
         self, node: Node, bound: httpx.Request, request: Request
     ) -> httpx.Response | Error:
         is_stream = request.stream_silence is not None
-        response = await self._http.send(bound, stream=is_stream)
+        send = partial(self._http.send, stream=True) if is_stream else self._pool.send
+        response = await send(bound)
         self.has_connected = True
         if not response.is_success:
             await response.aread()

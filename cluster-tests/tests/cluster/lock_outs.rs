@@ -133,6 +133,7 @@ async fn an_upload_ends(cluster: &Cluster, root: &User) {
     let mut status = [0; 12];
     socket.read_exact(&mut status).await.unwrap();
     assert_eq!(String::from_utf8_lossy(&status), "HTTP/1.1 401");
+    root.ok("ALTER USER eve LOGIN").await;
 }
 
 #[tokio::test]

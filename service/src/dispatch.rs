@@ -114,7 +114,7 @@ impl Dispatcher {
         self.services.live.relay()
     }
 
-    /// Returns what the rows in the memory of this node take.
+    /// Returns the size of the rows in the memory of this node, and how many were dropped.
     pub fn memory_tables(&self) -> crate::relay::Usage {
         self.relay().usage()
     }

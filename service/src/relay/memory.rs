@@ -79,7 +79,7 @@ impl Relay {
         self.linked.borrow().values().copied().collect()
     }
 
-    /// Returns what the rows take.
+    /// Returns the size of the rows, and how many were dropped.
     pub fn usage(&self) -> Usage {
         self.store.read().usage
     }

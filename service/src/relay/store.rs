@@ -19,7 +19,7 @@ const FRAME_BYTES: usize = 256 << 10;
 /// Removed rows that subscribers have yet to read can take one part in this many of the limit.
 const REMOVED_PART: usize = 16;
 
-/// What the rows in the memory of a node take.
+/// The size of the rows in the memory of a node, and how many it has dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// The memory of the rows.

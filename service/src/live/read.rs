@@ -183,9 +183,9 @@ impl Followed {
     /// Returns the events for the next changes of a table in memory.
     pub fn relayed(&self, unread: &Unread) -> sql::Result<(Found, Reached)> {
         let (reader, mut found) = (self.query.changes(), Found::default());
-        for (at, change) in &unread.changes {
-            if !found.has_room_after(self.event(&reader, *at, change)?)? {
-                let (to, has_more) = (*at, true);
+        for (at, change) in unread.changes() {
+            if !found.has_room_after(self.event(&reader, at, &change)?)? {
+                let (to, has_more) = (at, true);
                 return Ok((found, Reached::Relayed { to, has_more }));
             }
         }

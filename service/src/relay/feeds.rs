@@ -86,8 +86,9 @@ pub struct Inbox {
 
 /// The next changes of a subscription.
 pub struct Unread {
-    /// The changes with their versions.
-    pub changes: Vec<(Version, RowChange)>,
+    /// The versions of the changes, with their rows. These are not copied, because thousands of
+    /// subscriptions may wait for their turn with the same ones.
+    pub(super) changes: Vec<(Version, Arc<Row>)>,
     /// The position after them.
     pub to: Version,
     /// True if there are further changes.
@@ -98,6 +99,21 @@ impl Change {
     fn of(at: Version, row: &Arc<Row>) -> Change {
         let row = Arc::downgrade(row);
         Change { at, row }
+    }
+}
+
+impl Unread {
+    /// Returns the changes with their versions, and copies each row only when it is reached.
+    pub fn changes(&self) -> impl Iterator<Item = (Version, RowChange)> {
+        self.changes.iter().map(|(at, row)| {
+            let mut change = RowChange::default();
+            change.key = row.key.to_vec();
+            match *at == row.version {
+                true => change.after = Some(row.stored.to_vec()),
+                false => change.before = Some(row.stored.to_vec()),
+            }
+            (*at, change)
+        })
     }
 }
 
@@ -132,14 +148,9 @@ impl Inbox {
             if has_more {
                 break;
             }
-            let (row, mut change) = (row.upgrade()?, RowChange::default());
+            let row = row.upgrade()?;
             (to, bytes) = (at, bytes + row.stored.len());
-            change.key = row.key.to_vec();
-            match at == row.version {
-                true => change.after = Some(row.stored.to_vec()),
-                false => change.before = Some(row.stored.to_vec()),
-            }
-            changes.extend((row.version.index >= self.not_before).then_some((at, change)));
+            changes.extend((row.version.index >= self.not_before).then_some((at, row)));
         }
         Some(Unread {
             changes,

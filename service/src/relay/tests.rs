@@ -50,8 +50,8 @@ fn inbox_of(store: &mut Store, owner: &str, not_before: u64) -> Inbox {
 
 /// Returns true for each insert and false for each delete, or none if changes were lost.
 fn unread(inbox: &Inbox) -> Option<Vec<bool>> {
-    let changes = inbox.unread(u64::MAX)?.changes;
-    Some(changes.iter().map(|(_, of)| of.after.is_some()).collect())
+    let unread = inbox.unread(u64::MAX)?;
+    Some(unread.changes().map(|(_, of)| of.after.is_some()).collect())
 }
 
 /// Returns a store that has room for this many rows.

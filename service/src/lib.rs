@@ -29,6 +29,7 @@ pub mod fatal;
 pub mod files;
 pub mod findings;
 pub mod forward;
+mod gather;
 pub mod handler;
 pub mod inject;
 pub mod jobs;

@@ -196,8 +196,6 @@ async fn follow(number: Option<usize>, opening: Opening, turns: &Turns<'_>) -> E
             if !write(turns, text, false).await {
                 return Ended::Stream;
             }
-            // Let the other subscriptions read, also if the client is faster than this one.
-            tokio::task::yield_now().await;
         },
         Err(error) => error,
     };

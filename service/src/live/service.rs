@@ -117,8 +117,7 @@ impl LiveService {
             let _turn = service.reads.turn(user.clone()).await;
             // All other tasks run once before the user's next subscriptions do.
             tokio::task::yield_now().await;
-            let here = || catch_panic(async { work() }).now_or_never();
-            if let Some(Some(done)) = sql::work::briefly(STATEMENT_INLINE_STEPS, here) {
+            if let Some(done) = briefly(STATEMENT_INLINE_STEPS, &work) {
                 return Ok(done);
             }
             let work = catch_panic(async move { work() });
@@ -132,4 +131,12 @@ impl LiveService {
             )),
         }
     }
+}
+
+/// Runs `work` on this thread. Returns none if it needs more than `steps` steps.
+pub(super) fn briefly<T>(
+    steps: usize,
+    work: impl Fn() -> sql::Result<T>,
+) -> Option<sql::Result<T>> {
+    sql::work::briefly(steps, || catch_panic(async { work() }).now_or_never()).flatten()
 }

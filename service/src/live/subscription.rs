@@ -7,21 +7,25 @@ use std::time::{Duration, Instant};
 use sql::LiveSelect;
 use topics::changes::ChangeLog;
 use types::ids::{LogIndex, Version};
-use types::limits::{DEADLINE_DEFAULT_MS, STREAM_PAUSE_MS};
+use types::limits::DEADLINE_DEFAULT_MS;
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
 
 use super::begin::Start;
 use super::events::{Column, Event, Events};
 use super::read::{Found, Reached, TOO_OLD};
-use super::service::LiveService;
+use super::service::{LiveService, briefly};
 use super::subscriber::{Progress, Subscriber};
 use crate::consensus::{View, too_late};
+use crate::gather::gathered;
 use crate::handler::{CallContext, OpensStream};
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 
 /// Longest time between two reads of an idle subscription, which keep the change log on.
 const IDLE_MAX: Duration = Duration::from_mins(10);
+/// The most memory of rows, and the most work, of a read that needs no turn.
+const FEW_BYTES: usize = 4_096;
+const FEW_STEPS: usize = 100;
 
 /// Follows the rows of a table, see [`SubscribeRequest`].
 pub const FOLLOW_ROWS: &Operation = &Operation {
@@ -111,25 +115,25 @@ impl Subscription {
     /// CLUSTER_UNAVAILABLE if this node gets no more changes.
     pub async fn next(&mut self) -> Result<Events> {
         loop {
-            if self.progress.is_idle {
-                self.wait().await?;
+            match self.progress.is_idle {
+                true => self.wait().await?,
+                // Let other subscriptions read, also if the client is faster than this one.
+                false => tokio::task::yield_now().await,
             }
             // Box this future, because most subscriptions are idle.
             if let Some(events) = Box::pin(self.read()).await.map_err(forbidden)? {
                 return Ok(events);
             }
-            tokio::task::yield_now().await;
         }
     }
 
     /// Waits until there may be changes, or until the token expires.
     async fn wait(&self) -> Result<()> {
-        // A busy table wakes the subscription with every write. Let some of them gather.
-        tokio::time::sleep(Duration::from_millis(STREAM_PAUSE_MS)).await;
         let left = self.subscriber.time_left().min(IDLE_MAX);
+        let changed = tokio::time::timeout(left, self.progress.watch.changed());
         tokio::select! {
             biased;
-            _ = tokio::time::timeout(left, self.progress.watch.changed()) => Ok(()),
+            _ = gathered(changed) => Ok(()),
             error = self.subscriber.service.readiness.left_behind() => Err(error),
         }
     }
@@ -223,6 +227,12 @@ async fn changes(
     let Some(unread) = relayed.unread(view.index) else {
         return Ok((Found::default(), Reached::Reset(TOO_OLD)));
     };
+    // A turn costs more than a few tokens do.
+    if unread.bytes <= FEW_BYTES
+        && let Some(read) = briefly(FEW_STEPS, || followed.relayed(&unread))
+    {
+        return service.consensus.planned(read);
+    }
     (service.evaluate(user, deadline, move || followed.relayed(&unread))).await
 }
 

@@ -89,6 +89,8 @@ pub struct Unread {
     /// The versions of the changes, with their rows. These are not copied, because thousands of
     /// subscriptions may wait for their turn with the same ones.
     pub(super) changes: Vec<(Version, Arc<Row>)>,
+    /// The memory of these rows.
+    pub bytes: usize,
     /// The position after them.
     pub to: Version,
     /// True if there are further changes.
@@ -149,11 +151,12 @@ impl Inbox {
                 break;
             }
             let row = row.upgrade()?;
-            (to, bytes) = (at, bytes + row.stored.len());
+            (to, bytes) = (at, bytes + row.bytes());
             changes.extend((row.version.index >= self.not_before).then_some((at, row)));
         }
         Some(Unread {
             changes,
+            bytes,
             to,
             has_more,
         })

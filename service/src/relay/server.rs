@@ -7,11 +7,12 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use types::limits::{RELAY_KEEP_ALIVE_MS, STREAM_PAUSE_MS};
+use types::limits::RELAY_KEEP_ALIVE_MS;
 
 use super::memory::Relay;
 use super::wire::{Arrival, Frame, Pull};
 use crate::forward::Forwarded;
+use crate::gather::gathered;
 
 /// The generated gRPC server.
 #[expect(
@@ -62,8 +63,7 @@ async fn send(relay: Relay, mut pull: Pull, frames: mpsc::Sender<Result<Frame, S
         let rows = relay.store.read().unsent(&mut pull);
         if rows.is_empty() && Instant::now() < due_at {
             // Released workers write each row alone. Let some of them gather.
-            tokio::time::sleep(Duration::from_millis(STREAM_PAUSE_MS)).await;
-            drop(tokio::time::timeout_at(due_at, arrived.changed()).await);
+            drop(gathered(tokio::time::timeout_at(due_at, arrived.changed())).await);
             continue;
         }
         place.send(Ok(Frame {

@@ -42,8 +42,8 @@ fn rule(kind: Kind) -> Option<Rule> {
         | IndexName | Audit | Job | Sequence | SequencePosition | File | Grant | Type | Row
         | Index | UniqueIndex | RowTime | Schedule | ChangeLog | Change | LastChange | Message
         | Tail | DeadLetter | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd
-        | Queue | QueueIndex | MessageLimit | MessageCount | BulkAudit | UserSettings
-        | UserBytes | ByteLimit | LastDrop => return None,
+        | Queue | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Cron | CronTime
+        | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop => return None,
     })
 }
 

@@ -8,12 +8,12 @@ use types::command::{Change, Command, CommandKind, Envelope, ExpectationKind, Wr
 
 /// Returns true if applying the envelope makes the state larger.
 ///
-/// Rows, index entries, and new and redriven messages count as growth, and so do new namespaces,
-/// tables, indexes, sequences, topics, users and grants. These do not count, because they free
-/// space or keep the cluster running: deletes with their messages, range deletes, updates of
-/// catalog records, the settings of users, claims and acks, and the registration of a node. The
-/// pieces of a staged envelope do not count either; the code that stages it must ask about their
-/// contents.
+/// Rows, index entries, new and redriven messages, steps and signals count as growth, and so do new
+/// namespaces, tables, indexes, sequences, topics, users and grants. These do not count, because
+/// they free space or keep the cluster running: deletes with their messages, range deletes, updates
+/// of catalog records, the settings of users, claims, acks, waits and cancels, and the registration
+/// of a node. The pieces of a staged envelope do not count either; the code that stages it must ask
+/// about their contents.
 pub fn grows(envelope: &Envelope) -> bool {
     let kinds = || envelope.commands.iter().filter_map(kind);
     if kinds().any(|kind| matches!(kind, CommandKind::RegisterNode(_))) {
@@ -28,7 +28,8 @@ pub fn grows(envelope: &Envelope) -> bool {
     kinds().any(|kind| match kind {
         CommandKind::Write(write) => write_grows(write, &absent),
         CommandKind::JobStep(step) => !step.entries.is_empty(),
-        CommandKind::Publish(_) | CommandKind::Redrive(_) => true,
+        CommandKind::Publish(_) | CommandKind::Redrive(_) | CommandKind::StoreStep(_) => true,
+        CommandKind::Notify(notify) => notify.signal.is_some(),
         _ => false,
     })
 }

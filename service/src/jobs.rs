@@ -9,6 +9,7 @@
 //!
 //! [`expiry`] removes the rows of tables with a TTL.
 
+mod cron;
 mod expiry;
 mod schedules;
 mod user_bytes;

@@ -13,10 +13,10 @@ pub mod plan;
 pub mod recreate;
 
 pub use plan::{
-    Ahead, CheckedReferences, CurrentGrants, DeferredReference, Description, DueMessages,
-    DueSearch, ExpirySearch, GivenType, JobPlan, Load, LoadedRows, Mark, NextExpiry, Plan, Planner,
-    ReadAhead, Spill, SpillSpace, StepInput, Transaction, after_rollback, attach_request,
-    default_isolation, job_answer, overlay, runs_query, steps_min,
+    Ahead, CancelPoll, CheckedReferences, CurrentGrants, DeferredReference, Description,
+    DueMessages, DueSearch, ExpirySearch, Firing, GivenType, JobPlan, Load, LoadedRows, Mark,
+    NextExpiry, Plan, Planner, ReadAhead, Spill, SpillSpace, StepInput, Transaction,
+    after_rollback, attach_request, default_isolation, job_answer, overlay, runs_query, steps_min,
 };
 pub use sql_catalog::answer::{Answer, ResultColumn, Rows};
 pub use sql_catalog::catalog::{Catalog, Found};
@@ -28,7 +28,7 @@ pub use sql_catalog::sequences::SequenceSession;
 pub use sql_catalog::session::{Entropy, Inject, Param, PasswordHasher, Session};
 pub use sql_catalog::uploads::Uploads;
 pub use sql_catalog::{
-    answer, audit, catalog, permissions, sequences, shares, temporary, uploads, work,
+    answer, audit, catalog, cron, permissions, sequences, shares, temporary, uploads, work,
 };
 pub use sql_functions::postgres::forget_regexes;
 pub use sql_functions::time_zone::TimeZone;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use storage::keys::encoding::{put_ordered, put_value, take_value};
 use storage::keys::queues::{self, Part};
 use storage::keys::schedules::ScheduleKeys;
-use storage::keys::{Kind, catalog, changes, log, meta, rows, topics};
+use storage::keys::{Kind, catalog, changes, log, meta, rows, steps, topics};
 use types::command::AuditSection;
 use types::enum_type::EnumLabel;
 use types::file::FileId;
@@ -113,11 +113,19 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (queues::part_prefix(4, "g", 5, Part::Chain), "00012f000000046700010000000501"),
         (queues::part_prefix(4, "g", 5, Part::Lane), "00012f000000046700010000000502"),
         (queues::delay(4, "g", 5, 0x0708, 6), "00012f00000004670001000000050300000000000007080000000000000006"),
+        (steps::head(4, "g", 5, 6), "00013000000004670001000000050000000000000006"),
+        (steps::step(&steps::head(4, "g", 5, 6), "n"), "00013000000004670001000000050000000000000006016e0001"),
+        (steps::signals(&steps::head(4, "g", 5, 6), "n"), "00013000000004670001000000050000000000000006026e0001"),
+        (steps::cancel(4, "g", 5, 6), "00013100000004670001000000050000000000000006"),
+        (steps::last_cancel(4, "g"), "00013100000004670001"),
         (queues::dead_letter(4, 5, 6), "00012000000004000000050000000000000006"),
         (queues::redriven(4, "g", 5, 6), "00012100000004670001000000050000000000000006"),
         (storage::keys::message_limits::limit(4, None), "00012200000004"),
         (storage::keys::message_limits::limit(4, Some("u")), "00012200000004750001"),
         (storage::keys::message_limits::count(4, "u"), "00012300000004750001"),
+        (storage::keys::cron::definition(4, "s"), "00012400000004730001"),
+        (storage::keys::cron::next(4, "s"), "0001250000000004730001"),
+        (storage::keys::cron::last(4, "s"), "0001250100000004730001"),
         (SCHEDULE.pending(b"pk"), "000118000000020000000400706b"),
         (SCHEDULE.due(0x0102, b"pk"), "0001180000000200000004018000000000000102706b"),
         (SCHEDULE.sent(b"pk"), "000118000000020000000402706b"),
@@ -271,6 +279,8 @@ fn the_kind_of_a_key_is_its_prefix() {
 fn split_functions_return_the_parts_of_keys() {
     let segment_key = topics::deadline(4, "g", 5, 0x0708, 6);
     assert_eq!(topics::split_deadline(&segment_key), Ok((0x0708, 6)));
+    let cancel = steps::cancel(4, "g", 5, 6);
+    assert_eq!(steps::last_cancel_of(&cancel), steps::last_cancel(4, "g"));
     let cursor = topics::cursor(4, "g\0", 5);
     assert_eq!(topics::split_cursor(&cursor), Ok((4, "g\0".to_owned(), 5)));
     assert_eq!(catalog::split_file(&catalog::file(FILE)), Ok(FILE));

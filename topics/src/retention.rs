@@ -12,6 +12,7 @@ use types::command::{ClearTopic, Retain};
 use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 
 use crate::groups::queue::removal;
+use crate::groups::steps::stored::clear as clear_steps;
 use crate::{Tail, chain, message, owners};
 
 /// The retention limits of a partition.
@@ -83,7 +84,7 @@ pub fn clear(batch: &mut Batch, apply_version: u32, command: &ClearTopic) -> sto
         raise_floor(batch, command.topic_id, partition, tail, tail.next, 0)?;
         removal::clear(batch, apply_version, command.topic_id, partition)?;
     }
-    Ok(())
+    clear_steps(batch, command.topic_id)
 }
 
 /// Removes the messages of a partition below an offset. Does nothing if the floor has changed since

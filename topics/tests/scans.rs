@@ -5,17 +5,23 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic makes the test fail")]
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use prost::Message;
 use storage::rocks::{RocksEngine, count_deleted_keys_read};
-use storage::{Batch, Durability, Engine};
+use storage::{Batch, Direction, Durability, Engine, KeyRange, Read, Scan, Snapshot, keys};
 use tempfile::TempDir;
 use topics::groups::{self, Demand};
 use topics::{ApplyContext, append};
-use types::command::{Ack, Claim, Position, RouteTarget, RowEvent};
+use types::command::{
+    Ack, ArrangeGroup, Claim, LeasedMessage, Position, RouteTarget, RowEvent, Wait,
+};
 use types::ids::Version;
 use types::limits::{self, LEASE_DONE_KEEP_MS};
 use types::outcome::{CommandResult, Grant};
+use types::queue::GroupOptions;
 use types::schema::{PayloadMode, RowOp};
 
 const ACKS: u64 = 500;
@@ -29,6 +35,24 @@ struct World {
     _dir: TempDir,
     index: u64,
     now: u64,
+    /// Number of the keys that commands and the leader's checks have looked up or scanned.
+    reads: Arc<AtomicU64>,
+}
+
+/// A snapshot that counts its reads.
+struct Counted(Arc<dyn Snapshot>, Arc<AtomicU64>);
+
+impl Read for Counted {
+    fn get(&self, key: &[u8]) -> storage::Result<Option<Vec<u8>>> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.get(key)
+    }
+
+    fn scan<'a>(&'a self, range: &KeyRange, direction: Direction) -> Scan<'a> {
+        Box::new(self.0.scan(range, direction).inspect(move |_| {
+            self.1.fetch_add(1, Ordering::Relaxed);
+        }))
+    }
 }
 
 impl World {
@@ -39,7 +63,12 @@ impl World {
             _dir: dir,
             index: 0,
             now: 0,
+            reads: Arc::default(),
         }
+    }
+
+    fn snapshot(&self) -> Arc<dyn Snapshot> {
+        Arc::new(Counted(self.engine.snapshot(), Arc::clone(&self.reads)))
     }
 
     fn apply<T>(
@@ -57,7 +86,7 @@ impl World {
             lease_time: self.now,
             wall_time: 0,
         };
-        let mut batch = Batch::new(self.engine.snapshot());
+        let mut batch = Batch::new(self.snapshot());
         let result = command(&mut batch, at).unwrap();
         let ops = batch.into_ops();
         self.engine.write(&ops, Durability::Flushed).unwrap();
@@ -116,9 +145,43 @@ impl World {
             .unwrap();
     }
 
+    fn add_options(&mut self) {
+        let arrange = ArrangeGroup {
+            topic_id: 1,
+            group: "g".to_owned(),
+            partitions: 1,
+            starts_at_end: false,
+        };
+        let options = GroupOptions::default().encode_to_vec();
+        self.apply(|batch, at| {
+            let stored = [&at.version.to_bytes()[..], &options[..]].concat();
+            batch.put(keys::queues::options(1, "g"), stored);
+            groups::arrange(batch, at, &arrange)
+        })
+        .unwrap();
+    }
+
+    fn add_waiting_job(&mut self) {
+        self.append();
+        let message = LeasedMessage {
+            topic_id: 1,
+            group: "g".to_owned(),
+            lease_id: self.claim(limits::LEASE_DEFAULT_MS).lease_id,
+            offset: None,
+        };
+        let wait = Wait {
+            message,
+            name: "sleep".to_owned(),
+            signal: None,
+            timeout_ms: Some(limits::WAIT_MAX_MS),
+        };
+        self.apply(|batch, at| groups::wait(batch, at, &wait))
+            .unwrap();
+    }
+
     /// The check that the leader makes before it proposes a claim.
     fn demand(&self) -> Demand {
-        let snapshot = self.engine.snapshot();
+        let snapshot = self.snapshot();
         groups::demand(&*snapshot, 1, 1, "g", None, self.now).unwrap()
     }
 }
@@ -194,4 +257,34 @@ fn acks_of_overlapping_workers_read_no_tombstones() {
         }
     });
     assert_eq!(tombstones, 0, "tombstones read during {ACKS} acks");
+}
+
+/// Returns the reads of some jobs, and of the leader's loops, beside this number of waiting ones.
+fn reads_beside(waiting: usize, has_options: bool) -> u64 {
+    let mut world = World::new();
+    if has_options {
+        world.add_options();
+    }
+    for _ in 0..waiting {
+        world.add_waiting_job();
+    }
+    world.reads.store(0, Ordering::Relaxed);
+    for _ in 0..10 {
+        world.append();
+        assert_eq!(world.demand(), Demand::Ready);
+        let grant = world.claim(limits::LEASE_DEFAULT_MS);
+        world.ack(&grant);
+        let state = world.snapshot();
+        assert!(groups::untended(&*state, world.now).unwrap().is_empty());
+        assert!(groups::next_deadline(&*state, world.now).unwrap().is_some());
+    }
+    world.reads.load(Ordering::Relaxed)
+}
+
+#[test]
+fn waiting_jobs_add_no_reads_to_a_claim() {
+    for has_options in [false, true] {
+        let [few, many] = [10, 1_000].map(|waiting| reads_beside(waiting, has_options));
+        assert_eq!(few, many, "with options: {has_options}");
+    }
 }

@@ -9,6 +9,7 @@ mod groups;
 mod purge;
 mod queues;
 mod relay;
+mod steps;
 mod user_bytes;
 
 use bytes::Bytes;
@@ -22,11 +23,13 @@ pub use self::groups::{
 pub use self::purge::{PURGE_VERSION, Purge};
 pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
 pub use self::relay::{Relay, RelayedRow};
+pub use self::steps::{LeasedMessage, Notify, Signal, StoreStep, Wait};
 pub use self::user_bytes::{COUNTS_BYTES, CountBytes, UseBytes};
 use crate::ids::{JobId, LeaseTimeMs, LogIndex, PartitionId, Term, TopicId, Version, WallTimeUs};
 use crate::message_limit::{CountMessages, MESSAGE_LIMITS_VERSION};
 use crate::queue::QUEUES_VERSION;
 use crate::schema::{PayloadMode, RowOp};
+use crate::steps::STEPS_VERSION;
 
 /// The highest version of apply that this build supports. The leader stamps each entry with the
 /// highest version that all members support, and every node applies the entry by the rules of that
@@ -71,6 +74,7 @@ use crate::schema::{PayloadMode, RowOp};
 ///   It adds `Purge`, and groups skip the messages that it has erased.
 ///   It adds `UseBytes` and `CountBytes`, and `Write` counts the bytes of users if one has a limit.
 ///   Builds that support it can read tables with `durable = false`.
+///   It adds `StoreStep`, `Wait` and `Notify`, and the group option `user_signals`.
 pub const APPLY_VERSION: u32 = 12;
 
 /// The version of apply since which the state has the log index of the last write to each table.
@@ -316,7 +320,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, \
-                22, 23, 24, 25, 26, 30"
+                22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub kind: Option<CommandKind>,
 }
@@ -442,6 +446,15 @@ pub enum CommandKind {
     /// Adds rows to a table in memory. It never enters the log.
     #[prost(message, tag = "26")]
     Relay(Relay),
+    /// Stores the result of a step of a leased message.
+    #[prost(message, tag = "27")]
+    StoreStep(StoreStep),
+    /// Lets a leased message wait for a signal or a time.
+    #[prost(message, tag = "28")]
+    Wait(Wait),
+    /// Sends a signal to the messages of a key, or cancels them.
+    #[prost(message, tag = "29")]
+    Notify(Notify),
     /// Stops nodes whose state differs from the majority's.
     #[prost(message, tag = "30")]
     CompareDigest(CompareDigest),
@@ -465,6 +478,7 @@ impl CommandKind {
             AdvanceSequence(_) => 5,
             UseBytes(_) | CountBytes(_) => COUNTS_BYTES,
             CountMessages(_) => MESSAGE_LIMITS_VERSION,
+            StoreStep(_) | Wait(_) | Notify(_) => STEPS_VERSION,
             Relay(_) => u32::MAX,
         }
     }

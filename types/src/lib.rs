@@ -6,6 +6,7 @@
 pub mod api_key;
 pub mod cell;
 pub mod command;
+pub mod cron;
 pub mod enum_type;
 pub mod error;
 pub mod file;
@@ -28,6 +29,7 @@ pub mod schema;
 pub mod sequence;
 mod sql_state;
 pub mod state_time;
+pub mod steps;
 pub mod temporary;
 pub mod units;
 pub mod user_settings;

@@ -663,6 +663,44 @@ pub const REDRIVE_MAX_BYTES: u64 = 64 * MIB as u64;
 pub const SENT_ROWS_MAX: usize = 1_000;
 /// Size of the rows and keys after which such an entry gets no more messages.
 pub const SENT_ROWS_MAX_BYTES: usize = MIB;
+/// Maximum number of schedules of CREATE SCHEDULE in a cluster. The leader reads the next time of
+/// each after every [`DUE_INTERVAL_MS`]. Beyond: 400 `INVALID_INPUT`.
+pub const SCHEDULES_MAX: usize = 1_000;
+/// Longest cron expression. Beyond: 400 `INVALID_INPUT`.
+pub const CRON_MAX_BYTES: usize = 512;
+/// Largest payload of a schedule. Beyond: `VALUE_TOO_LARGE`.
+pub const SCHEDULE_PAYLOAD_MAX_BYTES: usize = 16 * KIB;
+/// Delay up to which each time of a schedule gets its own message. Beyond: one message stands for
+/// all times that were missed.
+pub const SCHEDULE_CATCH_UP_MS: u64 = 60_000;
+
+// ---- Steps, signals and cancels ---------------------------------------------------------------
+
+/// Longest name of a step, a wait or a signal. Beyond: 400 `INVALID_INPUT`.
+pub const STEP_NAME_MAX_BYTES: usize = 256;
+/// Largest result of a step, as JSON. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const STEP_RESULT_MAX_BYTES: usize = MIB;
+/// Maximum number of steps and waits of a message. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const STEPS_MAX: usize = 1_000;
+/// Size of their results together. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const STEPS_MAX_BYTES: usize = 8 * MIB;
+/// Size of the steps that one nack can move to dead letters. Beyond: 400 `INVALID_INPUT`.
+pub const NACK_STEPS_MAX_BYTES: usize = 64 * MIB;
+/// Longest timeout of a wait: 366 days. Beyond: 400 `INVALID_INPUT`.
+pub const WAIT_MAX_MS: u64 = 366 * 24 * 3_600_000;
+/// Largest value of a signal, as JSON. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const SIGNAL_VALUE_MAX_BYTES: usize = 64 * KIB;
+/// Maximum number of a message's signals that no wait has used. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const SIGNALS_MAX: usize = 100;
+/// Size of their values together. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const SIGNALS_MAX_BYTES: usize = 256 * KIB;
+/// Maximum number of messages of a key that a signal or a cancel reads in a group. Beyond: a cancel
+/// ends only those that it has read, and a signal that has found none gets 400 `VALUE_TOO_LARGE`.
+pub const NOTIFY_READ_MAX: usize = 10_000;
+/// Size of the messages after which it reads no more of them. Beyond: as for [`NOTIFY_READ_MAX`].
+pub const NOTIFY_READ_MAX_BYTES: usize = 16 * MIB;
+/// Time for which a lease lasts after its last message was cancelled.
+pub const CANCEL_GRACE_MS: u64 = 10_000;
 
 // ---- The audit log ----------------------------------------------------------------------------
 
@@ -822,9 +860,11 @@ pub const CLOCK_APART_MAX_MS: i64 = 1_000;
 /// Change of the time of day between two comparisons that counts as a jump. Retention pauses after
 /// a jump. If the log is ahead of the members' clocks by more than this, its time goes back.
 pub const CLOCK_JUMP_MAX_MS: i64 = 5_000;
-/// Interval at which the leader writes the lease time to the log while a message is leased or
-/// delayed.
+/// Interval at which the leader writes the lease time to the log while a lease or a delay ends
+/// soon.
 pub const LEASE_TIME_RECORD_MS: u64 = 2_000;
+/// Longest such interval, while the next end is far away.
+pub const LEASE_TIME_RECORD_MAX_MS: u64 = 300_000;
 /// Duration of one write and fsync of the leader's log after which leadership is transferred to
 /// another voter. It is about the time that an election takes after a leader has failed.
 pub const LOG_STALL_MAX_MS: u64 = 1_500;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::error::Error;
 use crate::ids::{LeaseTimeMs, LogIndex, NodeId, Offset, PartitionId, TopicId};
+use crate::steps::Step;
 
 /// The outcome of one Envelope.
 #[derive(Clone, Debug, PartialEq)]
@@ -116,6 +117,10 @@ pub enum CommandResult {
     },
     /// Result of [`crate::command::RegisterNode`]: the assigned node id.
     NodeRegistered(NodeId),
+    /// Result of [`crate::command::Wait`]: the record of the wait.
+    Step(Step),
+    /// Result of [`crate::command::Notify`]: the number of messages, in all groups together.
+    Reached(u64),
     /// Result of all other commands.
     Done,
 }

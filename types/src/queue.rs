@@ -6,6 +6,7 @@ use crate::ids::{TopicId, WallTimeUs};
 use crate::limits::{
     BACKOFF_DEFAULT_MS, BACKOFF_MAX_DEFAULT_MS, DELIVERIES_DEFAULT, LEASE_DEFAULT_MS,
 };
+use crate::steps::Step;
 
 /// The version of apply that adds queues, dead letters, scheduled and published messages.
 pub const QUEUES_VERSION: u32 = 11;
@@ -46,6 +47,9 @@ pub struct GroupOptions {
     /// Nothing is delivered before this time. It is [`WallTimeUs::MAX`] for a pause without an end.
     #[prost(int64, optional, tag = "11")]
     pub paused_until: Option<WallTimeUs>,
+    /// True if the role `user` can signal and cancel its own messages.
+    #[prost(bool, tag = "12")]
+    pub user_signals: bool,
 }
 
 /// A topic for dead letters.
@@ -130,9 +134,12 @@ pub struct DeadLetterMark {
     /// The group that failed.
     #[prost(string, tag = "2")]
     pub group: String,
-    /// Size of the message, in bytes.
+    /// Size of the message and its steps, in bytes.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
+    /// The steps, waits and unused signals that the message had.
+    #[prost(message, repeated, tag = "4")]
+    pub steps: Vec<Step>,
 }
 
 #[cfg(test)]
@@ -169,9 +176,10 @@ mod tests {
             max_in_flight: Some(9),
             max_per_second: Some(10),
             paused_until: Some(11),
+            user_signals: true,
         };
         let frozen = b"\x0a\x01t\x10\x02\x1a\x04\x08\x03\x10\x01\x20\x04\x28\x05\x30\x06\x38\x01\
-                       \x40\x02\x48\x09\x50\x0a\x58\x0b";
+                       \x40\x02\x48\x09\x50\x0a\x58\x0b\x60\x01";
         assert_eq!(options.encode_to_vec(), frozen);
     }
 }

@@ -608,6 +608,9 @@ pub struct Topic {
     /// keys of such limits and of their counts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_user_limits: bool,
+    /// True if the topic has ever had a schedule. Only then can it have the keys of schedules.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_schedules: bool,
     /// Time of creation.
     pub created_at: WallTimeUs,
     /// Time of the last change.

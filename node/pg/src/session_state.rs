@@ -107,8 +107,8 @@ impl Chosen {
 
 /// An open transaction.
 pub struct Transaction {
-    /// The id of the leader's transaction. There is none after a CONSUME or EXTEND that came before
-    /// all other statements, until the next statement needs one.
+    /// The id of the leader's transaction. There is none after a worker's statement such as CONSUME
+    /// that came before all others, until the next statement needs one.
     pub id: Option<String>,
     /// True after an error. Then only ROLLBACK and ROLLBACK TO SAVEPOINT are allowed.
     pub has_failed: bool,

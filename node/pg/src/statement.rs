@@ -147,7 +147,7 @@ impl<'a> Sent<'a> {
         matches!(self.of_session(), Some(SessionStatement::Show(_)))
             || matches!(
                 self.statement(),
-                Select(_) | LeaderSelect(_) | AdvisoryLocks(_)
+                Select(_) | LeaderSelect(_) | AdvisoryLocks(_) | ShowSteps(_) | ShowCancelled(_)
             )
             || matches!(
                 self.statement(),
@@ -165,14 +165,14 @@ impl<'a> Sent<'a> {
         }
     }
 
-    /// Returns true for CONSUME.
-    pub fn consumes(&self) -> bool {
-        matches!(self.statement(), Statement::Consume(_))
+    /// See [`Statement::polls`].
+    pub fn polls(&self) -> bool {
+        self.statement().polls()
     }
 
-    /// Returns true for CONSUME and EXTEND.
-    pub fn leases(&self) -> bool {
-        self.consumes() || matches!(self.statement(), Statement::Extend(_))
+    /// See [`Statement::bypasses_transaction`].
+    pub fn bypasses_transaction(&self) -> bool {
+        self.statement().bypasses_transaction()
     }
 
     /// See [`Statement::creates_temporary`].

@@ -174,6 +174,8 @@ fn written(result: &CommandResult) -> &[AppendedRange] {
         | CommandResult::Acknowledged { .. }
         | CommandResult::Extended { .. }
         | CommandResult::NodeRegistered(_)
+        | CommandResult::Step(_)
+        | CommandResult::Reached(_)
         | CommandResult::Done => &[],
     }
 }

@@ -1,6 +1,6 @@
 //! Applies changes of keys, and appends the messages that row changes cause.
 
-use storage::keys::{meta, rows};
+use storage::keys::{Kind, meta, rows};
 use storage::{Batch, KeyRange};
 use topics::changes::Recorder;
 use types::command::{Change, KEEPS_CHANGES, KEEPS_LAST_WRITES, Publish, Write};
@@ -28,6 +28,10 @@ pub(super) fn run(
         let range = KeyRange::new(range.start.as_ref(), range.end.as_ref());
         if let Some(counter) = &counter {
             counter.range(batch, &range)?;
+        }
+        // The plan that drops a group cannot name its steps, because older builds do not know them.
+        if Kind::of(&range.start) == Some(Kind::Group) {
+            topics::groups::forget_steps(batch, &range.start)?;
         }
         batch.delete_range(range);
     }

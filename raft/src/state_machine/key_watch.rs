@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use storage::Op;
-use storage::keys::Kind;
+use storage::keys::{Kind, steps};
 use tokio::sync::Notify;
 
 /// The watched keys. Clones are cheap and share them.
@@ -27,7 +27,8 @@ pub struct KeyWatch {
 
 impl KeyWatches {
     /// Watches keys of the kinds `LastChange`, `Table`, `User` and `UserSettings`. The prefix of
-    /// the kind `Grant`, `LastDrop` or `UserSettings` stands for all keys of that kind.
+    /// the kind `Grant`, `LastDrop` or `UserSettings` stands for all keys of that kind, and
+    /// [`steps::last_cancel`] for the cancelled messages of a group.
     pub fn watch(&self, keys: Vec<Vec<u8>>) -> KeyWatch {
         let changed = Arc::new(Notify::new());
         let mut watches = self.lock();
@@ -73,6 +74,7 @@ impl KeyWatches {
                     wake(&Kind::UserSettings.prefix());
                 }
                 Some(Kind::LastDrop) => wake(&Kind::LastDrop.prefix()),
+                Some(Kind::Cancel) => wake(steps::last_cancel_of(key)),
                 Some(Kind::Grant) => has_grants = true,
                 _ => {}
             }
@@ -123,6 +125,16 @@ mod tests {
     use types::grant::{GrantObject, Grantee};
 
     use super::*;
+
+    #[test]
+    fn a_cancel_wakes_the_watches_of_its_group() {
+        let watches = KeyWatches::default();
+        let both = ["g", "h"].map(|group| watches.watch(vec![steps::last_cancel(1, group)]));
+        let (key, value) = (steps::cancel(1, "g", 2, 3), Vec::new());
+        watches.notify(&[Op::Put { key, value }]);
+        let woken = both.map(|watch| watch.changed().now_or_never().is_some());
+        assert_eq!(woken, [true, false]);
+    }
 
     #[test]
     fn a_change_wakes_only_the_watches_of_its_key() {

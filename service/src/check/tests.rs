@@ -208,6 +208,20 @@ fn rows_that_drop_user_has_left_are_reported() {
     assert!(found[0].ends_with("the row belongs to the dropped user \"ann\""));
 }
 
+/// No plan names these keys, so apply has to remove them with the group.
+#[test]
+fn steps_and_cancels_are_dropped_with_their_group_or_topic() {
+    for statement in [
+        "DROP CONSUMER GROUP 'agents' ON events",
+        "DROP TOPIC events",
+    ] {
+        let mut database = rich::rich_database();
+        database.run(statement);
+        let left = storage::keys::steps::KINDS.map(|kind| records(&*database.state(), kind).len());
+        assert_eq!(left, [0, 0], "{statement}");
+    }
+}
+
 /// ALTER CONSUMER GROUP beside DROP CONSUMER GROUP has left this state in earlier releases.
 #[test]
 fn options_without_their_group_are_reported() {

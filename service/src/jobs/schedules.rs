@@ -1,4 +1,5 @@
-//! Appends the messages of sources with DELIVER AT when they are due, and finds late ones.
+//! Appends the messages of sources with DELIVER AT when they are due, and finds late ones. The
+//! same loop fires the schedules of CREATE SCHEDULE.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,10 +112,10 @@ impl JobService {
     /// Appends scheduled messages for as long as the node runs. Does nothing on a follower.
     pub async fn send_due_messages(self) {
         let mut leadership = self.consensus.leadership_watch();
-        let mut places = Places::new();
+        let (mut places, mut cron_has_failed) = (Places::new(), false);
         while leadership.wait_for(|now| now.ready_to_plan).await.is_ok() {
             let began = Instant::now();
-            let pause = match self.send_round(&mut places).await {
+            let pause = match self.send_round(&mut places, &mut cron_has_failed).await {
                 // Leave at least half of the time to other writes.
                 Ok(true) => began.elapsed().min(INTERVAL),
                 Ok(false) => INTERVAL,
@@ -130,9 +131,22 @@ impl JobService {
     }
 
     /// Proposes some messages of each schedule. Returns false if none was due.
-    async fn send_round(&self, places: &mut Places) -> Result<bool, CallFailure> {
-        let mut known = std::mem::take(places);
+    async fn send_round(
+        &self,
+        places: &mut Places,
+        cron_has_failed: &mut bool,
+    ) -> Result<bool, CallFailure> {
         let mut has_sent = false;
+        match self.fire_schedules().await {
+            Ok(sent) => (has_sent, *cron_has_failed) = (sent, false),
+            Err(CallFailure::NotLeader) => return Err(CallFailure::NotLeader),
+            Err(_) if *cron_has_failed => {}
+            Err(failure) => {
+                tracing::warn!(?failure, "the messages of schedules wait; retrying");
+                *cron_has_failed = true;
+            }
+        }
+        let mut known = std::mem::take(places);
         let all = schedules(&self.catalog, &*self.consensus.local_view().state);
         for (table, topic) in self.consensus.stored(all)? {
             let id = (table.id, topic.id);

@@ -64,15 +64,16 @@ groups! {
         Settings: SetDefaultIsolation, SetUserMaxBytes;
         Topics: CreateTopic, DropTopic, SetRetention, SetMessageLimit;
         Sources: AddSource, DropSource;
+        Schedules: ChangeSchedule;
         Messages: Publish, ClearTopic;
-        Leases: Consume, Ack, Nack, Extend, Fence;
+        Leases: Consume, Ack, Nack, Extend, Fence, StoreStep, Wait, Notify;
         Groups: DefineGroup, ResetGroup, DropGroup;
         DeadLetters: Redrive;
     }
     steps {
         Jobs: RunJob;
         Expiry: ExpireRows;
-        Schedules: SendDue;
+        Schedules: SendDue, FireSchedules;
         Messages: Retain;
         Leases: Release;
         Groups: RemoveIdleGroups;
@@ -83,7 +84,7 @@ groups! {
     without_records {
         Select, AdvisoryLocks, Explain, ExplainWrite, ShowNamespaces, ShowTables, Describe, Use,
         ChangeOwner, NoEffect, Begin, Commit, Rollback, Chain, Savepoint, ReleaseSavepoint,
-        RollbackTo, Session
+        RollbackTo, Session, ShowSteps, ShowCancelled
     }
 }
 

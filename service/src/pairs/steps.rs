@@ -22,6 +22,10 @@ impl Step {
             },
             Step::ExpireRows => expiry(database)?,
             Step::SendDue => due_messages(database)?,
+            Step::FireSchedules => {
+                let firing = database.planner().fire_schedules(&state, now)?;
+                firing.map(|firing| of_plan(firing.plan))
+            }
             Step::Retain => crate::topics::first_cut(catalog, &state, now)?,
             Step::Release => catalog.topic(&*state, "s", "e")?.map(|topic| {
                 let release = Release {

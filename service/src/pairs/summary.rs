@@ -62,9 +62,8 @@ fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>,
         Meta if key != meta::default_isolation() => return None,
         Meta | Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName
         | User | UserSettings | IndexName | Sequence | SequencePosition | File | Grant | Type
-        | Row | Index | UniqueIndex | RowTime | MessageLimit | Queue | ByteLimit => {
-            stored[Version::LEN..].to_vec()
-        }
+        | Row | Index | UniqueIndex | RowTime | MessageLimit | Cron | CronTime | Queue
+        | ByteLimit => stored[Version::LEN..].to_vec(),
         // A step counts the rows of its snapshot.
         Job => {
             let job: types::job::Job = serde_json::from_slice(&stored[Version::LEN..]).unwrap();
@@ -78,8 +77,8 @@ fn comparable(kind: Kind, key: Vec<u8>, stored: &[u8]) -> Option<(Kind, Vec<u8>,
         }
         // The checker and the consumers cover these.
         Node | NodeNonce | Audit | Change | LastChange | Tail | DeadLetter | Redriven | Cursor
-        | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Idempotency | IdempotencyAge
-        | Staged | BulkAudit | UserBytes => return None,
+        | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Step | Cancel | Idempotency
+        | IdempotencyAge | Staged | BulkAudit | UserBytes => return None,
     };
     Some((kind, key, value))
 }

@@ -244,10 +244,9 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         self.lists.running.lock().remove(&self.number);
-        // A CONSUME that waits for messages is not slow.
-        let is_consume = |of: &Statement| matches!(of, Statement::Consume(_));
+        // A long poll is not slow.
         if millis(self.listed.began.elapsed()) < SLOW_STATEMENT_MS
-            || self.listed.statements.iter().any(is_consume)
+            || self.listed.statements.iter().any(Statement::polls)
         {
             return;
         }

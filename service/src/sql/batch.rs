@@ -234,7 +234,8 @@ impl<'a> StatementBatch<'a> {
                 .push(fragment.map_err(|failure| (at, failure))?);
             return Ok(at + 1);
         }
-        if !self.request.parts.is_empty() {
+        let is_alone = || self.statements.len() == 1 && statement.runs_alone();
+        if !self.request.parts.is_empty() && !is_alone() {
             let fragments = Box::pin(self.listed_transaction()).await?;
             self.results.extend(fragments);
             return Ok(self.statements.len());
@@ -265,6 +266,7 @@ impl<'a> StatementBatch<'a> {
             }
             Statement::Consume(consume) => Box::pin(self.consume(at, consume)).await,
             Statement::AdvisoryLocks(locks) => Box::pin(self.advisory(at, locks)).await,
+            _ if statement.runs_alone() => Box::pin(self.run_alone(at)).await,
             _ if statement.is_read() => self.read(at).await,
             _ => self.write(at).await,
         };
@@ -273,7 +275,7 @@ impl<'a> StatementBatch<'a> {
         Ok(at + 1)
     }
 
-    async fn read(&mut self, at: usize) -> Result<Fragment, CallFailure> {
+    pub(super) async fn read(&mut self, at: usize) -> Result<Fragment, CallFailure> {
         let view = self.view().await?;
         let session = self.session(&view)?;
         let evaluation = Evaluation {

@@ -230,6 +230,7 @@ impl SqlService {
         let needs_leader = !reads || call.forwarded || call.session.transaction.is_some();
         let stays_here = needs_leader && !self.consensus.raft().leadership().is_leader;
         if stays_here && !self.follower_relays(&statements, request, call) {
+            self.check_steps_are_known(&statements)?;
             return Err(CallFailure::NotLeader);
         }
         let now = self.consensus.raft().now().wall_time;
@@ -252,7 +253,7 @@ fn only_of_sessions(statement: &Statement) -> Option<String> {
         }
         Statement::Session(statement) => {
             let kind = match statement.kind() {
-                "SHOW" => "SHOW, except for SHOW NAMESPACES and SHOW TABLES,",
+                "SHOW" => "SHOW, except for SHOW NAMESPACES, TABLES, STEPS and CANCELLED,",
                 "EXECUTE" => "EXECUTE, except for EXECUTE AS USER,",
                 kind => kind,
             };

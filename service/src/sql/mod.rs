@@ -23,6 +23,8 @@ mod locks;
 mod open;
 mod planning;
 mod relayed;
+mod step_rows;
+mod steps;
 mod stored_answers;
 mod streamed;
 mod temporary;

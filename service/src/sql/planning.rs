@@ -20,6 +20,7 @@ use types::file::{FileId, FileRecord};
 use types::ids::WallTimeUs;
 use types::schema::{Namespace, User};
 
+use super::step_rows;
 use super::temporary::TemporarySessions;
 use crate::access::Accounts;
 use crate::call::{Call, ProviderClaims};
@@ -184,8 +185,24 @@ impl StatementSession {
                 .plan(state, statement, &session, params, in_transaction)
                 .await;
         }
+        if let Statement::ShowSteps(message) = statement {
+            sql::query::params::check_count(statement.highest_given(), params)?;
+            let message = planner.shown_message(&state, message, &session, params)?;
+            return step_rows::stored(&*state, statement, &message).map(Plan::nothing);
+        }
         let answer = planner.read(state, statement, &session, params).await?;
         Ok(Plan::nothing(answer))
+    }
+
+    /// Checks SHOW CANCELLED, see [`Planner::cancel_poll`].
+    pub fn cancel_poll(
+        &self,
+        state: &Arc<dyn Snapshot>,
+        show: &sql::statement::ShowCancelled,
+        params: &[Param],
+    ) -> sql::Result<sql::CancelPoll> {
+        let session = self.for_planner(&**state)?;
+        self.planner.cancel_poll(state, show, &session, params)
     }
 
     /// Starts a statement that only reads. Its rows are read piece by piece.

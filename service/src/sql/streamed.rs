@@ -158,6 +158,13 @@ fn streamable(call: &Call, statements: &[Statement]) -> Result<()> {
                        application/json";
         return Err(Error::new(ErrorCode::InvalidInput, message));
     }
+    if let Some(statement) = statements.iter().find(|of| of.runs_alone()) {
+        let message = format!(
+            "the result of {} cannot be sent in this format; request application/json",
+            statement.kind()
+        );
+        return Err(Error::new(ErrorCode::InvalidInput, message));
+    }
     if let [statement] = statements
         && statement.is_read()
         && !matches!(statement, Statement::Consume(_))

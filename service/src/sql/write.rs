@@ -291,7 +291,7 @@ impl StatementBatch<'_> {
     async fn concluded(
         &mut self,
         unit: &Unit<'_>,
-        planned: Planned,
+        mut planned: Planned,
         (index, outcome): (LogIndex, Outcome),
         turn: &mut Option<Turn<'_>>,
     ) -> Result<Attempt, (usize, CallFailure)> {
@@ -307,6 +307,8 @@ impl StatementBatch<'_> {
                     prepared.map_err(|error| at_end(error.into()))?;
                     return Ok(Attempt::Outdated);
                 }
+                let filled = self.fill_in(unit.first, &applied.results, &mut planned.results);
+                filled.map_err(|error| at_end(error.maybe_applied().into()))?;
                 self.applied(planned, &applied).await
             }
             Outcome::Replayed(replayed) => self.replayed(&replayed, unit.statements.len()),
@@ -538,6 +540,10 @@ impl StatementBatch<'_> {
                 let place = (unit.first + offset, unit.transaction);
                 let rounds = self.in_rounds(place, *first, session.clone(), &mut changes);
                 evaluated = Box::pin(rounds).await.map_err(at_this)?;
+            } else if statement.notifies() {
+                let at = unit.first + offset;
+                let count = self.count_reached(at, &mut evaluated, unit.transaction);
+                Box::pin(count).await.map_err(at_this)?;
             }
             let Evaluated { plan, json, .. } = evaluated;
             room = room.saturating_sub(json.len());

@@ -161,6 +161,24 @@ impl TopicService {
             .min(left.saturating_sub(RESPONSE_MARGIN))
     }
 
+    /// Waits until a long poll of this length is over. If the node stops, that is after
+    /// [`STOPPING_POLL_MS`].
+    ///
+    /// # Errors
+    /// CLUSTER_UNAVAILABLE if the node follows no leader, so that nothing can wake the poll.
+    pub async fn end_of_poll(&self, call: &Call, wait: Duration) -> Result<()> {
+        let is_local = call.consistency == Consistency::Local;
+        tokio::select! {
+            biased;
+            () = tokio::time::sleep_until(self.wait_until(call, wait).into()) => Ok(()),
+            () = async {
+                tokio::time::sleep(Duration::from_millis(STOPPING_POLL_MS)).await;
+                self.readiness.stopping().await;
+            } => Ok(()),
+            error = self.readiness.left_behind(), if !is_local => Err(error),
+        }
+    }
+
     /// Returns the claim for the leader, or none for a consume without a group.
     fn claim_wanted(
         &self,

@@ -3,14 +3,15 @@
 //! Every log entry contains the lease time, and a restarted leader continues from the last one.
 //! Without new entries, each restart would lose the time since the last entry, and a lease could
 //! last much longer than it should. The leader therefore writes an empty entry right after its
-//! election, and whenever [`LEASE_TIME_RECORD_MS`] have passed without one, until the last lease or
-//! delay has ended. A cluster without leases writes no such entries.
+//! election, and whenever some time has passed without one, until the last lease or delay has
+//! ended. That time is [`LEASE_TIME_RECORD_MS`], or longer while the next end is far away. A
+//! cluster writes no such entries if it has no leases and only waits without a timeout.
 
 use std::time::{Duration, Instant};
 
 use types::command::Envelope;
 use types::ids::{LeaseTimeMs, LogIndex, Term};
-use types::limits::LEASE_TIME_RECORD_MS;
+use types::limits::{LEASE_TIME_RECORD_MAX_MS, LEASE_TIME_RECORD_MS};
 
 use super::TopicService;
 use crate::call::CallFailure;
@@ -18,25 +19,29 @@ use crate::consensus::{View, stopping};
 
 /// Timeout of a proposal. The next round tries again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A restart loses at most this part of the time that a long lease or delay has left.
+const LOST_PART: u64 = 50;
 
 /// Results of earlier checks.
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
-    /// Log index of the state in which `last_deadline` was found.
+    /// Log index of the state in which `next_deadline` was found.
     index: LogIndex,
-    /// The end of the last lease or delay.
-    last_deadline: Option<LeaseTimeMs>,
+    /// The first end of a lease or delay that the log had not reached.
+    next_deadline: Option<LeaseTimeMs>,
     /// The last term in which this leader has recorded the time since its election, or did not need
     /// to.
     recorded_in: Term,
 }
 
 /// Returns true if it is time to record the lease time `now`. `recorded` is the last one in the
-/// log. A new leader records its lease time at once. Otherwise, if several leaders fail one soon
-/// after the other, the time of all of them would be lost.
-fn is_due(now: LeaseTimeMs, recorded: LeaseTimeMs, is_new_leader: bool) -> bool {
+/// log, and `next` the end of the next lease or delay. A new leader records its lease time at once.
+/// Otherwise, if several leaders fail one soon after the other, the time of all would be lost.
+fn is_due(now: LeaseTimeMs, recorded: LeaseTimeMs, next: LeaseTimeMs, is_new_leader: bool) -> bool {
     let unrecorded_ms = now.saturating_sub(recorded);
-    unrecorded_ms >= LEASE_TIME_RECORD_MS || (is_new_leader && unrecorded_ms > 0)
+    let interval_ms = next.saturating_sub(recorded) / LOST_PART;
+    let interval_ms = interval_ms.clamp(LEASE_TIME_RECORD_MS, LEASE_TIME_RECORD_MAX_MS);
+    unrecorded_ms >= interval_ms || (is_new_leader && unrecorded_ms > 0)
 }
 
 impl TopicService {
@@ -61,16 +66,19 @@ impl TopicService {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let (View { state, index }, term) = self.consensus.planning_view(deadline).await?;
         let (now, recorded) = (raft.now().lease_time, raft.last_stamps().lease_time);
-        if !is_due(now, recorded, known.recorded_in != term) {
+        let is_new_leader = known.recorded_in != term;
+        // Look for the next end only if even the nearest one could need an entry.
+        if !is_due(now, recorded, recorded, is_new_leader) {
             return Ok(());
         }
-        if known.index != index {
-            let find = move || topics::groups::last_deadline(&*state);
+        if known.index != index || known.next_deadline.is_some_and(|next| next <= recorded) {
+            let find = move || topics::groups::next_deadline(&*state, recorded);
             let found = tokio::task::spawn_blocking(find).await;
-            known.last_deadline = self.consensus.stored(found.map_err(|_| stopping())?)?;
+            known.next_deadline = self.consensus.stored(found.map_err(|_| stopping())?)?;
             known.index = index;
         }
-        if known.last_deadline.is_none_or(|last| last <= recorded) {
+        let is_needed = |next| is_due(now, recorded, next, is_new_leader);
+        if !known.next_deadline.is_some_and(is_needed) {
             known.recorded_in = term;
             return Ok(());
         }
@@ -94,9 +102,17 @@ mod tests {
 
     #[test]
     fn a_new_leader_records_the_time_since_the_last_entry_at_once() {
-        assert!(is_due(1_001, 1_000, true));
-        assert!(!is_due(1_000, 1_000, true), "nothing to record");
-        assert!(!is_due(999 + LEASE_TIME_RECORD_MS, 1_000, false));
-        assert!(is_due(1_000 + LEASE_TIME_RECORD_MS, 1_000, false));
+        assert!(is_due(1_001, 1_000, 60_000, true));
+        assert!(!is_due(1_000, 1_000, 60_000, true), "nothing to record");
+        assert!(!is_due(999 + LEASE_TIME_RECORD_MS, 1_000, 60_000, false));
+        assert!(is_due(1_000 + LEASE_TIME_RECORD_MS, 1_000, 60_000, false));
+    }
+
+    #[test]
+    fn a_long_delay_needs_few_entries() {
+        for (next, interval) in [(3_600_000, 72_000), (86_400_000, LEASE_TIME_RECORD_MAX_MS)] {
+            assert!(!is_due(interval - 1, 0, next, false));
+            assert!(is_due(interval, 0, next, false));
+        }
     }
 }

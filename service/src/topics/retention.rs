@@ -209,6 +209,7 @@ mod tests {
             former_sources: Vec::new(),
             has_queue_keys: false,
             has_user_limits: false,
+            has_schedules: false,
         };
         assert_eq!(bounds(&topic, 5), None);
         topic.retention_seconds = Some(3);

@@ -156,6 +156,31 @@ impl ResultColumn {
     }
 }
 
+/// Returns the columns of SHOW STEPS, WAIT, SHOW CANCELLED, SIGNAL or CANCEL, and `None` for other
+/// statements.
+pub fn step_columns(statement: &Statement) -> Option<Vec<ResultColumn>> {
+    let columns: &[(&str, DataType)] = match statement {
+        Statement::ShowSteps(_) | Statement::Wait(_) => &[
+            ("name", DataType::Text),
+            ("state", DataType::Text),
+            ("result", DataType::Json),
+            ("sender", DataType::Text),
+            ("at", DataType::DateTime),
+        ],
+        Statement::ShowCancelled(_) => &[
+            ("lease_id", DataType::Text),
+            ("partition_id", DataType::Int),
+            ("offset", DataType::BigInt),
+            ("position", DataType::BigInt),
+            ("remaining_ms", DataType::BigInt),
+        ],
+        _ if statement.notifies() => &[("messages", DataType::BigInt)],
+        _ => return None,
+    };
+    let column = |&(name, data_type): &(&str, DataType)| ResultColumn::new(name, data_type);
+    Some(columns.iter().map(column).collect())
+}
+
 /// The object id of the type `void`, which functions without a result return.
 const VOID: u32 = 2278;
 

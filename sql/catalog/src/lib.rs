@@ -6,6 +6,7 @@
 pub mod answer;
 pub mod audit;
 pub mod catalog;
+pub mod cron;
 pub mod failure;
 pub mod locks;
 pub mod message_limits;

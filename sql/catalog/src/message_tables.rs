@@ -10,6 +10,12 @@ use types::schema::{Table, Topic};
 use crate::catalog::{Catalog, corrupt, queues, versioned};
 use crate::unexpected::{Reason, Unexpected};
 
+/// Returns the message key for the texts of several values. Different lists have different keys.
+pub fn joined_key(texts: impl Iterator<Item = String>) -> String {
+    let escaped = texts.map(|text| text.replace('\\', r"\\").replace(',', r"\,"));
+    escaped.collect::<Vec<_>>().join(",")
+}
+
 /// Returns the tables whose messages a topic can have or get, also as dead letters.
 ///
 /// # Errors

@@ -3,6 +3,7 @@
 //!
 //! Only the definitions are kept in memory. Each row and index entry is checked with lookups.
 
+mod cron;
 mod objects;
 mod rows;
 mod state;
@@ -68,11 +69,14 @@ fn rule(kind: Kind) -> Option<Rule> {
         Index | UniqueIndex => rows::index_entry,
         RowTime => rows::row_time,
         Schedule => rows::schedule,
+        Cron => cron::definition,
+        CronTime => cron::time,
         UserBytes => user_bytes::record,
         ByteLimit => user_bytes::limit,
         Meta | Node | NodeNonce | ChangeLog | Change | LastChange | Message | Tail | DeadLetter
         | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd | Queue
-        | QueueIndex | MessageLimit | MessageCount | Idempotency | IdempotencyAge | Staged => {
+        | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Idempotency
+        | IdempotencyAge | Staged => {
             return None;
         }
     })

@@ -13,8 +13,10 @@ use sql_catalog::unexpected::{Reason, Unexpected, unexpected};
 use sql_query::{QueryEngine, WithTables, is_pg_schema, is_pg_table};
 use sql_syntax::erased::Erased;
 use sql_syntax::names::{QualifiedName, SYSTEM_NAMESPACE, check_new};
+use sql_syntax::statement::{Given, GivenValue};
 use storage::{Read, Snapshot};
 use types::schema::{Namespace, Role, Table, Topic};
+use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
 use super::prepared::PreparedTables;
@@ -299,6 +301,17 @@ impl Context<'_> {
             Role::Service.as_str()
         );
         Err(Error::new(ErrorCode::PermissionDenied, message).into())
+    }
+
+    /// Returns the value of a parameter, or of an expression without parameters.
+    pub fn given_value(&self, given: &GivenValue) -> types::Result<Value> {
+        match given {
+            Given::Value(expr) => self.planner.engine.constant(expr, &self.session, &[]),
+            Given::Param(number) => {
+                let param = self.params.get(number - 1).map(|param| &param.value);
+                Ok(param.cloned().unwrap_or(Value::Null))
+            }
+        }
     }
 
     /// Returns the permissions of the caller.

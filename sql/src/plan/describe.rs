@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sql_catalog::answer::{Answer, ResultColumn, Rows, lock_columns};
+use sql_catalog::answer::{Answer, ResultColumn, Rows, lock_columns, step_columns};
 use sql_catalog::failure::Result;
 use sql_catalog::permissions;
 use sql_catalog::session::{Param, Session};
@@ -175,11 +175,14 @@ impl Planner {
                 let columns = self.describe_with(&context, with, &mut found).await?;
                 Ok(found.description(columns))
             }
-            _ if statement.is_read() && !matches!(statement, Statement::Consume(_)) => {
+            _ if statement.is_read() && !statement.bypasses_transaction() => {
                 let found = Params::default();
                 self.describe_answer(&context, statement, found).await
             }
-            _ => Ok(Description::default().with_given(statement)),
+            _ => {
+                let described = Params::default().description(step_columns(statement));
+                Ok(described.with_given(statement))
+            }
         }
     }
 

@@ -36,7 +36,7 @@ impl Rule {
         use Kind::*;
         match kind {
             Counter | Table | Topic | User | Job | Sequence | File | Grant | Type | Schedule
-            | Queue | ChangeLog => Rule::Unchanged,
+            | Queue | ChangeLog | Cron => Rule::Unchanged,
             // Such a statement needs the object that it has found, whatever its name means later.
             Namespace | TableName | TopicName | IndexName if !defines => Rule::Nothing,
             TableName | TopicName | IndexName => Rule::Unchanged,
@@ -48,6 +48,8 @@ impl Rule {
             UserSettings => Rule::Nothing,
             // Plans write this without reading it. It only hides rows in memory.
             LastDrop => Rule::Nothing,
+            // The leader changes these all the time. Statements write them without reading them.
+            CronTime => Rule::Nothing,
             // Apply reads these when it counts. Plans write them without reading them.
             MessageLimit | MessageCount => Rule::Nothing,
             // The same holds for the limit, and only apply writes the counts.
@@ -58,8 +60,8 @@ impl Rule {
             SequencePosition => Rule::Nothing,
             // Only apply writes these, mostly without a version. Commands read them again.
             Meta | Change | LastChange | Message | Tail | DeadLetter | Redriven | Cursor
-            | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Idempotency | IdempotencyAge
-            | Staged => Rule::Nothing,
+            | Segment | Lease | Deadline | LeaseEnd | QueueIndex | Step | Cancel | Idempotency
+            | IdempotencyAge | Staged => Rule::Nothing,
         }
     }
 }

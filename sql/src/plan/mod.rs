@@ -53,8 +53,10 @@ use self::expected::Lookups;
 pub use self::jobs::expiry::{ExpirySearch, NextExpiry};
 pub use self::jobs::job_steps::{JobPlan, ReadAhead, StepInput};
 pub use self::jobs::{attach_request, job_answer};
+pub use self::messages::cron::Firing;
 pub use self::messages::due_messages::{DueMessages, DueSearch};
-use self::messages::{groups, limits, publish, queues, redrive, routes, topics};
+pub use self::messages::steps::CancelPoll;
+use self::messages::{groups, limits, publish, queues, redrive, routes, steps, topics};
 pub use self::rows::references::CheckedReferences;
 pub(crate) use self::rows::row_rules::RowRules;
 use self::schema::{
@@ -130,6 +132,7 @@ impl Planner {
         lookups.complete(plan)
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each statement")]
     async fn plan_in(&self, context: &Context<'_>, statement: &Statement) -> Result<Plan> {
         if !takes_params(statement) {
             params::check_count(statement.highest_given(), context.params)?;
@@ -194,12 +197,16 @@ impl Planner {
             Statement::ClearTopic(name) => topics::clear(context, name),
             Statement::SetRetention(set) => topics::set_retention(context, set),
             Statement::SetMessageLimit(set) => limits::set(context, set),
+            Statement::ChangeSchedule(change) => messages::cron::plan(context, change),
             Statement::AddSource(add) => routes::add(context, add),
             Statement::DropSource(drop) => routes::drop(context, drop),
             Statement::Ack(ack) => groups::ack(context, ack),
             Statement::Nack(nack) => groups::nack(context, nack),
             Statement::Extend(extend) => groups::extend(context, extend),
             Statement::Fence(fence) => groups::fence(context, fence),
+            Statement::StoreStep(step) => steps::step(context, step),
+            Statement::Wait(wait) => steps::wait(context, wait),
+            Statement::Notify(notify) => steps::notify(context, notify),
             Statement::Publish(publish) => publish::plan_as(context, publish, "").await,
             Statement::Redrive(redrive) => redrive::plan(context, redrive),
             Statement::DefineGroup(define) => queues::define(context, define),
@@ -216,6 +223,8 @@ impl Planner {
             | Statement::Describe(_)
             | Statement::Use(_)
             | Statement::Consume(_)
+            | Statement::ShowSteps(_)
+            | Statement::ShowCancelled(_)
             | Statement::ChangeOwner(_)
             | Statement::NoEffect(_)
             | Statement::Begin(_)
@@ -252,7 +261,8 @@ impl Planner {
         }
     }
 
-    /// Executes a statement for which [`Statement::is_read`] returns true, except CONSUME.
+    /// Executes a statement for which [`Statement::is_read`] returns true, except CONSUME, SHOW
+    /// STEPS and SHOW CANCELLED.
     ///
     /// # Errors
     /// [`sql_catalog::failure::Failure::Refused`] if the statement cannot be executed.

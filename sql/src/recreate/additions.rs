@@ -1,9 +1,13 @@
-//! Creates the statements for views, the sources and limits of topics, comments and grants.
+//! Creates the statements for views, the sources, limits and schedules of topics, comments and
+//! grants.
 
+use sql_catalog::cron::schedule_in;
 use sql_catalog::failure::Result;
 use sql_catalog::message_limits::limits_of;
 use sql_query::definitions::names::{FullName, identifier, identifiers, literal};
 use sql_query::definitions::{texts, views};
+use storage::check::under;
+use storage::keys::cron::definitions;
 use types::grant::{Grant, GrantObject, Grantee};
 use types::schema::{Check, CheckOption, Table};
 
@@ -24,6 +28,7 @@ impl Objects<'_> {
     pub fn additions(&self) -> Result<Vec<Addition>> {
         let mut additions = self.sources();
         additions.splice(..0, self.message_limits()?);
+        additions.extend(self.schedules()?);
         for view in &self.views {
             if let Some(query) = &view.original.view {
                 let columns = view.original.columns.iter();
@@ -69,6 +74,31 @@ impl Objects<'_> {
             }
         }
         Ok(limits)
+    }
+
+    /// Returns the schedules of the new topics.
+    fn schedules(&self) -> Result<Vec<Addition>> {
+        let mut schedules = Vec::new();
+        for NewTopic { original, name } in &self.topics {
+            for pair in under(self.read, &definitions(original.id)) {
+                let old = schedule_in(pair?)?.record;
+                let texts = [&old.cron, &old.time_zone, &old.key, &old.payload];
+                let [cron, zone, key, payload] = texts.map(String::as_str).map(literal);
+                schedules.push(Addition {
+                    what: format!(
+                        "schedule {} of topic {}",
+                        old.name,
+                        original.qualified_name()
+                    ),
+                    statement: format!(
+                        "CREATE SCHEDULE {} ON {name} CRON {cron} TIME ZONE {zone} KEY {key} \
+                         PAYLOAD {payload}",
+                        identifier(&old.name)
+                    ),
+                });
+            }
+        }
+        Ok(schedules)
     }
 
     /// Returns the sources of the new topics.

@@ -3,6 +3,7 @@
 mod advisory;
 mod comments;
 mod composite_types;
+mod cron;
 mod do_block;
 mod domains;
 mod enum_types;
@@ -18,6 +19,7 @@ mod owner;
 mod policies;
 mod queues;
 mod session;
+mod steps;
 mod tables;
 mod transactions;
 mod views;
@@ -33,6 +35,7 @@ use types::schema::{PayloadMode, Role, RowOp};
 pub use self::advisory::*;
 pub use self::comments::*;
 pub use self::composite_types::*;
+pub use self::cron::*;
 pub use self::do_block::*;
 pub use self::domains::*;
 pub use self::enum_types::*;
@@ -46,6 +49,7 @@ pub use self::owner::*;
 pub use self::policies::*;
 pub use self::queues::*;
 pub use self::session::*;
+pub use self::steps::*;
 pub use self::tables::*;
 pub use self::transactions::*;
 pub use self::views::*;
@@ -166,6 +170,8 @@ pub enum Statement {
     SetRetention(SetRetention),
     /// ALTER TOPIC … SET LIMIT or DROP LIMIT.
     SetMessageLimit(SetMessageLimit),
+    /// CREATE, ALTER or DROP SCHEDULE.
+    ChangeSchedule(Box<ChangeSchedule>),
     /// CONSUME.
     Consume(Consume),
     /// ACK.
@@ -176,6 +182,16 @@ pub enum Statement {
     Extend(Extend),
     /// FENCE: the transaction commits only while a lease lasts.
     Fence(Fence),
+    /// STEP.
+    StoreStep(Box<StoreStep>),
+    /// SHOW STEPS.
+    ShowSteps(LeasedMessage),
+    /// WAIT.
+    Wait(Box<Wait>),
+    /// SHOW CANCELLED.
+    ShowCancelled(ShowCancelled),
+    /// SIGNAL or CANCEL.
+    Notify(Box<Notify>),
     /// PUBLISH.
     Publish(Box<Publish>),
     /// REDRIVE.
@@ -462,7 +478,7 @@ pub struct ExecuteAs {
     pub user: Given<String>,
     /// True for WITHOUT POLICIES.
     pub ignores_policies: bool,
-    /// The SELECT, INSERT, UPDATE, DELETE or PUBLISH to run.
+    /// The SELECT, INSERT, UPDATE, DELETE, PUBLISH, SIGNAL or CANCEL to run.
     pub statement: Box<Statement>,
 }
 
@@ -508,6 +524,8 @@ pub struct AddSource {
     pub deliver_at: Option<ast::Expr>,
     /// WITH (backfill = true): the existing rows produce messages too.
     pub backfills: bool,
+    /// IF NOT EXISTS.
+    pub if_not_exists: bool,
 }
 
 /// An ALTER TOPIC … DROP SOURCE statement.
@@ -519,6 +537,8 @@ pub struct DropSource {
     pub table: QualifiedName,
     /// The kind of change that produced messages.
     pub op: RowOp,
+    /// IF EXISTS.
+    pub if_exists: bool,
 }
 
 /// An ALTER TOPIC … SET RETENTION statement. CLEAR RETENTION is the same statement with both limits

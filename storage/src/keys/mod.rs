@@ -41,6 +41,8 @@
 //! | Redriven | 33 | topic id, group, partition (u32), offset (u64) | see `topics::message` |
 //! | MessageLimit | 34 | topic id, user or nothing | version, JSON |
 //! | MessageCount | 35 | topic id, user or nothing | see `topics::limits` |
+//! | Cron | 36 | topic id, name | version, JSON |
+//! | CronTime | 37 | see [`cron`] | version, time (i64) |
 //! | Group | 40 | topic id, group | see `topics::groups` |
 //! | Cursor | 41 | topic id, group, partition (u32) | see `topics::groups` |
 //! | Segment | 42 | topic id, group, partition (u32), first offset (u64) | see `topics::groups` |
@@ -49,6 +51,8 @@
 //! | LeaseEnd | 45 | topic id, group, lease time (u64), lease id | empty |
 //! | Queue | 46 | topic id, group | version, `types::queue::GroupOptions` |
 //! | QueueIndex | 47 | topic id, group, partition (u32), see [`queues`] | see `topics::groups` |
+//! | Step | 48 | topic id, group, partition (u32), see [`steps`] | see `topics::groups` |
+//! | Cancel | 49 | topic id, group, partition (u32), offset (u64) | empty |
 //! | Idempotency | 50 | actor, key, ordinal (u32) | see `raft::apply::idempotency` |
 //! | IdempotencyAge | 51 | wall time (i64), actor, key, ordinal (u32) | empty |
 //! | Staged | 52 | id (u64), part (u32), piece (u32) | version, bytes of the part |
@@ -70,6 +74,7 @@
 
 pub mod catalog;
 pub mod changes;
+pub mod cron;
 pub mod encoding;
 pub mod log;
 pub mod message_limits;
@@ -78,6 +83,7 @@ pub mod queues;
 pub mod rows;
 pub mod schedules;
 pub mod staged;
+pub mod steps;
 pub mod topics;
 pub mod user_bytes;
 
@@ -159,6 +165,10 @@ pub enum Kind {
     MessageLimit = 34,
     /// The recent messages of users with such a limit.
     MessageCount = 35,
+    /// The definitions of the schedules of CREATE SCHEDULE.
+    Cron = 36,
+    /// The next and the last times of these schedules.
+    CronTime = 37,
     /// Consumer groups.
     Group = 40,
     /// Positions of groups in partitions.
@@ -175,6 +185,10 @@ pub enum Kind {
     Queue = 46,
     /// The messages that a group with options is not done with.
     QueueIndex = 47,
+    /// The steps, waits and unused signals of messages that a group is not done with.
+    Step = 48,
+    /// The messages that are cancelled and still leased.
+    Cancel = 49,
     /// Stored responses by idempotency key.
     Idempotency = 50,
     /// Idempotency keys by age.
@@ -203,7 +217,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 49] = [
+    pub const ALL: [Kind; 53] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -239,6 +253,8 @@ impl Kind {
         Kind::Redriven,
         Kind::MessageLimit,
         Kind::MessageCount,
+        Kind::Cron,
+        Kind::CronTime,
         Kind::Group,
         Kind::Cursor,
         Kind::Segment,
@@ -247,6 +263,8 @@ impl Kind {
         Kind::LeaseEnd,
         Kind::Queue,
         Kind::QueueIndex,
+        Kind::Step,
+        Kind::Cancel,
         Kind::Idempotency,
         Kind::IdempotencyAge,
         Kind::Staged,
@@ -272,7 +290,8 @@ impl Kind {
             | Kind::RowTime
             | Kind::Schedule
             | Kind::LastChange
-            | Kind::QueueIndex => Family::Rows,
+            | Kind::QueueIndex
+            | Kind::Step => Family::Rows,
             Kind::Message | Kind::Redriven | Kind::Change | Kind::Staged => Family::Messages,
             _ => Family::Meta,
         }
@@ -281,7 +300,10 @@ impl Kind {
     /// Returns true for kinds whose keys consumer groups often delete and then scan. The engine on
     /// disk also keeps their live keys in memory, because a scan on the disk reads every tombstone.
     pub fn is_churned(self) -> bool {
-        matches!(self, Kind::Segment | Kind::Deadline | Kind::LeaseEnd)
+        matches!(
+            self,
+            Kind::Segment | Kind::Deadline | Kind::LeaseEnd | Kind::Cancel
+        )
     }
 
     /// Returns true for the kinds that define objects and users, or name them. Every statement
@@ -303,6 +325,7 @@ impl Kind {
                 | Kind::Grant
                 | Kind::Type
                 | Kind::Queue
+                | Kind::Cron
                 | Kind::ChangeLog
                 | Kind::ByteLimit
         )

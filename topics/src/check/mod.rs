@@ -12,6 +12,7 @@ use self::state::State;
 use crate::changes::check as changes;
 use crate::groups::check as groups;
 use crate::groups::queue::check as queues;
+use crate::groups::steps::check as steps;
 use crate::limits;
 
 type Rule = fn(&State<'_>, &[u8], &[u8]) -> storage::Result<()>;
@@ -49,6 +50,8 @@ fn rule(kind: Kind) -> Option<Rule> {
         Queue => queues::queue,
         QueueIndex => queues::index_record,
         Redriven => queues::redriven,
+        Step => steps::step,
+        Cancel => steps::cancel,
         MessageLimit => limits::check_limit,
         MessageCount => limits::check_count,
         ChangeLog => changes::log,
@@ -56,8 +59,9 @@ fn rule(kind: Kind) -> Option<Rule> {
         LastChange => changes::last_change,
         Counter | Namespace | Table | TableName | TableVersion | Topic | TopicName | User
         | Node | NodeNonce | IndexName | Audit | Job | Sequence | SequencePosition | File
-        | Grant | Type | Row | Index | UniqueIndex | RowTime | Schedule | Idempotency
-        | IdempotencyAge | Staged | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop => {
+        | Grant | Type | Row | Index | UniqueIndex | RowTime | Schedule | Cron | CronTime
+        | Idempotency | IdempotencyAge | Staged | BulkAudit | UserSettings | UserBytes
+        | ByteLimit | LastDrop => {
             return None;
         }
     })

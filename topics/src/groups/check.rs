@@ -14,6 +14,7 @@ use super::queue::options::options;
 use super::queue::records::{Place, Status};
 use super::record::{self, Cursor, Group, LeaseRecord};
 use super::segment::{Segment, SegmentState};
+use super::steps::check as steps;
 use crate::Tail;
 use crate::check::state::State;
 
@@ -70,6 +71,7 @@ pub(crate) fn cursor(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()>
         "group {group:?} is at {committed}..{next}, and the partition ends at {end}"
     );
     let place = (topic, group.as_str(), partition);
+    steps::counted(state, place, &cursor)?;
     match (options(state.read, topic, &group)?, cursor.queue) {
         (None, None) => cover(state, place, &cursor),
         (Some(_), Some(_)) => queue::summary(state, place, &cursor),

@@ -301,7 +301,7 @@ fn grant_again(
             deliveries,
         });
         work.note_lost(segment.state.lease());
-        if deliveries > 1 {
+        if deliveries > 1 && !segment.state.has_waited() {
             work.count_redelivered(end - segment.start);
         }
     }

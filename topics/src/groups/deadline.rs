@@ -1,36 +1,37 @@
-//! Finds the time at which the last lease or redelivery delay ends. It is measured in lease time,
-//! which advances only with log entries. So until then, the leader has to write entries regularly,
-//! even if no client writes anything.
+//! Finds the time at which the next lease or delay ends. It is measured in lease time, which a
+//! restarted node knows only from log entries. So until then, the leader has to write an entry now
+//! and then, even if no client writes anything.
 
 use storage::keys::{self, Kind};
-use storage::{Direction, Read};
+use storage::{KeyRange, Read};
 use types::ids::LeaseTimeMs;
 
 use super::describe::positions;
-use super::{partition, record};
+use super::partition;
+use super::queue::due::timers;
 
-/// Returns the lease time at which the last lease or delay of all groups ends. None if there are
-/// none. Reads every position, and one more key for each position with messages in flight.
-pub fn last_deadline(read: &dyn Read) -> storage::Result<Option<LeaseTimeMs>> {
-    let mut last = None;
+/// Returns the first lease time after `after` at which a lease or delay of any group may end. None
+/// if there is none; a wait without a timeout has no end. Reads every position, and one more key
+/// for each position with messages in flight.
+pub fn next_deadline(read: &dyn Read, after: LeaseTimeMs) -> storage::Result<Option<LeaseTimeMs>> {
+    let (mut next, from) = (LeaseTimeMs::MAX, after.saturating_add(1));
     for position in positions(read, None) {
         let position = position?;
         if position.in_flight == 0 {
             continue;
         }
-        last = last.max(position.report.delays_end);
-        let deadlines = partition::all(
-            Kind::Deadline,
-            position.topic_id,
-            &position.group,
-            position.partition,
-        );
-        if let Some(pair) = read.scan(&deadlines, Direction::Reverse).next() {
-            let (key, _) = pair?;
-            let (at, _) = keys::topics::split_deadline(&key)
-                .map_err(|e| record::corrupt(&key, &e.to_string()))?;
-            last = last.max(Some(at));
+        // A delay that has ended causes an entry anyway, which tends its queue.
+        if let Some(first) = position.report.first_delay.filter(|at| *at > after) {
+            next = next.min(first);
+        }
+        let (topic, group, number) = (position.topic_id, &position.group, position.partition);
+        let later = KeyRange {
+            start: keys::topics::deadline(topic, group, number, from, 0),
+            ..partition::all(Kind::Deadline, topic, group, number)
+        };
+        if let Some((at, _)) = timers(read, &later).next().transpose()? {
+            next = next.min(at);
         }
     }
-    Ok(last)
+    Ok((next < LeaseTimeMs::MAX).then_some(next))
 }

@@ -46,8 +46,8 @@ pub struct GroupReport {
     pub dropped: u64,
     /// Number of open messages that REDRIVE has returned.
     pub redriven: u64,
-    /// For a group with options, a lease time at which all delays have ended.
-    pub delays_end: Option<LeaseTimeMs>,
+    /// For a group with options, a lease time before which none of its delays ends.
+    pub first_delay: Option<LeaseTimeMs>,
 }
 
 impl GroupPosition {
@@ -168,10 +168,10 @@ fn described(
             dead_lettered: cursor.dead_lettered,
             dropped: cursor.dropped,
             redriven: cursor.queue.map_or(0, |summary| summary.redriven),
-            delays_end: cursor
+            first_delay: cursor
                 .queue
                 .filter(|summary| summary.delayed > 0)
-                .map(|summary| summary.last_delay),
+                .map(|summary| summary.first_delay),
         },
     }
 }

@@ -15,7 +15,8 @@ use crate::ApplyContext;
 /// Lets a lease expire `lease_ms` from now, for all offsets that it still holds.
 ///
 /// An expired lease cannot be extended, even if its offsets were not granted to another consumer.
-/// SQS does the same for messages whose visibility timeout has passed.
+/// SQS does the same for messages whose visibility timeout has passed. A lease that holds only
+/// cancelled messages keeps its end.
 ///
 /// # Refusals
 /// `LEASE_LOST` if the lease has expired or holds no offsets. `INVALID_INPUT` for a duration out of
@@ -46,10 +47,10 @@ fn run(
     if !lease.is_live(at.lease_time) {
         return Err(lease_lost("the lease has expired"));
     }
-    let expires = at.lease_time.saturating_add(lease_ms);
+    let mut expires = at.lease_time.saturating_add(lease_ms);
     if let Some(options) = indexed_options(batch, topic_id, &command.group)? {
         let place = (topic_id, command.group.as_str(), lease.record.partition);
-        queue::settle::extend(batch, at, (place, &options), &lease, expires)?;
+        expires = queue::settle::extend(batch, at, (place, &options), &lease, expires)?;
     } else {
         let mut work = lease.open(batch, at, topic_id, &command.group)?;
         let held = lease::held_by(&work, &lease, &Selection::default())?;
@@ -69,5 +70,6 @@ fn run(
             ..lease.record
         },
     );
+    let lease_ms = expires - at.lease_time;
     Ok(CommandResult::Extended { expires, lease_ms })
 }

@@ -2,6 +2,7 @@
 
 use storage::Read;
 use types::command::Fence;
+use types::ids::{LeaseTimeMs, TopicId};
 use types::outcome::CommandResult;
 
 use super::failure::{CommandFailure, into_result, lease_lost};
@@ -17,20 +18,24 @@ pub fn fence(
     at: ApplyContext,
     command: &Fence,
 ) -> storage::Result<types::Result<CommandResult>> {
-    into_result(run(read, at, command))
+    let group = (command.topic_id, command.group.as_str());
+    let lease = lasting(read, at.lease_time, group, &command.lease_id);
+    into_result(lease.map(|_| CommandResult::Done))
 }
 
-fn run(
+/// Returns the lease with this id, if [`fence`] accepts it at the lease time `now`.
+pub fn lasting(
     read: &dyn Read,
-    at: ApplyContext,
-    command: &Fence,
-) -> Result<CommandResult, CommandFailure> {
-    let lease = Lease::find(read, command.topic_id, &command.group, &command.lease_id)?;
+    now: LeaseTimeMs,
+    (topic, group): (TopicId, &str),
+    id: &str,
+) -> Result<Lease, CommandFailure> {
+    let lease = Lease::find(read, topic, group, id)?;
     if lease.record.held == 0 {
         return Err(lease_lost("the lease no longer holds messages"));
     }
-    match lease.is_live(at.lease_time) {
-        true => Ok(CommandResult::Done),
+    match lease.is_live(now) {
+        true => Ok(lease),
         false => Err(lease_lost("the lease has expired")),
     }
 }

@@ -16,6 +16,7 @@ use types::limits::{GROUP_IDLE_MAX_MS, GROUP_USED_STEP_MS};
 
 use super::queue::options::options;
 use super::record::{self, Cursor, Group};
+use super::steps::stored::forget_under;
 use crate::ApplyContext;
 
 /// Records that consumers use the group. Does nothing if the group does not exist.
@@ -48,6 +49,7 @@ pub fn expire(batch: &mut Batch, at: ApplyContext, command: &GroupId) -> storage
         for prefix in keys::topics::group_prefixes(*topic_id, group) {
             batch.delete_range(KeyRange::prefix(&prefix));
         }
+        forget_under(batch, &key)?;
     }
     Ok(())
 }

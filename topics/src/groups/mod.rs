@@ -40,7 +40,7 @@
 //! - No offset is in two live leases.
 //! - Only [`reset()`] and [`redrive()`] move `committed` back.
 //! - Every offset below `committed` was delivered, or was erased or removed by retention, or is
-//!   below the position at which the group started or to which it was set.
+//!   below the position at which the group started or to which it was set, or was cancelled.
 //! - A lease id is never assigned twice.
 //!
 //! `tests/machine.rs` checks these against a model that stores a state for every offset.
@@ -65,18 +65,19 @@ mod nack;
 mod partition;
 mod position;
 pub(crate) mod queue;
-mod record;
+pub(crate) mod record;
 mod release;
 mod releaser;
 mod reset;
 mod restore;
 mod segment;
+pub(crate) mod steps;
 #[cfg(test)]
 mod tests;
 
 pub use ack::ack;
 pub use claim::claim;
-pub use deadline::last_deadline;
+pub use deadline::next_deadline;
 pub use demand::{Demand, demand};
 pub use describe::{GroupPosition, GroupReport, leases, position, positions};
 pub use extend::extend;
@@ -85,9 +86,12 @@ pub use idle::{expire, is_use_record_due, record_use, unused};
 pub use nack::nack;
 pub use queue::arrange::arrange;
 pub use queue::dead_letters::redrive;
+pub use queue::notify::{Cancelled, cancelled, notify, reached};
 pub use queue::options::options;
 pub use queue::repair::unrepaired;
 pub use queue::tend::{tend, untended};
 pub use release::release;
 pub use reset::reset;
 pub use restore::restore;
+pub use steps::commands::{steps, store_step, wait};
+pub use steps::stored::forget_under as forget_steps;

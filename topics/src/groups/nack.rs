@@ -18,7 +18,8 @@ use crate::ApplyContext;
 ///
 /// # Refusals
 /// The same as for [`super::ack()`] by lease. In addition `INVALID_INPUT` if the delay is too long,
-/// and `LEASE_LOST` for an offset that is already done.
+/// or if the dead letters have too many steps, and `LEASE_LOST` for an offset that is already done.
+/// The caller has to undo the changes then.
 pub fn nack(
     batch: &mut Batch,
     at: ApplyContext,

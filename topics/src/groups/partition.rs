@@ -13,6 +13,7 @@ use super::missed;
 use super::record::{self, Cursor};
 use super::releaser::Releaser;
 use super::segment::{self, Segment, SegmentState};
+use super::steps::stored;
 use crate::ApplyContext;
 
 /// A group's cursor and segments in one partition, open for changes. Changes of segments and
@@ -135,7 +136,8 @@ impl<'b> GroupPartition<'b> {
     }
 
     /// Changes the states of the offsets in `ranges` to the results of `change`. The ranges must be
-    /// ascending and disjoint, and between `committed` and `next`.
+    /// ascending and disjoint, and between `committed` and `next`. Removes the steps of the offsets
+    /// that become done.
     pub fn rewrite(
         &mut self,
         ranges: &[Range<Offset>],
@@ -149,14 +151,23 @@ impl<'b> GroupPartition<'b> {
             let around = first.start.saturating_sub(1)..last.end.saturating_add(1);
             let old = self.segments(&around)?;
             let holdings = &mut self.holdings;
+            let (has_steps, mut ended) = (self.cursor.with_steps > 0, Vec::new());
             let new = segment::rewrite(&old, window, |piece| {
                 let state = change(piece);
                 if let Some(lease) = piece.state.lease().filter(|l| state.lease() != Some(*l)) {
                     holdings.free(lease, piece.len(), state == SegmentState::Done);
                 }
+                if has_steps && state == SegmentState::Done && piece.state != state {
+                    ended.push(piece.start..piece.end);
+                }
                 state
             });
             self.replace(&old, &new);
+            for range in ended {
+                let place = (self.topic, self.group, self.partition);
+                let count = stored::forget_range(self.batch, place, range)?;
+                self.cursor.with_steps = self.cursor.with_steps.saturating_sub(count);
+            }
         }
         Ok(())
     }
@@ -186,7 +197,8 @@ impl<'b> GroupPartition<'b> {
 
     /// Makes offsets at the end fresh again if they were granted but never delivered.
     pub fn shrink(&mut self) -> storage::Result<()> {
-        while self.cursor.committed < self.cursor.next {
+        // A message that has waited may count no delivery, but a fresh one cannot have steps.
+        while self.cursor.with_steps == 0 && self.cursor.committed < self.cursor.next {
             let last = self.cursor.next - 1..self.cursor.next;
             match self.segments(&last)?.as_slice() {
                 [last] if self.is_fresh(last.state) => {

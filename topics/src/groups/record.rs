@@ -82,6 +82,9 @@ pub struct Cursor {
     /// The summary of the index, if the group has options.
     #[prost(message, optional, tag = "10")]
     pub queue: Option<Summary>,
+    /// For a group without options, the number of open offsets that have steps.
+    #[prost(uint64, tag = "11")]
+    pub with_steps: u64,
 }
 
 impl Cursor {
@@ -92,6 +95,7 @@ impl Cursor {
             next: offset,
             open: 0,
             released: 0,
+            with_steps: 0,
             queue: self.queue.map(|_| Summary::default()),
             ..*self
         }
@@ -244,6 +248,11 @@ mod tests {
             ..Cursor::default()
         };
         assert_eq!(hex(&cursor), "080110ac02180220012804");
+        let with_steps = Cursor {
+            with_steps: 1,
+            ..Cursor::default()
+        };
+        assert_eq!(hex(&with_steps), "5801");
         let segment = SegmentRecord {
             releaser: 0,
             end: 9,

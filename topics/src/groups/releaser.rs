@@ -8,7 +8,7 @@ use crate::ApplyContext;
 /// The version of apply since which segments have a releaser.
 const KEPT_SINCE: u32 = 11;
 
-/// The consumer that has released offsets, as an odd hash of its name, or one of two constants.
+/// The consumer that has released offsets, as an odd hash of its name, or a constant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Releaser(pub u64);
 
@@ -17,6 +17,8 @@ impl Releaser {
     pub const ANYBODY: Releaser = Releaser(0);
     /// The server has released the offsets. They must be delivered again.
     const SERVER: Releaser = Releaser(2);
+    /// The message sleeps. It must be delivered again, which is no repeated delivery.
+    pub const WAIT: Releaser = Releaser(4);
 
     /// Returns the releaser to store for a consumer, or for the server if there is none.
     pub fn of(at: ApplyContext, consumer: Option<&str>) -> Releaser {

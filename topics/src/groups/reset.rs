@@ -13,12 +13,13 @@ use super::failure::{CommandFailure, into_result, invalid};
 use super::queue::{self, options::options};
 use super::record::{self, Cursor, Group};
 use super::segment::Segment;
+use super::steps::stored::forget_under;
 use super::{missed, partition, position};
 use crate::ApplyContext;
 
 /// Sets a group's position in one partition or in all, forwards or backwards, and cancels the
-/// leases there. If the group does not exist, it
-/// is created, and its first consumer starts at the new position.
+/// leases and removes the steps there. If the group does not exist, it is created, and its first
+/// consumer starts at the new position.
 ///
 /// # Refusals
 /// `OFFSET_OUT_OF_RANGE` for an offset outside of a partition. `NOT_FOUND` if the topic does not
@@ -135,6 +136,7 @@ fn set(
     offset: Offset,
 ) -> storage::Result<()> {
     let key = keys::topics::cursor(command.topic_id, &command.group, partition);
+    forget_under(batch, &key)?;
     let before: Cursor = record::load(batch, &key)?.unwrap_or_default();
     let cursor = Cursor {
         updated_at: at.wall_time,

@@ -55,6 +55,11 @@ impl SegmentState {
         }
     }
 
+    /// Returns true if the last delivery of the offsets has ended with a wait.
+    pub fn has_waited(self) -> bool {
+        matches!(self, SegmentState::Ready { releaser, .. } if releaser == Releaser::WAIT)
+    }
+
     /// The lease that holds the offsets, if any.
     pub fn lease(self) -> Option<LeaseId> {
         match self {

@@ -1,4 +1,5 @@
-//! Runs CONSUME and EXTEND outside of a transaction that has done nothing else.
+//! Runs CONSUME, EXTEND, WAIT, SHOW STEPS and SHOW CANCELLED outside of a transaction that has done
+//! nothing else.
 //!
 //! Drivers such as psycopg send BEGIN before every first statement. A worker may then wait for
 //! messages, and work on them, for longer than a transaction may be open. So the leader's
@@ -20,7 +21,7 @@ use crate::statement::Sent;
 /// Returns true if the client has a transaction, but the statement runs without it.
 pub(super) fn runs_apart(state: &SessionState, sent: &Sent<'_>) -> bool {
     let open = state.transaction.as_ref();
-    open.is_some_and(|open| !open.has_begun()) && sent.leases()
+    open.is_some_and(|open| !open.has_begun()) && sent.bypasses_transaction()
 }
 
 /// Returns true if the client has a transaction, but the leader has none for it.
@@ -30,10 +31,11 @@ pub(super) fn is_suspended(state: &SessionState) -> bool {
 }
 
 impl Session {
-    /// Waits until the client of a CONSUME has closed its connection. The statement must then stop
-    /// waiting, or it would lease a message that nobody gets. Never ends for other statements.
+    /// Waits until the client of a long poll has closed its connection. The statement must then
+    /// stop waiting, or a CONSUME would lease a message that nobody gets. Never ends for other
+    /// statements.
     pub(super) async fn consumer_gone(&self, sent: &Sent<'_>) {
-        if sent.consumes()
+        if sent.polls()
             && let Some(socket) = self.socket.get()
         {
             match Box::pin(socket.closed()).await {

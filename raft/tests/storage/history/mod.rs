@@ -195,7 +195,7 @@ fn kinds(outcome: &Outcome) -> Vec<&'static str> {
         CommandResult::Acknowledged { .. } => "acknowledged",
         CommandResult::Extended { .. } => "extended",
         CommandResult::NodeRegistered(_) => "node registered",
-        CommandResult::Done => "done",
+        CommandResult::Step(_) | CommandResult::Reached(_) | CommandResult::Done => "done",
     };
     match outcome {
         Outcome::Applied(applied) => applied.results.iter().map(result).collect(),

@@ -10,8 +10,8 @@ use storage::memory::MemoryEngine;
 use storage::{Batch, Durability, Engine, Snapshot};
 use topics::changes::upkeep;
 use types::command::{
-    APPLY_VERSION, Change, Claim, CommandKind, Entry, Envelope, Idempotency, Position,
-    RegisterNode, Write,
+    APPLY_VERSION, Change, Claim, CommandKind, Entry, Envelope, Idempotency, LeasedMessage, Notify,
+    Position, RegisterNode, Signal, StoreStep, Write,
 };
 use types::file::{FileId, FileRecord};
 use types::ids::{LogIndex, WallTimeUs};
@@ -46,6 +46,7 @@ const DEFINITIONS: &str = "
     ALTER TOPIC events ADD SOURCE parent ON INSERT KEY (size);
     ALTER TOPIC events ADD SOURCE child ON INSERT DELIVER AT (due);
     ALTER TOPIC dead ADD SOURCE notes ON INSERT;
+    CREATE SCHEDULE nightly ON events CRON '0 3 * * *' TIME ZONE 'Europe/Berlin' PAYLOAD '{}';
     ALTER TOPIC events SET LIMIT PER USER (messages = 60, per_seconds = 3600);
     CREATE CONSUMER GROUP 'workers' ON events
         WITH (dead_letter = 'dead', ordered_by_key = true, fair_by = 'key')";
@@ -98,6 +99,7 @@ pub fn rich_database() -> Database {
          NACK events GROUP 'workers' LEASE '{rejected}' WITH (reject = true);
          NACK events GROUP 'workers' LEASE '{delayed}' DELAY 60000"
     ));
+    database.steps_and_cancels();
     database.records_without_statements();
     database
 }
@@ -123,7 +125,7 @@ impl Database {
         runtime.unwrap().block_on(plan).unwrap()
     }
 
-    fn run(&mut self, text: &str) {
+    pub fn run(&mut self, text: &str) {
         let file = FileRecord {
             size: 3,
             sha256: vec![7; 32].into(),
@@ -172,6 +174,48 @@ impl Database {
             panic!("{results:?}")
         };
         grant.lease_id.clone()
+    }
+
+    /// Adds a group that has a step and an unused signal, and a cancelled message in its lease.
+    fn steps_and_cancels(&mut self) {
+        self.run(
+            "CREATE CONSUMER GROUP 'agents' ON events
+                WITH (ordered_by_key = true, user_signals = true)",
+        );
+        let message = LeasedMessage {
+            topic_id: 1,
+            group: "agents".to_owned(),
+            lease_id: self.claim("agents", 2),
+            offset: Some(0),
+        };
+        let (name, result) = ("plan".to_owned(), "1".to_owned());
+        let signal = Signal {
+            name: name.clone(),
+            value: result.clone(),
+        };
+        let notify = |key: &str, signal| Notify {
+            topic_id: 1,
+            partitions: 1,
+            key: key.to_owned(),
+            user: Some("root".to_owned()),
+            sender: "root".to_owned(),
+            needs_user_signals: true,
+            signal,
+        };
+        let commands = [
+            CommandKind::StoreStep(StoreStep {
+                message,
+                name,
+                result,
+            }),
+            CommandKind::Notify(notify("low", Some(signal))),
+            CommandKind::Notify(notify("high", None)),
+        ];
+        let results = self.apply(Envelope {
+            commands: commands.map(Into::into).into(),
+            ..Envelope::default()
+        });
+        assert_eq!(results[1..], [1, 1].map(CommandResult::Reached));
     }
 
     /// Adds a node, an idempotency key, a piece of a large transaction, a count of messages, the

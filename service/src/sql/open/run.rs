@@ -110,7 +110,7 @@ impl StatementBatch<'_> {
         };
         open.settle(self.call.deadline).await?;
         let statement = &self.statements[at];
-        if matches!(statement, Statement::Consume(_) | Statement::Extend(_)) {
+        if statement.bypasses_transaction() {
             let namespace = self.state.namespace.take();
             self.state.namespace = namespace.or_else(|| open.namespace.clone());
         }
@@ -154,6 +154,7 @@ impl StatementBatch<'_> {
             Statement::Consume(consume) => Box::pin(self.consume_in(at, consume, open)).await,
             Statement::Extend(_) => Box::pin(self.write(at)).await,
             Statement::AdvisoryLocks(locks) => self.advisory_in(at, locks, open).await,
+            _ if statement.runs_alone() => Box::pin(self.run_alone(at)).await,
             _ => self.evaluate_in(at, open).await,
         };
         open.failed = result.is_err();
@@ -235,6 +236,8 @@ impl StatementBatch<'_> {
         let mut evaluated = evaluated.await?;
         if let Some(first) = evaluated.plan.next_round.take() {
             evaluated = Box::pin(self.rounds_in(at, *first, open)).await?;
+        } else if statement.notifies() {
+            Box::pin(self.count_reached(at, &mut evaluated, true)).await?;
         }
         let Evaluated {
             mut plan,

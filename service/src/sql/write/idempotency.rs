@@ -32,6 +32,10 @@ impl StatementBatch<'_> {
         last: usize,
     ) -> Option<Idempotency> {
         let key = self.call.idempotency_key.clone()?;
+        // Only apply knows the result of WAIT, and a repeated one has no further effect.
+        if matches!(self.statements.get(last), Some(Statement::Wait(_))) {
+            return None;
+        }
         let answer = results.join(&SEPARATOR.to_string());
         let fits = self.may_store(answer.len());
         Some(Idempotency {

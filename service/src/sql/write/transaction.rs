@@ -114,9 +114,11 @@ fn check_inside(statement: &Statement) -> Result<()> {
         Statement::Commit | Statement::Rollback => {
             "all statements of the list are committed together; leave out COMMIT and ROLLBACK"
         }
-        Statement::Consume(_) => {
-            let message =
-                "CONSUME cannot run inside a transaction of one request; send it on its own";
+        _ if matches!(statement, Statement::Consume(_)) || statement.runs_alone() => {
+            let message = format!(
+                "{} cannot run inside a transaction of one request; send it on its own",
+                statement.kind()
+            );
             return Err(SqlState::ActiveTransaction.invalid(message));
         }
         Statement::AdvisoryLocks(_) => {

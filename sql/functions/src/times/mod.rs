@@ -1,5 +1,6 @@
 //! Functions and operators of dates, times and intervals.
 
+pub mod cron;
 pub mod date_bin;
 pub mod dates;
 pub mod difference;

@@ -9,7 +9,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session as DataFusionSession;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::datasource::{TableProvider, TableType};
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
 use datafusion::physical_plan::ExecutionPlan;
 use sql_catalog::catalog::{Catalog, group_options};
 use sql_catalog::permissions::Permissions;
@@ -21,7 +21,7 @@ use types::schema::{Role, Topic};
 use types::value::{DataType, Value};
 
 use super::SystemFacts;
-use super::rows::{Builder, Columns, schema_of};
+use super::rows::{Builder, Columns, required, schema_of};
 
 const TOPIC: &str = "topic_id";
 const GROUP: &str = "group_id";
@@ -176,29 +176,13 @@ impl TableProvider for ConsumerGroups {
     }
 }
 
-/// Returns the text if the filter is `column = 'text'`.
-fn required<'a>(filter: &'a Expr, column: &str) -> Option<&'a str> {
-    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else {
-        return None;
-    };
-    match (&**left, op, &**right) {
-        (Expr::Column(of), Operator::Eq, Expr::Literal(value, _))
-        | (Expr::Literal(value, _), Operator::Eq, Expr::Column(of))
-            if of.name == column =>
-        {
-            value.try_as_str()?
-        }
-        _ => None,
-    }
-}
-
 /// Returns the options with their defaults, as JSON text.
 fn shown(read: &dyn Read, catalog: &Catalog, options: &GroupOptions) -> storage::Result<String> {
     let dead = options.dead_letter;
     let dead = dead.map(|dead| catalog.topic_by_id(read, dead.topic_id));
     let dead = dead.transpose()?.flatten();
     let (backoff_ms, backoff_max_ms) = options.backoff_bounds_ms();
-    let shown = serde_json::json!({
+    let mut shown = serde_json::json!({
         "max_deliveries": options.deliveries_max(),
         "dead_letter": dead.map(|dead| dead.record.qualified_name()),
         "backoff_ms": backoff_ms,
@@ -209,5 +193,9 @@ fn shown(read: &dyn Read, catalog: &Catalog, options: &GroupOptions) -> storage:
         "max_in_flight": options.max_in_flight,
         "max_per_second": options.max_per_second,
     });
+    // A group without this option keeps the text that earlier releases show for it.
+    if options.user_signals {
+        shown["user_signals"] = true.into();
+    }
     Ok(shown.to_string())
 }

@@ -12,6 +12,7 @@ mod grants;
 mod groups;
 mod row_owners;
 pub mod rows;
+mod schedules;
 mod schemas;
 pub mod sequence_row;
 mod topic_limits;
@@ -41,6 +42,7 @@ pub use groups::GroupRow;
 use groups::{CONSUMER_GROUPS, ConsumerGroups};
 use row_owners::{ROW_OWNERS, SETTINGS, row_owners, settings};
 use rows::{Builder, Columns, access_level, column_default, optional_number, optional_text};
+use schedules::{SCHEDULES, Schedules};
 use schemas::{SCHEMAS, SEQUENCES, schemas, sequences};
 use topic_limits::{TOPIC_LIMITS, topic_limits};
 
@@ -212,7 +214,7 @@ const JOBS: Columns = &[
 ];
 
 /// All system tables, sorted by name.
-const SYSTEM_TABLES: [(&str, Columns); 20] = [
+const SYSTEM_TABLES: [(&str, Columns); 21] = [
     ("activity", ACTIVITY),
     ("audit_log", AUDIT_LOG),
     ("cluster", CLUSTER),
@@ -223,6 +225,7 @@ const SYSTEM_TABLES: [(&str, Columns); 20] = [
     ("jobs", JOBS),
     ("namespaces", NAMESPACES),
     ("row_owners", ROW_OWNERS),
+    ("schedules", SCHEDULES),
     ("schemas", SCHEMAS),
     ("sequences", SEQUENCES),
     ("settings", SETTINGS),
@@ -295,6 +298,12 @@ pub fn table(
         "consumer_groups" => {
             let groups = ConsumerGroups::new(snapshot, catalog, facts, session);
             return Ok(Some(Arc::new(groups)));
+        }
+        "schedules" => {
+            let schedules = Schedules::new(snapshot, catalog, session);
+            let schedules =
+                schedules.map_err(|error| DataFusionError::External(Box::new(error)))?;
+            return Ok(Some(Arc::new(schedules)));
         }
         "cluster" => Ok(cluster(facts, session)),
         "jobs" => jobs(read, catalog),

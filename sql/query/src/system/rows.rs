@@ -6,6 +6,7 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::Result;
 use datafusion::datasource::MemTable;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use sql_functions::values::convert;
 use types::schema::{AccessLevel, Column, DefaultExpr};
 use types::value::{DataType, Value};
@@ -49,6 +50,22 @@ impl Builder {
 pub fn schema_of(columns: Columns) -> SchemaRef {
     let field = |(name, of): &(&str, DataType)| convert::field(name, *of, true);
     Arc::new(Schema::new(columns.iter().map(field).collect::<Vec<_>>()))
+}
+
+/// Returns the text if the filter is `column = 'text'`.
+pub fn required<'a>(filter: &'a Expr, column: &str) -> Option<&'a str> {
+    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else {
+        return None;
+    };
+    match (&**left, op, &**right) {
+        (Expr::Column(of), Operator::Eq, Expr::Literal(value, _))
+        | (Expr::Literal(value, _), Operator::Eq, Expr::Column(of))
+            if of.name == column =>
+        {
+            value.try_as_str()?
+        }
+        _ => None,
+    }
 }
 
 /// Returns a text, or NULL.

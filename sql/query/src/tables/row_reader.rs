@@ -35,7 +35,7 @@ pub enum SystemReason {
     Job,
     /// Rows are removed after their TTL.
     Expiry,
-    /// Messages with DELIVER AT are scheduled or sent.
+    /// Messages with DELIVER AT are scheduled, listed or sent.
     Schedule,
     /// The checker judges a state.
     Check,
@@ -60,6 +60,11 @@ impl RowAccess {
     /// Opens all rows of a table, to find the subscribers that their changes may concern.
     pub(crate) fn for_fan_out(table: &Arc<Table>) -> RowAccess {
         RowAccess::for_system(SystemReason::FanOut, Arc::clone(table), None)
+    }
+
+    /// Opens all rows of a table, to list their scheduled messages for those who may consume them.
+    pub(crate) fn for_scheduled(table: &Arc<Table>) -> RowAccess {
+        RowAccess::for_system(SystemReason::Schedule, Arc::clone(table), None)
     }
 
     /// Opens the rows that belong to the result of a policy's subquery.

@@ -422,6 +422,7 @@ pub fn with_catalog(database: &Database, table: &Table) {
         former_sources: Vec::new(),
         has_queue_keys: false,
         has_user_limits: false,
+        has_schedules: false,
     };
     database.put(keys::topic(7), serde_json::to_vec(&topic).expect("JSON"));
     let mut routed = table.clone();

@@ -19,13 +19,13 @@ use types::{Error, ErrorCode};
 
 use crate::plan::context::{Context, may_act_as};
 use crate::plan::draft::{AuditEntry, Draft, Plan};
-use crate::plan::messages::publish;
+use crate::plan::messages::{publish, steps};
 use crate::plan::transaction::locking;
 use crate::plan::writes::{delete, insert, merge, update};
 
-/// Plans the inner statement on the rows of the target user. The caller keeps their own role. Every
-/// use is audited, even if it only reads or changes nothing, except an INSERT into a table in
-/// memory.
+/// Plans the inner statement on the rows of the target user. The caller keeps their own role,
+/// except in SIGNAL and CANCEL. Every use is audited, even if it only reads or changes nothing,
+/// except an INSERT into a table in memory.
 pub(in crate::plan) async fn plan(context: &Context<'_>, execute: &ExecuteAs) -> Result<Plan> {
     let inner_params = highest_param(&execute.statement)?;
     let own_params = execute.user.number().unwrap_or(0);
@@ -65,6 +65,7 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, execute: &ExecuteAs) ->
         | Statement::Delete(_)
         | Statement::With(_)) => Box::pin(locking::plan_part(&inner, statement)).await?,
         Statement::Publish(publish) => publish::plan_as(&inner, publish, &user).await?,
+        Statement::Notify(notify) => steps::notify(&inner, notify)?,
         other => {
             let message = format!("EXECUTE AS USER cannot run {}", other.kind());
             return Err(Error::new(ErrorCode::InvalidSql, message).into());
@@ -93,6 +94,7 @@ pub(in crate::plan) fn highest_param(statement: &Statement) -> types::Result<usi
         Statement::Select(query) | Statement::LeaderSelect(query) => params::highest(&**query),
         Statement::Insert(insert) => insert::highest_param(insert),
         Statement::Publish(publish) => insert::highest_in(&publish.source),
+        Statement::Notify(_) => Ok(statement.highest_given()),
         Statement::Update(update) => update::highest_param(update),
         Statement::Delete(delete) => delete::highest_param(delete),
         Statement::Merge(merge) => merge::highest_param(merge),
@@ -113,8 +115,10 @@ pub(in crate::plan) fn audit(
         .iter()
         .map(ToString::to_string)
         .collect();
-    if let Statement::Publish(publish) = &*execute.statement {
-        names.push(publish.topic.to_string());
+    match &*execute.statement {
+        Statement::Publish(publish) => names.push(publish.topic.to_string()),
+        Statement::Notify(notify) => names.push(notify.topic.to_string()),
+        _ => {}
     }
     let details = match execute.ignores_policies {
         true => format!("{} WITHOUT POLICIES", execute.statement.kind()),

@@ -49,6 +49,8 @@ fn erasure(kind: Kind) -> Option<Erasure> {
     use Kind::*;
     match kind {
         Message | Redriven | Change | Idempotency => Some(Erasure::ByApply),
+        // Steps can outlive their message, and have the signals of other users than its author.
+        Step | DeadLetter => Some(Erasure::ByApply),
         Schedule => Some(Erasure::Schedule),
         RowTime => Some(Erasure::RowTime),
         File => Some(Erasure::File),
@@ -56,7 +58,7 @@ fn erasure(kind: Kind) -> Option<Erasure> {
         // These go with the rows, which are found by their owner.
         Row | Index | UniqueIndex | UserBytes => None,
         // These go with their message or response. An item of a queue has the error of a nack.
-        DeadLetter | QueueIndex | Segment | Lease | Deadline | IdempotencyAge => None,
+        QueueIndex | Cancel | Segment | Lease | Deadline | IdempotencyAge => None,
         // The statement itself removes these.
         User | Grant | MessageLimit | MessageCount => None,
         // These have at most the name. A lock-out and the audit log must outlive the user.
@@ -66,6 +68,8 @@ fn erasure(kind: Kind) -> Option<Erasure> {
         // Definitions belong to no user, except those of temporary tables, which are dropped.
         Namespace | Table | TableName | TableVersion | IndexName | Sequence | SequencePosition
         | Type | Topic | TopicName | Queue | ByteLimit => None,
+        // An administrator writes a schedule, and its messages belong to no user.
+        Cron | CronTime => None,
         // These have only numbers, and the names of nodes and groups.
         Meta | Node | NodeNonce | ChangeLog | Tail | Group | Cursor | LeaseEnd => None,
     }

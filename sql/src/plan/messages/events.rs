@@ -9,6 +9,7 @@ use std::collections::btree_map::Entry;
 use std::sync::PoisonError;
 
 use bytes::Bytes;
+use sql_catalog::message_tables::joined_key;
 use sql_functions::time_zone::TimeZone;
 use sql_functions::values::cast;
 use sql_query::StoredRow;
@@ -114,7 +115,7 @@ impl RowWriter<'_> {
         let key = match &parts[..] {
             [only] => text(only),
             all if all.iter().all(Value::is_null) => String::new(),
-            several => joined(several.iter().map(text)),
+            several => joined_key(several.iter().map(text)),
         };
         check_message_key(&key)?;
         Ok(Some(key))
@@ -230,14 +231,9 @@ impl RowWriter<'_> {
     pub fn message_key(&self, values: &[Value]) -> String {
         match &self.prepared.primary_key[..] {
             [only] => to_text(&values[*only]),
-            several => joined(several.iter().map(|at| to_text(&values[*at]))),
+            several => joined_key(several.iter().map(|at| to_text(&values[*at]))),
         }
     }
-}
-
-fn joined(texts: impl Iterator<Item = String>) -> String {
-    let escaped = texts.map(|text| text.replace('\\', r"\\").replace(',', r"\,"));
-    escaped.collect::<Vec<_>>().join(",")
 }
 
 /// Returns `VALUE_TOO_LARGE` if a message key is longer than [`KEY_MAX_BYTES`].

@@ -70,17 +70,8 @@ pub(in crate::plan) fn nack(context: &Context<'_>, nack: &statement::Nack) -> Re
             "rejected messages are not delivered again; leave out DELAY and count_attempt";
         return Err(invalid(message).into());
     }
-    let error = match &options.error {
-        Some(Given::Param(at))
-            if context
-                .params
-                .get(at - 1)
-                .is_some_and(|of| of.value.is_null()) =>
-        {
-            None
-        }
-        error => error.as_ref(),
-    };
+    let error = options.error.as_ref();
+    let error = error.filter(|error| !error.is_null(context.params));
     let error = error.map(|error| error.get(context.params, "error"));
     let error = Nack::kept_error(&error.transpose()?.unwrap_or_default());
     let message = format!("Released messages of lease {lease_id}");
@@ -161,7 +152,7 @@ pub(in crate::plan) fn reset(context: &Context<'_>, reset: &statement::ResetGrou
 
 /// Begins the plan of a consumer's command. A consumer who may not see the messages of all users
 /// has found none in the topic, and none may arrive before the command is applied.
-fn consumer_draft(context: &Context<'_>, topic: &Found<Topic>) -> Result<Draft> {
+pub(super) fn consumer_draft(context: &Context<'_>, topic: &Found<Topic>) -> Result<Draft> {
     let mut draft = Draft::default();
     draft.expect(still_exists(topic));
     if !context.permissions().consumes_all_owners(&topic.record)? {

@@ -2,6 +2,7 @@
 
 pub(super) mod backfill;
 pub(super) mod conversions;
+pub(super) mod cron;
 mod dropped_sources;
 pub(super) mod due_messages;
 mod events;
@@ -12,4 +13,5 @@ pub(super) mod queues;
 pub(super) mod redrive;
 pub(super) mod routes;
 pub(super) mod schedules;
+pub(super) mod steps;
 pub(super) mod topics;

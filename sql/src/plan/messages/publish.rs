@@ -117,7 +117,13 @@ fn payload(value: &Value) -> types::Result<String> {
     Ok(text)
 }
 
-fn event(context: &Context<'_>, topic: &Topic, user: &str, key: String) -> types::Result<RowEvent> {
+/// Returns the event of a message without a row. An empty `key` stands for none.
+pub(super) fn event(
+    context: &Context<'_>,
+    topic: &Topic,
+    user: &str,
+    key: String,
+) -> types::Result<RowEvent> {
     check_message_key(&key)?;
     // Messages without a key have no order, so they use all partitions.
     let partition = match key.is_empty() {

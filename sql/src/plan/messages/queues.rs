@@ -12,7 +12,7 @@ use sql_catalog::failure::Result;
 use sql_catalog::unexpected::Reason;
 use sql_functions::values::cast;
 use sql_syntax::names::QualifiedName;
-use sql_syntax::statement::{DefineGroup, Given, GroupChanges, Pause};
+use sql_syntax::statement::{DefineGroup, GroupChanges, Pause};
 use storage::keys::{queues as keys, topics as topic_keys};
 use types::SqlState;
 use types::command::{ArrangeGroup, CommandKind};
@@ -20,6 +20,7 @@ use types::ids::WallTimeUs;
 use types::limits::QUEUES_MAX;
 use types::queue::{DeadLetterTopic, GroupOptions, QUEUES_VERSION};
 use types::schema::{Role, Topic};
+use types::steps::STEPS_VERSION;
 use types::value::{DataType, Value};
 
 use super::groups::{end_dead_letters, name, no_group};
@@ -78,6 +79,9 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
             starts_at_end: define.creation.is_some_and(|new| new.starts_at_end),
         })),
     }
+    if options.user_signals {
+        draft.require_version(STEPS_VERSION);
+    }
     draft.audit_object(&context.session, action, &target, &group);
     Ok(draft.into_plan(Answer::done(format!("Group {group} of {target} {done}")))?)
 }
@@ -98,6 +102,10 @@ fn change(context: &Context<'_>, options: &mut GroupOptions, changes: &GroupChan
         options.max_deliveries = max.map(|max| u32::try_from(max).unwrap_or(u32::MAX));
     }
     options.ordered_by_key = changes.ordered_by_key.unwrap_or(options.ordered_by_key);
+    options.user_signals = changes.user_signals.unwrap_or(options.user_signals);
+    if options.user_signals && !options.ordered_by_key {
+        return Err(invalid("user_signals = true requires ordered_by_key = true").into());
+    }
     options.set_fair_by(changes.fair_by.unwrap_or(options.fair_by()));
     if let Some(pause) = &changes.pause {
         options.paused_until = pause_end(context, pause)?;
@@ -116,14 +124,7 @@ fn pause_end(context: &Context<'_>, pause: &Pause) -> types::Result<Option<WallT
     let until = match pause {
         Pause::Resume => return Ok(None),
         Pause::Forever => return Ok(Some(WallTimeUs::MAX)),
-        Pause::Until(Given::Value(expr)) => {
-            let engine = &context.planner.engine;
-            engine.constant(expr, &context.session, &[])?
-        }
-        Pause::Until(Given::Param(number)) => {
-            let param = context.params.get(number - 1).map(|param| &param.value);
-            param.cloned().unwrap_or(Value::Null)
-        }
+        Pause::Until(until) => context.given_value(until)?,
     };
     match cast(until, DataType::Timestamp)? {
         Value::Timestamp(until) => Ok(Some(until)),

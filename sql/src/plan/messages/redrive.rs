@@ -96,14 +96,20 @@ fn marks<'a>(
     }
     let mut marks = Vec::with_capacity(offsets.len());
     for offset in offsets {
-        let stored = read.get(&key(*offset))?.ok_or_else(|| {
+        work::step(1)?;
+        read.get(&key(*offset))?.ok_or_else(|| {
             invalid(format!(
                 "offset {offset} in partition {} of {} is no dead letter, or was returned already",
                 partition.unwrap_or(0),
                 topic.qualified_name()
             ))
         })?;
-        marks.push(Ok((key(*offset), stored)));
+        marks.push(key(*offset));
     }
-    Ok(Box::new(marks.into_iter()))
+    // A record has the steps of its message, so only one is in memory at a time.
+    let load = move |key: Vec<u8>| {
+        let stored = read.get(&key);
+        stored.map(|stored| (key, stored.unwrap_or_default()))
+    };
+    Ok(Box::new(marks.into_iter().map(load)))
 }

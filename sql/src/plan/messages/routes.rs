@@ -2,15 +2,15 @@
 
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
-use sql_catalog::failure::Result;
+use sql_catalog::failure::{Failure, Result};
 use sql_syntax::names::QualifiedName;
 use sql_syntax::parse;
 use sql_syntax::statement::{AddSource, DropSource};
 use sqlparser::ast::Expr;
-use types::SqlState;
 use types::limits::{KEY_VALUES_MAX, ROUTES_MAX};
 use types::queue::QUEUES_VERSION;
 use types::schema::{PayloadMode, Role, Route, RowOp, Table, Topic};
+use types::{ErrorCode, SqlState};
 
 use super::{backfill, dropped_sources, schedules};
 use crate::plan::context::{Context, failed, invalid};
@@ -38,6 +38,9 @@ pub(in crate::plan) fn add(context: &Context<'_>, add: &AddSource) -> Result<Pla
             op_name(add.op),
             topic.qualified_name()
         );
+        if add.if_not_exists {
+            return Ok(Plan::nothing(Answer::skipped(&message)));
+        }
         return Err(SqlState::DuplicateObject.failed(message).into());
     }
     if add.payload == PayloadMode::Key && !table.has_primary_key() {
@@ -121,7 +124,16 @@ fn clause_text(context: &Context<'_>, table: &Table, clause: &str, expr: &Expr) 
 
 pub(in crate::plan) fn drop(context: &Context<'_>, drop: &DropSource) -> Result<Plan> {
     context.require(Role::Dba, "ALTER TOPIC")?;
-    let (found_topic, found_table) = topic_and_table(context, &drop.topic, &drop.table)?;
+    let (found_topic, found_table) = match topic_and_table(context, &drop.topic, &drop.table) {
+        Err(Failure::Refused(error))
+            if drop.if_exists && error.code == ErrorCode::TableNotFound =>
+        {
+            // Only the table may be missing.
+            context.topic(&drop.topic)?;
+            return Ok(Plan::nothing(Answer::skipped(&error.message)));
+        }
+        found => found?,
+    };
     let mut topic = Topic::clone(&found_topic.record);
     let mut table = Table::clone(&found_table.record);
     let Some(at) = position(&table, &topic, drop.op) else {
@@ -131,6 +143,9 @@ pub(in crate::plan) fn drop(context: &Context<'_>, drop: &DropSource) -> Result<
             op_name(drop.op),
             topic.qualified_name()
         );
+        if drop.if_exists {
+            return Ok(Plan::nothing(Answer::skipped(&message)));
+        }
         return Err(failed(message).into());
     };
     let mut draft = Draft::default();

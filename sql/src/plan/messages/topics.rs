@@ -42,6 +42,7 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateTopic) -> Re
         former_sources: Vec::new(),
         has_queue_keys: false,
         has_user_limits: false,
+        has_schedules: false,
         created_at: context.session.now,
         updated_at: context.session.now,
     };

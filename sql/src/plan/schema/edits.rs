@@ -341,6 +341,11 @@ fn remove_topic(draft: &mut Draft, key: Vec<u8>, topic: &Arc<Topic>) {
     ] {
         draft.delete_prefix(&topic_keys::topic_prefix(kind, topic.id));
     }
+    if topic.has_schedules {
+        for prefix in storage::keys::cron::topic_prefixes(topic.id) {
+            draft.delete_prefix(&prefix);
+        }
+    }
     if topic.has_user_limits {
         for kind in [Kind::MessageLimit, Kind::MessageCount] {
             draft.delete_prefix(&topic_keys::topic_prefix(kind, topic.id));

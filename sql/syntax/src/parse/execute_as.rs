@@ -5,7 +5,7 @@ use types::Result;
 
 use super::dml::{delete, insert, select, update};
 use super::tokens::Tokens;
-use super::{queues, with};
+use super::{queues, steps, with};
 use crate::statement::{ExecuteAs, Statement};
 
 pub(super) fn execute_as(tokens: &mut Tokens<'_>) -> Result<Statement> {
@@ -25,8 +25,12 @@ pub(super) fn execute_as(tokens: &mut Tokens<'_>) -> Result<Statement> {
         delete(tokens)?
     } else if tokens.take_words(&["PUBLISH"]) {
         queues::publish(tokens)?
+    } else if tokens.take_words(&["SIGNAL"]) {
+        steps::notify(tokens, true)?
+    } else if tokens.take_words(&["CANCEL"]) {
+        steps::notify(tokens, false)?
     } else {
-        return Err(tokens.expected("SELECT, INSERT, UPDATE, DELETE or PUBLISH"));
+        return Err(tokens.expected("SELECT, INSERT, UPDATE, DELETE, PUBLISH, SIGNAL or CANCEL"));
     };
     let _optional = tokens.take_semicolon();
     tokens.expect(&Token::RParen)?;

@@ -16,6 +16,7 @@ mod composite_types;
 mod constraints;
 mod copy;
 mod create_as;
+mod cron;
 mod cursors;
 mod declared_types;
 pub mod default_sequences;
@@ -62,6 +63,7 @@ mod session;
 mod set_config;
 mod short_forms;
 pub mod split;
+mod steps;
 mod subscripts;
 mod tables;
 mod temporary;
@@ -222,6 +224,10 @@ fn command(tokens: &mut Tokens<'_>) -> Result<Statement> {
         "NACK" => topics::nack(tokens),
         "EXTEND" => topics::extend(tokens),
         "FENCE" => topics::fence(tokens).map(Statement::Fence),
+        "STEP" => steps::step(tokens),
+        "WAIT" => steps::wait(tokens),
+        "SHOW" if steps::at_show(tokens) => steps::show(tokens),
+        "SIGNAL" | "CANCEL" => steps::notify(tokens, word == "SIGNAL"),
         "REDRIVE" => topics::redrive(tokens),
         "PUBLISH" => queues::publish(tokens),
         "RESET" if tokens.peek_words(&["CONSUMER"]) => topics::reset(tokens),
@@ -275,6 +281,8 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
         topics::create(tokens)
     } else if tokens.take_words(&["CONSUMER", "GROUP"]) {
         queues::create_group(tokens)
+    } else if tokens.take_words(&["SCHEDULE"]) {
+        cron::create(tokens)
     } else if let Some(kind) = tables::kind_before_table(tokens) {
         tables::create_table(tokens, kind)
     } else if tokens.take_words(&["USER"]) {
@@ -300,7 +308,7 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
     } else {
         Err(tokens.expected(
             "NAMESPACE, [USER|SHARED|STREAM|TEMPORARY] TABLE, [UNIQUE] INDEX, VIEW, SEQUENCE, \
-             TYPE, DOMAIN, TOPIC, CONSUMER GROUP or USER",
+             TYPE, DOMAIN, TOPIC, SCHEDULE, CONSUMER GROUP or USER",
         ))
     }
 }
@@ -316,6 +324,8 @@ fn drop_object(tokens: &mut Tokens<'_>) -> Result<Statement> {
         topics::drop_topic(tokens)
     } else if tokens.take_words(&["CONSUMER", "GROUP"]) {
         topics::drop_group(tokens)
+    } else if tokens.take_words(&["SCHEDULE"]) {
+        cron::drop(tokens)
     } else if ["USER", "ROLE", "GROUP"]
         .iter()
         .any(|word| tokens.take_words(&[*word]))
@@ -336,8 +346,8 @@ fn drop_object(tokens: &mut Tokens<'_>) -> Result<Statement> {
     } else if tokens.take_words(&["STATISTICS"]) {
         tuning::drop_statistics(tokens)
     } else {
-        let known = "NAMESPACE, TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC, CONSUMER GROUP \
-                     or USER";
+        let known = "NAMESPACE, TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC, SCHEDULE, \
+                     CONSUMER GROUP or USER";
         Err(tokens.expected(known))
     }
 }
@@ -347,6 +357,8 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         topics::alter(tokens)
     } else if tokens.take_words(&["CONSUMER", "GROUP"]) {
         queues::alter_group(tokens)
+    } else if tokens.take_words(&["SCHEDULE"]) {
+        cron::alter(tokens)
     } else if tokens.take_words(&["USER"]) || tokens.take_words(&["ROLE"]) {
         users::alter(tokens)
     } else if tokens.take_words(&["TABLE"]) {
@@ -376,7 +388,8 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         tokens.name("a database")?;
         transactions::default_isolation(tokens)
     } else {
-        Err(tokens
-            .expected("TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC, CONSUMER GROUP or USER"))
+        Err(tokens.expected(
+            "TABLE, INDEX, VIEW, SEQUENCE, TYPE, DOMAIN, TOPIC, SCHEDULE, CONSUMER GROUP or USER",
+        ))
     }
 }

@@ -89,6 +89,13 @@ impl Options {
         Some(self.entries.remove(position))
     }
 
+    /// Removes those of these options whose value is NULL.
+    pub(super) fn ignore_null(&mut self, names: &[&str]) {
+        self.entries.retain(|entry| {
+            entry.value != OptionValue::Null || !names.contains(&entry.name.as_str())
+        });
+    }
+
     /// Removes the options that PostgreSQL has for the storage of tables. They have no effect.
     pub(super) fn ignore_storage(&mut self) {
         self.entries.retain(|entry| !is_of_storage(&entry.name));

@@ -13,12 +13,12 @@ use super::options::{Entry, OptionValue, Options};
 use super::tokens::{Tokens, invalid};
 use crate::names::QualifiedName;
 use crate::statement::{
-    ConsumeOptions, DefineGroup, Given, GroupChanges, GroupCreation, NackOptions, Pause, Publish,
-    Setting, Statement,
+    ConsumeOptions, DefineGroup, Given, GivenValue, GroupChanges, GroupCreation, NackOptions,
+    Pause, Publish, Setting, Statement,
 };
 
 const GROUP_OPTIONS: &str = "max_deliveries, dead_letter, backoff_ms, backoff_max_ms, \
-    lease_seconds, ordered_by_key, fair_by, max_in_flight and max_per_second";
+    lease_seconds, ordered_by_key, user_signals, fair_by, max_in_flight and max_per_second";
 
 pub(super) fn create_group(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let if_not_exists = if_not_exists(tokens)?;
@@ -52,10 +52,7 @@ pub(super) fn alter_group(tokens: &mut Tokens<'_>) -> Result<Statement> {
     } else if tokens.take_words(&["RESUME"]) {
         paused(Pause::Resume)
     } else if tokens.take_words(&["PAUSE", "UNTIL"]) {
-        paused(Pause::Until(match tokens.param()? {
-            Some(number) => Given::Param(number),
-            None => Given::Value(Box::new(tokens.expr()?)),
-        }))
+        paused(Pause::Until(given_value(tokens)?))
     } else if tokens.take_words(&["PAUSE"]) {
         paused(Pause::Forever)
     } else {
@@ -102,6 +99,7 @@ fn group_changes(mut options: Options) -> Result<GroupChanges> {
             .transpose()?,
         fair_by: options.take("fair_by").as_ref().map(fair_by).transpose()?,
         ordered_by_key: flag(&mut options, "ordered_by_key")?,
+        user_signals: flag(&mut options, "user_signals")?,
         pause: None,
     };
     options.none_left(GROUP_OPTIONS)?;
@@ -166,6 +164,23 @@ pub(super) fn given_number(options: &mut Options, name: &str) -> Result<Option<G
     })
 }
 
+/// Takes an option that is a text or a parameter. NULL is the empty text.
+pub(super) fn given_text(options: &mut Options, name: &str) -> Result<Option<Given<String>>> {
+    given(options, (name, "a text"), |entry| match &entry.value {
+        OptionValue::Text(text) => Some(text.clone()),
+        OptionValue::Null => Some(String::new()),
+        OptionValue::Number(_) | OptionValue::Param(_) => None,
+    })
+}
+
+/// Takes a parameter or an expression.
+pub(super) fn given_value(tokens: &mut Tokens<'_>) -> Result<GivenValue> {
+    Ok(match tokens.param()? {
+        Some(number) => Given::Param(number),
+        None => Given::Value(Box::new(tokens.expr()?)),
+    })
+}
+
 pub(super) fn consume_options(
     tokens: &mut Tokens<'_>,
     has_group: bool,
@@ -197,13 +212,8 @@ pub(super) fn consume_options(
 pub(super) fn nack_options(tokens: &mut Tokens<'_>) -> Result<NackOptions> {
     const FLAG: &str = "true or false";
     let mut options = Options::parse(tokens)?;
-    let text = |entry: &Entry| match &entry.value {
-        OptionValue::Text(text) => Some(text.clone()),
-        OptionValue::Null => Some(String::new()),
-        OptionValue::Number(_) | OptionValue::Param(_) => None,
-    };
     let chosen = NackOptions {
-        error: given(&mut options, ("error", "a text"), text)?,
+        error: given_text(&mut options, "error")?,
         count_attempt: given(&mut options, ("count_attempt", FLAG), Entry::boolean)?,
         reject: given(&mut options, ("reject", FLAG), Entry::boolean)?,
     };

@@ -56,6 +56,7 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let topic = tokens.qualified_name("a topic")?;
     if tokens.take_words(&["ADD"]) {
         tokens.expect_words(&["SOURCE"])?;
+        let if_not_exists = tokens.take_words(&["IF", "NOT", "EXISTS"]);
         let (table, op) = source(tokens)?;
         let filter = if tokens.take_words(&["WHERE"]) {
             Some(tokens.expr()?)
@@ -85,14 +86,21 @@ pub(super) fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
             key,
             deliver_at,
             backfills,
+            if_not_exists,
         };
         Ok(Statement::AddSource(Box::new(source)))
     } else if tokens.peek_words(&["SET", "LIMIT"]) || tokens.peek_words(&["DROP", "LIMIT"]) {
         message_limit(tokens, topic)
     } else if tokens.take_words(&["DROP"]) {
         tokens.expect_words(&["SOURCE"])?;
+        let if_exists = tokens.take_words(&["IF", "EXISTS"]);
         let (table, op) = source(tokens)?;
-        Ok(Statement::DropSource(DropSource { topic, table, op }))
+        Ok(Statement::DropSource(DropSource {
+            topic,
+            table,
+            op,
+            if_exists,
+        }))
     } else if tokens.take_words(&["SET"]) {
         tokens.expect_words(&["RETENTION"])?;
         if !tokens.peek_words(&["WITH"]) {
@@ -260,8 +268,8 @@ fn position(tokens: &mut Tokens<'_>, what: &str) -> Result<Given<Position>> {
 }
 
 pub(super) fn ack(tokens: &mut Tokens<'_>) -> Result<Statement> {
-    let topic = tokens.qualified_name("a topic")?;
-    let (group, partition) = group_and_partition(tokens)?;
+    let (topic, group) = topic_and_group(tokens)?;
+    let partition = partition(tokens)?;
     let what = if tokens.take_words(&["UPTO"]) {
         tokens.expect_words(&["OFFSET"])?;
         AckTarget::Upto(tokens.given_number("an offset")?)
@@ -283,8 +291,8 @@ pub(super) fn ack(tokens: &mut Tokens<'_>) -> Result<Statement> {
 }
 
 pub(super) fn nack(tokens: &mut Tokens<'_>) -> Result<Statement> {
-    let topic = tokens.qualified_name("a topic")?;
-    let (group, partition) = group_and_partition(tokens)?;
+    let (topic, group) = topic_and_group(tokens)?;
+    let partition = partition(tokens)?;
     tokens.expect_words(&["LEASE"])?;
     let lease_id = tokens.given_string("a lease id")?;
     let offsets = offsets(tokens)?;
@@ -304,11 +312,18 @@ pub(super) fn nack(tokens: &mut Tokens<'_>) -> Result<Statement> {
     }))
 }
 
-/// Parses `topic GROUP group LEASE id`.
-pub(super) fn fence(tokens: &mut Tokens<'_>) -> Result<Fence> {
+/// Parses `topic GROUP group`.
+pub(super) fn topic_and_group(
+    tokens: &mut Tokens<'_>,
+) -> Result<(crate::names::QualifiedName, Given<String>)> {
     let topic = tokens.qualified_name("a topic")?;
     tokens.expect_words(&["GROUP"])?;
-    let group = tokens.given_string("a group name")?;
+    Ok((topic, tokens.given_string("a group name")?))
+}
+
+/// Parses `topic GROUP group LEASE id`.
+pub(super) fn fence(tokens: &mut Tokens<'_>) -> Result<Fence> {
+    let (topic, group) = topic_and_group(tokens)?;
     tokens.expect_words(&["LEASE"])?;
     Ok(Fence {
         topic,
@@ -346,14 +361,6 @@ pub(super) fn redrive(tokens: &mut Tokens<'_>) -> Result<Statement> {
         partition: partition(tokens)?,
         offsets: offsets(tokens)?,
     }))
-}
-
-fn group_and_partition(
-    tokens: &mut Tokens<'_>,
-) -> Result<(Given<String>, Option<Given<PartitionId>>)> {
-    tokens.expect_words(&["GROUP"])?;
-    let group = tokens.given_string("a group name")?;
-    Ok((group, partition(tokens)?))
 }
 
 fn partition(tokens: &mut Tokens<'_>) -> Result<Option<Given<PartitionId>>> {

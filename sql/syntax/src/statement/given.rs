@@ -8,11 +8,12 @@ use types::limits::PARAMS_MAX;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
 
-use super::{Ack, AckTarget, AlterUser, ExecuteAs, Pause, Statement, UserChange};
+use super::{Ack, AckTarget, AlterUser, ExecuteAs, LeasedMessage, Pause, Statement, UserChange};
 use crate::param::Param;
 
 const TEXT: DataType = DataType::Text;
 const NUMBER: DataType = DataType::BigInt;
+const JSON: DataType = DataType::Json;
 
 /// A text or a number that is given as a literal or as a parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +60,13 @@ impl<T: Clone> Given<T> {
         };
         let found = found.ok_or_else(|| invalid(format!("${number} is not a valid {what}")));
         found.map(of)
+    }
+
+    /// Returns true if this is a parameter whose value is NULL.
+    pub fn is_null(&self, params: &[Param]) -> bool {
+        let at = self.number().and_then(|number| number.checked_sub(1));
+        let param = at.and_then(|at| params.get(at));
+        param.is_some_and(|param| param.value.is_null())
     }
 
     /// Returns the number of the parameter, or `None` for a literal.
@@ -114,6 +122,18 @@ impl Ack {
     }
 }
 
+impl LeasedMessage {
+    /// Returns the number and the type of each value that is a parameter, followed by `more`.
+    fn params(&self, more: &[Option<(usize, DataType)>]) -> Vec<Option<(usize, DataType)>> {
+        let own = [
+            self.lease.group.param(TEXT),
+            self.lease.lease_id.param(TEXT),
+            optional(self.offset.as_ref(), NUMBER),
+        ];
+        [&own[..], more].concat()
+    }
+}
+
 impl UserChange {
     /// Returns the number and the type of the parameter that the change has.
     fn param(&self) -> Option<(usize, DataType)> {
@@ -164,6 +184,9 @@ impl Statement {
             Statement::AlterUser(alter) => vec![alter.name.param(TEXT), alter.change.param()],
             Statement::DropUsers(drop) => drop.names.iter().map(|of| of.param(TEXT)).collect(),
             Statement::SetMessageLimit(set) => vec![optional(set.user.as_ref(), TEXT)],
+            Statement::ChangeSchedule(change) => {
+                change.clauses.values().map(|of| of.param(TEXT)).collect()
+            }
             Statement::Consume(consume) => {
                 let options = consume.options.clone().unwrap_or_default();
                 vec![
@@ -216,8 +239,39 @@ impl Statement {
                 reset.to.param(NUMBER),
             ],
             Statement::DropGroup(drop) => vec![drop.group.param(TEXT)],
-            _ => Vec::new(),
+            other => other.params_of_steps(),
         };
         found.into_iter().flatten().collect()
+    }
+
+    /// Returns the parameters of a statement about steps, signals or cancels.
+    fn params_of_steps(&self) -> Vec<Option<(usize, DataType)>> {
+        match self {
+            Statement::StoreStep(step) => {
+                let more = [step.name.param(TEXT), step.result.param(JSON)];
+                step.message.params(&more)
+            }
+            Statement::ShowSteps(message) => message.params(&[]),
+            Statement::Wait(wait) => wait.message.params(&[
+                wait.name.param(TEXT),
+                optional(wait.signal.as_ref(), TEXT),
+                optional(wait.timeout_ms.as_ref(), NUMBER),
+            ]),
+            Statement::ShowCancelled(show) => vec![
+                show.group.param(TEXT),
+                optional(show.after.as_ref(), NUMBER),
+                optional(show.timeout_seconds.as_ref(), NUMBER),
+            ],
+            Statement::Notify(notify) => {
+                let signal = notify.signal.as_ref();
+                vec![
+                    notify.key.param(TEXT),
+                    signal.and_then(|signal| signal.name.param(TEXT)),
+                    signal.and_then(|signal| optional(signal.value.as_ref(), JSON)),
+                    optional(notify.user.as_ref(), TEXT),
+                ]
+            }
+            _ => Vec::new(),
+        }
     }
 }

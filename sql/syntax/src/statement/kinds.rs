@@ -15,6 +15,8 @@ impl Statement {
             | Statement::ShowTables { .. }
             | Statement::Describe(_)
             | Statement::Use(_)
+            | Statement::ShowSteps(_)
+            | Statement::ShowCancelled(_)
             | Statement::ChangeOwner(_)
             | Statement::NoEffect(_) => true,
             Statement::Consume(consume) => consume.group.is_none(),
@@ -37,11 +39,41 @@ impl Statement {
                 | Statement::Nack(_)
                 | Statement::Extend(_)
                 | Statement::Fence(_)
+                | Statement::StoreStep(_)
+                | Statement::Wait(_)
+                | Statement::Notify(_)
                 | Statement::Publish(_)
                 | Statement::Redrive(_)
                 | Statement::SetConstraints(_)
         );
         !is_about_data && !self.is_read()
+    }
+
+    /// Returns true for WAIT, SHOW STEPS and SHOW CANCELLED, which are never part of a transaction.
+    pub fn runs_alone(&self) -> bool {
+        matches!(
+            self,
+            Statement::Wait(_) | Statement::ShowSteps(_) | Statement::ShowCancelled(_)
+        )
+    }
+
+    /// Returns true if the statement uses the latest state even in an open transaction, and a
+    /// rollback does not undo it.
+    pub fn bypasses_transaction(&self) -> bool {
+        matches!(self, Statement::Consume(_) | Statement::Extend(_)) || self.runs_alone()
+    }
+
+    /// Returns true if the statement can be a long poll.
+    pub fn polls(&self) -> bool {
+        matches!(self, Statement::Consume(_) | Statement::ShowCancelled(_))
+    }
+
+    /// Returns true for SIGNAL and CANCEL, also in EXECUTE AS USER.
+    pub fn notifies(&self) -> bool {
+        match self {
+            Statement::ExecuteAs(execute) => execute.statement.notifies(),
+            other => matches!(other, Statement::Notify(_)),
+        }
     }
 
     /// Returns the kind of the statement, as metrics and the audit log spell it.
@@ -94,6 +126,7 @@ impl Statement {
             Statement::CreateTopic(_) => "CREATE TOPIC",
             Statement::DropTopic(_) => "DROP TOPIC",
             Statement::ClearTopic(_) => "CLEAR TOPIC",
+            Statement::ChangeSchedule(change) => change.kind(),
             Statement::AddSource(_)
             | Statement::DropSource(_)
             | Statement::SetRetention(_)
@@ -103,6 +136,11 @@ impl Statement {
             Statement::Nack(_) => "NACK",
             Statement::Extend(_) => "EXTEND",
             Statement::Fence(_) => "FENCE",
+            Statement::StoreStep(_) => "STEP",
+            Statement::ShowSteps(_) => "SHOW STEPS",
+            Statement::Wait(_) => "WAIT",
+            Statement::ShowCancelled(_) => "SHOW CANCELLED",
+            Statement::Notify(notify) => notify.kind(),
             Statement::Publish(_) => "PUBLISH",
             Statement::Redrive(_) => "REDRIVE",
             Statement::DefineGroup(define) if define.creation.is_some() => "CREATE CONSUMER GROUP",
@@ -144,6 +182,10 @@ impl Statement {
             Statement::ShowNamespaces
             | Statement::ShowTables { .. }
             | Statement::Describe(_)
+            | Statement::ShowSteps(_)
+            | Statement::Wait(_)
+            | Statement::ShowCancelled(_)
+            | Statement::Notify(_)
             | Statement::Consume(_) => "SELECT",
             other => other.kind(),
         }

@@ -120,6 +120,8 @@ pub struct GroupChanges {
     pub lease_seconds: Setting<u64>,
     /// `ordered_by_key`.
     pub ordered_by_key: Option<bool>,
+    /// `user_signals`.
+    pub user_signals: Option<bool>,
     /// `fair_by`.
     pub fair_by: Option<FairBy>,
     /// `max_in_flight`.

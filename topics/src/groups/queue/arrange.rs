@@ -1,10 +1,10 @@
 //! Builds the index of a group that gets options, or another order or fairness.
 //!
-//! Messages that were delivered keep their leases, delays and deliveries. The index gets those
-//! after them as it does for a new group.
+//! Messages that were delivered keep their leases, delays, deliveries and steps. The index gets
+//! those after them as it does for a new group.
 
-use storage::Batch;
 use storage::keys::{self, Kind};
+use storage::{Batch, Read};
 use types::command::ArrangeGroup;
 use types::ids::Offset;
 use types::limits::{ARRANGE_MAX, TEND_MAX};
@@ -20,6 +20,7 @@ use crate::groups::missed;
 use crate::groups::partition::{self, GroupPartition};
 use crate::groups::record::{self, Cursor, Group};
 use crate::groups::segment::SegmentState;
+use crate::groups::steps::stored::head_key;
 use crate::{ApplyContext, Tail, fetch};
 
 /// The version of apply since which a leased message holds up all others of its key in a new index.
@@ -156,11 +157,13 @@ fn of_segments(
         return Ok(Kept::default());
     };
     let (committed, end) = (work.cursor().committed, work.cursor().next);
+    let has_steps = work.cursor().with_steps > 0;
     let segments = work.segments(&(committed..end))?;
     let items = segments.iter().flat_map(|segment| {
         let mut item = Item {
             until: segment.state.claimable_at().unwrap_or(0),
             deliveries: segment.state.deliveries(),
+            has_waited: segment.state.has_waited(),
             ..Item::default()
         };
         item.set_lease(segment.state.lease());
@@ -171,7 +174,13 @@ fn of_segments(
         let open = segment.start..segment.start + segment.open();
         open.map(move |offset| (offset, item.clone()))
     });
-    let items = items.take(max + 1).collect();
+    let mut items: Vec<(Offset, Item)> = items.take(max + 1).collect();
+    if has_steps {
+        for (offset, item) in &mut items {
+            let head = head_key((topic, group, partition), *offset);
+            item.has_steps = batch.get(&head)?.is_some();
+        }
+    }
     if !segments.is_empty() {
         for kind in [Kind::Segment, Kind::Deadline] {
             batch.delete_range(partition::all(kind, topic, group, partition));

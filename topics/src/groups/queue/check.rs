@@ -16,6 +16,7 @@ use crate::check::state::State;
 use crate::groups::lease::Lease;
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record::{self, Cursor, Group};
+use crate::groups::steps::stored::head_key;
 use crate::{fetch, message};
 
 pub(crate) fn queue(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
@@ -200,7 +201,7 @@ fn item(
     item: &Item,
 ) -> Result<()> {
     let ((topic, group, partition), summary) = (place, cursor.queue.unwrap_or_default());
-    let was_granted = item.until > 0 || item.is_redriven;
+    let was_granted = item.until > 0 || item.is_redriven || item.has_steps;
     let end = if was_granted {
         summary.granted_end
     } else {
@@ -233,6 +234,19 @@ fn item(
     ensure!(
         has_copy,
         "the copy of the redriven offset {offset} is missing"
+    );
+    ensure!(
+        !item.has_steps || state.has(&head_key(place, offset))?,
+        "the steps of offset {offset} are missing"
+    );
+    ensure!(
+        !item.has_waited || item.lease().is_none(),
+        "offset {offset} waits in a lease"
+    );
+    let listed = storage::keys::steps::cancel(topic, group, partition, offset);
+    ensure!(
+        !item.is_cancelled() || (status == Status::Leased && state.has(&listed)?),
+        "the cancelled offset {offset} is not leased, or not listed"
     );
     // Retention may have removed the message.
     if let Some(fetched) = fetch::fetch_one(state.read, (topic, group), partition, offset)?
@@ -314,7 +328,8 @@ pub(crate) fn cursor_at(state: &State<'_>, (topic, group, partition): Place<'_>)
     cursor.ok_or_else(|| violation(missing()))
 }
 
-fn item_at(state: &State<'_>, place: Place<'_>, offset: Offset) -> Result<Item> {
+/// Returns an item, which must exist.
+pub(crate) fn item_at(state: &State<'_>, place: Place<'_>, offset: Offset) -> Result<Item> {
     let item = record::load(state.read, &key(place, Part::Item, offset))?;
     item.ok_or_else(|| violation(format!("offset {offset} is not in the index")))
 }

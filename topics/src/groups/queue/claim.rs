@@ -57,9 +57,9 @@ pub fn grant(
         let item = index.item(offset)?;
         item.set_lease(Some(LeaseId::of(at.version)));
         item.deliveries = item.deliveries.saturating_add(1);
-        let deliveries = item.deliveries;
-        index.cursor.redelivered += u64::from(deliveries > 1);
-        index.summary.granted_end = index.summary.granted_end.max(offset + 1);
+        let (deliveries, has_waited) = (item.deliveries, std::mem::take(&mut item.has_waited));
+        index.cursor.redelivered += u64::from(deliveries > 1 && !has_waited);
+        index.keep_in_new_index(offset);
         granted.push((offset, deliveries));
     }
     index.finish()?;

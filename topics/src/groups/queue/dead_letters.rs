@@ -2,17 +2,20 @@
 //!
 //! The message is not appended to its topic again, because the other groups would then get it
 //! twice. Its group gets an item at the original offset, and a copy that outlives the retention of
-//! both topics.
+//! both topics. The message gets its steps back from the mark of the dead letter.
 
 use prost::Message as _;
 use storage::{Batch, Read, keys, purges};
 use types::command::{DeadLetterId, Redrive};
-use types::ids::TopicId;
+use types::ids::{Offset, TopicId};
+use types::queue::DeadLetterMark;
+use types::steps::Step;
 
 use super::index::Index;
-use super::records::Item;
+use super::records::{Item, Place};
 use super::repair::indexed_options;
 use crate::groups::record;
+use crate::groups::steps::stored::{Stored, without_sender};
 use crate::message::{self, Message};
 use crate::{ApplyContext, Tail};
 
@@ -30,9 +33,9 @@ fn redrive_one(
     DeadLetterId { partition, offset }: DeadLetterId,
 ) -> storage::Result<()> {
     let mark = keys::queues::dead_letter(dead_topic, partition, offset);
-    if batch.get(&mark)?.is_none() {
+    let Some(DeadLetterMark { steps, .. }) = record::load(batch, &mark)? else {
         return Ok(());
-    }
+    };
     let key = keys::topics::message(dead_topic, partition, offset);
     let damaged = || record::corrupt(&mark, "the dead letter is missing");
     let stored = batch.get(&key)?.ok_or_else(damaged)?;
@@ -63,10 +66,36 @@ fn redrive_one(
         index.batch.put(key, stored);
         let item = Item {
             is_redriven: true,
+            has_steps: !steps.is_empty(),
             ..Item::default()
         };
+        if item.has_steps {
+            return_steps(index.batch, place, origin.offset, steps)?;
+        }
         index.add(origin.offset, copy.sender(), item)?;
-        index.summary.granted_end = index.summary.granted_end.max(origin.offset + 1);
+        index.keep_in_new_index(origin.offset);
     }
     index.finish().map(drop)
+}
+
+fn return_steps(
+    batch: &mut Batch,
+    place: Place<'_>,
+    offset: Offset,
+    steps: Vec<Step>,
+) -> storage::Result<()> {
+    let mut stored = Stored::open(batch, place, offset)?;
+    for step in steps {
+        // A purge passes the steps of messages before those of dead letters.
+        let is_purged = !step.sender.is_empty() && purges::is_unfinished(batch, &step.sender)?;
+        let kept = match is_purged {
+            true => without_sender(step),
+            false => Some(step),
+        };
+        if let Some(step) = kept {
+            stored.add(&step);
+        }
+    }
+    stored.finish(batch);
+    Ok(())
 }

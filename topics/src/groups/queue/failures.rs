@@ -5,10 +5,12 @@ use storage::{keys, purges};
 use types::ids::{LeaseTimeMs, Offset};
 use types::partition::partition_of;
 use types::queue::DeadLetterMark;
+use types::steps::Step;
 
 use super::index::{Index, LetGo};
 use crate::fetch::{self, Fetched};
 use crate::groups::record;
+use crate::groups::steps::stored;
 use crate::message::{Message, Notes, Origin};
 use crate::{Tail, append};
 
@@ -35,8 +37,12 @@ impl Index<'_> {
         Ok(0)
     }
 
-    /// Lets an item be delivered again from a lease time on, if its message still exists.
+    /// Lets an item be delivered again from a lease time on, if its message still exists and is not
+    /// cancelled.
     pub fn retry_at(&mut self, offset: Offset, at: LeaseTimeMs) -> storage::Result<()> {
+        if self.item(offset)?.is_cancelled() {
+            return self.remove(offset, LetGo::Lost);
+        }
         if self.is_removed(offset, Tail::load(self.batch, self.place.0, self.place.2)?)? {
             return self.remove_missed(offset);
         }
@@ -49,9 +55,12 @@ impl Index<'_> {
         Ok(offset < tail.earliest && !self.item(offset)?.is_redriven)
     }
 
-    /// Removes an item, and appends its message to the dead-letter topic if there is one. Returns
-    /// the size of the dead letter.
+    /// Removes an item, and appends its message to the dead-letter topic if there is one, unless it
+    /// is cancelled. Returns the size of the dead letter with its steps.
     pub fn give_up(&mut self, offset: Offset) -> storage::Result<usize> {
+        if self.item(offset)?.is_cancelled() {
+            return self.remove(offset, LetGo::Lost).map(|()| 0);
+        }
         let (topic, group, partition) = self.place;
         let mut bytes = 0;
         if self.options.dead_letter.is_some()
@@ -85,6 +94,12 @@ impl Index<'_> {
             error: item.error.clone(),
             wall_time: message.written_at()?,
         };
+        let steps = match item.has_steps {
+            true => stored::all(self.batch, self.place, fetched.offset)?,
+            false => Vec::new(),
+        };
+        let steps_bytes: usize = steps.iter().map(Step::encoded_len).sum();
+        self.moved_bytes += steps_bytes;
         let notes = Notes {
             origin: Some(origin),
             ..message.notes()?
@@ -99,11 +114,12 @@ impl Index<'_> {
         let to = partition_of(message.user, message.key, dead.partitions);
         // The planner refuses loops, so this never changes the index that is open here.
         let offset = append::append_one(self.batch, self.at, dead.topic_id, to, &mut letter)?;
-        let bytes = fetched.raw().len() + notes.len();
+        let bytes = fetched.raw().len() + notes.len() + steps_bytes;
         let mark = DeadLetterMark {
             topic_id,
             group: group.to_owned(),
             bytes: bytes as u64,
+            steps,
         };
         let key = keys::queues::dead_letter(dead.topic_id, to, offset);
         record::store(self.batch, key, &mark);

@@ -15,6 +15,7 @@ use crate::groups::holdings::Holdings;
 use crate::groups::lease::{HoldsLeases, LeasedOffsets};
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record::{self, Cursor, Group};
+use crate::groups::steps::stored;
 use crate::message::Message;
 
 /// The reason why a lease stops holding an item.
@@ -37,6 +38,8 @@ pub struct Index<'b> {
     pub options: &'b GroupOptions,
     pub cursor: Cursor,
     pub summary: Summary,
+    /// Size of the steps that were moved to dead letters, in bytes.
+    pub moved_bytes: usize,
     stored: Cursor,
     items: Records<Item>,
     chains: Records<List>,
@@ -63,6 +66,7 @@ impl<'b> Index<'b> {
             place,
             options,
             summary: summary.ok_or_else(|| record::corrupt(&key, "the group has no index"))?,
+            moved_bytes: 0,
             stored: cursor.clone(),
             cursor,
             items: Records::new(place, Part::Item),
@@ -210,6 +214,34 @@ impl<'b> Index<'b> {
         Ok(())
     }
 
+    /// Moves the end of the lease of leased items.
+    pub fn expire_at(
+        &mut self,
+        held: Vec<Range<Offset>>,
+        until: LeaseTimeMs,
+    ) -> storage::Result<()> {
+        for offset in held.into_iter().flatten() {
+            self.detach(offset)?;
+            self.lease_until(offset, until)?;
+        }
+        Ok(())
+    }
+
+    /// Returns true if all of these items are cancelled.
+    pub fn are_cancelled(&mut self, held: &[Range<Offset>]) -> storage::Result<bool> {
+        for offset in held.iter().cloned().flatten() {
+            if !self.item(offset)?.is_cancelled() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Notes that a message has a history, so that an index for other options does not add it anew.
+    pub fn keep_in_new_index(&mut self, offset: Offset) {
+        self.summary.granted_end = self.summary.granted_end.max(offset + 1);
+    }
+
     /// Takes an item out of its lane, its lease's deadline or its delay. It stays in its chain, and
     /// is blocked until the caller gives it another state.
     pub fn detach(&mut self, offset: Offset) -> storage::Result<()> {
@@ -282,12 +314,20 @@ impl<'b> Index<'b> {
         Ok(())
     }
 
-    /// Removes an item in any state, and wakes the next one of its chain.
+    /// Removes an item in any state with its steps, and wakes the next one of its chain.
     pub fn remove(&mut self, offset: Offset, reason: LetGo) -> storage::Result<()> {
         self.detach(offset)?;
         self.let_go(offset, reason)?;
         let item = self.items.change(self.batch, offset)?;
         let (chain, is_redriven) = (item.chain, item.is_redriven);
+        let (topic, group, partition) = self.place;
+        if item.is_cancelled() {
+            self.batch
+                .delete(keys::steps::cancel(topic, group, partition, offset));
+        }
+        if item.has_steps {
+            stored::forget(self.batch, self.place, offset)?;
+        }
         if let Some(number) = chain {
             let chain = self.chains.change(self.batch, number)?;
             self.items
@@ -301,7 +341,6 @@ impl<'b> Index<'b> {
             }
         }
         if is_redriven {
-            let (topic, group, partition) = self.place;
             self.summary.redriven -= 1;
             self.batch
                 .delete(keys::queues::redriven(topic, group, partition, offset));

@@ -34,6 +34,7 @@ pub mod due;
 mod failures;
 pub mod index;
 mod lists;
+pub mod notify;
 pub mod options;
 pub mod records;
 pub mod removal;

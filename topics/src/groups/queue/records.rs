@@ -49,7 +49,7 @@ pub struct Summary {
     /// No delay ends after this time.
     #[prost(uint64, tag = "5")]
     pub last_delay: LeaseTimeMs,
-    /// No item from this offset on was ever granted or redriven.
+    /// No item from this offset on was ever granted, redriven, signalled or cancelled.
     #[prost(uint64, tag = "6")]
     pub granted_end: Offset,
     /// The items below this offset were checked for messages that retention has removed.
@@ -112,6 +112,15 @@ pub struct Item {
     /// True if REDRIVE has returned it. The group then has a copy of the message.
     #[prost(bool, tag = "11")]
     pub is_redriven: bool,
+    /// True if it has steps, waits or signals.
+    #[prost(bool, tag = "12")]
+    pub has_steps: bool,
+    /// True from a wait until the next delivery.
+    #[prost(bool, tag = "13")]
+    pub has_waited: bool,
+    /// Index of the log entry that has cancelled it, or 0. Only a leased item can be cancelled.
+    #[prost(uint64, tag = "14")]
+    pub cancelled_at: LogIndex,
 }
 
 impl Item {
@@ -121,6 +130,11 @@ impl Item {
             index: self.lease_index,
             ordinal: self.lease_ordinal,
         })
+    }
+
+    /// Returns true if the item ends with its lease.
+    pub fn is_cancelled(&self) -> bool {
+        self.cancelled_at > 0
     }
 
     /// Sets or removes the lease.
@@ -188,9 +202,17 @@ mod tests {
             lease_ordinal: 9,
             error: "e".to_owned(),
             is_redriven: true,
+            ..Item::default()
         };
         let frozen = "080410021a04080110022104000000000000002a0030063807400848095201655801";
         assert_eq!(hex(&item), frozen);
+        let with_steps = Item {
+            has_steps: true,
+            has_waited: true,
+            cancelled_at: 14,
+            ..item
+        };
+        assert_eq!(hex(&with_steps), format!("{frozen}60016801700e"));
         let lane = Lane {
             in_turns: links,
             retries: list,

@@ -6,6 +6,7 @@ use std::ops::Range;
 use storage::{Batch, Read};
 use types::command::{Ack, Nack, Release, Undeliverable};
 use types::ids::{LeaseTimeMs, Offset};
+use types::limits::NACK_STEPS_MAX_BYTES;
 use types::queue::GroupOptions;
 
 use super::due;
@@ -110,27 +111,34 @@ pub fn nack(
             let delay_ms = Some(command.delay_ms).filter(|ms| *ms > 0);
             index.fail(offset, at.lease_time, delay_ms, str::to_owned)?;
         }
+        if index.moved_bytes > NACK_STEPS_MAX_BYTES {
+            return Err(invalid(format!(
+                "the steps of these dead letters exceed the limit of {NACK_STEPS_MAX_BYTES} bytes; \
+                 return fewer offsets at once"
+            )));
+        }
     }
     index.finish()?;
     Ok(())
 }
 
-/// Lets the offsets of a live lease expire at another time.
+/// Lets the offsets of a live lease expire at another time, unless all are cancelled. Returns the
+/// end of the lease.
 pub fn extend(
     batch: &mut Batch,
     at: ApplyContext,
     (place, options): (Place<'_>, &GroupOptions),
     lease: &Lease,
     expires: LeaseTimeMs,
-) -> Result<(), CommandFailure> {
+) -> Result<LeaseTimeMs, CommandFailure> {
     let mut index = Index::open(batch, at, place, options)?;
     let held = held_by(&index, lease, &Selection::default())?;
-    for offset in held.into_iter().flatten() {
-        index.detach(offset)?;
-        index.lease_until(offset, expires)?;
+    if index.are_cancelled(&held)? {
+        return Ok(lease.record.expires);
     }
+    index.expire_at(held, expires)?;
     index.finish()?;
-    Ok(())
+    Ok(expires)
 }
 
 /// Undoes the deliveries of a lease from an offset on. If there is a `failure`, the first of them

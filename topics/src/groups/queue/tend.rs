@@ -114,7 +114,9 @@ impl Index<'_> {
             ..KeyRange::prefix(&prefix)
         };
         let mut ended = Vec::new();
-        for delay in due::timers(self.batch, &delays) {
+        // The tombstones of waits that a signal has ended early may follow the last delay.
+        let count = usize::try_from(self.summary.delayed).unwrap_or(usize::MAX);
+        for delay in due::timers(self.batch, &delays).take(count) {
             let (until, offset) = delay?;
             self.summary.first_delay = until;
             if until > now || ended.len() == max {

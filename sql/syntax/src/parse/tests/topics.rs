@@ -37,7 +37,8 @@ fn topics() {
         Statement::DropSource(DropSource {
             topic: name("demo.e"),
             table: name("demo.m"),
-            op: RowOp::Delete
+            op: RowOp::Delete,
+            if_exists: false
         })
     );
     assert_eq!(

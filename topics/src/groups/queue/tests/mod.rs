@@ -5,6 +5,8 @@ mod machine;
 mod model;
 mod repairs;
 mod safety;
+mod signals;
+mod steps;
 
 use prost::Message as _;
 use storage::keys::{self, Kind};

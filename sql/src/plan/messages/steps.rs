@@ -1,0 +1,273 @@
+//! Plans STEP, WAIT, SIGNAL and CANCEL as one command each, and checks SHOW STEPS and SHOW
+//! CANCELLED. The planner cannot read the state of groups, so its caller creates their rows.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sql_catalog::answer::Answer;
+use sql_catalog::catalog::{Found, group_options, queues};
+use sql_catalog::failure::{Failure, Result};
+use sql_catalog::session::{Param, Session};
+use sql_catalog::unexpected::Reason;
+use sql_catalog::work;
+use sql_functions::values::cast;
+use sql_syntax::names::check_new;
+use sql_syntax::statement::{self, Given, GivenValue, ShowCancelled};
+use storage::Snapshot;
+use types::cell::to_text;
+use types::command::{CommandKind, LeasedMessage, Notify, Signal, StoreStep, Wait};
+use types::ids::{LogIndex, TopicId};
+use types::limits::{
+    SIGNAL_VALUE_MAX_BYTES, STEP_NAME_MAX_BYTES, STEP_RESULT_MAX_BYTES, WAIT_MAX_MS,
+};
+use types::schema::{Role, Topic};
+use types::value::{DataType, Value};
+use types::{Error, ErrorCode, SqlState};
+
+use super::events::check_message_key;
+use super::groups::{consumer_draft, name};
+use super::topics::still_exists;
+use crate::plan::accounts::purging;
+use crate::plan::context::{Context, Planner, invalid};
+use crate::plan::draft::{Draft, Plan};
+
+/// The values of a SHOW CANCELLED statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CancelPoll {
+    /// The topic.
+    pub topic_id: TopicId,
+    /// The consumer group.
+    pub group: String,
+    /// Only a cancel with a higher position ends the wait.
+    pub after: LogIndex,
+    /// The longest wait.
+    pub timeout: Duration,
+}
+
+impl Planner {
+    /// Returns the message that SHOW STEPS names.
+    ///
+    /// # Errors
+    /// [`Failure::Refused`] if the caller may not use the topic's groups, or a value is invalid.
+    pub fn shown_message(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        message: &statement::LeasedMessage,
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> Result<LeasedMessage> {
+        let mut context = Context::new(self, read, *session);
+        context.params = params;
+        Ok(leased(&context, message, "SHOW STEPS")?.1)
+    }
+
+    /// Returns the values of SHOW CANCELLED.
+    ///
+    /// # Errors
+    /// Those of [`Planner::shown_message`].
+    pub fn cancel_poll(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        show: &ShowCancelled,
+        session: &Session<'_>,
+        params: &[Param],
+    ) -> Result<CancelPoll> {
+        let mut context = Context::new(self, read, *session);
+        context.params = params;
+        let topic = context.consumed_topic(&show.topic, "SHOW CANCELLED")?;
+        let seconds = optional(&context, show.timeout_seconds.as_ref(), "timeout_seconds")?;
+        Ok(CancelPoll {
+            topic_id: topic.record.id,
+            group: name(&context, "group name", &show.group)?,
+            after: optional(&context, show.after.as_ref(), "position")?.unwrap_or(0),
+            timeout: Duration::from_secs(seconds.unwrap_or(0)),
+        })
+    }
+}
+
+pub(in crate::plan) fn step(context: &Context<'_>, step: &statement::StoreStep) -> Result<Plan> {
+    let (topic, message) = leased(context, &step.message, "STEP")?;
+    let name = step_name(context, &step.name, "name of a step")?;
+    let limit = ("result of a step", STEP_RESULT_MAX_BYTES);
+    let mut draft = consumer_draft(context, &topic)?;
+    draft.command(CommandKind::StoreStep(StoreStep {
+        message,
+        name,
+        result: json(context, Some(&step.result), limit)?,
+    }));
+    Ok(draft.into_plan(Answer::done("Step stored"))?)
+}
+
+pub(in crate::plan) fn wait(context: &Context<'_>, wait: &statement::Wait) -> Result<Plan> {
+    let (topic, message) = leased(context, &wait.message, "WAIT")?;
+    let name = step_name(context, &wait.name, "name of a wait")?;
+    let signal = wait.signal.as_ref();
+    let signal = signal.filter(|signal| !signal.is_null(context.params));
+    let signal = signal.map(|signal| step_name(context, signal, "name of a signal"));
+    let timeout_ms = optional(context, wait.timeout_ms.as_ref(), "timeout_ms")?;
+    if signal.is_none() && timeout_ms.is_none() {
+        return Err(invalid("WAIT needs the option signal, timeout_ms, or both").into());
+    }
+    if timeout_ms.is_some_and(|ms| ms > WAIT_MAX_MS) {
+        return Err(invalid(format!("timeout_ms must be at most {WAIT_MAX_MS}")).into());
+    }
+    let mut draft = consumer_draft(context, &topic)?;
+    draft.command(CommandKind::Wait(Wait {
+        message,
+        name,
+        signal: signal.transpose()?,
+        timeout_ms,
+    }));
+    Ok(draft.into_plan(Answer::done(""))?)
+}
+
+/// Plans SIGNAL or CANCEL. In EXECUTE AS USER, it has the rights of the target user.
+pub(in crate::plan) fn notify(context: &Context<'_>, notify: &statement::Notify) -> Result<Plan> {
+    let sender = context.session.effective_user;
+    let needs_user_signals = role_of_sender(context)? == Role::User;
+    let topic = notified_topic(context, notify, needs_user_signals)?;
+    purging::refuse(context, sender)?;
+    let mut user = optional(context, notify.user.as_ref(), "user name")?;
+    if let Some(user) = &user {
+        check_new("user name", user)?;
+    }
+    if needs_user_signals && user.get_or_insert_with(|| sender.to_owned()) != sender {
+        let kind = notify.kind();
+        let message = format!("permission denied: {kind} for another user requires role service");
+        return Err(Error::new(ErrorCode::PermissionDenied, message).into());
+    }
+    let key = to_text(&context.given_value(&notify.key)?);
+    if key.is_empty() {
+        let message = format!("the KEY of {} cannot be NULL or empty", notify.kind());
+        return Err(invalid(message).into());
+    }
+    check_message_key(&key)?;
+    let signal = notify.signal.as_ref().map(|of| signal(context, of));
+    let mut draft = Draft::default();
+    draft.expect(still_exists(&topic));
+    draft.command(CommandKind::Notify(Notify {
+        topic_id: topic.record.id,
+        partitions: topic.record.partitions,
+        key,
+        user,
+        sender: sender.to_owned(),
+        needs_user_signals,
+        signal: signal.transpose()?,
+    }));
+    Ok(draft.into_plan(Answer::done(""))?)
+}
+
+fn signal(context: &Context<'_>, signal: &statement::Signal) -> types::Result<Signal> {
+    let limit = ("value of a signal", SIGNAL_VALUE_MAX_BYTES);
+    Ok(Signal {
+        name: step_name(context, &signal.name, "name of a signal")?,
+        value: json(context, signal.value.as_ref(), limit)?,
+    })
+}
+
+/// Returns the role of the effective user. One without an account has the role user.
+fn role_of_sender(context: &Context<'_>) -> Result<Role> {
+    let session = &context.session;
+    if session.effective_user == session.user {
+        return Ok(session.role);
+    }
+    let read = context.unexpected(Reason::Rights);
+    let account = context.catalog().user(&read, session.effective_user)?;
+    Ok(account.map_or(Role::User, |user| user.record.role))
+}
+
+/// Returns the topic of SIGNAL or CANCEL, which must have a group that the sender reaches. The role
+/// user gets the same error for a missing topic, so that it does not learn which topics exist.
+fn notified_topic(
+    context: &Context<'_>,
+    notify: &statement::Notify,
+    is_user: bool,
+) -> Result<Found<Topic>> {
+    let no_group = || {
+        let (kind, topic) = (notify.kind(), &notify.topic);
+        let needs = format!("{kind} requires a consumer group of topic \"{topic}\" with");
+        Failure::from(match is_user {
+            true => Error::new(
+                ErrorCode::PermissionDenied,
+                format!("permission denied: {needs} user_signals = true"),
+            ),
+            false => SqlState::WrongState.failed(format!("{needs} ordered_by_key = true")),
+        })
+    };
+    let topic = match context.topic(&notify.topic) {
+        Err(Failure::Refused(_)) if is_user => return Err(no_group()),
+        topic => topic?,
+    };
+    let all = queues(&context.unexpected(Reason::Search), Some(topic.record.id))?;
+    let reached = all
+        .iter()
+        .find(|queue| queue.options.ordered_by_key && (queue.options.user_signals || !is_user));
+    // Apply finds the groups again. The plan relies only on this one, so read it with an
+    // expectation.
+    let group = &reached.ok_or_else(no_group)?.group;
+    group_options(context.snapshot(), &topic.record, group)?;
+    Ok(topic)
+}
+
+/// Checks the caller's rights for a statement about a leased message. `what` is its kind.
+fn leased(
+    context: &Context<'_>,
+    given: &statement::LeasedMessage,
+    what: &str,
+) -> Result<(Found<Topic>, LeasedMessage)> {
+    let topic = context.consumed_topic(&given.lease.topic, what)?;
+    let message = LeasedMessage {
+        topic_id: topic.record.id,
+        group: name(context, "group name", &given.lease.group)?,
+        lease_id: name(context, "lease id", &given.lease.lease_id)?,
+        offset: optional(context, given.offset.as_ref(), "offset")?,
+    };
+    Ok((topic, message))
+}
+
+/// Returns a value that can be left out, or be a parameter that is NULL.
+fn optional<T: Clone + std::str::FromStr>(
+    context: &Context<'_>,
+    given: Option<&Given<T>>,
+    what: &str,
+) -> types::Result<Option<T>> {
+    let given = given.filter(|given| !given.is_null(context.params));
+    given.map(|of| of.get(context.params, what)).transpose()
+}
+
+fn step_name(context: &Context<'_>, given: &Given<String>, what: &str) -> types::Result<String> {
+    let name = given.get(context.params, what)?;
+    if name.is_empty() || name.len() > STEP_NAME_MAX_BYTES {
+        let message = format!("the {what} must have 1 to {STEP_NAME_MAX_BYTES} bytes");
+        return Err(invalid(message));
+    }
+    Ok(name)
+}
+
+/// Returns the text of a value, which must be JSON. NULL and a missing value are JSON's `null`.
+fn json(
+    context: &Context<'_>,
+    given: Option<&GivenValue>,
+    (what, max_bytes): (&str, usize),
+) -> types::Result<String> {
+    let text = match given.map(|of| context.given_value(of)).transpose()? {
+        None | Some(Value::Null) => return Ok("null".to_owned()),
+        Some(Value::Text(text) | Value::Json(text)) => text,
+        Some(other) => to_text(&other),
+    };
+    let bytes = text.len();
+    if bytes > max_bytes {
+        let message = format!(
+            "the {what} has {bytes} bytes, and the limit is {max_bytes}; store large data in a \
+             table"
+        );
+        return Err(Error::new(ErrorCode::ValueTooLarge, message));
+    }
+    work::step_over(bytes)?;
+    match cast(Value::Text(text), DataType::Json) {
+        Ok(Value::Json(text)) => Ok(text),
+        _ => Err(SqlState::InvalidText.mismatch(format!(
+            "the {what} is not valid JSON; a string needs double quotes, as in '\"yes\"'"
+        ))),
+    }
+}

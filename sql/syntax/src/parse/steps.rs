@@ -1,0 +1,177 @@
+//! Parses STEP, SHOW STEPS, WAIT, SHOW CANCELLED, SIGNAL and CANCEL.
+
+use sqlparser::tokenizer::Token;
+use types::Result;
+
+use super::options::Options;
+use super::queues::{given_number, given_text, given_value};
+use super::tokens::Tokens;
+use super::topics::{fence, topic_and_group};
+use crate::statement::{
+    Given, LeasedMessage, Notify, ShowCancelled, Signal, Statement, StoreStep, Wait,
+};
+
+/// Parses `topic GROUP group LEASE id [OFFSET n]`.
+fn leased_message(tokens: &mut Tokens<'_>) -> Result<LeasedMessage> {
+    let lease = fence(tokens)?;
+    let offset = match tokens.take_words(&["OFFSET"]) {
+        true => Some(tokens.given_number("an offset")?),
+        false => None,
+    };
+    Ok(LeasedMessage { lease, offset })
+}
+
+/// Parses `NAME name`.
+fn name(tokens: &mut Tokens<'_>) -> Result<Given<String>> {
+    if tokens.take_words(&["NAME"]) {
+        return tokens.given_string("a name");
+    }
+    // `NAME 'a'` is also a literal of the type `name`, so `lexical.rs` has made `'a'::NAME` of it.
+    let missing = tokens.expected("NAME");
+    match tokens.string("a name") {
+        Ok(name) if tokens.take(&Token::DoubleColon) && tokens.take_words(&["NAME"]) => {
+            Ok(Given::Value(name))
+        }
+        _ => Err(missing),
+    }
+}
+
+pub(super) fn step(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let (message, name) = (leased_message(tokens)?, name(tokens)?);
+    tokens.expect_words(&["RESULT"])?;
+    Ok(Statement::StoreStep(Box::new(StoreStep {
+        message,
+        name,
+        result: given_value(tokens)?,
+    })))
+}
+
+pub(super) fn wait(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    let (message, name) = (leased_message(tokens)?, name(tokens)?);
+    let mut options = Options::parse(tokens)?;
+    options.ignore_null(&["signal", "timeout_ms"]);
+    let wait = Wait {
+        message,
+        name,
+        signal: given_text(&mut options, "signal")?,
+        timeout_ms: given_number(&mut options, "timeout_ms")?,
+    };
+    options.none_left("signal and timeout_ms")?;
+    Ok(Statement::Wait(Box::new(wait)))
+}
+
+/// Returns true if STEPS or CANCELLED is next, and a name follows. Without one, the word is the
+/// name of a setting, or its first part.
+pub(super) fn at_show(tokens: &Tokens<'_>) -> bool {
+    (tokens.peek_words(&["STEPS"]) || tokens.peek_words(&["CANCELLED"]))
+        && matches!(tokens.rest().nth(1), Some(Token::Word(_)))
+}
+
+pub(super) fn show(tokens: &mut Tokens<'_>) -> Result<Statement> {
+    if tokens.take_words(&["STEPS"]) {
+        return leased_message(tokens).map(Statement::ShowSteps);
+    }
+    tokens.expect_words(&["CANCELLED"])?;
+    let (topic, group) = topic_and_group(tokens)?;
+    let mut options = Options::parse(tokens)?;
+    options.ignore_null(&["after", "timeout_seconds"]);
+    let show = ShowCancelled {
+        topic,
+        group,
+        after: given_number(&mut options, "after")?,
+        timeout_seconds: given_number(&mut options, "timeout_seconds")?,
+    };
+    options.none_left("after and timeout_seconds")?;
+    Ok(Statement::ShowCancelled(show))
+}
+
+/// Parses the part of SIGNAL or CANCEL after its first word.
+pub(super) fn notify(tokens: &mut Tokens<'_>, is_signal: bool) -> Result<Statement> {
+    let topic = tokens.qualified_name("a topic")?;
+    tokens.expect_words(&["KEY"])?;
+    let key = given_value(tokens)?;
+    let signal = is_signal.then(|| signal(tokens)).transpose()?;
+    let user = match tokens.take_words(&["FOR", "USER"]) {
+        true if tokens.take_words(&["NULL"]) => None,
+        true => Some(super::users::user_name(tokens)?),
+        false => None,
+    };
+    Ok(Statement::Notify(Box::new(Notify {
+        topic,
+        key,
+        signal,
+        user,
+    })))
+}
+
+fn signal(tokens: &mut Tokens<'_>) -> Result<Signal> {
+    let name = name(tokens)?;
+    let has_value = tokens.take_words(&["VALUE"]);
+    let value = has_value.then(|| given_value(tokens)).transpose()?;
+    Ok(Signal { name, value })
+}
+
+#[cfg(test)]
+mod tests {
+    use types::value::DataType::{BigInt, Json, Text};
+
+    use crate::parse;
+
+    #[test]
+    fn every_value_can_be_a_parameter() {
+        for (text, kind, types) in [
+            (
+                "STEP t GROUP $1 LEASE $2 OFFSET $3 NAME $4 RESULT $5",
+                "STEP",
+                vec![Text, Text, BigInt, Text, Json],
+            ),
+            (
+                "SHOW STEPS a.t GROUP $1 LEASE $2",
+                "SHOW STEPS",
+                vec![Text, Text],
+            ),
+            (
+                "WAIT t GROUP 'g' LEASE 'l' NAME $1 WITH (signal = $2, timeout_ms = $3)",
+                "WAIT",
+                vec![Text, Text, BigInt],
+            ),
+            (
+                "SHOW CANCELLED t GROUP $1 WITH (after = $2, timeout_seconds = $3)",
+                "SHOW CANCELLED",
+                vec![Text, BigInt, BigInt],
+            ),
+            (
+                "SIGNAL t KEY $1 NAME $2 VALUE $3 FOR USER $4",
+                "SIGNAL",
+                vec![Text, Text, Json, Text],
+            ),
+            ("CANCEL t KEY $1 FOR USER $2", "CANCEL", vec![Text, Text]),
+            (
+                "SIGNAL signal KEY -7 NAME 'a' VALUE '{}'::jsonb FOR USER ann",
+                "SIGNAL",
+                vec![],
+            ),
+            ("SIGNAL t KEY 'a' NAME 'b' VALUE 'c'", "SIGNAL", vec![]),
+            ("SIGNAL t KEY 'a'::uuid NAME 'b'", "SIGNAL", vec![]),
+            ("SHOW steps.mine", "SHOW", vec![]),
+        ] {
+            let statement = parse(text).expect(text).remove(0);
+            let numbered: Vec<_> = (1..).zip(types).collect();
+            let found = (statement.kind(), statement.given_params());
+            assert_eq!(found, (kind, numbered), "{text}");
+        }
+    }
+
+    #[test]
+    fn null_is_the_same_as_no_value() {
+        for (with_null, without) in [
+            ("CANCEL t KEY 1 FOR USER NULL", "CANCEL t KEY 1"),
+            (
+                "WAIT t GROUP 'g' LEASE 'l' NAME 'n' WITH (signal = NULL, timeout_ms = NULL)",
+                "WAIT t GROUP 'g' LEASE 'l' NAME 'n'",
+            ),
+        ] {
+            assert_eq!(parse(with_null).unwrap(), parse(without).unwrap());
+        }
+    }
+}

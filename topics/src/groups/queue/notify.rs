@@ -1,0 +1,322 @@
+//! Sends signals to the messages of a key, and cancels them. Both follow the key's chains.
+//!
+//! A cancel removes a message that is not leased. It marks a leased one, which
+//! [`Index::retry_at`] and [`Index::give_up`] then remove.
+
+use std::collections::BTreeSet;
+
+use storage::check::{Fields, under};
+use storage::keys::queues::{Part, numbered, part_prefix};
+use storage::{Batch, Read, keys, purges};
+use types::command::{Notify, Signal};
+use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId, Version};
+use types::limits::{
+    CANCEL_GRACE_MS, NOTIFY_READ_MAX, NOTIFY_READ_MAX_BYTES, SIGNAL_VALUE_MAX_BYTES,
+};
+use types::outcome::CommandResult;
+use types::partition::partition_of;
+use types::queue::GroupOptions;
+use types::steps::{Step, StepState};
+use types::{Error, ErrorCode};
+
+use super::index::{Index, LetGo, lane_and_chain};
+use super::options;
+use super::records::{Item, List, Place, Status};
+use crate::groups::failure::{CommandFailure, into_result};
+use crate::groups::lease::{HoldsLeases, Lease};
+use crate::groups::lease_id::LeaseId;
+use crate::groups::record;
+use crate::groups::steps::commands::{check_name, check_size};
+use crate::groups::steps::stored::Stored;
+use crate::{ApplyContext, fetch};
+
+/// A message that is cancelled and still leased.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cancelled {
+    /// Id of its lease.
+    pub lease_id: String,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The offset.
+    pub offset: Offset,
+    /// Index of the log entry that has cancelled it.
+    pub position: LogIndex,
+    /// Lease time at which the lease expires. It may have passed a moment ago.
+    pub expires: LeaseTimeMs,
+}
+
+/// Returns the messages of a group that are cancelled and still leased.
+pub fn cancelled(read: &dyn Read, topic: TopicId, group: &str) -> storage::Result<Vec<Cancelled>> {
+    let mut all = Vec::new();
+    for pair in under(read, &keys::steps::last_cancel(topic, group)) {
+        let (key, _) = pair?;
+        let mut fields = Fields::of(&key);
+        let (_, _, partition) = (fields.u32()?, fields.name()?, fields.u32()?);
+        let offset = fields.u64()?;
+        let item = item_at(read, (topic, group, partition), offset)?;
+        all.push(Cancelled {
+            lease_id: item.lease().unwrap_or_default().text(),
+            partition,
+            offset,
+            position: item.cancelled_at,
+            expires: item.until,
+        });
+    }
+    Ok(all)
+}
+
+/// Returns the number of messages that [`notify`] would reach in this state.
+pub fn reached(read: &dyn Read, command: &Notify) -> storage::Result<u64> {
+    Ok(count(&search(read, command)?))
+}
+
+/// Sends a signal to the first message of a key that is not cancelled, or cancels all of them, in
+/// each group that the command reaches. A group must have indexed the messages.
+///
+/// # Refusals
+/// `INVALID_INPUT` for an invalid name of a signal, and `VALUE_TOO_LARGE` beyond its other limits.
+pub fn notify(
+    batch: &mut Batch,
+    at: ApplyContext,
+    command: &Notify,
+) -> storage::Result<types::Result<CommandResult>> {
+    into_result(run(batch, at, command))
+}
+
+fn run(
+    batch: &mut Batch,
+    at: ApplyContext,
+    command: &Notify,
+) -> Result<CommandResult, CommandFailure> {
+    let groups = search(batch, command)?;
+    match &command.signal {
+        Some(signal) => send(batch, at, (command, signal), &groups)?,
+        None => cancel(batch, at, command.topic_id, &groups)?,
+    }
+    Ok(CommandResult::Reached(count(&groups)))
+}
+
+/// The search for the messages of a command in one group.
+struct Search {
+    group: String,
+    options: GroupOptions,
+    found: Vec<Found>,
+    /// Number of the messages that were read.
+    messages: usize,
+    /// Their size, in bytes.
+    bytes: usize,
+    /// True if a limit has ended the search.
+    is_cut_off: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Found {
+    partition: PartitionId,
+    offset: Offset,
+    version: Version,
+}
+
+fn count(groups: &[Search]) -> u64 {
+    groups.iter().map(|group| group.found.len() as u64).sum()
+}
+
+fn search(read: &dyn Read, command: &Notify) -> storage::Result<Vec<Search>> {
+    let mut groups = Vec::new();
+    let is_signal = command.signal.is_some();
+    // The purge may have passed the signals already.
+    if is_signal && purges::is_unfinished(read, &command.sender)? {
+        return Ok(groups);
+    }
+    for (_, group, options) in options::all(read, Some(command.topic_id))? {
+        if command.needs_user_signals && !options.user_signals {
+            continue;
+        }
+        let mut search = Search {
+            group,
+            options,
+            found: Vec::new(),
+            messages: 0,
+            bytes: 0,
+            is_cut_off: false,
+        };
+        // The messages that a user has only written are in the chain without an owner.
+        let owner = command.user.as_deref().filter(|user| !user.is_empty());
+        for owner in owner.into_iter().chain([""]) {
+            search.walk(read, command, owner)?;
+        }
+        if is_signal {
+            search.found.sort_by_key(|found| found.version);
+            search.found.truncate(1);
+        }
+        groups.push(search);
+    }
+    Ok(groups)
+}
+
+impl Search {
+    /// Adds the messages that the command reaches in the chain of an owner, if there is one.
+    fn walk(&mut self, read: &dyn Read, command: &Notify, owner: &str) -> storage::Result<()> {
+        let (topic, sender) = (command.topic_id, (owner, command.key.as_str()));
+        let (_, Some(number)) = lane_and_chain(&self.options, sender) else {
+            return Ok(());
+        };
+        let partition = partition_of(owner, &command.key, command.partitions);
+        let chains = part_prefix(topic, &self.group, partition, Part::Chain);
+        let chain: Option<List> = record::load(read, &numbered(&chains, number))?;
+        let (mut next, is_signal) = (chain.and_then(|of| of.first), command.signal.is_some());
+        while let Some(offset) = next {
+            if self.messages == NOTIFY_READ_MAX || self.bytes >= NOTIFY_READ_MAX_BYTES {
+                self.is_cut_off = true;
+                break;
+            }
+            self.messages += 1;
+            let item = item_at(read, (topic, &self.group, partition), offset)?;
+            next = item.in_chain.next;
+            // Retention may have removed the message, and its user is then unknown.
+            let fetched = fetch::fetch_one(read, (topic, &self.group), partition, offset)?;
+            let Some(fetched) = fetched else {
+                continue;
+            };
+            self.bytes += fetched.raw().len();
+            let message = fetched.message()?;
+            let author = message.author()?;
+            // Other users and keys can have the same hash.
+            let is_reached = message.sender() == sender
+                && command.user.as_ref().is_none_or(|user| *user == author);
+            if !is_reached || (is_signal && item.is_cancelled()) {
+                continue;
+            }
+            self.found.push(Found {
+                partition,
+                offset,
+                version: message.version,
+            });
+            if is_signal {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn item_at(read: &dyn Read, place: Place<'_>, offset: Offset) -> storage::Result<Item> {
+    let items = part_prefix(place.0, place.1, place.2, Part::Item);
+    record::required(read, &numbered(&items, offset))
+}
+
+/// Stores the signal with each message, and wakes those that wait for it.
+fn send(
+    batch: &mut Batch,
+    at: ApplyContext,
+    (command, signal): (&Notify, &Signal),
+    groups: &[Search],
+) -> Result<(), CommandFailure> {
+    check_name("signal", &signal.name)?;
+    check_size("value of a signal", &signal.value, SIGNAL_VALUE_MAX_BYTES)?;
+    let mut checked = Vec::new();
+    for search in groups {
+        let Some(found) = search.found.first() else {
+            match search.is_cut_off {
+                true => return Err(too_far().into()),
+                false => continue,
+            }
+        };
+        let place = (command.topic_id, search.group.as_str(), found.partition);
+        let mut stored = Stored::open(batch, place, found.offset)?;
+        let step = Step {
+            name: signal.name.clone(),
+            state: StepState::Signalled.into(),
+            result: signal.value.clone(),
+            sender: command.sender.clone(),
+            at: at.wall_time,
+            number: stored.head.next_number,
+            lease_time: at.lease_time,
+            signal: String::new(),
+            is_unused: true,
+        };
+        stored.add(&step);
+        stored.check_limits()?;
+        checked.push((place, &search.options, found.offset, stored));
+    }
+    for (place, options, offset, stored) in checked {
+        let is_awaited = stored.head.awaited == signal.name;
+        stored.finish(batch);
+        let mut index = Index::open(batch, at, place, options)?;
+        index.keep_in_new_index(offset);
+        let item = index.item(offset)?;
+        item.has_steps = true;
+        // Without `has_waited`, the delay is a backoff.
+        if is_awaited && item.has_waited && item.status() == Status::Delayed {
+            index.retry_at(offset, at.lease_time)?;
+        }
+        index.finish()?;
+    }
+    Ok(())
+}
+
+fn too_far() -> Error {
+    let message = format!(
+        "a signal reads at most {NOTIFY_READ_MAX} messages of its key, with \
+         {NOTIFY_READ_MAX_BYTES} bytes, and can reach none of these; send it when the group has \
+         caught up"
+    );
+    Error::new(ErrorCode::ValueTooLarge, message)
+}
+
+fn cancel(
+    batch: &mut Batch,
+    at: ApplyContext,
+    topic: TopicId,
+    groups: &[Search],
+) -> storage::Result<()> {
+    for search in groups {
+        for found in search.found.chunk_by(|a, b| a.partition == b.partition) {
+            let place = (topic, search.group.as_str(), found[0].partition);
+            let mut index = Index::open(batch, at, place, &search.options)?;
+            let mut leases = BTreeSet::new();
+            for found in found {
+                leases.extend(index.cancel(found.offset)?);
+            }
+            for lease in leases {
+                index.begin_grace(lease)?;
+            }
+            index.finish()?;
+        }
+    }
+    Ok(())
+}
+
+impl Index<'_> {
+    /// Removes an item, or marks it if a live lease holds it. Returns the lease at the first mark.
+    fn cancel(&mut self, offset: Offset) -> storage::Result<Option<LeaseId>> {
+        self.keep_in_new_index(offset);
+        let (at, item) = (self.at, self.item(offset)?);
+        if item.status() != Status::Leased || item.until <= at.lease_time {
+            return self.remove(offset, LetGo::Lost).map(|()| None);
+        }
+        if item.is_cancelled() {
+            return Ok(None);
+        }
+        item.cancelled_at = at.version.index;
+        let lease = item.lease();
+        let key = keys::steps::cancel(self.place.0, self.place.1, self.place.2, offset);
+        self.batch.put(key, Vec::new());
+        Ok(lease)
+    }
+
+    /// Lets a lease expire after the grace time, if it holds only cancelled messages.
+    fn begin_grace(&mut self, id: LeaseId) -> storage::Result<()> {
+        let key = keys::topics::lease(self.place.0, self.place.1, &id.text());
+        let mut lease = Lease {
+            id,
+            record: record::required(self.batch, &key)?,
+        };
+        let held = self.find_offsets(id, &lease.granted())?.held;
+        if self.are_cancelled(&held)? {
+            lease.record.expires = self.at.lease_time.saturating_add(CANCEL_GRACE_MS);
+            self.expire_at(held, lease.record.expires)?;
+            record::store(self.batch, key, &lease.record);
+        }
+        Ok(())
+    }
+}

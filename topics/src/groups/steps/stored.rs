@@ -1,0 +1,285 @@
+//! Reads, changes and removes the records of a message.
+
+use std::ops::Range;
+
+use prost::Message;
+use storage::check::{Fields, under};
+use storage::keys::queues::numbered;
+use storage::keys::{self, Kind};
+use storage::{Batch, Direction, KeyRange, Read, Result};
+use types::ids::{Offset, TopicId};
+use types::limits::{SIGNALS_MAX, SIGNALS_MAX_BYTES, STEPS_MAX, STEPS_MAX_BYTES};
+use types::steps::Step;
+use types::{Error, ErrorCode};
+
+use crate::fetch;
+use crate::groups::queue::records::Place;
+use crate::groups::record::{self, Cursor};
+
+/// Size of a message's results from which its records are removed as a range, without reading them.
+/// Smaller ones are removed one by one, because each deleted range slows down later reads.
+const RANGE_FROM_BYTES: u64 = 256 * 1024;
+
+/// The summary of a message's records.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Head {
+    /// The user to whom the message belongs, so that PURGE finds the records even after retention.
+    #[prost(string, tag = "1")]
+    pub author: String,
+    /// The steps and waits.
+    #[prost(message, required, tag = "2")]
+    pub steps: Tally,
+    /// The unused signals.
+    #[prost(message, required, tag = "3")]
+    pub signals: Tally,
+    /// The [`Step::number`] of the next record.
+    #[prost(uint64, tag = "4")]
+    pub next_number: u64,
+    /// Name of the signal that the message has last waited for. Empty after a sleep.
+    #[prost(string, tag = "5")]
+    pub awaited: String,
+}
+
+/// The number and the size of some records.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Tally {
+    /// Their number.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// Size of their results, in bytes.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}
+
+impl Head {
+    /// Counts a record.
+    pub fn count(&mut self, step: &Step) {
+        self.next_number = self.next_number.max(step.number + 1);
+        let tally = self.tally(step);
+        tally.count += 1;
+        tally.bytes += step.result.len() as u64;
+    }
+
+    /// Stops counting a record.
+    fn uncount(&mut self, step: &Step) {
+        let tally = self.tally(step);
+        tally.count = tally.count.saturating_sub(1);
+        tally.bytes = tally.bytes.saturating_sub(step.result.len() as u64);
+    }
+
+    fn tally(&mut self, step: &Step) -> &mut Tally {
+        match step.is_unused {
+            true => &mut self.signals,
+            false => &mut self.steps,
+        }
+    }
+}
+
+/// The records of a message, open for changes. Nothing is written before [`Stored::finish`].
+pub struct Stored {
+    pub head: Head,
+    /// True if the message had no records. The caller must then note in its group that it has some.
+    pub is_new: bool,
+    key: Vec<u8>,
+    /// The changed keys, in order. A removed record is none.
+    changes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl Stored {
+    /// Opens the records of a message that its group is not done with.
+    pub fn open(read: &dyn Read, place: Place<'_>, offset: Offset) -> Result<Stored> {
+        let key = head_key(place, offset);
+        let head: Option<Head> = record::load(read, &key)?;
+        let is_new = head.is_none();
+        let mut head = head.unwrap_or_default();
+        if is_new
+            && let Some(fetched) = fetch::fetch_one(read, (place.0, place.1), place.2, offset)?
+        {
+            head.author = fetched.message()?.author()?;
+        }
+        Ok(Stored {
+            head,
+            is_new,
+            key,
+            changes: Vec::new(),
+        })
+    }
+
+    /// Returns the stored step or wait with this name.
+    pub fn step(&self, read: &dyn Read, name: &str) -> Result<Option<Step>> {
+        record::load(read, &keys::steps::step(&self.key, name))
+    }
+
+    /// Returns the oldest unused signal with this name.
+    pub fn signal(&self, read: &dyn Read, name: &str) -> Result<Option<Step>> {
+        if self.head.signals.count == 0 {
+            return Ok(None);
+        }
+        let first = under(read, &keys::steps::signals(&self.key, name)).next();
+        let first = first.transpose()?;
+        let decoded = first.map(|(key, stored)| record::decode(&key, &stored));
+        decoded.transpose()
+    }
+
+    /// Adds a record whose key is free.
+    pub fn add(&mut self, step: &Step) {
+        self.head.count(step);
+        let key = key_of(&self.key, step);
+        self.changes.push((key, Some(step.encode_to_vec())));
+    }
+
+    /// Removes a stored record.
+    pub fn remove(&mut self, step: &Step) {
+        self.head.uncount(step);
+        self.changes.push((key_of(&self.key, step), None));
+    }
+
+    /// Returns `VALUE_TOO_LARGE` if the records exceed a limit after the changes.
+    pub fn check_limits(&self) -> types::Result<()> {
+        let Head { steps, signals, .. } = self.head;
+        for (tally, what, count, bytes) in [
+            (steps, "steps and waits", STEPS_MAX, STEPS_MAX_BYTES),
+            (signals, "unused signals", SIGNALS_MAX, SIGNALS_MAX_BYTES),
+        ] {
+            if tally.count > count as u64 || tally.bytes > bytes as u64 {
+                let message = format!(
+                    "the message would have {} {what} with {} bytes, which exceeds the limit of \
+                     {count} with {bytes} bytes",
+                    tally.count, tally.bytes
+                );
+                return Err(Error::new(ErrorCode::ValueTooLarge, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the changes and the head.
+    pub fn finish(self, batch: &mut Batch) {
+        for (key, change) in self.changes {
+            match change {
+                Some(stored) => batch.put(key, stored),
+                None => batch.delete(key),
+            }
+        }
+        record::store(batch, self.key, &self.head);
+    }
+}
+
+/// Returns the key of a message's [`Head`].
+pub fn head_key((topic, group, partition): Place<'_>, offset: Offset) -> Vec<u8> {
+    keys::steps::head(topic, group, partition, offset)
+}
+
+/// Returns the key of a record of the message with this head.
+pub fn key_of(head: &[u8], step: &Step) -> Vec<u8> {
+    match step.is_unused {
+        true => numbered(&keys::steps::signals(head, &step.name), step.number),
+        false => keys::steps::step(head, &step.name),
+    }
+}
+
+/// Returns all records of a message, in the order in which they were first stored.
+pub fn all(read: &dyn Read, place: Place<'_>, offset: Offset) -> Result<Vec<Step>> {
+    let head = head_key(place, offset);
+    let mut steps: Vec<Step> = Vec::new();
+    for pair in under(read, &head) {
+        let (key, stored) = pair?;
+        if key != head {
+            steps.push(record::decode(&key, &stored)?);
+        }
+    }
+    steps.sort_by_key(|step| step.number);
+    Ok(steps)
+}
+
+/// Returns what remains of a record when its sender is purged. A wait keeps its result without the
+/// value, because its job would otherwise wait again.
+pub fn without_sender(step: Step) -> Option<Step> {
+    (!step.is_unused).then(|| Step {
+        result: "null".to_owned(),
+        sender: String::new(),
+        ..step
+    })
+}
+
+/// Removes the records of a message that has some.
+pub fn forget(batch: &mut Batch, place: Place<'_>, offset: Offset) -> Result<()> {
+    let key = head_key(place, offset);
+    let head: Head = record::required(batch, &key)?;
+    if head.steps.bytes >= RANGE_FROM_BYTES {
+        batch.delete_range(KeyRange::prefix(&key));
+        return Ok(());
+    }
+    let pairs = under(batch, &key).collect::<Result<Vec<_>>>()?;
+    for (key, _) in pairs {
+        batch.delete(key);
+    }
+    Ok(())
+}
+
+/// Removes the records of the messages in a range. Returns the number of messages that had some.
+pub fn forget_range(batch: &mut Batch, place: Place<'_>, mut range: Range<Offset>) -> Result<u64> {
+    let mut count = 0;
+    while !range.is_empty() {
+        let heads = KeyRange::new(head_key(place, range.start), head_key(place, range.end));
+        let first = batch.scan(&heads, Direction::Forward).next().transpose()?;
+        let Some((key, _)) = first else {
+            break;
+        };
+        let mut fields = Fields::of(&key);
+        let (_, _, _, offset) = (fields.u32()?, fields.name()?, fields.u32()?, fields.u64()?);
+        forget(batch, place, offset)?;
+        (count, range.start) = (count + 1, offset + 1);
+    }
+    Ok(count)
+}
+
+/// Removes the steps and cancels of a topic, a group or a group's partition. `prefix` is a prefix
+/// of any kind that names it.
+pub fn forget_under(batch: &mut Batch, prefix: &[u8]) -> Result<()> {
+    for kind in keys::steps::KINDS {
+        let own = [&kind.prefix()[..], Fields::of(prefix).rest()].concat();
+        // Older builds make no such change, so make it only if there are records.
+        let first = under(batch, &own).next().transpose()?;
+        if first.is_some() {
+            batch.delete_range(KeyRange::prefix(&own));
+        }
+    }
+    Ok(())
+}
+
+/// Removes the steps and cancels of a topic whose messages CLEAR TOPIC has removed.
+pub fn clear(batch: &mut Batch, topic: TopicId) -> Result<()> {
+    let cursors = keys::topics::topic_prefix(Kind::Cursor, topic);
+    let mut counting = Vec::new();
+    for pair in under(batch, &cursors) {
+        let (key, stored) = pair?;
+        let cursor: Cursor = record::decode(&key, &stored)?;
+        if cursor.with_steps > 0 {
+            counting.push((key, cursor));
+        }
+    }
+    for (key, mut cursor) in counting {
+        cursor.with_steps = 0;
+        record::store(batch, key, &cursor);
+    }
+    forget_under(batch, &cursors)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_a_head_are_frozen() {
+        let head = Head {
+            author: "u".to_owned(),
+            steps: Tally { count: 1, bytes: 2 },
+            signals: Tally::default(),
+            next_number: 4,
+            awaited: "s".to_owned(),
+        };
+        let frozen = b"\x0a\x01u\x12\x04\x08\x01\x10\x02\x1a\x00\x20\x04\x2a\x01s";
+        assert_eq!(head.encode_to_vec(), frozen);
+    }
+}

@@ -1,0 +1,150 @@
+//! The commands behind steps, waits, signals and cancels ([`crate::steps`]).
+
+use prost::Message;
+
+use crate::ids::{Offset, TopicId};
+
+/// A message that a lease holds.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct LeasedMessage {
+    /// The topic.
+    #[prost(uint32, tag = "1")]
+    pub topic_id: TopicId,
+    /// The group's name.
+    #[prost(string, tag = "2")]
+    pub group: String,
+    /// Id of the lease.
+    #[prost(string, tag = "3")]
+    pub lease_id: String,
+    /// The offset. It can be left out if the lease holds only one message.
+    #[prost(uint64, optional, tag = "4")]
+    pub offset: Option<Offset>,
+}
+
+/// Stores the result of a step. Refuses its Envelope unless the lease is live and the name is new.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct StoreStep {
+    /// The message that the step belongs to.
+    #[prost(message, required, tag = "1")]
+    pub message: LeasedMessage,
+    /// Name of the step.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// The result, as JSON.
+    #[prost(string, tag = "3")]
+    pub result: String,
+}
+
+/// Returns the result of a wait. If it has none yet, the lease lets the message go until it has.
+/// The first command with a name fixes the signal and the deadline.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Wait {
+    /// The message that waits.
+    #[prost(message, required, tag = "1")]
+    pub message: LeasedMessage,
+    /// The name under which the result is stored, like that of a step.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// Name of the signal that ends the wait. None for a sleep.
+    #[prost(string, optional, tag = "3")]
+    pub signal: Option<String>,
+    /// Longest duration of the wait, in ms. A sleep must have one.
+    #[prost(uint64, optional, tag = "4")]
+    pub timeout_ms: Option<u64>,
+}
+
+/// Sends a signal to the oldest unfinished message of a key, or cancels all messages of the key. It
+/// does so in each group that is ordered by key.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Notify {
+    /// The topic.
+    #[prost(uint32, tag = "1")]
+    pub topic_id: TopicId,
+    /// Number of partitions of the topic.
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+    /// The message key.
+    #[prost(string, tag = "3")]
+    pub key: String,
+    /// The user who owns the messages or has written them. None for all messages without an owner.
+    #[prost(string, optional, tag = "4")]
+    pub user: Option<String>,
+    /// The effective user of the statement.
+    #[prost(string, tag = "5")]
+    pub sender: String,
+    /// True if the command reaches only groups with `user_signals`.
+    #[prost(bool, tag = "6")]
+    pub needs_user_signals: bool,
+    /// The signal. None for a cancel.
+    #[prost(message, optional, tag = "7")]
+    pub signal: Option<Signal>,
+}
+
+/// The signal of a [`Notify`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Signal {
+    /// Name of the signal.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The value, as JSON.
+    #[prost(string, tag = "2")]
+    pub value: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{Command, CommandKind};
+
+    fn bytes(kind: CommandKind) -> Vec<u8> {
+        assert_eq!(kind.apply_version(), 12);
+        let command = Command::from(kind);
+        let bytes = command.encode_to_vec();
+        assert_eq!(Command::decode(&bytes[..]).unwrap(), command);
+        bytes
+    }
+
+    #[test]
+    fn the_bytes_of_the_commands_of_steps_are_frozen() {
+        let message = LeasedMessage {
+            topic_id: 1,
+            group: "g".to_owned(),
+            lease_id: "l".to_owned(),
+            offset: Some(0),
+        };
+        let step = StoreStep {
+            message: message.clone(),
+            name: "n".to_owned(),
+            result: "1".to_owned(),
+        };
+        assert_eq!(
+            bytes(CommandKind::StoreStep(step)),
+            b"\xda\x01\x12\x0a\x0a\x08\x01\x12\x01g\x1a\x01l\x20\x00\x12\x01n\x1a\x011"
+        );
+        let wait = Wait {
+            message,
+            name: "n".to_owned(),
+            signal: Some("s".to_owned()),
+            timeout_ms: Some(0),
+        };
+        assert_eq!(
+            bytes(CommandKind::Wait(wait)),
+            b"\xe2\x01\x14\x0a\x0a\x08\x01\x12\x01g\x1a\x01l\x20\x00\x12\x01n\x1a\x01s\x20\x00"
+        );
+        let notify = Notify {
+            topic_id: 1,
+            partitions: 2,
+            key: "k".to_owned(),
+            user: Some("u".to_owned()),
+            sender: "s".to_owned(),
+            needs_user_signals: true,
+            signal: Some(Signal {
+                name: "n".to_owned(),
+                value: "1".to_owned(),
+            }),
+        };
+        let frozen = b"\xea\x01\x17\x08\x01\x10\x02\x1a\x01k\x22\x01u\x2a\x01s\x30\x01\
+                       \x3a\x06\x0a\x01n\x12\x011";
+        assert_eq!(bytes(CommandKind::Notify(notify)), frozen);
+    }
+}

@@ -50,7 +50,7 @@ pub use options::{Answer, RequestOptions, Safety};
 pub use reqwest::Body;
 pub use rows::{ArrowParts, RowLines};
 pub use types::file::FileReference;
-pub use worker::{Failure, Job, JobWrite, TokenWriter, Worker, WorkerOptions};
+pub use worker::{Failure, Job, JobWrite, Signal, TokenWriter, WaitError, Worker, WorkerOptions};
 
 use std::sync::Arc;
 

@@ -255,7 +255,9 @@ impl Answer {
                 return;
             }
             // A writer that has outlived its handler may never be finished.
-            tracing::warn!(lease = self.lease.id, ?failure, "tokens were not written");
+            if !self.lease.may_wait.load(Ordering::Relaxed) {
+                tracing::warn!(lease = self.lease.id, ?failure, "tokens were not written");
+            }
             state.failure = Some(failure.clone());
             if !may_pass {
                 state.give_back(&self.numbers);

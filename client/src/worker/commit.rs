@@ -1,4 +1,4 @@
-//! Commits the writes of a job together with the acknowledgement of its message.
+//! Commits the writes of a job together with a step, or with the acknowledgement of its message.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -40,25 +40,27 @@ struct Statements<'a> {
     statements: &'a [SqlStatement],
 }
 
-/// Commits the writes and acknowledges the message. With `wants_next`, a commit that fits into one
-/// request also leases the next message, if one is ready.
+/// Commits the writes with `own`, which is an ACK or a STEP. With `wants_next`, a commit that fits
+/// into one request also leases the next message, if one is ready.
 pub async fn commit(
     lease: &Lease,
+    own: SqlStatement,
     mut writes: Vec<Write>,
     wants_next: bool,
 ) -> Result<Option<Lease>, Error> {
-    // A node takes an ACK only in the first 64 MiB of a transaction.
-    let ack = Write {
-        statement: lease.own("ACK"),
+    // A node takes such a statement only in the first 64 MiB of a transaction.
+    let own = Write {
+        statement: own,
         files: Vec::new(),
     };
-    writes.insert(0, ack);
+    writes.insert(0, own);
     let mut requests = requests(writes);
     if let [Request::Statements(statements)] = &mut requests[..] {
         // `next` needs it at the end.
         statements.rotate_left(1);
         return in_one_request(lease, std::mem::take(statements), wants_next).await;
     }
+    let _turn = lease.transaction_turn.lock().await;
     let (client, mut runs) = (&lease.group.client, 0);
     let run = || {
         runs += 1;
@@ -66,7 +68,9 @@ pub async fn commit(
         let client = client.single_attempts(runs <= client.urls().len());
         in_transaction(lease, client, &requests)
     };
-    lease.repeat(run).await.map(|()| None)
+    let committed = lease.repeat(run).await;
+    roll_back(lease).await;
+    committed.map(|()| None)
 }
 
 async fn in_one_request(

@@ -7,12 +7,14 @@ use api::sql::DataType;
 use api::topics::Op;
 use api::workers::{DeadLetter, SqlStatement};
 use api::{ResultSet, SqlRequest};
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::failure::Failure;
 use super::lease::{Lease, Writes, may_pass};
+use super::steps::{Signal, StepWrites, Steps, WaitError};
 use super::tokens::{Streams, TokenWriter};
 use super::write::{JobWrite, Write, Writer, qualified, statement};
 use crate::files::FileInMemory;
@@ -45,10 +47,15 @@ pub struct Job {
     pub dead_letter: Option<DeadLetter>,
     lease: Arc<Lease>,
     streams: Arc<Streams>,
+    steps: Arc<Steps>,
 }
 
 impl Job {
-    pub(super) async fn decode(lease: Arc<Lease>, streams: Arc<Streams>) -> Result<Job, Failure> {
+    pub(super) async fn decode(
+        lease: Arc<Lease>,
+        streams: Arc<Streams>,
+        steps: Arc<Steps>,
+    ) -> Result<Job, Failure> {
         let message = &lease.message;
         let mut row: Value = serde_json::from_str(message.payload.get())
             .map_err(|error| format!("the payload of the message cannot be read: {error}"))?;
@@ -73,6 +80,7 @@ impl Job {
             dead_letter: message.dead_letter.clone(),
             lease,
             streams,
+            steps,
         })
     }
 
@@ -81,8 +89,8 @@ impl Job {
         T::deserialize(&self.row)
     }
 
-    /// Adds a statement to the transaction that acknowledges the message. It runs as the message's
-    /// user.
+    /// Adds a statement to the transaction that acknowledges the message, or inside a
+    /// [step](Job::step) to that of the step. It runs as the message's user.
     ///
     /// # Panics
     /// If the handler has already returned `Ok`, because the message is then acknowledged without
@@ -113,8 +121,12 @@ impl Job {
         let Ok(files) = FileInMemory::all(write.files) else {
             return refused("a job cannot write a stream; read the file into memory first");
         };
+        let write = Write { statement, files };
         match &mut *lock(&self.lease.writes) {
-            Writes::Open(writes) => writes.push(Write { statement, files }),
+            Writes::Open(writes) => match StepWrites::current(&self.lease) {
+                Some(step) => lock(&step.writes).push(write),
+                None => writes.push(write),
+            },
             Writes::Taken => {
                 return refused("the handler has already returned; await the task that writes");
             }
@@ -134,8 +146,8 @@ impl Job {
         }
     }
 
-    /// Runs a query now, as the message's user. It does not see the job's writes. It must not
-    /// write, because it may be repeated.
+    /// Runs a query now, as the message's user. It sees the job's writes only if a step has
+    /// committed them. It must not write, because it may be repeated.
     pub async fn query(&self, sql: &str, params: Vec<Value>) -> Result<ResultSet, Error> {
         self.read(self.lease.as_user(sql, params)).await
     }
@@ -174,6 +186,87 @@ impl Job {
     pub fn stream(&self, into: &str, question: impl Into<Value>) -> TokenWriter {
         let lease = Arc::clone(&self.lease);
         self.streams.start(lease, into, question.into())
+    }
+
+    /// Runs `work`, and commits its result together with the writes that it has made. If an earlier
+    /// run of the handler has stored the step, `work` is not polled. The result is always read back
+    /// from JSON, and has at most 1 MiB there.
+    ///
+    /// A name that this run has used becomes `name#2`, `name#3` and so on, in the order in which
+    /// the steps are first polled. The writes of a task that `work` spawns are not part of the
+    /// step. If the step is dropped after `work` has ended, it can still commit.
+    ///
+    /// ```no_run
+    /// # async fn model() -> std::io::Result<String> { Ok(String::new()) }
+    /// async fn answer(job: client::Job) -> Result<(), client::Failure> {
+    ///     let plan = job.step("plan", async { Ok(model().await?) }).await?;
+    ///     if job.wait_for::<bool>("approval", None).await? {
+    ///         let refund = async {
+    ///             job.write("INSERT INTO shop.refunds (plan) VALUES ($1)", vec![plan.into()]);
+    ///             Ok(())
+    ///         };
+    ///         job.step("refund", refund).await?;
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// The failure of `work` or of its commit. Its writes are then discarded, and its name is free
+    /// again. A step also fails inside another step, and in a cancelled job unless it is stored.
+    pub async fn step<T: Serialize + DeserializeOwned>(
+        &self,
+        name: &str,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        self.steps.step(name, work).await
+    }
+
+    /// Returns the value of the next [signal](crate::Client::signal) of this name. The group needs
+    /// `ordered_by_key`, and the timeout can be at most 366 days.
+    ///
+    /// It first lets running steps finish. If the signal has not come yet, the worker then drops
+    /// the handler and discards its writes outside of steps. That costs no attempt. After the
+    /// signal or the timeout, the handler runs again from the top. A job thus has one wait at a
+    /// time.
+    pub async fn wait_for<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        timeout: Option<Duration>,
+    ) -> Result<T, WaitError> {
+        Ok(self.wait_for_signal::<T>(name, timeout).await?.value)
+    }
+
+    /// Like [`Job::wait_for`], but also returns the sender.
+    pub async fn wait_for_signal<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        timeout: Option<Duration>,
+    ) -> Result<Signal<T>, WaitError> {
+        self.steps.signal(name, timeout).await
+    }
+
+    /// Like [`Job::wait_for`], but waits only for the time to pass. It works in every group.
+    pub async fn sleep(&self, time: Duration) -> Result<(), WaitError> {
+        self.steps.sleep(time).await
+    }
+
+    /// Returns when the message is [cancelled](crate::Client::cancel). The handler then has up to
+    /// 10 s to return, which commits its writes. The message is not delivered again.
+    ///
+    /// It also returns when the handler has ended, so that the tasks which it has spawned can stop.
+    pub async fn cancelled(&self) {
+        let mut is_cancelled = self.lease.is_cancelled.subscribe();
+        tokio::select! {
+            // This cannot fail, because the sender is in the lease.
+            _ = is_cancelled.wait_for(|is_cancelled| *is_cancelled) => {}
+            () = self.steps.handler.closed() => {}
+        }
+    }
+
+    /// Returns true if [`Job::cancelled`] would return at once.
+    pub fn is_cancelled(&self) -> bool {
+        *self.lease.is_cancelled.borrow() || self.steps.handler.is_closed()
     }
 }
 

@@ -13,7 +13,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use types::ErrorCode;
 use types::limits::NACK_DELAY_MAX_MS;
@@ -79,6 +79,11 @@ impl Group {
         }
     }
 
+    /// Returns the topic and the group as statements name them.
+    pub fn target(&self) -> String {
+        format!("{} GROUP {}", qualified(&self.topic), literal(&self.name))
+    }
+
     /// Waits once for a message, for up to this number of seconds.
     pub async fn poll(self: &Arc<Group>, seconds: u64) -> Result<Option<Lease>, Error> {
         let body = ConsumeBody {
@@ -117,6 +122,9 @@ impl Group {
             message: delivery.messages.pop()?,
             writes: Mutex::new(Writes::Open(Vec::new())),
             transaction: Mutex::default(),
+            transaction_turn: tokio::sync::Mutex::new(()),
+            is_cancelled: watch::Sender::new(false),
+            may_wait: AtomicBool::new(false),
             token_rows: AtomicU32::new(0),
             extensions: AtomicU32::new(0),
             is_over: AtomicBool::new(false),
@@ -154,6 +162,12 @@ pub struct Lease {
     pub writes: Mutex<Writes>,
     /// The id of the open transaction in which the writes are being sent.
     pub transaction: Mutex<Option<String>>,
+    /// Concurrent commits take turns to have an open transaction.
+    pub transaction_turn: tokio::sync::Mutex<()>,
+    /// True if the worker knows that the message is cancelled.
+    pub is_cancelled: watch::Sender<bool>,
+    /// True if a WAIT may have ended the lease, which is no failure.
+    pub may_wait: AtomicBool,
     /// The next `n` in ordinary tables, whose key need not include the question.
     pub token_rows: AtomicU32,
     /// The number of successful extensions.
@@ -227,6 +241,12 @@ impl Lease {
         if error.code() == Some(ErrorCode::LeaseLost) {
             self.lost.notify_one();
         }
+    }
+
+    /// Ends the handler, and commits none of its writes.
+    pub fn lose(&self) {
+        self.discard_writes();
+        self.lost.notify_one();
     }
 
     /// Returns the condition that the lease still lasts.
@@ -311,9 +331,14 @@ impl Lease {
 
     /// Returns the statement with this verb about the lease.
     pub fn own(&self, verb: &str) -> SqlStatement {
-        let (topic, group) = (qualified(&self.group.topic), literal(&self.group.name));
-        let sql = format!("{verb} {topic} GROUP {group} LEASE $1");
-        statement(None, &sql, vec![self.id.as_str().into()])
+        self.own_with(verb, "", Vec::new())
+    }
+
+    /// Like [`Lease::own`], with the rest of the statement and its parameters from `$2`.
+    pub fn own_with(&self, verb: &str, rest: &str, mut params: Vec<Value>) -> SqlStatement {
+        let sql = format!("{verb} {} LEASE $1{rest}", self.group.target());
+        params.insert(0, self.id.as_str().into());
+        statement(None, &sql, params)
     }
 
     async fn post<T: DeserializeOwned>(

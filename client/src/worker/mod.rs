@@ -1,12 +1,16 @@
 //! A worker: runs a handler for each message of a consumer group.
 
 mod answer;
+mod cancels;
 mod commit;
 mod failure;
 mod job;
 mod lease;
 mod places;
+mod results;
 mod sender;
+mod signals;
+mod steps;
 mod tokens;
 mod write;
 
@@ -22,6 +26,7 @@ pub use self::failure::Failure;
 pub use self::job::Job;
 use self::lease::Group;
 use self::places::{Phase, Places};
+pub use self::steps::{Signal, WaitError};
 pub use self::tokens::TokenWriter;
 pub use self::write::JobWrite;
 use crate::{Client, Error};
@@ -113,7 +118,7 @@ impl Worker {
     }
 
     /// Calls `handler` for each message until none is ready and no handler runs. That includes the
-    /// messages which the handlers cause, but not delayed ones. It is meant for tests.
+    /// messages which the handlers cause, but not delayed or waiting ones. It is meant for tests.
     ///
     /// # Errors
     /// Those of [`Worker::run_until`].

@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
@@ -9,11 +10,13 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use types::ErrorCode;
 
+use super::cancels::Cancels;
 use super::commit::{commit, roll_back};
 use super::failure::{Failure, panicked};
 use super::job::Job;
 use super::lease::{Group, Lease, PAUSE, Writes, may_pass};
 use super::sender::TokenSender;
+use super::steps::Steps;
 use super::tokens::Streams;
 use crate::Error;
 use crate::lock::lock;
@@ -39,6 +42,7 @@ pub struct Places<H> {
     group: Arc<Group>,
     handler: H,
     sender: TokenSender,
+    cancels: Cancels,
     timeout_seconds: Option<u64>,
     until_idle: bool,
     polls: Semaphore,
@@ -68,6 +72,7 @@ where
         until_idle: bool,
     ) -> Arc<Places<H>> {
         Arc::new(Places {
+            cancels: Cancels::start(Arc::clone(&group)),
             group,
             handler,
             sender: TokenSender::start(),
@@ -134,10 +139,16 @@ where
             false => Err(GIVE_BACK),
             true => tokio::select! {
                 biased;
+                () = self.cancels.watch(lease) => {
+                    tracing::warn!(lease = lease.id, "a cancelled handler did not end in time");
+                    return None;
+                }
                 outcome = self.attempt(lease) => outcome,
                 () = self.out_of_time() => Err(GIVE_BACK),
                 () = &mut keep => {
-                    tracing::warn!(lease = lease.id, "lease lost; work cancelled");
+                    if !lease.may_wait.load(Ordering::Relaxed) {
+                        tracing::warn!(lease = lease.id, "lease lost; work cancelled");
+                    }
                     return None;
                 }
             },
@@ -155,10 +166,15 @@ where
     async fn attempt(self: &Arc<Self>, lease: &Arc<Lease>) -> Result<(), Failure> {
         // The handler may drop its job before it ends.
         let streams = Arc::new(Streams::new(self.sender.clone()));
-        let job = Job::decode(Arc::clone(lease), Arc::clone(&streams)).await?;
+        let steps = Arc::new(Steps::new(Arc::clone(lease)));
+        let runs = steps.handler.subscribe();
+        let job = Job::decode(Arc::clone(lease), Arc::clone(&streams), steps).await?;
         // A task turns a panic into an error, and cannot keep its place if it never ends.
         let (mut task, places) = (JoinSet::new(), Arc::clone(self));
-        task.spawn(async move { (places.handler)(job).await });
+        task.spawn(async move {
+            let _runs = runs;
+            (places.handler)(job).await
+        });
         let seconds = self.timeout_seconds.unwrap_or(u64::MAX);
         match timeout(Duration::from_secs(seconds), task.join_next()).await {
             Ok(Some(Ok(outcome))) => outcome,
@@ -171,6 +187,7 @@ where
 
     /// Commits or releases a message. Returns the next one if the commit has leased it.
     async fn finish(&self, lease: &Lease, outcome: Result<(), Failure>) -> Option<Lease> {
+        let is_expected = outcome.is_err() && *lease.is_cancelled.borrow();
         let failure = match outcome {
             Err(failure) => failure,
             Ok(()) => {
@@ -182,8 +199,9 @@ where
                     self.out_of_time().await;
                     sleep(LAST_COMMIT).await;
                 };
+                let ack = lease.own("ACK");
                 tokio::select! {
-                    committed = commit(lease, writes, self.is_working()) => match committed {
+                    committed = commit(lease, ack, writes, self.is_working()) => match committed {
                         Ok(next) => return next,
                         Err(error) => error.into(),
                     },
@@ -192,7 +210,7 @@ where
             }
         };
         lease.discard_writes();
-        if !matches!(failure, Failure::RetryLater(_)) {
+        if !is_expected && !matches!(failure, Failure::RetryLater(_)) {
             tracing::warn!(lease = lease.id, ?failure, "the work on a message failed");
         }
         let ((), released) = tokio::join!(roll_back(lease), lease.release(failure));

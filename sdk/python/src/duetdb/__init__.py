@@ -6,6 +6,7 @@
 from ._client import AsyncClient
 from ._errors import (
     AuthenticationError,
+    Cancelled,
     ConstraintViolation,
     Error,
     LeaseLost,
@@ -15,11 +16,13 @@ from ._errors import (
     RetryLater,
     Unavailable,
     UniqueViolation,
+    WaitTimeout,
     WriteConflict,
 )
 from ._job import AsyncJob
 from ._live import Change
 from ._sql import Result
+from ._steps import Signal
 from ._sync import Client, Job, Transaction, Worker
 from ._transaction import AsyncTransaction
 from ._values import File, Json, Row, Upload
@@ -31,6 +34,7 @@ __all__ = [
     "AsyncTransaction",
     "AsyncWorker",
     "AuthenticationError",
+    "Cancelled",
     "Change",
     "Client",
     "ConstraintViolation",
@@ -45,10 +49,12 @@ __all__ = [
     "Result",
     "RetryLater",
     "Row",
+    "Signal",
     "Transaction",
     "Unavailable",
     "UniqueViolation",
     "Upload",
+    "WaitTimeout",
     "Worker",
     "WriteConflict",
 ]

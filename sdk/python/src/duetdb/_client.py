@@ -5,11 +5,12 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mappi
 from ssl import SSLContext
 from typing import Self, TypedDict, Unpack
 
-from . import _live
+from . import _live, _notify
 from ._api import Api, new_key
 from ._credentials import Token
 from ._job import AsyncJob
 from ._live import Change, Query
+from ._notify import Key
 from ._options import check_options, check_values, or_default
 from ._sql import Params, Result, statement
 from ._transaction import AsyncTransaction
@@ -146,6 +147,23 @@ class AsyncClient:
         """Returns a URL, as for `<img>`, that downloads only this file for up to five minutes."""
         check_values(as_user=as_user)
         return await self._api.file_url(table, file, as_user)
+
+    async def signal(
+        self, topic: str, key: Key, name: str, value: object = None, *, user: str | None = None
+    ) -> int:
+        """Gives a JSON value to `job.wait_for(name)` of the key's oldest unfinished message.
+
+        Returns the number of messages that it has reached, at most one in each group. The role
+        `service` or a higher one names the `user` who owns or wrote the message.
+        """
+        return await _notify.signal(self._api, topic, key, name, value, user)
+
+    async def cancel(self, topic: str, key: Key, *, user: str | None = None) -> int:
+        """Ends the unfinished messages of a key, and returns their number. See `signal` for `user`.
+
+        A running handler sees `job.cancelled`, and has 10 s to commit what it has.
+        """
+        return await _notify.cancel(self._api, topic, key, user)
 
     def follow(
         self, table: str, *, after: str | None = None, **query: Unpack[Query]

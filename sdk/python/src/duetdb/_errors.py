@@ -1,4 +1,4 @@
-"""Errors of requests, and exceptions with which a handler returns its message."""
+"""Errors of requests and of jobs, and exceptions with which a handler returns its message."""
 
 from contextlib import suppress
 from typing import Any
@@ -71,6 +71,18 @@ class LeaseLost(Error):
 
 class Unavailable(Error):
     """No node has served the request in time. Check `maybe_applied`."""
+
+
+class WaitTimeout(TimeoutError):
+    """The signal that a job has waited for did not arrive in time."""
+
+
+class Cancelled(Exception):
+    """The job is cancelled, so it begins no further step or wait."""
+
+
+class Waiting(BaseException):
+    """Ends the handler of a job that waits. `except Exception` does not catch it."""
 
 
 class Reject(Exception):

@@ -1,7 +1,8 @@
 """What a handler gets: one message, and the means to answer it."""
 
+import inspect
 import re
-from collections.abc import AsyncIterable, Mapping
+from collections.abc import AsyncIterable, Callable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
@@ -10,7 +11,9 @@ from typing import Any, Literal
 from ._lease import Lease
 from ._options import check_values
 from ._sender import Sender
+from ._sources import read_async
 from ._sql import Params, Result, statement
+from ._steps import Signal, Steps
 from ._tokens import Numbers, Target, TokenWriter
 from ._values import File, Row, Upload, decode_row
 
@@ -76,6 +79,15 @@ class AsyncJob(Message):
         self._lease = lease
         self._sender = sender
         self._token_numbers: Numbers = {}
+        self._steps = Steps(lease)
+
+    @property
+    def cancelled(self) -> bool:
+        """True after a cancel, a lost lease, a timeout or the grace time. The handler should end.
+
+        After a cancel it has 10 s, in which its job works and a return commits its writes.
+        """
+        return self._lease.is_interrupted
 
     def write(
         self,
@@ -88,11 +100,42 @@ class AsyncJob(Message):
         """Adds a statement, with its values and files as they are now, to the job's commit.
 
         It runs as the one named, or as the message's user, or as the worker if there is none. To
-        write a SHARED table for a message that has a user, pass `as_user=False`.
+        write a SHARED table for a message that has a user, pass `as_user=False`. Inside a step, it
+        commits with that step.
         """
         self._lease.check()
         check_values(files=files)
-        self._lease.writes.add(statement(sql, params, self._user_for(as_user)), files or {})
+        self._steps.writes().add(statement(sql, params, self._user_for(as_user)), files or {})
+
+    async def step(self, name: str, function: Callable[[], object]) -> Any:
+        """Calls the function, and commits its result with its writes, unless an earlier run has.
+
+        Returns the result as it is read back from JSON. A name that repeats is numbered. A new step
+        of a cancelled job raises Cancelled. The function can be async.
+        """
+        with self._steps.running(name, function) as step:
+            if record := await self._steps.find(step.name):
+                return record["result"]
+            result = function()
+            if inspect.isawaitable(result):
+                result = await result
+            return await self._steps.store(step, result)
+
+    async def wait_for(self, name: str, timeout: float | None = None) -> Any:
+        """Returns the value of a signal, or raises WaitTimeout after `timeout` seconds.
+
+        If it has to wait, the handler ends, its writes outside of steps are discarded, and it later
+        runs again from the top.
+        """
+        return (await self.wait_for_signal(name, timeout)).value
+
+    async def wait_for_signal(self, name: str, timeout: float | None = None) -> Signal:
+        """Same as `wait_for`, but returns the signal with its sender."""
+        return await self._steps.signal(name, timeout)
+
+    async def sleep(self, seconds: float) -> None:
+        """Ends the handler as `wait_for` does. It runs again after this time, and then goes on."""
+        await self._steps.sleep(seconds)
 
     def _user_for(self, as_user: object) -> str | None:
         if isinstance(as_user, str):
@@ -108,8 +151,8 @@ class AsyncJob(Message):
     ) -> Result:
         """Runs a query now, as the message's user or the one named, such as `job.writer`.
 
-        It does not see the job's writes. With `as_user=False` it runs as the worker. None is an
-        error, so that a message without a writer does not get the worker's rights.
+        It sees only writes that a step has committed. With `as_user=False` it runs as the worker.
+        None is an error, so that a message without a writer does not get the worker's rights.
         """
         if _WRITE.match(sql):
             raise ValueError("use job.write, so that the write commits with the acknowledgement")
@@ -142,11 +185,10 @@ class AsyncJob(Message):
 
         Each row names the `question`, by default the column `id` of the message, and has the values
         of further `columns`. It is written as in `write`, so as the worker if the message has no
-        user.
+        user. After a cancel, it reads no further token, and returns the text so far.
         """
         with closing(self._writer(into, question, columns, as_user)) as writer:
-            async for token in tokens:
-                writer.add(token)
+            await read_async(tokens, writer)
             return await writer.finish()
 
     def _writer(

@@ -87,6 +87,19 @@ def dumps(value: object) -> str:
         raise ValueError("a JSON value is nested too deeply, or contains itself") from None
 
 
+def json_text(value: object, name: str) -> str:
+    """Same as `dumps`, but an error has the `name` of the value and says what to do."""
+    try:
+        return dumps(value)
+    except (TypeError, ValueError) as error:
+        reason = str(error).replace("a parameter", "a value")
+        kind = TypeError if isinstance(error, TypeError) else ValueError
+        raise kind(
+            f"{name} is not JSON: {reason}; convert it to dicts, lists, strings and numbers "
+            'first, for example a pydantic model with model_dump(mode="json")'
+        ) from None
+
+
 def _dump_without_limits(value: object) -> str:
     match value:
         case dict():

@@ -4,13 +4,14 @@ import asyncio
 import logging
 import time
 import uuid
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from functools import partial
 from itertools import count, islice
 from typing import Any, TypeVar
 
 from ._api import Api, new_key
-from ._errors import Error, LeaseLost, Reject, RetryLater, describe, is_transient
+from ._errors import Error, LeaseLost, Reject, RetryLater, Waiting, describe, is_transient
 from ._sql import Statement, literal, qualified, statement
 from ._transaction import AsyncTransaction
 from ._transport import Request, backoff
@@ -47,9 +48,24 @@ class Lease:
         # A node that hangs must not use up the lease, so leave time to try another one.
         self.timeout = min(max(seconds / 6, 1), 10)
         self._handler_requests: set[asyncio.Timeout] = set()
+        #: True once the worker knows that the message is cancelled.
+        self.is_cancelled = False
+        #: True once a WAIT has let the message go.
+        self.is_waiting = False
+        #: Done when the job waits, or when the grace time of its cancel is over.
+        self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._has_wait_in_flight = False
+        self._at_interrupt: set[Callable[[], None]] = set()
+
+    @property
+    def is_interrupted(self) -> bool:
+        """True if the handler should end, because its job is cancelled or closed."""
+        return self.is_cancelled or self.writes.is_closed
 
     def check(self) -> None:
-        """Raises LeaseLost if the handler can no longer use its job."""
+        """Raises Waiting or LeaseLost if the handler can no longer use its job."""
+        if self.is_waiting:
+            raise Waiting("the job waits, and its handler will be called again")
         self.writes.check()
 
     def end_handler(self, reason: str) -> None:
@@ -57,6 +73,41 @@ class Lease:
         self.writes.close(reason)
         while self._handler_requests:
             self._handler_requests.pop().reschedule(0)
+        self._interrupt()
+
+    def lose(self) -> None:
+        """Notes that the cluster has ended the lease."""
+        # Another request can notice the effect of a WAIT before the response to that arrives.
+        if self._has_wait_in_flight and not self.writes.is_closed:
+            self.is_waiting = True
+            self._end()
+        self.end_handler(LOST)
+
+    def cancel(self, remaining_seconds: float) -> None:
+        """Notes that the message is cancelled. The handler can use its job for the given time."""
+        if not self.is_cancelled:
+            self.is_cancelled = True
+            asyncio.get_running_loop().call_later(remaining_seconds, self._end)
+            self._interrupt()
+
+    @contextmanager
+    def at_interrupt(self, call: Callable[[], None]) -> Iterator[None]:
+        """Calls the function once, in the event loop, if the job is interrupted in the block."""
+        self._at_interrupt.add(call)
+        try:
+            yield
+        finally:
+            self._at_interrupt.discard(call)
+
+    def _interrupt(self) -> None:
+        # Other threads change the set, so iterate over a copy.
+        for call in self._at_interrupt.copy():
+            self._at_interrupt.discard(call)
+            call()
+
+    def _end(self) -> None:
+        if not self.ended.done():
+            self.ended.set_result(None)
 
     async def during_handler(self, send: Callable[[], Awaitable[T]]) -> T:
         """Sends a request of the handler until it ends, or the handler has to."""
@@ -87,10 +138,49 @@ class Lease:
         """Commits a statement that may be repeated, if the lease still lasts."""
         body = [self._own("FENCE"), write]
         request = self.api.request(body, {}, timeout=self.timeout, is_background=True)
+        await self._fenced(lambda: self.api.transport.send(request))
+
+    async def steps(self) -> dict[str, Row]:
+        """Returns the stored steps and waits of the message by their names."""
+        request = self.api.request(self._own("SHOW STEPS"), {}, is_background=True)
+        return {row["name"]: row for row in await self._fenced(lambda: self.api.result(request))}
+
+    async def commit_step(self, name: str, result: str, writes: Writes) -> None:
+        """Commits the writes of a step together with its result, which is JSON."""
+        step = self._own("STEP", " NAME $2 RESULT $3", name, result)
+        if request := self._commit_request(writes, step, {}):
+            await self._fenced(partial(self.api.transport.send, request))
+        else:
+            await self._fenced(lambda: self._commit_in_transaction(writes, step))
+
+    async def wait(self, name: str, options: Mapping[str, object]) -> Row:
+        """Returns the record of a wait that is over, or closes the job and raises Waiting."""
+        listed = ", ".join(f"{option} = ${at}" for at, option in enumerate(options, 3))
+        wait = self._own("WAIT", f" NAME $2 WITH ({listed})", name, *options.values())
+        request = self.api.request(wait, {}, is_background=True)
+        self._has_wait_in_flight = True
         try:
-            await self.during_handler(lambda: self.api.transport.send(request))
+            [record] = await self.during_handler(lambda: self.api.result(request))
+            if record["state"] == "waiting":
+                self.lose()
         except LeaseLost:
-            self.end_handler(LOST)
+            # An attempt whose response was lost may have let the message go.
+            self._has_wait_in_flight = request.is_in_doubt
+            self.lose()
+            self.check()
+            raise
+        finally:
+            self._has_wait_in_flight = False
+        self.check()
+        return record
+
+    async def _fenced(self, send: Callable[[], Awaitable[T]]) -> T:
+        """Sends a request of the handler that fails if the lease has ended."""
+        try:
+            return await self.during_handler(send)
+        except LeaseLost:
+            self.lose()
+            self.check()
             raise
 
     async def commit(self, wants_next: bool, abandon: Callable[[str], None]) -> "Lease | None":
@@ -99,14 +189,13 @@ class Lease:
         With `wants_next`, a commit of one request leases the next message, if one is ready.
         `abandon` gets the id of its claim if a lost response may have had that message.
         """
-        chunks = list(islice(self.writes.chunks([], [self._own("ACK")]), 2))
-        if len(chunks) > 1:
-            await self._outlast(self._commit_in_transaction)
-            return None
-        claim_id = uuid.uuid4().hex
+        ack, claim_id = self._own("ACK"), uuid.uuid4().hex
         claim = {"lease_seconds": self._seconds, "payload_format": "json"}
         fields = {"next": claim, "claim_id": claim_id} if wants_next else {}
-        request = self.api.request(chunks[0].statements, new_key(), fields, is_background=True)
+        request = self._commit_request(self.writes, ack, fields)
+        if request is None:
+            await self._outlast(lambda: self._commit_in_transaction(self.writes, ack))
+            return None
         try:
             delivery = (await self._outlast(lambda: self.api.transport.json(request))).get("next")
             if delivery and delivery["messages"]:
@@ -120,10 +209,19 @@ class Lease:
             if wants_next and request.is_in_doubt:
                 abandon(claim_id)
 
-    async def _commit_in_transaction(self) -> None:
+    def _commit_request(
+        self, writes: Writes, own: Statement, fields: Mapping[str, object]
+    ) -> Request | None:
+        """Returns the request that commits writes with an ACK or a STEP, if one is enough."""
+        chunks = list(islice(writes.chunks([], [own]), 2))
+        if len(chunks) > 1:
+            return None
+        return self.api.request(chunks[0].statements, new_key(), fields, is_background=True)
+
+    async def _commit_in_transaction(self, writes: Writes, own: Statement) -> None:
         async with AsyncTransaction(self.api, is_background=True) as transaction:
             # The server takes an ACK only in the first 64 MiB of a transaction.
-            for chunk in self.writes.chunks([self._own("ACK")], []):
+            for chunk in writes.chunks([own], []):
                 await transaction._write(*chunk)
 
     async def release(self, reason: BaseException) -> None:
@@ -200,9 +298,9 @@ class Lease:
         self._extended_at = max(self._extended_at, sent_at)
         return failures > 0
 
-    def _own(self, verb: str) -> Statement:
+    def _own(self, verb: str, rest: str = "", *params: object) -> Statement:
         topic, group = qualified(self.message["topic_id"]), literal(self._group)
-        return statement(f"{verb} {topic} GROUP {group} LEASE $1", [self.id])
+        return statement(f"{verb} {topic} GROUP {group} LEASE $1{rest}", [self.id, *params])
 
     def _request(self, route: str, fields: dict[str, Any], headers: dict[str, str]) -> Request:
         path, content = f"/v1/api/topics/{route}", {"json": self.fence() | fields}

@@ -13,15 +13,18 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import closing
-from typing import Self, TypeVar, Unpack
+from typing import Any, Self, TypeVar, Unpack
 
 from ._client import AsyncClient, ClientOptions, SqlOptions
 from ._handlers import HANDLER_RETURNED, check_handler, check_result
 from ._job import AsyncJob, Message
 from ._live import Change, Query
 from ._loop import background, in_thread, wait
+from ._notify import Key
 from ._signals import stop_at_signals
+from ._sources import read_blocking
 from ._sql import Params, Result
+from ._steps import Signal
 from ._transaction import AsyncTransaction
 from ._values import File, Row, Upload
 from ._worker import AsyncWorker, WorkerOptions
@@ -62,16 +65,20 @@ class Transaction:
 
 
 class Job(Message):
-    """A message that a handler is working on. Once it is cancelled, its methods raise LeaseLost."""
+    """A message that a handler is working on. Without its lease, its methods raise LeaseLost."""
 
     def __init__(self, job: AsyncJob) -> None:
         super().__init__(**vars(job._message))
         self._job = job
+        self._steps = job._steps
 
     @property
     def cancelled(self) -> bool:
-        """True after a lost lease, a timeout or the grace time. The handler should end."""
-        return self._job._lease.writes.is_closed
+        """True after a cancel, a lost lease, a timeout or the grace time. The handler should end.
+
+        After a cancel it has 10 s, in which its job works and a return commits its writes.
+        """
+        return self._job.cancelled
 
     def write(
         self,
@@ -84,15 +91,43 @@ class Job(Message):
         """Adds a statement, with its values and files as they are now, to the job's commit.
 
         It runs as the one named, or as the message's user, or as the worker if there is none. To
-        write a SHARED table for a message that has a user, pass `as_user=False`.
+        write a SHARED table for a message that has a user, pass `as_user=False`. Inside a step, it
+        commits with that step.
         """
         self._job.write(sql, params, as_user=as_user, files=files)
+
+    def step(self, name: str, function: Callable[[], object]) -> Any:
+        """Calls the function, and commits its result with its writes, unless an earlier run has.
+
+        Returns the result as it is read back from JSON. A name that repeats is numbered. A new step
+        of a cancelled job raises Cancelled.
+        """
+        with self._steps.running(name, function) as step:
+            if record := wait(self._steps.find(step.name)):
+                return record["result"]
+            return wait(self._steps.store(step, function()))
+
+    def wait_for(self, name: str, timeout: float | None = None) -> Any:
+        """Returns the value of a signal, or raises WaitTimeout after `timeout` seconds.
+
+        If it has to wait, the handler ends, its writes outside of steps are discarded, and it later
+        runs again from the top.
+        """
+        return self.wait_for_signal(name, timeout).value
+
+    def wait_for_signal(self, name: str, timeout: float | None = None) -> Signal:
+        """Same as `wait_for`, but returns the signal with its sender."""
+        return wait(self._steps.signal(name, timeout))
+
+    def sleep(self, seconds: float) -> None:
+        """Ends the handler as `wait_for` does. It runs again after this time, and then goes on."""
+        wait(self._steps.sleep(seconds))
 
     def query(self, sql: str, params: Params = (), *, as_user: bool | str | None = True) -> Result:
         """Runs a query now, as the message's user or the one named, such as `job.writer`.
 
-        It does not see the job's writes. With `as_user=False` it runs as the worker. None is an
-        error, so that a message without a writer does not get the worker's rights.
+        It sees only writes that a step has committed. With `as_user=False` it runs as the worker.
+        None is an error, so that a message without a writer does not get the worker's rights.
         """
         return wait(self._job.query(sql, params, as_user=as_user))
 
@@ -113,11 +148,10 @@ class Job(Message):
 
         Each row names the `question`, by default the column `id` of the message, and has the values
         of further `columns`. It is written as in `write`, so as the worker if the message has no
-        user.
+        user. After a cancel, it returns the text so far when the next token arrives.
         """
         with closing(self._job._writer(into, question, columns, as_user)) as writer:
-            for token in tokens:
-                writer.add(token)
+            read_blocking(tokens, writer)
             return wait(writer.finish())
 
 
@@ -213,6 +247,23 @@ class Client:
         """Returns a URL, as for `<img>`, that downloads only this file for up to five minutes."""
         return wait(self._client.file_url(table, file, as_user=as_user))
 
+    def signal(
+        self, topic: str, key: Key, name: str, value: object = None, *, user: str | None = None
+    ) -> int:
+        """Gives a JSON value to `job.wait_for(name)` of the key's oldest unfinished message.
+
+        Returns the number of messages that it has reached, at most one in each group. The role
+        `service` or a higher one names the `user` who owns or wrote the message.
+        """
+        return wait(self._client.signal(topic, key, name, value, user=user))
+
+    def cancel(self, topic: str, key: Key, *, user: str | None = None) -> int:
+        """Ends the unfinished messages of a key, and returns their number. See `signal` for `user`.
+
+        A running handler sees `job.cancelled`, and has 10 s to commit what it has.
+        """
+        return wait(self._client.cancel(topic, key, user=user))
+
     def follow(
         self, table: str, *, after: str | None = None, **query: Unpack[Query]
     ) -> Generator[Change, None, None]:
@@ -233,6 +284,7 @@ class Client:
         """Returns a worker that calls `handler` for each message, each time in a new thread."""
 
         def call(job: AsyncJob) -> None:
+            job._steps.begin_handler()
             try:
                 result: object = handler(Job(job))  # type: ignore[func-returns-value]
             finally:

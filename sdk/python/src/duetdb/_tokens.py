@@ -5,9 +5,9 @@ import time
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
-from ._errors import Error, LeaseLost, is_transient
+from ._errors import Error, LeaseLost, Waiting, is_transient
 from ._json import dumps, join_surrogates, utf8
-from ._lease import LOST, Lease
+from ._lease import Lease
 from ._sql import identifier, qualified, statement
 from ._values import encode
 
@@ -82,7 +82,7 @@ class TokenWriter:
         self._rewinds = 0
         self._has_ended = False
         self._is_over = asyncio.Event()
-        self._error: Exception | None = None
+        self._error: Exception | Waiting | None = None
         self._next_commit_at = 0.0
         # Commits rows, or repeats a write. The sender leaves the writer alone meanwhile, unless
         # the task waits for the outcome of a write.
@@ -207,7 +207,7 @@ class TokenWriter:
         async def run() -> None:
             try:
                 await work()
-            except Exception as error:
+            except (Exception, Waiting) as error:
                 self._fail(error)
             finally:
                 self._task = self._outcome = None
@@ -215,11 +215,11 @@ class TokenWriter:
 
         self._task = asyncio.create_task(run())
 
-    def _fail(self, error: Exception) -> None:
+    def _fail(self, error: Exception | Waiting) -> None:
         self._error = error
         self._is_over.set()
         if isinstance(error, LeaseLost):
-            self.lease.end_handler(LOST)
+            self.lease.lose()
         # The handler may go on with another stream, which takes the numbers of the refused rows.
         refused = self._rows[self._accepted :]
         is_certain = isinstance(error, Error) and not error.maybe_applied

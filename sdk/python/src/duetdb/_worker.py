@@ -9,6 +9,7 @@ from contextlib import closing, suppress
 from typing import Any, TypedDict, TypeVar, Unpack
 
 from ._api import Api
+from ._cancels import Cancels
 from ._errors import LeaseLost, RetryLater, describe, is_transient
 from ._handlers import HANDLER_RETURNED, check_handler, check_result
 from ._job import AsyncJob, decode
@@ -100,14 +101,16 @@ class AsyncWorker:
 
         names = (self._topic, self._group)
         polls = Polls(self._api, *names, self._lease_seconds, until_idle=until_idle)
+        cancels = Cancels(self._api, *names)
         with stop_at_signals(stop, signals), closing(Sender(self._api.transport)) as sender:
             out_of_time = self._start(self._out_of_time.wait())
             places = [
-                self._start(self._work(polls, sender, out_of_time))
+                self._start(self._work(polls, cancels, sender, out_of_time))
                 for _ in range(self._concurrency)
             ]
             working = self._start(asyncio.wait(places))
-            tasks: list[asyncio.Task[Any]] = [out_of_time, self._start(self._end_grace()), *places]
+            watching = self._start(cancels.run())
+            tasks = [out_of_time, self._start(self._end_grace()), watching, *places]
             try:
                 await asyncio.wait([working, out_of_time], return_when=asyncio.FIRST_COMPLETED)
                 await asyncio.wait([working], timeout=_LAST_SECONDS)
@@ -117,8 +120,8 @@ class AsyncWorker:
                 for task in tasks:
                     task.cancel()
                 # Cancelled polls and commits note their claims, and transactions roll back.
-                await asyncio.wait([working], timeout=_LAST_SECONDS / 3)
-                for task in places:
+                await asyncio.wait([working, watching], timeout=_LAST_SECONDS / 3)
+                for task in tasks:
                     task.cancel()
             giving_back = self._start(polls.give_back())
             try:
@@ -139,13 +142,15 @@ class AsyncWorker:
         await asyncio.sleep(self._grace_seconds)
         self._out_of_time.set()
 
-    async def _work(self, polls: Polls, sender: Sender, out_of_time: asyncio.Task[Any]) -> None:
+    async def _work(
+        self, polls: Polls, cancels: Cancels, sender: Sender, out_of_time: asyncio.Task[Any]
+    ) -> None:
         """Handles one message after the other."""
         try:
             while not self._stopping.is_set() and not polls.is_idle:
                 lease = await self._poll(polls)
                 while lease:
-                    following = await self._process(lease, polls, sender, out_of_time)
+                    following = await self._process(lease, polls, cancels, sender, out_of_time)
                     polls.replace(lease, following)
                     lease = following
         except Exception as error:
@@ -169,7 +174,12 @@ class AsyncWorker:
             failures += 1
 
     async def _process(
-        self, lease: Lease, polls: Polls, sender: Sender, out_of_time: asyncio.Task[Any]
+        self,
+        lease: Lease,
+        polls: Polls,
+        cancels: Cancels,
+        sender: Sender,
+        out_of_time: asyncio.Task[Any],
     ) -> Lease | None:
         """Runs the handler while the lease lasts, and commits or releases the message.
 
@@ -185,13 +195,19 @@ class AsyncWorker:
         reason = LOST
         try:
             try:
-                await asyncio.wait([*ends, keeping], return_when=asyncio.FIRST_COMPLETED)
+                with cancels.watch(lease):
+                    events = [*ends, keeping, lease.ended]
+                    await asyncio.wait(events, return_when=asyncio.FIRST_COMPLETED)
                 if overdue.done():
                     reason = f"the handler did not end within {self._timeout_seconds} s"
+                elif keeping.done():
+                    lease.lose()
             finally:
                 lease.end_handler(reason)
                 is_cancelled = handling.cancel()
-            if overdue.done():
+            if lease.is_waiting:
+                await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            elif overdue.done():
                 await self._fail(lease, TimeoutError(f"{reason} (timeout_seconds)"))
             elif not is_cancelled:
                 return await self._finish(lease, handling, polls)
@@ -213,6 +229,7 @@ class AsyncWorker:
         timer = None
         try:
             job = AsyncJob(await decode(lease), lease, sender)
+            job._steps.begin_handler()
             if self._timeout_seconds < math.inf:
                 loop = asyncio.get_running_loop()
                 timer = loop.call_later(self._timeout_seconds, overdue.set_result, None)
@@ -232,6 +249,10 @@ class AsyncWorker:
         self, lease: Lease, handling: asyncio.Task[BaseException | None], polls: Polls
     ) -> Lease | None:
         failure = asyncio.CancelledError() if handling.cancelled() else handling.result()
+        if failure is not None and lease.is_cancelled:
+            # The cluster removes a cancelled message that is returned.
+            await self._release(lease, RetryLater(0))
+            return None
         if failure is None:
             try:
                 return await lease.commit(not self._stopping.is_set(), polls.abandon)

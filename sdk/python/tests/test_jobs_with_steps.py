@@ -1,0 +1,195 @@
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
+from decimal import Decimal
+from functools import partial
+from uuid import UUID
+
+import httpx
+import pytest
+
+import duetdb
+from duetdb import AsyncClient, Upload
+from harness import ASK, REPLY, WAIT, answers, group, until
+
+
+def work(db, handler):
+    db.worker("questions", "agent", handler).run_until_idle()
+
+
+def work_async(ns, handler, intercept=None):
+    """Runs a worker until it is idle. `intercept(body, send)` replaces each request."""
+
+    async def main():
+        async with AsyncClient(namespace=ns) as db, asyncio.timeout(WAIT):
+            if intercept:
+                pool = db._api.transport._pool
+                send = pool.send
+                pool.send = lambda request: intercept(request.read(), partial(send, request))
+            await db.worker("questions", "agent", handler).run_until_idle()
+
+    asyncio.run(main())
+
+
+def reports(caplog):
+    return [record.getMessage() for record in caplog.records if record.name == "duetdb"]
+
+
+def test_a_refund_waits_for_its_approval(root, alice):
+    plans = []
+
+    def answer(job):
+        job.step("plan", lambda: plans.append(job.row["body"]))
+        if job.wait_for("approval", timeout=86400):
+            job.step("refund", lambda: job.write(REPLY, [job.key]))
+
+    keys = [7, UUID(int=2**127), Decimal("1.50"), 2.0, "refused", "cancelled"]
+    texts = ["7", "80000000-0000-0000-0000-000000000000", "1.50", "2", "refused", "cancelled"]
+    alice.batch((ASK, [text]) for text in texts)
+    work(root, answer)
+    for key in keys[:-1]:
+        assert root.signal("questions", key, "approval", key != "refused", user="alice") == 1
+    assert root.cancel("questions", "cancelled", user="alice") == 1
+    work(root, answer)
+    assert (answers(alice), sorted(plans)) == (sorted(texts[:4]), sorted(texts))
+    with pytest.raises(TypeError, match="key"):
+        root.cancel("questions", None)
+    with pytest.raises(ValueError, match="user"):
+        root.cancel("questions", "a", user="")
+
+
+def test_a_failed_step_frees_its_name_and_discards_its_writes(root, alice):
+    def answer(job):
+        def write_and(then):
+            job.write(REPLY, ["discarded"])
+            return then()
+
+        for error, text, then in [
+            (ZeroDivisionError, "zero", lambda: 1 / 0),
+            (TypeError, "'a' is not JSON.*model_dump", object),
+            (ValueError, "'a' is not JSON", lambda: float("nan")),
+            (RuntimeError, "inside a step", lambda: job.step("inner", list)),
+            (RuntimeError, "inside a step", lambda: job.sleep(1)),
+            (duetdb.NotFound, "missing", lambda: job.write("INSERT INTO missing VALUES (1)")),
+        ]:
+            with pytest.raises(error, match=text):
+                job.step("a", partial(write_and, then))
+        job.step("a", lambda: job.write(REPLY, ["kept"]))
+        job.write(REPLY, [",".join(job._job._steps._names)])
+
+    alice.sql(ASK, ["a"])
+    work(root, answer)
+    assert answers(alice) == ["a", "kept"]
+
+
+def test_a_write_in_another_thread_does_not_miss_its_step(root, alice):
+    def answer(job):
+        def step():
+            with pytest.raises(RuntimeError, match="copy_context"):
+                threads.submit(job.write, REPLY, ["unknown"]).result()
+            threads.submit(copy_context().run, job.write, REPLY, ["step"]).result()
+
+        with ThreadPoolExecutor(1) as threads:
+            job.step("a", step)
+            threads.submit(job.write, REPLY, ["discarded"]).result()
+        job.sleep(3600)
+
+    alice.sql(ASK, ["a"])
+    work(root, answer)
+    assert answers(alice) == ["step"]
+
+
+def test_concurrent_steps_keep_their_writes_and_finish_before_a_wait(alice, ns):
+    async def answer(job):
+        both = asyncio.Barrier(2)
+
+        async def write(text):
+            await both.wait()
+            job.write(REPLY, [text])
+            await both.wait()
+            if text == "fails":
+                raise ValueError
+
+        await job.step("first", list)
+        steps = [job.step(text, partial(write, text)) for text in ["fails", "commits"]]
+        await asyncio.gather(job.sleep(3600), *steps, return_exceptions=True)
+
+    alice.sql(ASK, ["a"])
+    work_async(ns, answer)
+    assert answers(alice) == ["commits"]
+
+
+def test_a_step_writes_files(root, alice):
+    sql = """INSERT INTO messages (chat_id, author, body, attachment)
+             VALUES ('', 'agent', 'file', FILE('f'))"""
+
+    def answer(job):
+        job.step("a", lambda: job.write(sql, files={"f": Upload(b"made")}))
+        job.sleep(3600)
+
+    alice.sql(ASK, ["a"])
+    work(root, answer)
+    [row] = alice.sql("SELECT attachment FROM messages WHERE author = 'agent'")
+    assert alice.download("messages", row["attachment"]) == b"made"
+
+
+def test_lost_responses_repeat_no_step_and_fail_no_wait(root, alice, ns, caplog):
+    lost, results = [], []
+
+    async def loses_responses(body, send):
+        response = await send()
+        if b'"STEP ' in body:
+            raise duetdb.Error("the outcome is unknown")
+        if b'"WAIT ' in body and not lost:
+            lost.append(body)
+            raise httpx.ReadError("the connection broke")
+        return response
+
+    async def answer(job):
+        results.append(await job.step("a", lambda: job.write(REPLY, ["once"]) or "stored"))
+        await job.sleep(3600)
+
+    alice.sql(ASK, ["a"])
+    work_async(ns, answer, loses_responses)
+    assert (results, answers(alice), len(lost)) == (["stored"], ["once"], 1)
+    assert (group(root, ns)["in_flight"], reports(caplog)) == (0, [])
+
+
+def test_a_cancelled_handler_that_raises_ends_its_message_silently(root, alice, ns, caplog):
+    seen = []
+
+    def answer(job):
+        if not seen:
+            seen.append(job.step("stored", lambda: "kept"))
+            raise duetdb.RetryLater(0)
+        root.cancel("questions", "a", user="alice")
+        until(lambda: job.cancelled)
+        seen.extend([job.step("stored", lambda: "again"), job.stream(["unread"], "tokens")])
+        job.write(REPLY, ["discarded"])
+        job.sleep(3600)
+
+    alice.sql(ASK, ["a"])
+    until(lambda: work(root, answer) or group(root, ns)["lag"] == 0)
+    assert (seen, answers(alice), reports(caplog)) == (["kept", "kept", ""], [], [])
+    assert group(root, ns)["dead_lettered"] == 0
+
+
+def test_a_node_that_knows_no_cancels_is_asked_once(alice, ns, caplog):
+    polls, refused = [], threading.Event()
+
+    async def refuses(body, send):
+        if b"SHOW CANCELLED" not in body:
+            return await send()
+        polls.append(body)
+        refused.set()
+        raise duetdb.Error("syntax error")
+
+    async def answer(job):
+        assert await asyncio.to_thread(refused.wait, WAIT)
+        await job.query("SELECT pg_sleep(0.3)")
+        job.write(REPLY, ["done"])
+
+    alice.sql(ASK, ["a"])
+    work_async(ns, answer, refuses)
+    assert (answers(alice), len(polls), reports(caplog)) == (["done"], 1, [])

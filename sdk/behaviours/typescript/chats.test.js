@@ -56,12 +56,16 @@ async function exampleWorker(t, ns, model) {
   const server = createServer(async (request, response) => {
     const content = await model((await json(request)).messages.map((turn) => turn.content));
     if (!content) return response.writeHead(400).end();
+    response.setHeader("Content-Type", "text/event-stream");
     const choices = [{ delta: { content }, finish_reason: "stop" }];
     response.end(`data: ${JSON.stringify({ choices })}\n\n`);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const entryPoints = [path("examples/chat/src/worker.ts")];
-  const options = { bundle: true, format: "esm", platform: "node", write: false };
+  // The package `ai` depends on CommonJS modules.
+  const js =
+    'import * as nodeModule from "node:module"; const require = nodeModule.createRequire(import.meta.url);';
+  const options = { bundle: true, format: "esm", platform: "node", write: false, banner: { js } };
   const [{ text }] = (await build({ ...options, entryPoints })).outputFiles;
   const program = join(temporaryDirectory(t), "worker.mjs");
   writeFileSync(program, text.replace(/\bchat\.(?=messages|tokens|questions|dead)/g, `${ns}.`));
@@ -132,7 +136,7 @@ async function assertConstantCost(app, action) {
   const small = await cost();
   await addHistory(app, 30, 300);
   const large = await cost();
-  // The worker's polls for the stop button vary with its speed.
+  // The reads of subscriptions vary with the speed of the worker.
   assert(small > 0 && large < small + 200, `${small} keys have become ${large}`);
 }
 
@@ -157,12 +161,13 @@ test("a_question_reads_no_history", async (t) => {
     assert.deepEqual([chat.status, ...texts(chat).slice(4)], ["ready", "wait", ""]);
   });
 
-  // A table of an earlier release has fewer indexes.
+  // A table of an earlier release has fewer indexes and columns.
   const old = await setUp(0, { policies: true });
   const sql = "SELECT indexname FROM pg_indexes WHERE schemaname = $1 AND indexdef LIKE $2";
   const { rows } = await old.root.sql(sql, [old.ns, "%reply_to%"]);
   assert.equal(rows.length, 2);
   for (const { indexname } of rows) await old.root.sql(`DROP INDEX ${old.ns}.${indexname}`);
+  await old.root.sql("ALTER TABLE messages DROP COLUMN ui_message");
   answerWith(t, old.root, () => ["yes"]);
   await assertConstantCost(old, async () => {
     const chat = new Chat({ id: "c", transport: new DuetChatTransport(old.alice, TABLES) });

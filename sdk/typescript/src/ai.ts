@@ -1,16 +1,21 @@
-// A transport for `useChat` of the AI SDK. docs/sdk.md has the tables that it expects.
+// A transport for `useChat` of the AI SDK. docs/ai-sdk.md has the tables that it expects.
 
 import type { ChatTransport, UIMessage, UIMessageChunk } from "ai";
 
 import type { TokenRow } from "./answers.js";
-import { answerId, completeAnswers, fileOf, message } from "./chat/messages.js";
-import { writeAnswer } from "./chat/stream.js";
-import { ChatTable } from "./chat/table.js";
+import { completeAnswers, questionOf, toMessage, toQuestion } from "./chat/messages.js";
+import { writeAnswer, type AnswerSource } from "./chat/stream.js";
+import { ChatTable, isFinal, type Tables } from "./chat/table.js";
 import { requireSupportedAi } from "./chat/version.js";
 import { ChatWatch, QuestionDeleted } from "./chat/watch.js";
 import type { Client } from "./client.js";
 import { checked, NUMBER } from "./options.js";
+import { approvals, type Approval } from "./parts.js";
 import { abortable } from "./waiting.js";
+
+export { waitForApprovals } from "./chat/approvals.js";
+export { toMessage } from "./chat/messages.js";
+export type { MessageRow, Tables } from "./chat/table.js";
 
 type Transport = ChatTransport<UIMessage>;
 type Chunks = ReadableStream<UIMessageChunk>;
@@ -20,6 +25,17 @@ interface Unfinished {
   question: string;
   /** The messages of that chat. */
   messages: UIMessage[];
+  /** The responses to requests for approval that it has sent. */
+  responses?: Approval[];
+}
+
+/** How the stream of an answer begins. */
+interface Start {
+  signal?: AbortSignal;
+  /** A watch that is older than the question. */
+  opened?: ChatWatch;
+  /** The message that `useChat` continues. */
+  shown?: UIMessage;
 }
 
 /** The server looks up at most this many values in an index. */
@@ -34,6 +50,10 @@ export class DuetChatTransport implements Transport {
   readonly #rowIds = new Map<string, string>();
   /** By the id of the chat. The answer may have been stored since. */
   readonly #unfinished = new Map<string, Unfinished>();
+  /** The questions whose streams have not ended with a final answer. */
+  readonly #partial = new Set<string>();
+  /** The calls of `stop` that have not returned. */
+  readonly #stops = new Set<Promise<void>>();
 
   /**
    * An answer fails after `timeoutSeconds` without a new token. That ends the chat of a question
@@ -41,7 +61,7 @@ export class DuetChatTransport implements Transport {
    */
   constructor(
     private readonly client: Client,
-    private readonly tables: { messages: string; tokens: string },
+    private readonly tables: Tables,
     options: { timeoutSeconds?: number } = {},
   ) {
     checked(options, { timeoutSeconds: NUMBER });
@@ -66,11 +86,10 @@ export class DuetChatTransport implements Transport {
     const [questions, answers] = await this.#table(chatId).exchanges(last);
     const messages = questions.flatMap((question) => {
       const answer = answers.get(question.id);
-      const asked = message(question.id, "user", question);
-      return answer ? [asked, message(answerId(question.id), "assistant", answer)] : [asked];
+      return answer ? [toMessage(question), toMessage(answer, question)] : [toMessage(question)];
     });
     const question = questions.at(-1)?.id;
-    if (question !== undefined && !answers.has(question)) {
+    if (question !== undefined && !isFinal(answers.get(question))) {
       this.#unfinished.set(chatId, { question, messages });
     } else if (this.#unfinished.get(chatId)?.question !== question) {
       this.#unfinished.delete(chatId);
@@ -79,27 +98,30 @@ export class DuetChatTransport implements Transport {
   }
 
   async sendMessages(options: Parameters<Transport["sendMessages"]>[0]): Promise<Chunks> {
-    const { chatId, messages, abortSignal, trigger } = options;
-    const asked = messages.at(-1);
-    if (asked?.role !== "user") throw new TypeError("the last message must be the user's");
+    const { chatId, messages, abortSignal, trigger, messageId } = options;
+    const asked = messages.find(({ id }) => id === messageId) ?? messages.at(-1);
     await requireSupportedAi();
-    const body = asked.parts.map((part) => (part.type === "text" ? part.text : "")).join("");
+    // A stop that the user has asked for earlier must not reach this question.
+    await Promise.allSettled(this.#stops);
+    if (asked?.role !== "user") return this.#respond(chatId, messages, asked, abortSignal);
     const table = this.#table(chatId);
     // The watch begins before the question exists, so nothing has to search for its answer.
     const watch = new ChatWatch(table);
     try {
       // If the message is stored already, the user has edited it or wants another answer.
       const earlier = await table.find(this.#rowIds.get(asked.id) ?? asked.id);
-      const stored = earlier?.attachment ?? null;
-      const isUnchanged = earlier && trigger === "regenerate-message";
-      const file = isUnchanged ? stored : await fileOf(asked, stored);
+      const isUnchanged = earlier !== undefined && trigger === "regenerate-message";
+      const form = { hasMessages: table.hasMessages, isUnchanged };
+      const content = await toQuestion(asked, earlier?.attachment ?? null, form);
+      // The job of a replaced question would hold up the new one, above all if it waits.
+      if (earlier && (await table.cancel())) await table.markStopped();
       // A chat that disconnects now has still asked.
       await abortable(watch.ready, abortSignal).catch((error: unknown) => {
         if (!abortSignal?.aborted) throw error;
       });
-      const question = await table.ask(body, file, earlier);
+      const question = await table.ask(content, earlier);
       this.#rowIds.set(asked.id, question);
-      return this.#answer(chatId, { question, messages }, watch, abortSignal);
+      return this.#answer(chatId, { question, messages }, { opened: watch, signal: abortSignal });
     } catch (error) {
       watch.close();
       throw error;
@@ -109,37 +131,66 @@ export class DuetChatTransport implements Transport {
   async reconnectToStream(
     options: Parameters<Transport["reconnectToStream"]>[0],
   ): Promise<Chunks | null> {
-    const { chatId, abortSignal } = options;
+    const { chatId, abortSignal: signal } = options;
     await requireSupportedAi();
     const unfinished = this.#unfinished.get(chatId);
-    if (unfinished) return this.#answer(chatId, { ...unfinished }, undefined, abortSignal);
+    if (unfinished) return this.#answer(chatId, { ...unfinished }, { signal });
     const table = this.#table(chatId);
     const [last] = await table.lastQuestions(1);
-    if (!last || (await table.answers([last.id], 1)).size > 0) return null;
-    return this.#answer(chatId, { question: last.id, messages: [] }, undefined, abortSignal);
+    if (!last || isFinal((await table.answers([last.id], 1)).get(last.id))) return null;
+    return this.#answer(chatId, { question: last.id, messages: [] }, { signal });
   }
 
-  /** Asks the worker to stop. The `stop` of `useChat` only disconnects, as a reload does. */
+  /**
+   * Cancels the questions of a chat that have no final answer, and sets their column `stopped`. The
+   * `stop` of `useChat` only disconnects, as a reload does.
+   */
   async stop(chatId: string): Promise<void> {
-    await this.#table(chatId).stop();
+    const stopping = this.#table(chatId).stop();
+    this.#stops.add(stopping);
+    await stopping.finally(() => this.#stops.delete(stopping));
+  }
+
+  /** Sends the responses to the approvals of an answer, and streams its continuation. */
+  async #respond(
+    chatId: string,
+    messages: UIMessage[],
+    shown: UIMessage | undefined,
+    signal?: AbortSignal,
+  ): Promise<Chunks> {
+    const question = shown && questionOf(shown.id);
+    const responses = approvals(shown, "approval-responded");
+    if (question === undefined || responses.length === 0) {
+      throw new TypeError(
+        "the last message must be the user's, or respond to a request for approval; " +
+          "tools must run in the worker",
+      );
+    }
+    const table = this.#table(chatId);
+    // Without a job, nothing would ever continue the answer.
+    if (!(await table.respond(responses))) await table.markStopped();
+    return this.#answer(chatId, { question, messages, responses }, { shown, signal });
   }
 
   #table(chatId: string): ChatTable {
-    return new ChatTable(this.client, this.tables.messages, chatId);
+    return new ChatTable(this.client, this.tables, chatId);
   }
 
-  /** Streams an answer from its start. `opened` is a watch that is older than the question. */
-  #answer(chatId: string, own: Unfinished, opened?: ChatWatch, signal?: AbortSignal): Chunks {
-    const { question, messages } = own;
+  /** Streams an answer from its start, or from the end of `shown`. */
+  #answer(chatId: string, own: Unfinished, { opened, shown, signal }: Start): Chunks {
+    const { question, messages, responses = [] } = own;
     const table = this.#table(chatId);
     const watch = opened ?? new ChatWatch(table);
-    const source = {
+    const source: AnswerSource = {
       question,
-      answer: watch.answer(question, opened !== undefined),
+      responses,
+      shown,
+      follow: (report) => watch.follow(question, opened !== undefined, report),
       tokens: this.client.live<TokenRow>(this.tables.tokens, { where: { question } }),
       timeoutSeconds: this.#timeoutSeconds,
       // A failure here must not cost this answer, and the next question tries again.
-      prepare: () => completeAnswers(messages, table, this.#rowIds).catch(() => undefined),
+      prepare: () =>
+        completeAnswers(messages, table, this.#rowIds, this.#partial).catch(() => undefined),
     };
     const ended = new AbortController();
     // The chat can also disconnect after the last chunk was written, and before it has read that.
@@ -147,19 +198,22 @@ export class DuetChatTransport implements Transport {
       if (ended.signal.aborted) return;
       const latest = this.#unfinished.get(chatId)?.question ?? question;
       if (latest === question) this.#unfinished.set(chatId, { ...own });
+      this.#partial.add(question);
       ended.abort(signal?.reason);
     };
-    const finish = (): void => {
+    const finish = (isWhole: boolean): void => {
+      if (isWhole && !ended.signal.aborted) this.#partial.delete(question);
       if (this.#unfinished.get(chatId) === own) this.#unfinished.delete(chatId);
     };
     this.#unfinished.set(chatId, own);
+    this.#partial.add(question);
     signal?.addEventListener("abort", disconnect, { once: true });
     if (signal?.aborted) disconnect();
     return new ReadableStream({
       start(output) {
         void writeAnswer(output, source, ended.signal)
           .then(finish, (error: unknown) => {
-            if (error instanceof QuestionDeleted) finish();
+            if (error instanceof QuestionDeleted) finish(true);
             output.error(error);
           })
           .finally(() => watch.close());

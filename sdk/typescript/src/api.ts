@@ -56,7 +56,7 @@ export class Api {
     return this.#results({ ...body, namespace_id: this.settings.namespace }, options);
   }
 
-  /** Commits statements that end with an ACK. Returns the messages that were leased for `next`. */
+  /** Commits statements that end with an ACK or a STEP. Returns the messages leased for `next`. */
   async acknowledge<T>(statements: Statement[], claim?: object): Promise<T | undefined> {
     const body = { statements, ...claim, namespace_id: this.settings.namespace };
     return (await this.json<{ next?: T }>({ path: SQL, body, headers: once() })).next;

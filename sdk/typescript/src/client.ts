@@ -24,10 +24,10 @@ import {
   VECTORS,
 } from "./options.js";
 import { variable } from "./platform.js";
-import { statement, type Params, type Result } from "./sql.js";
+import { qualified, statement, type Params, type Result } from "./sql.js";
 import { transact, type Transaction } from "./transaction.js";
 import { Transport } from "./transport.js";
-import type { FileCell, Row, Vectors } from "./values.js";
+import { strictJson, type FileCell, type Row, type Vectors } from "./values.js";
 import { Worker, type WorkerOptions } from "./worker.js";
 
 /** A client's settings. Credentials default to DUET_TOKEN, or DUET_USER and DUET_PASSWORD. */
@@ -64,6 +64,17 @@ export interface RequestOptions {
   retrySeconds?: number;
   signal?: AbortSignal;
 }
+
+export interface SignalOptions {
+  /**
+   * The user who owns or wrote the messages. Without it, the role `user` reaches its own messages,
+   * and higher roles reach those without an owner.
+   */
+  user?: string;
+}
+
+/** A message key. A number stands for its text. */
+type Key = string | number | bigint;
 
 const TIMES = { timeoutSeconds: NUMBER, retrySeconds: NUMBER };
 const CLIENT = {
@@ -219,6 +230,43 @@ export class Client {
     options: WorkerOptions = {},
   ): Worker<R> {
     return new Worker(this.#api, this.#api.name(topic), group, handler, options);
+  }
+
+  /**
+   * Sends a signal to the oldest unfinished message of a key in each group, whose job gets `value`
+   * from `waitFor`. Returns the number of messages reached. If that is 0, nothing is stored.
+   */
+  async signal(
+    topic: string,
+    key: Key,
+    name: string,
+    value?: unknown,
+    options: SignalOptions = {},
+  ): Promise<number> {
+    if (typeof name !== "string") throw new TypeError("the name of a signal must be a string");
+    const params = [name, strictJson(value, `the value of the signal "${name}"`)];
+    return this.#notify("SIGNAL", topic, key, options, " NAME $2 VALUE $3", params);
+  }
+
+  /** Ends the unfinished messages of a key, and tells their running jobs. Returns their number. */
+  cancel(topic: string, key: Key, options: SignalOptions = {}): Promise<number> {
+    return this.#notify("CANCEL", topic, key, options);
+  }
+
+  async #notify(
+    verb: string,
+    topic: string,
+    key: Key,
+    options: SignalOptions,
+    rest = "",
+    further: Params = [],
+  ): Promise<number> {
+    const { user } = checked(options, { user: USER });
+    if (!KEY.test(KEY.convert?.(key))) throw new TypeError("the key must be a string or a number");
+    const params = [String(key), ...further];
+    if (user !== undefined) rest += ` FOR USER $${params.push(user)}`;
+    const sql = `${verb} ${qualified(this.#api.name(topic))} KEY $1${rest}`;
+    return Number((await this.sql(sql, params)).rows[0]?.messages);
   }
 
   /** Returns the routes for one call of the program, whose requests all have the same user. */

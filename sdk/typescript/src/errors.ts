@@ -1,4 +1,4 @@
-// Errors of requests, and errors with which a handler returns its message.
+// Errors of requests and of waits, and errors with which a handler returns its message.
 
 interface Subject {
   sqlstate?: string;
@@ -87,6 +87,16 @@ export class LeaseLost extends DuetError {
 /** No node has served the request in time. Check `maybeApplied`. */
 export class Unavailable extends DuetError {
   override name = "Unavailable";
+}
+
+/** The signal for which a job has waited has not arrived before the deadline. */
+export class WaitTimeout extends Error {
+  override name = "WaitTimeout";
+}
+
+/** The message is cancelled, so its job begins no further step or wait. */
+export class Cancelled extends Error {
+  override name = "Cancelled";
 }
 
 /** Thrown by a handler: the group gives the message up without another attempt. */

@@ -2,9 +2,22 @@
 
 import { LeaseLost } from "./errors.js";
 import type { DeadLetter, Lease } from "./lease.js";
-import { ANY, checked, checkNoOptions, either, FILES, FLAG, RECORD, USER } from "./options.js";
+import {
+  ANY,
+  checked,
+  checkNoOptions,
+  either,
+  FILES,
+  FLAG,
+  NUMBER,
+  RECORD,
+  USER,
+} from "./options.js";
+import type { ChatMessage } from "./parts.js";
 import type { Sender } from "./sender.js";
+import { readUntil, type Source } from "./source.js";
 import { statement, type Params, type Result } from "./sql.js";
+import { Steps, type Signal } from "./steps.js";
 import { Answer } from "./tokens.js";
 import { decodeRow, encode, type FileCell, type Row } from "./values.js";
 import type { Writes } from "./writes.js";
@@ -33,6 +46,16 @@ export interface StreamOptions {
   asUser?: boolean | string | undefined;
 }
 
+export interface MessageOptions<M> extends StreamOptions {
+  /** The message that the chunks continue, such as one with the responses to its approvals. */
+  message?: M | null | undefined;
+}
+
+export interface WaitOptions {
+  /** The time from the first call until `WaitTimeout`, at most 366 days. Default: no limit. */
+  timeoutSeconds?: number;
+}
+
 const AS_USER = either(FLAG, USER);
 const WRITE = /^\s*(insert|update|delete|merge|publish)\b/i;
 
@@ -49,11 +72,15 @@ export class Job<R = Row> {
   /** The payload as plain JSON. */
   readonly payload: unknown;
   readonly deadLetter: DeadLetter | undefined;
-  /** Aborted at a timeout, the loss of the lease, or the end of the grace time. For `fetch`. */
+  /**
+   * Aborted at a cancel, a wait, a timeout, the loss of the lease, or the end of the grace time.
+   * For `fetch`.
+   */
   readonly signal: AbortSignal;
   readonly #lease: Lease;
   readonly #writes: Writes;
   readonly #sender: Sender;
+  readonly #steps: Steps;
   /** The number of streamed rows for each table and question. */
   readonly #tokenRows = new Map<string, { next: number }>();
   readonly #jobNumbers = { next: 0 };
@@ -75,10 +102,19 @@ export class Job<R = Row> {
     this.attempt = message.deliveries;
     this.payload = message.payload;
     this.deadLetter = message.dead_letter;
-    this.signal = lease.signal;
+    this.signal = lease.interrupted;
     this.#lease = lease;
     this.#writes = writes;
     this.#sender = sender;
+    this.#steps = new Steps(lease, () => this.#checkRunning());
+  }
+
+  /**
+   * True once `signal` is aborted. After `db.cancel`, the job can still write, and commits if its
+   * handler returns within 10 s.
+   */
+  get cancelled(): boolean {
+    return this.signal.aborted;
   }
 
   /** Converts the cells of a message by the types that its table has. */
@@ -98,12 +134,49 @@ export class Job<R = Row> {
   /**
    * Adds a statement to the transaction that acknowledges the message. It runs as the message's
    * user, or as the worker if there is none. To write a SHARED table for a message that has a user,
-   * pass `asUser: false`. Throws once the handler has returned.
+   * pass `asUser: false`. Inside a step, it commits with that step instead. Throws once the handler
+   * has returned.
    */
   write(sql: string, params?: Params, options: WriteOptions = {}): void {
     const { asUser, files } = checked(options, { asUser: AS_USER, files: FILES });
     this.#checkRunning();
-    this.#writes.add(statement(sql, params, this.#userFor(asUser)), files);
+    const writes = this.#steps.currentWrites() ?? this.#writes;
+    writes.add(statement(sql, params, this.#userFor(asUser)), files);
+  }
+
+  /**
+   * Calls `work`, and commits its result together with the writes that it makes. Later runs of the
+   * handler get that result without a call. It is always read back from JSON, so a `Date` or a
+   * `bigint` becomes a string, and `undefined` becomes `null`. A repeated name is numbered.
+   */
+  async step<T>(name: string, work: () => T, ...none: never[]): Promise<Awaited<T>> {
+    checkNoOptions(none);
+    if (typeof name !== "string") throw new TypeError("the name of a step must be a string");
+    if (typeof work !== "function") throw new TypeError("a step needs a function, which it calls");
+    return (await this.#steps.step(name, work)) as Awaited<T>;
+  }
+
+  /**
+   * Returns the value of a signal. If none has arrived, this ends the handler and discards its
+   * writes outside of steps. It runs again from the top after the signal, or after the timeout, at
+   * which this throws `WaitTimeout`.
+   */
+  async waitFor<T = unknown>(name: string, options: WaitOptions = {}): Promise<T> {
+    return (await this.waitForSignal<T>(name, options)).value;
+  }
+
+  /** Works like `waitFor`, and also returns the sender. */
+  async waitForSignal<T = unknown>(name: string, options: WaitOptions = {}): Promise<Signal<T>> {
+    const { timeoutSeconds = Infinity } = checked(options, { timeoutSeconds: NUMBER });
+    if (typeof name !== "string") throw new TypeError("the name of a signal must be a string");
+    return (await this.#steps.waitFor(name, timeoutSeconds)) as Signal<T>;
+  }
+
+  /** Ends the handler as `waitFor` does. It runs again after this time, at most 366 days. */
+  async sleep(seconds: number, ...none: never[]): Promise<void> {
+    checkNoOptions(none);
+    if (!Number.isFinite(seconds)) throw new TypeError("the seconds must be a finite number");
+    await this.#steps.sleep(seconds);
   }
 
   /** Runs a query now, as the message's user or `asUser`. It does not see the job's writes. */
@@ -133,14 +206,26 @@ export class Job<R = Row> {
 
   /**
    * Appends tokens to the table `into` as they arrive, and returns the whole text. If the message
-   * has no user, the worker writes them, unless `asUser` names another user.
+   * has no user, the worker writes them, unless `asUser` names another user. At a cancel, it stops
+   * reading and returns the text so far.
    */
-  async stream(
-    tokens: AsyncIterable<string> | Iterable<string>,
+  stream(tokens: Source<string>, into: string, options?: StreamOptions): Promise<string>;
+  /**
+   * Streams the chunks of the AI SDK's `toUIMessageStream`, and returns the whole message. The table
+   * needs the column `chunks`. Pass `message`, even as `undefined`, to get a message also if the
+   * source ends or is cancelled before its first chunk. Otherwise that gives `""`.
+   */
+  stream<M extends ChatMessage = ChatMessage>(
+    chunks: Source<{ type: string }>,
     into: string,
-    options: StreamOptions = {},
-  ): Promise<string> {
-    const kinds = { question: ANY, columns: RECORD, asUser: AS_USER };
+    options?: MessageOptions<M>,
+  ): Promise<M>;
+  async stream(
+    tokens: Source<unknown>,
+    into: string,
+    options: MessageOptions<ChatMessage> = {},
+  ): Promise<string | ChatMessage> {
+    const kinds = { question: ANY, columns: RECORD, asUser: AS_USER, message: RECORD };
     const { columns = {}, asUser } = checked(options, kinds);
     const { question = (this.row as Row).id } = options;
     if (typeof into !== "string") throw new TypeError("the table must be a string");
@@ -154,7 +239,8 @@ export class Job<R = Row> {
     const checkRunning = (): void => this.#checkRunning();
     const numbering = { numbers, jobNumbers: this.#jobNumbers };
     const target = { table, user, question, columns: { ...columns }, ...numbering, checkRunning };
-    return new Answer(this.#lease, this.#sender, target).stream(tokens);
+    const answer = new Answer(this.#lease, this.#sender, target);
+    return answer.stream(readUntil(tokens, this.signal), options);
   }
 
   #userFor(asUser: boolean | string = true): string | undefined {
@@ -167,6 +253,6 @@ export class Job<R = Row> {
         "the handler has returned, so this write is not committed; await the work in the handler";
       throw new LeaseLost(message, "LEASE_LOST");
     }
-    this.signal.throwIfAborted();
+    this.#lease.signal.throwIfAborted();
   }
 }

@@ -2,11 +2,11 @@
 
 import { once, type Api } from "./api.js";
 import type { Claims } from "./claims.js";
-import { DuetError, LeaseLost, Reject, RetryLater } from "./errors.js";
+import { Cancelled, DuetError, LeaseLost, Reject, RetryLater } from "./errors.js";
 import { describe, isA } from "./failure.js";
 import type { RequestOptions } from "./request.js";
 import { literal, qualified, statement, type Statement } from "./sql.js";
-import { now, pause } from "./waiting.js";
+import { after, now, onAbort, pause } from "./waiting.js";
 import type { Writes } from "./writes.js";
 
 /** The origin and last error of a dead letter. */
@@ -38,6 +38,14 @@ export interface Delivery {
   lease_id: string;
 }
 
+/** The record of a step or a wait. */
+export interface Step {
+  name: string;
+  state: "done" | "signalled" | "timed_out" | "waiting";
+  result: unknown;
+  sender: string | null;
+}
+
 const BACKOFF_MAX_SECONDS = 300;
 /** The longest delay that a node accepts in a nack. */
 const DELAY_MAX_SECONDS = 12 * 3600;
@@ -47,14 +55,21 @@ export class Lease {
   readonly #end = new AbortController();
   /** Aborted once the work can no longer be committed. */
   readonly signal = this.#end.signal;
+  readonly #interrupt = new AbortController();
+  /** Aborted with `signal`, and before it if the message is cancelled. */
+  readonly interrupted = this.#interrupt.signal;
   /** The routes for the job, whose requests end with the signal. */
   readonly api: Api;
   /** True if the cluster has refused the lease. */
   isLost = false;
+  /** True if a wait has let the message go. */
+  isWaiting = false;
+  /** True if the message is cancelled. The lease still lasts for a grace time. */
+  isCancelled = false;
   readonly #brief: RequestOptions;
   /** The extensions since the last failure of one. */
   #extensions = 0;
-  /** The routes for the commit, which ends the lease itself, so the signal must not end it. */
+  /** The routes for commits and waits, which can end the lease, so the signal must not end them. */
   readonly #committing: Api;
 
   private constructor(
@@ -83,6 +98,17 @@ export class Lease {
   /** Cancels the work on the message. */
   cancel(reason: unknown): void {
     this.#end.abort(reason);
+    this.#interrupt.abort(reason);
+  }
+
+  /** Tells the handler that its message is cancelled, and gives the lease up after this time. */
+  beginGrace(seconds: number): void {
+    if (this.interrupted.aborted) return;
+    const reason = new Cancelled("the message is cancelled");
+    const stopTimer = after(seconds, () => this.#lose(reason));
+    onAbort(this.signal, stopTimer);
+    this.isCancelled = true;
+    this.#interrupt.abort(reason);
   }
 
   /** Cancels the work, because the message is committed, returned or lost. */
@@ -125,16 +151,40 @@ export class Lease {
    * Commits the writes together with the acknowledgement. With `wantsNext`, the same commit leases
    * the next message, if one is ready and the writes fit into one request.
    */
-  async commit(writes: Writes, wantsNext: boolean): Promise<Lease | undefined> {
-    const [claims, api] = [this.claims, this.#committing];
-    const statements = writes.finish(this.#own("ACK"));
-    if (statements && wantsNext) {
-      return Lease.of(claims, await this.#noticingLoss(claims.commitAndTake(api, statements)));
+  commit(writes: Writes, wantsNext: boolean): Promise<Lease | undefined> {
+    return this.#commit(writes, this.#own("ACK"), wantsNext);
+  }
+
+  /** Commits the writes together with a step, whose result is a JSON text. */
+  async storeStep(name: string, result: string, writes: Writes): Promise<void> {
+    await this.#commit(writes, this.#own("STEP", " NAME $2 RESULT $3", [name, result]), false);
+  }
+
+  /** Returns the stored steps and waits of the message. */
+  steps(): Promise<Step[]> {
+    return this.#records(this.api, this.#own("SHOW STEPS"));
+  }
+
+  /** Returns the record of a wait that is over. Otherwise it cancels the work, and throws. */
+  async wait(name: string, signal?: string, timeoutMs?: number): Promise<Step> {
+    const given = Object.entries({ signal, timeout_ms: timeoutMs }).filter(([, v]) => v != null);
+    const options = given.map(([option], at) => `${option} = $${at + 3}`).join(", ");
+    const params = [name, ...given.map(([, value]) => value)];
+    const wait = this.#own("WAIT", ` NAME $2 WITH (${options})`, params);
+    let failures = 0;
+    try {
+      const api = this.#committing.with({ onFailure: () => (failures += 1) });
+      const [step] = (await this.#records(api, wait)) as [Step];
+      if (step.state !== "waiting") return step;
+    } catch (error) {
+      // If the request was repeated, an attempt without a response may have let the message go.
+      if (!(error instanceof LeaseLost && failures > 1)) throw error;
     }
-    await this.#noticingLoss(
-      statements ? api.acknowledge(statements) : writes.transact(api, this.signal),
-    );
-    return undefined;
+    const message = `the job waits at "${name}", and its handler runs again afterwards`;
+    const reason = new LeaseLost(message, "LEASE_LOST");
+    this.isWaiting = true;
+    this.cancel(reason);
+    throw reason;
   }
 
   /** Returns the message to its group. */
@@ -152,6 +202,24 @@ export class Lease {
       if (!(error instanceof DuetError) || error instanceof LeaseLost) throw error;
       await nack({ ...fields, error: `the text of the error was refused: ${describe(error)}` });
     }
+  }
+
+  async #commit(writes: Writes, last: Statement, wantsNext: boolean): Promise<Lease | undefined> {
+    const [claims, api] = [this.claims, this.#committing];
+    const statements = writes.finish(last);
+    if (statements && wantsNext) {
+      return Lease.of(claims, await this.#noticingLoss(claims.commitAndTake(api, statements)));
+    }
+    await this.#noticingLoss(
+      statements ? api.acknowledge(statements) : writes.transact(api, this.signal),
+    );
+    return undefined;
+  }
+
+  /** Runs a statement that may be repeated, and returns its rows. */
+  async #records(api: Api, request: Statement): Promise<Step[]> {
+    const [body] = await this.#noticingLoss(api.sql(request, { repeat: "evenIfLate" }));
+    return api.result<Step>(body).rows;
   }
 
   /** Returns a delay, unless the group is known to have a backoff or a limit on attempts. */
@@ -181,9 +249,9 @@ export class Lease {
     this.end(cause);
   }
 
-  #own(verb: string): Statement {
+  #own(verb: string, rest = "", params: unknown[] = []): Statement {
     const [topic, group] = [qualified(this.message.topic_id), literal(this.claims.group)];
-    return statement(`${verb} ${topic} GROUP ${group} LEASE $1`, [this.id]);
+    return statement(`${verb} ${topic} GROUP ${group} LEASE $1${rest}`, [this.id, ...params]);
   }
 
   async #post(api: Api, route: string, fields: object): Promise<void> {

@@ -6,6 +6,13 @@ interface Process {
   env?: Record<string, string | undefined>;
   on?: (signal: Signal, listener: () => void) => void;
   off?: (signal: Signal, listener: () => void) => void;
+  getBuiltinModule?: (name: string) => unknown;
+}
+
+/** Keeps a value for a function and for all the work that it starts. */
+export interface AsyncStorage<T> {
+  run<R>(value: T, work: () => R): R;
+  getStore(): T | undefined;
 }
 
 const process = (globalThis as { process?: Process }).process;
@@ -20,6 +27,14 @@ export function variable(name: string): string | undefined {
 export function stopAtSignals(stop: () => void): () => void {
   for (const signal of SIGNALS) process?.on?.(signal, stop);
   return () => SIGNALS.forEach((signal) => process?.off?.(signal, stop));
+}
+
+/** Returns a new AsyncLocalStorage. Browsers lack it, and so does Node.js before 20.16 and 22.3. */
+export function asyncStorage<T>(): AsyncStorage<T> | undefined {
+  // An import would break the bundles for browsers. Some edge runtimes have it as a global.
+  const scope = process?.getBuiltinModule?.("node:async_hooks") ?? globalThis;
+  const { AsyncLocalStorage } = scope as { AsyncLocalStorage?: new () => AsyncStorage<T> };
+  return AsyncLocalStorage && new AsyncLocalStorage();
 }
 
 /** Returns true in a page or a web worker, where users sign in and out. */

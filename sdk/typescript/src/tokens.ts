@@ -2,12 +2,14 @@
 
 import type { DuetError } from "./errors.js";
 import type { Lease } from "./lease.js";
+import { LineWriter } from "./lines.js";
+import { ended, isChunk, type ChatMessage, type Part } from "./parts.js";
 import { PAUSE_SECONDS, type Sender } from "./sender.js";
 import { identifier, qualified, statement } from "./sql.js";
 import { encode, type Row } from "./values.js";
 import { abortable, now, pause } from "./waiting.js";
 
-/** Far below the limit of a row. */
+/** The most characters in a cell, which is far below the limit of a row. */
 const ROW_CHARACTERS = 100_000;
 /** The most bytes that a character takes in JSON. */
 const CHARACTER_BYTES = 6;
@@ -34,6 +36,8 @@ export interface Target {
 interface Piece {
   n: number;
   text: string;
+  /** The cell of the column `chunks`, if the answer has it. */
+  chunks: string[];
   /** The row as a request has it, and at least its size there. */
   cells: unknown[];
   bytes: number;
@@ -52,6 +56,8 @@ export class Answer {
   readonly #rowBytes: number;
   /** The text that is in no row yet. */
   #text = "";
+  /** Set if the source has chunks of the AI SDK instead of strings. */
+  #lines: LineWriter | undefined;
   #isComplete = false;
   #mostSent = 0;
   /** The rewinds since `#mostSent` has grown. */
@@ -73,23 +79,31 @@ export class Answer {
     const names = ["question", "attempt", "n", "text", ...Object.keys(columns)];
     const head = { table, user, fence: lease.fence, columns: names };
     this.head = head;
-    this.headBytes = jsonBytes({ ...head, rows: [] });
+    this.headBytes = jsonBytes({ ...head, rows: [] }) + jsonBytes("chunks");
     this.#cells = [question, ...Object.values(columns)].map((value) => encode(value)[0]);
-    this.#rowBytes = jsonBytes([...this.#cells, lease.id, Number.MAX_SAFE_INTEGER, ""]);
+    this.#rowBytes = jsonBytes([...this.#cells, lease.id, Number.MAX_SAFE_INTEGER, "", ""]);
     sender.add(this);
   }
 
-  /** Returns the whole text, once a node has accepted its last row. */
-  async stream(tokens: AsyncIterable<string> | Iterable<string>): Promise<string> {
-    const [ended, failed] = [this.lease.signal, this.#failure.signal];
+  /**
+   * Returns the whole text or message, once a node has accepted its last row. The first token
+   * decides which, unless `continued` has the field `message`.
+   */
+  async stream(
+    tokens: AsyncIterable<unknown>,
+    continued: { message?: ChatMessage | null },
+  ): Promise<string | ChatMessage> {
+    const [lost, failed] = [this.lease.signal, this.#failure.signal];
     let whole = "";
+    if ("message" in continued) this.#useChunks(continued.message ?? undefined);
     const read = async (): Promise<void> => {
       for await (const token of tokens) {
-        ended.throwIfAborted();
+        lost.throwIfAborted();
         failed.throwIfAborted();
-        if (typeof token !== "string") throw new TypeError(`a token must be a string`);
-        whole += token;
-        this.#text += token;
+        if (!this.#lines && whole === "" && isChunk(token)) this.#useChunks();
+        const text = this.#textOf(token);
+        whole += text;
+        this.#text += text;
         this.#wake();
       }
       this.#isComplete = true;
@@ -99,12 +113,15 @@ export class Answer {
         this.#wake();
       });
     };
-    await abortable(abortable(read(), failed), ended);
-    return whole.toWellFormed();
+    await abortable(abortable(read(), failed), lost);
+    if (!this.#lines) return whole.toWellFormed();
+    return this.lease.interrupted.aborted ? ended(this.#lines.message) : this.#lines.message;
   }
 
   get hasUnsent(): boolean {
-    return this.sent < this.#rows.length || this.#nextText() !== "";
+    return (
+      this.sent < this.#rows.length || this.#nextText() !== "" || this.#lines?.isEmpty === false
+    );
   }
 
   /** Returns the rows from `sent` on, if the sender is to send them. */
@@ -151,6 +168,19 @@ export class Answer {
     this.#wake();
   }
 
+  #useChunks(message?: ChatMessage): void {
+    this.#lines = new LineWriter(message);
+    this.head.columns.push("chunks");
+  }
+
+  /** Returns the text that a token adds. */
+  #textOf(token: unknown): string {
+    const isTyped = typeof (token as Part | undefined)?.type === "string";
+    if (this.#lines && isTyped) return this.#lines.add(token as Part);
+    if (!this.#lines && typeof token === "string") return token;
+    throw new TypeError("a token must be a string, unless all are chunks of the AI SDK");
+  }
+
   #wake(): void {
     if (!this.#usesSql) this.sender.wake(this);
     else if (!this.#isWriting) this.#insert().catch((error: unknown) => this.#failure.abort(error));
@@ -170,10 +200,10 @@ export class Answer {
       }
       target.checkRunning();
       this.#nextWriteAt = now() + PAUSE_SECONDS;
-      const { n: own, text } = this.#rows[this.sent] as Piece;
+      const { n: own, text, chunks } = this.#rows[this.sent] as Piece;
       const n = this.#isOrdinary ? target.jobNumbers.next++ : own;
       const params = [target.question, lease.id, n, text, ...Object.values(target.columns)];
-      await lease.write(statement(sql, params, target.user));
+      await lease.write(statement(sql, [...params, ...chunks], target.user));
       this.sent += 1;
     }
     this.#isWriting = false;
@@ -192,22 +222,30 @@ export class Answer {
 
   /** Returns the text of the next row. */
   #nextText(): string {
-    const text = this.#text.slice(0, ROW_CHARACTERS);
-    if (this.#isComplete && text.length === this.#text.length) return text;
-    // A token can end within a character, whose first half alone is no valid text.
-    return text.replace(/[\ud800-\udbff]$/, "");
+    const isLast = this.#isComplete && this.#text.length <= ROW_CHARACTERS;
+    return isLast ? this.#text : firstCell(this.#text);
   }
 
-  /** Turns the text so far into rows, which never change afterwards. */
+  /** Turns the text and the chunks so far into rows, which never change afterwards. */
   #cut(): void {
     const [question, ...further] = this.#cells;
-    for (let next = this.#nextText(); next; next = this.#nextText()) {
+    let lines = this.#lines?.take() ?? "";
+    for (let next = this.#nextText(); next || lines; next = this.#nextText()) {
+      const cell = firstCell(lines);
+      lines = lines.slice(cell.length);
       this.#text = this.#text.slice(next.length);
       const [n, text] = [this.target.numbers.next++, next.toWellFormed()];
-      const cells = [question, this.lease.id, n, text, ...further];
-      this.#rows.push({ n, text, cells, bytes: this.#rowBytes + text.length * CHARACTER_BYTES });
+      const chunks = this.#lines ? [cell] : [];
+      const cells = [question, this.lease.id, n, text, ...further, ...chunks];
+      const bytes = this.#rowBytes + (text.length + cell.length) * CHARACTER_BYTES;
+      this.#rows.push({ n, text, chunks, cells, bytes });
     }
   }
+}
+
+/** Returns the start of a text. It never ends within a character, whose half is no valid text. */
+function firstCell(text: string): string {
+  return text.slice(0, ROW_CHARACTERS).replace(/[\ud800-\udbff]$/, "");
 }
 
 /** Returns the size of a value in a JSON array. */

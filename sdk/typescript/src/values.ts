@@ -53,11 +53,29 @@ function shortened(single: number): number {
 
 /** Returns a parameter that is JSON in any place. An array alone can also be an SQL array. */
 export function json(value: unknown): string {
-  return JSON.stringify(value, (name, part: unknown) => {
-    wellFormed(name);
-    if (typeof part === "string") return wellFormed(part);
-    return typeof part === "bigint" ? String(part) : (numbers(part) ?? part);
-  });
+  return JSON.stringify(value, jsonPart);
+}
+
+function jsonPart(name: string, part: unknown): unknown {
+  wellFormed(name);
+  if (typeof part === "string") return wellFormed(part);
+  return typeof part === "bigint" ? String(part) : (numbers(part) ?? part);
+}
+
+const JSON_TYPES = ["Undefined", "Null", "Boolean", "Number", "String", "Array", "Object"];
+
+/** Works like `json`, but throws a TypeError for a part that JSON would lose, such as a Map. */
+export function strictJson(value: unknown, subject: string): string {
+  try {
+    return JSON.stringify(value ?? null, (name, given: unknown) => {
+      const part = jsonPart(name, given);
+      if (typeof part === "number" && !Number.isFinite(part)) throw new Error(`it has ${part}`);
+      if (!JSON_TYPES.includes(typeName(part))) throw new Error(`it has a ${typeName(part)}`);
+      return part;
+    });
+  } catch (cause) {
+    throw new TypeError(`${subject} is not JSON: ${(cause as Error).message}`, { cause });
+  }
 }
 
 /** Returns an element of an array. An object stays one, so that the array can be JSON. */

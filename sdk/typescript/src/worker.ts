@@ -1,6 +1,7 @@
 // Runs a handler for each message of a consumer group.
 
 import type { Api } from "./api.js";
+import { Cancels } from "./cancels.js";
 import { Claims } from "./claims.js";
 import { DuetError, LeaseLost, RetryLater } from "./errors.js";
 import { isA } from "./failure.js";
@@ -53,6 +54,7 @@ export class Worker<R = Row> {
   readonly #options: Required<WorkerOptions>;
   readonly #shutdown = new Shutdown();
   readonly #claims: Claims;
+  readonly #cancels: Cancels;
   readonly #sender = new Sender();
   readonly #jobs = new Set<Promise<void>>();
   /** The polls that wait for a job to end. */
@@ -83,6 +85,7 @@ export class Worker<R = Row> {
     if (timeoutSeconds <= 0) throw new RangeError("timeoutSeconds must be more than 0");
     const lasting = api.with({ ...LASTING, signal: this.#shutdown.requests });
     this.#claims = new Claims(lasting, topic, group, leaseSeconds);
+    this.#cancels = new Cancels(this.#claims);
   }
 
   /**
@@ -95,7 +98,7 @@ export class Worker<R = Row> {
 
   /**
    * Works like `run` until no handler runs and no message is ready. It does not wait for delayed
-   * messages. The worker can run again afterwards.
+   * messages or waiting jobs. The worker can run again afterwards.
    */
   runUntilIdle(options: RunOptions = {}): Promise<void> {
     return this.#run(options, () => [this.#takeReady()]);
@@ -219,19 +222,25 @@ export class Worker<R = Row> {
     const name = `message ${partition}:${offset} of ${this.topic}`;
     const { handlers, commits } = this.#shutdown;
     void lease.keep();
+    const unwatch = this.#cancels.watch(lease);
+    let writes;
     try {
       const { timeoutSeconds } = this.#options;
-      const writes = await handle(lease, this.#sender, this.handler, timeoutSeconds, handlers);
+      const handling = handle(lease, this.#sender, this.handler, timeoutSeconds, handlers);
+      writes = await handling.finally(unwatch);
       lease.signal.throwIfAborted();
       return await abortable(lease.commit(writes, !this.#isStopping), commits);
     } catch (error) {
       lease.end();
+      if (lease.isWaiting) return undefined;
       if (lease.isLost) {
         this.#report(`discarded the work on ${name}:`, "the lease is lost");
         return undefined;
       }
       await this.#release(lease, error);
-      if (!isA(error, RetryLater)) this.#report(`${name} has failed:`, error);
+      // A cancelled handler may throw anything, but a commit that fails is still worth a report.
+      const isExpected = isA(error, RetryLater) || (lease.isCancelled && !writes);
+      if (!isExpected) this.#report(`${name} has failed:`, error);
       return undefined;
     } finally {
       lease.end();

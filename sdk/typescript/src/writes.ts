@@ -23,9 +23,9 @@ const PART_CHARACTERS = 4 * 2 ** 20;
 /** The runs of one transaction after which the attempt fails. An outage costs one or two. */
 const RUNS_MAX = 30;
 
-/** The effects of one call of a handler. */
+/** The effects of one call of a handler, or of the function of a step. */
 export class Writes {
-  /** True once the handler has returned. */
+  /** True once the call has returned. */
   isClosed = false;
   /** The sources of tokens that the job has streamed. */
   readonly streamed = new Set<unknown>();
@@ -57,12 +57,12 @@ export class Writes {
     }
   }
 
-  /** Adds the acknowledgement. Returns the statements if one request can have them all. */
+  /** Adds the ACK or the STEP. Returns the statements if one request can have them all. */
   finish(ack: Statement): Statement[] | undefined {
     this.add(ack);
     const [first, second] = this.#parts;
     if (!second) return first?.statements;
-    // A node takes an ACK only in the first 64 MiB of a transaction.
+    // A node takes them only in the first 64 MiB of a transaction.
     const last = this.#parts.pop();
     if (last?.statements.pop() && last.statements.length > 0) this.#parts.push(last);
     this.#parts.unshift({ statements: [ack], characters: 0, sqlBytes: 0 });
@@ -83,7 +83,7 @@ export class Writes {
           }
         });
       } catch (error) {
-        // The ACK fails if an earlier run has committed, so another run is always safe.
+        // The ACK or STEP fails if an earlier run has committed, so another run is always safe.
         if (!(error instanceof WriteConflict || isOutage(error)) || runs >= RUNS_MAX) throw error;
         await pause(backoff(runs - 1), signal);
       }

@@ -2,11 +2,14 @@
 
 import type { UIMessage } from "ai";
 
+import { defined, ended, isRecord, textOf, type ChatMessage, type Part } from "../parts.js";
 import type { FileCell } from "../values.js";
-import type { ChatTable, MessageRow } from "./table.js";
+import { isFinal, type ChatTable, type MessageRow, type Question } from "./table.js";
 
 const ANSWER = "-answer";
-/** The number of messages before a question in which missing text is looked for. */
+/** A download needs a token, so such a URL only names a file. Alone, it names the row's own. */
+const FILE = "duet-file:";
+/** The number of messages before a question in which missing parts are looked for. */
 const COMPLETED_MESSAGES = 20;
 
 /** The id is the same in every replay, so that `useChat` replaces the message. */
@@ -14,48 +17,86 @@ export function answerId(question: string): string {
   return question + ANSWER;
 }
 
-export function message(id: string, role: UIMessage["role"], row: MessageRow): UIMessage {
-  const { body: text, attachment, error } = row;
-  const parts: UIMessage["parts"] = [{ type: "text", text }];
-  if (attachment) {
-    const { mime: mediaType, name: filename } = attachment;
-    parts.push({ type: "file", mediaType, filename, url: urlOf(attachment) });
-  }
-  return { id, role, parts, metadata: { attachment, error } };
-}
-
-/** A download needs a token, so this URL only names the file. */
-function urlOf(file: FileCell): string {
-  return `duet-file:${file.sha256}`;
-}
-
-/** Returns the file of a question: a new one, or `stored` if the question still names that. */
-export async function fileOf(
-  { parts, metadata }: UIMessage,
-  stored: FileCell | null,
-): Promise<File | FileCell | null> {
-  const [file, another] = parts.filter((part) => part.type === "file");
-  if (!file) {
-    const named = (metadata as { attachment?: FileCell | null } | undefined)?.attachment;
-    return named?.sha256 === stored?.sha256 ? stored : null;
-  }
-  if (!another && stored && file.url === urlOf(stored)) return stored;
-  if (another || !/^(data|blob):/.test(file.url)) {
-    throw new TypeError("a message can have one file: its stored one, or a data: or blob: URL");
-  }
-  const content = await (await fetch(file.url)).blob();
-  return new File([content], file.filename ?? "attachment", { type: file.mediaType });
+/** Returns the question of an answer, or undefined for another id. */
+export function questionOf(id: string): string | undefined {
+  return id.endsWith(ANSWER) ? id.slice(0, -ANSWER.length) : undefined;
 }
 
 /**
- * Puts the stored answers in the place of those that a disconnect has cut off, before the last
- * question. A stream can write only one message, so this changes the chat's own list, which
- * `useChat` shows with the next chunk.
+ * Returns the message of a row. Its id and role never come from `ui_message`, which a user writes
+ * for a question. If the `question` of an answer was stopped, the answer asks for no approval.
+ */
+export function toMessage(row: MessageRow, question?: MessageRow): UIMessage {
+  const { body: text, reply_to: answered, attachment, error, ui_message: whole } = row;
+  const stored = Array.isArray(whole?.parts) ? whole : undefined;
+  let parts: Part[] = stored?.parts ?? [{ type: "text", text }];
+  if (attachment) {
+    const { mime: mediaType, name: filename } = attachment;
+    const at = parts.findIndex(({ url }) => url === FILE);
+    const file = { type: "file", mediaType, filename, ...parts[at], url: urlOf(attachment) };
+    parts = at < 0 ? [...parts, file] : parts.with(at, file);
+  }
+  let metadata = stored?.metadata ?? { attachment, error };
+  if (isRecord(metadata)) {
+    const columns = { attachment: attachment ?? undefined, error: error ?? undefined };
+    metadata = { ...metadata, ...defined(columns) };
+  }
+  if (answered === null) return { id: row.id, role: "user", parts, metadata } as UIMessage;
+  const answer = { id: answerId(answered), role: "assistant", parts, metadata };
+  return (isFinal(row) || question?.stopped ? ended(answer) : answer) as UIMessage;
+}
+
+function urlOf(file: FileCell): string {
+  return FILE + file.sha256;
+}
+
+/**
+ * Returns the columns of a question. Its first own file becomes the attachment, which is `stored`
+ * if the question still names that. With `hasMessages`, further files stay in the message.
+ */
+export async function toQuestion(
+  asked: ChatMessage,
+  stored: FileCell | null,
+  { hasMessages, isUnchanged }: { hasMessages: boolean; isUnchanged: boolean },
+): Promise<Question> {
+  const { parts, metadata } = asked;
+  const files = parts.filter(({ type }) => type === "file");
+  const own =
+    files.find(({ url }) => stored && url === urlOf(stored)) ??
+    files.find(({ url }) => /^(data|blob):/.test(url as string));
+  for (const { url } of files.filter((file) => file !== own)) {
+    if (!hasMessages) {
+      throw new TypeError(
+        "without the column ui_message, a message can have one file: " +
+          "its stored one, or a data: or blob: URL",
+      );
+    }
+    if (/^(blob|duet-file):/.test(url as string)) {
+      throw new TypeError(`only this page can load ${url as string}; pass a data: URL instead`);
+    }
+  }
+  const named = (metadata as { attachment?: FileCell | null } | undefined)?.attachment;
+  let file: Question["file"] = stored;
+  if (!own) {
+    if (!isUnchanged && named?.sha256 !== stored?.sha256) file = null;
+  } else if (!stored || !(isUnchanged || own.url === urlOf(stored))) {
+    const { url, filename = "attachment", mediaType: type } = own as Record<string, string>;
+    file = new File([await (await fetch(url as string)).blob()], filename, { type });
+  }
+  const message = { ...asked, parts: parts.map((it) => (it === own ? { ...it, url: FILE } : it)) };
+  return { body: textOf(asked), file, message: hasMessages ? message : undefined };
+}
+
+/**
+ * Puts the stored answers in the place of unfinished ones, before the last question. A stream can
+ * write only one message, so this changes the chat's own list, which `useChat` shows with the next
+ * chunk. `partial` has the questions whose final answers the chat may lack.
  */
 export async function completeAnswers(
   messages: UIMessage[],
   table: ChatTable,
   rowIds: ReadonlyMap<string, string>,
+  partial: Set<string>,
 ): Promise<void> {
   const end = messages.findLastIndex(({ role }) => role === "user");
   const start = Math.max(0, end - COMPLETED_MESSAGES);
@@ -63,24 +104,31 @@ export async function completeAnswers(
     const next = messages[start + at + 1];
     if (asked.role !== "user" || !next) return [];
     if (next.role === "user") return [{ asked, question: rowIds.get(asked.id) ?? asked.id }];
-    if (!next.id.endsWith(ANSWER) || isWhole(next)) return [];
-    return [{ asked, question: next.id.slice(0, -ANSWER.length) }];
+    const question = questionOf(next.id);
+    if (question === undefined || (isWhole(next) && !partial.has(question))) return [];
+    return [{ asked, question }];
   });
   const answers = await table.answers(gaps.map(({ question }) => question));
   for (const { asked, question } of gaps) {
-    const [row, at] = [answers.get(question), messages.indexOf(asked) + 1];
-    if (!row || at === 0) continue;
-    const [whole, next] = [message(answerId(question), "assistant", row), messages[at]];
+    const row = answers.get(question);
+    if (!row) continue;
+    const whole = toMessage(row, isFinal(row) ? undefined : await table.find(question));
+    const at = messages.indexOf(asked) + 1;
+    if (at === 0) continue;
+    if (isFinal(row)) partial.delete(question);
+    const next = messages[at];
     if (next?.id === whole.id) {
       // Later copies of the list share the old object, and a memoised component needs a new one.
       next.parts = whole.parts;
-      messages[at] = { ...next, metadata: next.metadata ?? whole.metadata };
+      next.metadata = row.ui_message ? whole.metadata : (next.metadata ?? whole.metadata);
+      messages[at] = { ...next };
     } else {
       messages.splice(at, 0, whole);
     }
   }
 }
 
-function isWhole({ parts }: UIMessage): boolean {
-  return parts.length > 0 && !parts.some((part) => "state" in part && part.state === "streaming");
+function isWhole({ parts }: ChatMessage): boolean {
+  const isOpen = ({ state }: Part): boolean => /streaming|approval/.test(String(state));
+  return parts.length > 0 && !parts.some(isOpen);
 }

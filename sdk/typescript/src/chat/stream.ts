@@ -2,80 +2,167 @@
 
 import type { UIMessageChunk } from "ai";
 
-import { currentAnswer, type TokenRow } from "../answers.js";
-import type { LiveRows } from "../live.js";
+import { streamed, type Streamed, type TokenRow } from "../answers.js";
+import type { LiveRows, LiveState } from "../live.js";
+import {
+  approvals,
+  EMPTY,
+  ended,
+  responded,
+  type Approval,
+  type ChatMessage,
+  type Part,
+} from "../parts.js";
 import { abortable } from "../waiting.js";
+import { ChunkWriter } from "./chunks.js";
 import { answerId } from "./messages.js";
-import type { MessageRow } from "./table.js";
+import { isFinal } from "./table.js";
+import type { Exchange } from "./watch.js";
 
 /** Silence is counted in steps, so that a suspended page does not count its sleep. */
 const STEP_SECONDS = 1;
+/** After a stop, a worker that has streamed tokens gets this time to store its answer. */
+const STOPPING_SECONDS = 3;
 
 export interface AnswerSource {
   question: string;
-  answer: Promise<MessageRow>;
+  /** Reports the stored rows whenever they change. */
+  follow: (report: (now: Exchange) => void) => Promise<void>;
   tokens: LiveRows<TokenRow>;
+  /** The responses that the chat has sent, which the stored message does not have yet. */
+  responses: Approval[];
+  /** The message that the chat continues, unless the stream begins a new one. */
+  shown?: ChatMessage;
   timeoutSeconds: number;
   /** Runs before the first chunk and before the last one. */
   prepare: () => Promise<void>;
 }
 
-/** Writes an answer from its start. Throws the reason of `signal`, or if no worker answers. */
+/** What is known of an answer at one moment. */
+interface Progress extends Exchange {
+  tokens: LiveState<TokenRow>;
+  silentSeconds: number;
+}
+
+/** What a chat shows at one moment. */
+interface View {
+  message: ChatMessage;
+  live?: Streamed;
+  isLast: boolean;
+}
+
+/**
+ * Writes an answer until it is final, has been stopped or waits for an approval. Returns true if it
+ * is final. Throws the reason of `signal`, or if no worker answers.
+ */
 export async function writeAnswer(
   output: ReadableStreamDefaultController<UIMessageChunk>,
   source: AnswerSource,
   signal: AbortSignal,
-): Promise<void> {
-  const chunks = new TextChunks(output, answerId(source.question));
-  let hasBegun = false;
-  for await (const text of texts(source, signal)) {
-    if (!hasBegun) await abortable(source.prepare(), signal);
+): Promise<boolean> {
+  // `useChat` keeps and changes the objects of some chunks.
+  const send = (chunk: Part): void => output.enqueue({ ...chunk } as UIMessageChunk);
+  const writer = new ChunkWriter(send, source.shown);
+  let [hasBegun, sent] = [false, { attempt: "", transient: 0 }];
+  for await (const now of progress(source, signal)) {
+    const { message, live, isLast } = view(source, now);
+    if (!hasBegun && !isLast && !live && !now.answer) continue;
+    if (!hasBegun || isLast) await abortable(source.prepare(), signal);
+    if (!hasBegun) send({ type: "start", messageId: answerId(source.question) });
     hasBegun = true;
-    chunks.show(text);
+    writer.show(message);
+    if (live) {
+      live.transient.slice(live.attempt === sent.attempt ? sent.transient : 0).forEach(send);
+      sent = { attempt: live.attempt, transient: live.transient.length };
+    }
+    if (!isLast) continue;
+    const errorText = now.answer?.error;
+    send(errorText ? { type: "error", errorText } : { type: "finish" });
+    output.close();
+    return isFinal(now.answer);
   }
-  const { body, error } = await source.answer;
-  await abortable(source.prepare(), signal);
-  chunks.show(body);
-  chunks.finish(error);
+  return false;
 }
 
-/** Yields the streamed text whenever it changes, until `answer` has settled. */
-async function* texts(source: AnswerSource, signal: AbortSignal): AsyncGenerator<string> {
-  const { question, answer, tokens, timeoutSeconds } = source;
-  let [hasSettled, shown, silentSeconds] = [false, "", 0];
+function view({ question, responses, timeoutSeconds }: AnswerSource, now: Progress): View {
+  const { answer, isStopped, tokens, silentSeconds } = now;
+  if (answer && isFinal(answer)) {
+    const parts = answer.body ? [{ type: "text", text: answer.body }] : [];
+    return { message: ended(answer.ui_message ?? { ...EMPTY, parts }), isLast: true };
+  }
+  if (tokens.error) throw tokens.error;
+  const stored = answer?.ui_message;
+  const live = streamed(tokens.rows, question, stored);
+  const message = live
+    ? revocable(live.message, stored?.parts.length ?? 0)
+    : responded(stored ?? EMPTY, responses);
+  // Only the tokens tell whether a worker is running.
+  const isIdle = !live && tokens.status === "live";
+  if (isStopped && (isIdle || silentSeconds >= Math.min(STOPPING_SECONDS, timeoutSeconds))) {
+    // No job has acted on the responses unless it has streamed.
+    return { message: ended(live ? message : (stored ?? EMPTY)), isLast: true };
+  }
+  // Users cannot see topics, so silence is the only sign of a dead letter.
+  if (silentSeconds >= timeoutSeconds) {
+    throw new Error(`no worker has answered for ${timeoutSeconds} s; ask again`);
+  }
+  return { message, live, isLast: isIdle && approvals(message, "approval-requested").length > 0 };
+}
+
+/**
+ * Returns a message whose parts from `stored` on can be taken back if their attempt fails. They
+ * form one step, because `reset-step` removes only the last, and they ask for no approval yet.
+ */
+function revocable(message: ChatMessage, stored: number): ChatMessage {
+  const parts = message.parts.flatMap((part, at) => {
+    if (at > stored && part.type === "step-start") return [];
+    if (at < stored || part.state !== "approval-requested") return [part];
+    return [{ ...part, state: "input-available", approval: undefined }];
+  });
+  return { ...message, parts };
+}
+
+/** Yields after each change of the rows or the tokens, and after each step of silence. */
+async function* progress(source: AnswerSource, signal: AbortSignal): AsyncGenerator<Progress> {
+  let exchange: Exchange | undefined;
+  let failure: Error | undefined;
+  let silentSeconds = 0;
+  let hasChanged: boolean;
   let latest = { attempt: "", n: -1 };
-  let wake = (): void => undefined;
+  let resume = (): void => undefined;
   let timer: ReturnType<typeof setTimeout> | undefined;
-  const settle = (): void => {
-    hasSettled = true;
-    wake();
+  const wake = (): void => {
+    hasChanged = true;
+    resume();
   };
-  answer.then(settle, settle);
-  const unsubscribe = tokens.subscribe(() => wake());
+  const report = (now: Exchange): void => {
+    if (now.isStopped !== exchange?.isStopped) silentSeconds = 0;
+    if (now !== exchange) wake();
+    exchange = now;
+  };
+  source.follow(report).catch((error: Error) => {
+    failure = error;
+    wake();
+  });
+  const unsubscribe = source.tokens.subscribe(wake);
   try {
-    while (!hasSettled) {
-      const { rows, status, error } = tokens.getSnapshot();
-      if (error) throw error;
+    for (;;) {
+      if (failure) throw failure;
+      hasChanged = false;
+      const tokens = source.tokens.getSnapshot();
       // A token behind a gap is not shown, but its worker is not silent.
-      for (const { attempt, n } of rows) {
+      for (const { attempt, n } of tokens.rows) {
         const isNew = attempt === latest.attempt ? n > latest.n : attempt > latest.attempt;
         if (isNew) [latest, silentSeconds] = [{ attempt, n }, 0];
       }
-      const text = currentAnswer(rows, question);
-      if (text !== shown) {
-        [shown, silentSeconds] = [text, 0];
-        yield text;
-        continue;
-      }
-      // Users cannot see topics, so silence is the only sign of a dead letter.
-      if (silentSeconds >= timeoutSeconds) {
-        throw new Error(`no worker has answered for ${timeoutSeconds} s; ask again`);
-      }
-      const step = Math.min(STEP_SECONDS, timeoutSeconds);
+      if (exchange) yield { ...exchange, tokens, silentSeconds };
+      signal.throwIfAborted();
+      if (hasChanged) continue;
+      const step = Math.min(STEP_SECONDS, source.timeoutSeconds);
       const isSilent = new Promise<boolean>((resolve) => {
-        wake = () => resolve(false);
+        resume = () => resolve(false);
         // An outage is not the worker's silence.
-        if (status === "live") timer = setTimeout(resolve, step * 1000, true);
+        if (tokens.status === "live") timer = setTimeout(resolve, step * 1000, true);
       });
       if (await abortable(isSilent, signal)) silentSeconds += step;
       clearTimeout(timer);
@@ -83,39 +170,5 @@ async function* texts(source: AnswerSource, signal: AbortSignal): AsyncGenerator
   } finally {
     clearTimeout(timer);
     unsubscribe();
-  }
-}
-
-/** Turns the successive texts of an answer into chunks. */
-class TextChunks {
-  #shown: string | undefined;
-
-  constructor(
-    private readonly output: ReadableStreamDefaultController<UIMessageChunk>,
-    private readonly messageId: string,
-  ) {}
-
-  show(text: string): void {
-    const { output, messageId } = this;
-    if (text === (this.#shown ?? "")) return;
-    if (this.#shown === undefined || !text.startsWith(this.#shown)) {
-      // Another attempt has begun, so take back the text of the earlier one.
-      output.enqueue(
-        this.#shown === undefined ? { type: "start", messageId } : { type: "reset-step" },
-      );
-      output.enqueue({ type: "text-start", id: "text" });
-      this.#shown = "";
-    }
-    output.enqueue({ type: "text-delta", id: "text", delta: text.slice(this.#shown.length) });
-    this.#shown = text;
-  }
-
-  finish(error: string | null): void {
-    const { output, messageId } = this;
-    output.enqueue(
-      this.#shown === undefined ? { type: "start", messageId } : { type: "text-end", id: "text" },
-    );
-    output.enqueue(error ? { type: "error", errorText: error } : { type: "finish" });
-    output.close();
   }
 }

@@ -5,32 +5,72 @@
 // a chat of any size, and stop early.
 
 import type { Client } from "../client.js";
-import { literal, qualified } from "../sql.js";
-import type { FileCell } from "../values.js";
+import { DuetError } from "../errors.js";
+import { approvals, type Approval, type ChatMessage } from "../parts.js";
+import { literal, parts, qualified } from "../sql.js";
+import { json, type FileCell } from "../values.js";
 
 export interface MessageRow {
   id: string;
+  chat_id: string;
   body: string;
   reply_to: string | null;
   attachment: FileCell | null;
+  stopped?: boolean;
   error: string | null;
+  /** The whole message. A table need not have this column. */
+  ui_message?: ChatMessage | null;
+}
+
+/** The content of a new question. `message` needs the column `ui_message`. */
+export interface Question {
+  body: string;
+  file: File | FileCell | null;
+  message?: ChatMessage;
+}
+
+export interface Tables {
+  messages: string;
+  tokens: string;
+  /** Its key must be the id of the chat. Default: `questions` in the namespace of `messages`. */
+  topic?: string;
+}
+
+/** Returns the name of the signal with the response to a request for approval. */
+export function approvalSignal(id: string): string {
+  return `approval:${id}`;
+}
+
+/** Returns the approvals for which the job of an answer waits. Without any, the answer is final. */
+export function awaited(answer: MessageRow): Approval[] {
+  return answer.error || answer.stopped ? [] : approvals(answer.ui_message, "approval-requested");
+}
+
+export function isFinal(answer: MessageRow | undefined): boolean {
+  return answer !== undefined && awaited(answer).length === 0;
 }
 
 /** The largest LIMIT for which the server reads rows in the order of an index. */
 const ORDERED_ROWS_MAX = 10_000;
-/** The number of latest questions at which `stop` looks first. */
-const STOPPED_QUESTIONS = 8;
+/** The number of latest questions at which `stop` looks first, and at which `denyBefore` looks. */
+const RECENT_QUESTIONS = 8;
 
-/** The stored messages of one chat. */
+/** The stored messages of one chat, and the jobs that answer them. */
 export class ChatTable {
+  /** True once a query has returned the column `ui_message`. */
+  hasMessages = false;
+  readonly name: string;
   readonly #table: string;
+  readonly #topic: string;
 
   constructor(
     readonly client: Client,
-    readonly name: string,
+    private readonly tables: Tables,
     readonly chatId: string,
   ) {
-    this.#table = qualified(name);
+    this.name = tables.messages;
+    this.#table = qualified(this.name);
+    this.#topic = tables.topic ?? parts(this.name).with(-1, "questions").join(".");
   }
 
   /** Returns all questions in order, or the last ones, and their answers. */
@@ -58,39 +98,80 @@ export class ChatTable {
     return byQuestion((await this.#select(sql)).reverse());
   }
 
-  /** Marks the questions at the end of the chat that have no answer. */
-  async stop(): Promise<void> {
-    for (let count = STOPPED_QUESTIONS; ; count *= 2) {
-      const [questions, answers] = await this.exchanges(count);
-      if (answers.size === 0 && questions.length === count) continue;
-      const waiting = questions.map(({ id }) => id).filter((id) => !answers.has(id));
-      if (waiting.length === 0) return;
-      const sql = `UPDATE ${this.#table} SET stopped = true WHERE id IN (${list(waiting)})`;
-      return void (await this.client.sql(sql));
+  /** Sends responses to the job that waits for them. Returns false if the chat has no job. */
+  async respond(responses: Approval[]): Promise<boolean> {
+    const [{ client, chatId }, options] = [this, await this.#ownJobs()];
+    for (const { id, approved, reason } of responses) {
+      const [name, value] = [approvalSignal(id), { approved, reason }];
+      if ((await client.signal(this.#topic, chatId, name, value, options)) === 0) return false;
+    }
+    return true;
+  }
+
+  /** Denies the approvals for which an answer waits, and so lets the next question have its turn. */
+  async deny(answer: MessageRow): Promise<void> {
+    const reason = "The user has sent another message instead.";
+    const denials = awaited(answer).map(({ id }) => ({ id, approved: false, reason }));
+    if (denials.length > 0) await this.respond(denials);
+  }
+
+  /** Calls `deny` for the answers to the last questions before this one. */
+  async denyBefore(question: string): Promise<void> {
+    if (!this.hasMessages) return;
+    const latest = await this.lastQuestions(RECENT_QUESTIONS);
+    const ids = latest.filter(({ id, stopped }) => id < question && !stopped).map(({ id }) => id);
+    for (const answer of (await this.answers(ids)).values()) await this.deny(answer);
+  }
+
+  /** Cancels the jobs of the chat. Returns false if it has reached none. */
+  async cancel(): Promise<boolean> {
+    const options = await this.#ownJobs();
+    try {
+      return (await this.client.cancel(this.#topic, this.chatId, options)) > 0;
+    } catch (error) {
+      // The default topic may be missing or closed to users, or the node may lack CANCEL.
+      const isRefused = error instanceof DuetError && !error.retryable && !error.maybeApplied;
+      if (isRefused && this.tables.topic === undefined) return false;
+      throw error;
     }
   }
 
+  /** Cancels the jobs of the chat, and marks their questions. */
+  async stop(): Promise<void> {
+    // A cancelled worker may answer at once.
+    const waiting = await this.#waiting();
+    // In this order, a chat never looks stopped while a job still holds up its next question.
+    await this.cancel();
+    await this.markStopped(waiting);
+  }
+
+  /** Marks the questions at the end of the chat that have no final answer, and the `others`. */
+  async markStopped(others: string[] = []): Promise<void> {
+    const ids = [...new Set([...others, ...(await this.#waiting())])];
+    if (ids.length === 0) return;
+    await this.client.sql(`UPDATE ${this.#table} SET stopped = true WHERE id IN (${list(ids)})`);
+  }
+
   /** Inserts a question, which replaces `earlier` and the messages after it. Returns its id. */
-  async ask(body: string, file: File | FileCell | null, earlier?: MessageRow): Promise<string> {
+  async ask({ body, file, message }: Question, earlier?: MessageRow): Promise<string> {
     const { client, chatId } = this;
+    const params: unknown[] = [chatId, body];
+    const bind = (value: unknown): string => `$${params.push(value)}`;
+    const [column, value] = message ? [", ui_message", `, ${bind(json(message))}`] : ["", ""];
     const insert = (attachment: string): string =>
-      `INSERT INTO ${this.#table} (chat_id, author, body, attachment)
-       VALUES ($1, 'user', $2, ${attachment}) RETURNING id`;
+      `INSERT INTO ${this.#table} (chat_id, author, body, attachment${column})
+       VALUES ($1, 'user', $2, ${attachment}${value}) RETURNING id`;
     const remove = (first: string): string =>
       `DELETE FROM ${this.#table} WHERE chat_id = $1 AND coalesce(reply_to, id) >= ${first}`;
     if (!(file instanceof File)) {
       // This is one statement, because under policies only the file of a visible row can be copied.
-      const sql = earlier ? `WITH gone AS (${remove("$4")}) ${insert("$3")}` : insert("$3");
-      const { rows } = await client.sql(sql, [
-        chatId,
-        body,
-        file,
-        ...(earlier ? [earlier.id] : []),
-      ]);
+      const asking = insert(bind(file));
+      const sql = earlier ? `WITH gone AS (${remove(bind(earlier.id))}) ${asking}` : asking;
+      const { rows } = await client.sql(sql, params);
       return rows[0]?.id as string;
     }
     // A request with a file can have only one statement.
-    const { rows } = await client.sql(insert("FILE('file')"), [chatId, body], { files: { file } });
+    const { rows } = await client.sql(insert("FILE('file')"), params, { files: { file } });
     const id = rows[0]?.id as string;
     if (earlier) {
       await client.sql(`${remove("$2")} AND coalesce(reply_to, id) < $3`, [chatId, earlier.id, id]);
@@ -98,9 +179,25 @@ export class ChatTable {
     return id;
   }
 
+  async #waiting(): Promise<string[]> {
+    for (let count = RECENT_QUESTIONS; ; count *= 2) {
+      const [questions, answers] = await this.exchanges(count);
+      const waiting = questions.map(({ id }) => id).filter((id) => !isFinal(answers.get(id)));
+      if (waiting.length < count) return waiting;
+    }
+  }
+
   async #select(rest: string): Promise<MessageRow[]> {
     const sql = `SELECT * FROM ${this.#table} WHERE chat_id = ${literal(this.chatId)} ${rest}`;
-    return (await this.client.sql<MessageRow>(sql)).rows;
+    const { rows, columns } = await this.client.sql<MessageRow>(sql);
+    this.hasMessages = columns.includes("ui_message");
+    return rows;
+  }
+
+  /** A role above `user` reaches its own jobs only if it names itself. */
+  async #ownJobs(): Promise<{ user?: string }> {
+    const { rows } = await this.client.sql<{ name: string }>("SELECT current_user AS name");
+    return { user: rows[0]?.name };
   }
 }
 

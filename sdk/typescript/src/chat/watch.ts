@@ -1,8 +1,13 @@
-// Waits for the row with an answer.
+// Follows the rows of a question and its answer.
 
 import type { Change } from "../follow.js";
 import { literal } from "../sql.js";
-import type { ChatTable, MessageRow } from "./table.js";
+import { isFinal, type ChatTable, type MessageRow } from "./table.js";
+
+export interface Exchange {
+  answer?: MessageRow;
+  isStopped: boolean;
+}
 
 /** The error of an answer that can never come. */
 export class QuestionDeleted extends Error {
@@ -28,22 +33,37 @@ export class ChatWatch {
     this.ready.catch(() => undefined);
   }
 
-  /** Returns the answer to a question. `isNew` says that it was inserted after `ready`. */
-  async answer(question: string, isNew: boolean): Promise<MessageRow> {
+  /**
+   * Reports an exchange and its changes, until its answer is final. `isNew` says that the question
+   * was inserted after `ready`. Earlier answers that wait for an approval would hold it up for
+   * good, because the chat now shows this one, so their approvals are denied.
+   */
+  async follow(question: string, isNew: boolean, report: (now: Exchange) => void): Promise<void> {
+    const { table } = this;
     await this.ready;
-    let answer = isNew ? undefined : await this.#stored(question);
-    while (!answer) {
+    let now: Exchange = isNew ? { isStopped: false } : await this.#stored(question);
+    for (let hasGap = true; ;) {
+      report(now);
+      if (isFinal(now.answer)) return;
+      const isQueued = !now.answer && !now.isStopped;
+      if (hasGap && isQueued) await table.denyBefore(question);
       const change = await this.#next();
+      hasGap = change.kind === "reset";
       if (change.kind === "reset") {
         await this.#skipToReady();
-        answer = await this.#stored(question);
-      } else if (change.kind === "delete") {
-        if (change.row.id === question) throw new QuestionDeleted();
-      } else if (change.kind !== "ready" && change.row.reply_to === question) {
-        answer = change.row;
+        now = await this.#stored(question);
+      } else if (change.kind !== "ready") {
+        const { kind, row } = change;
+        if (row.id === question) {
+          if (kind === "delete") throw new QuestionDeleted();
+          now = { ...now, isStopped: row.stopped === true };
+        } else if (kind !== "delete" && row.reply_to === question) {
+          now = { ...now, answer: row };
+        } else if (kind !== "delete" && isQueued && row.chat_id === table.chatId) {
+          if (row.reply_to !== null && row.reply_to < question) await table.deny(row);
+        }
       }
     }
-    return answer;
   }
 
   close(): void {
@@ -51,12 +71,13 @@ export class ChatWatch {
     this.#changes.return(undefined).catch(() => undefined);
   }
 
-  async #stored(question: string): Promise<MessageRow | undefined> {
+  async #stored(question: string): Promise<Exchange> {
     const { table } = this;
     const [row, latest] = await Promise.all([table.find(question), table.answers([question], 1)]);
     if (!row) throw new QuestionDeleted();
     // An error may have been written after the answer.
-    return (latest.get(question)?.error ? await table.answers([question]) : latest).get(question);
+    const answers = latest.get(question)?.error ? await table.answers([question]) : latest;
+    return { answer: answers.get(question), isStopped: row.stopped === true };
   }
 
   async #skipToReady(): Promise<void> {

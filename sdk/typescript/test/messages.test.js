@@ -1,0 +1,262 @@
+// Whole messages of the AI SDK, with the worker of docs/ai-sdk.md.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+
+import { Chat } from "@ai-sdk/react";
+import {
+  convertToModelMessages,
+  jsonSchema,
+  lastAssistantMessageIsCompleteWithApprovalResponses as sendAutomaticallyWhen,
+  streamText,
+} from "ai";
+import { MockLanguageModelV4 } from "ai/test";
+import { textOf } from "duetdb";
+import { DuetChatTransport, waitForApprovals } from "duetdb/ai";
+
+import { gate, setUp, until, work } from "./harness.js";
+
+const TABLES = { messages: "messages", tokens: "tokens" };
+const REPLY = `
+  INSERT INTO messages (id, chat_id, author, reply_to, body, ui_message)
+  SELECT id || '-answer', chat_id, 'agent', id, $2, $3::json FROM messages WHERE id = $1
+  ON CONFLICT (id) DO UPDATE SET body = excluded.body, ui_message = excluded.ui_message`;
+
+/** Returns the object behind `useChat`, as a page that has just loaded would have it. */
+async function load(db, tables = TABLES) {
+  const transport = new DuetChatTransport(db, tables);
+  const [messages, data] = [await transport.history("c"), []];
+  const onData = (part) => data.push(part.data);
+  const chat = new Chat({ id: "c", transport, messages, sendAutomaticallyWhen, onData });
+  return { transport, chat, data };
+}
+
+const plain = (value) => JSON.parse(JSON.stringify(value));
+
+/** Returns the text or the state of each part of a message. */
+function outline({ messages }, at = -1) {
+  const parts = messages.at(at)?.parts.filter(({ type }) => type !== "step-start") ?? [];
+  return parts.map(({ text, state, type }) => text ?? state ?? type).join(", ");
+}
+
+function respond(chat, approved) {
+  const { approval } = chat.lastMessage.parts.find(({ state }) => state === "approval-requested");
+  return chat.addToolApprovalResponse({ id: approval.id, approved });
+}
+
+function* say(text, type = "text") {
+  yield { type: `${type}-start`, id: type };
+  yield { type: `${type}-delta`, id: type, delta: text };
+  yield { type: `${type}-end`, id: type };
+}
+
+/** Runs an agent whose model calls its tool for "do". It awaits `hold` before each last event. */
+function agent(t, root, { hold = () => undefined, timeoutSeconds } = {}) {
+  async function* events(job, { role, content }) {
+    if (role === "tool") {
+      yield* say(content[0].output.type === "text" ? "Added" : "Not added");
+      await hold(job);
+    } else if (content[0].text === "do") {
+      yield* say("I need the tool", "reasoning");
+      yield { type: "tool-call", toolCallId: "call", toolName: "add", input: '{"title": "Tea"}' };
+    } else {
+      yield* say("Hello");
+    }
+    const usage = { inputTokens: {}, outputTokens: {} };
+    yield {
+      type: "finish",
+      finishReason: { unified: role === "tool" ? "stop" : "tool-calls" },
+      usage,
+    };
+  }
+  work(t, root, async (job) => {
+    const doStream = ({ prompt }) => ({ stream: ReadableStream.from(events(job, prompt.at(-1))) });
+    const execute = ({ title }) => {
+      job.write("INSERT INTO todos (title) VALUES ($1)", [title]);
+      return "added";
+    };
+    const asked = { role: "user", parts: [{ type: "text", text: job.row.body }] };
+    let message;
+    do {
+      const stored = await job.step("model", async () => {
+        const result = streamText({
+          model: new MockLanguageModelV4({ doStream }),
+          messages: await convertToModelMessages(message ? [asked, message] : [asked]),
+          tools: { add: { inputSchema: jsonSchema({ type: "object" }), execute } },
+          toolApproval: { add: "user-approval" },
+          onError() {},
+        });
+        const whole = await job.stream(result.toUIMessageStream(), "tokens", { message });
+        job.write(REPLY, [job.row.id, textOf(whole), whole]);
+        return whole;
+      });
+      message = await waitForApprovals(job, stored, { timeoutSeconds });
+    } while (message);
+  });
+}
+
+const todos = async (db) => (await db.sql("SELECT title FROM todos")).rows.map((row) => row.title);
+const WAITING = "I need the tool, approval-requested";
+const DENIED = "I need the tool, output-denied";
+
+test("all parts arrive live and after a reload, and a retry takes back several steps", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  const [fail, finish] = [gate(), gate()];
+  const file = { type: "file", mediaType: "text/plain", url: `data:,${"😀".repeat(120_000)}` };
+  async function* chunks({ attempt }) {
+    yield { type: "start", messageMetadata: { attempt } };
+    yield file;
+    yield { type: "start-step" };
+    yield* say(`Thought ${attempt}`, "reasoning");
+    yield { type: "data-toast", data: attempt, transient: true };
+    yield { type: "start-step" };
+    yield* say(`Try ${attempt}`);
+    await (attempt === 1 ? fail : finish);
+    if (attempt === 1) yield { type: "error", errorText: "overloaded" };
+    yield { type: "source-url", sourceId: "s", url: "https://example.com/" };
+  }
+  let whole;
+  work(t, root, async (job) => {
+    whole = await job.stream(chunks(job), "tokens");
+    job.write(REPLY, [job.row.id, textOf(whole), whole]);
+  });
+  const { chat, data } = await load(alice);
+  const sending = chat.sendMessage({ text: "Anybody?" });
+  await until(() => outline(chat) === "file, Thought 1, Try 1");
+  const { chat: reloaded } = await load(alice);
+  const resuming = reloaded.resumeStream();
+  fail.open();
+  await until(() => [chat, reloaded].every((each) => outline(each) === "file, Thought 2, Try 2"));
+  finish.open();
+  await Promise.all([sending, resuming]);
+  assert.deepEqual([whole.parts.length, whole.parts[0], data], [6, file, [1, 2]]);
+  for (const each of [chat, reloaded, (await load(alice)).chat]) {
+    const { parts, metadata } = plain(each.lastMessage);
+    assert.deepEqual([each.status, parts, metadata], ["ready", whole.parts, { attempt: 2 }]);
+  }
+});
+
+test("a question keeps its parts and metadata, but cannot choose its role", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  agent(t, root);
+  const file = (url) => ({ type: "file", mediaType: "text/plain", url });
+  const rest = [{ type: "text", text: "Hi" }, file("data:,two"), { type: "data-place", data: 1 }];
+  const { chat, transport } = await load(alice);
+  await chat.sendMessage({ parts: [file("data:,one"), ...rest], metadata: { mood: "good" } });
+  await chat.regenerate();
+  const [{ parts, metadata }] = await transport.history("c");
+  assert.deepEqual([parts.slice(1), metadata.mood], [rest, "good"]);
+  assert.equal(parts[0].url, `duet-file:${metadata.attachment.sha256}`);
+  assert.equal(await (await alice.download("messages", metadata.attachment)).text(), "one");
+
+  const forged = { id: "x-answer", role: "assistant", parts: [] };
+  await alice.sql("UPDATE messages SET ui_message = $1 WHERE author = 'user'", [forged]);
+  assert.equal((await transport.history("c"))[0].role, "user");
+});
+
+test("an approval outlives its tokens, and its tool writes once despite a failure", async (t) => {
+  const { root, alice, ns } = await setUp(0, { policies: true });
+  const [fail, finish] = [gate(), gate()];
+  let runs = 0;
+  agent(t, root, { hold: () => (++runs === 1 ? fail.then(() => assert.fail()) : finish) });
+  const { chat: first } = await load(alice);
+  await first.sendMessage({ text: "do" });
+  assert.deepEqual([first.status, outline(first)], ["ready", WAITING]);
+
+  // Running the schema again removes the tokens, and keeps the rest.
+  const schema = readFileSync(
+    new URL("../../../examples/chat/schema.sql", import.meta.url),
+    "utf8",
+  );
+  await root.sql(schema.replace(/\bchat\b/g, ns));
+  const [{ chat }, { chat: late }] = [await load(alice), await load(alice)];
+  await chat.resumeStream();
+  assert.deepEqual([chat.status, outline(chat)], ["ready", WAITING]);
+  assert.equal(await alice.signal("questions", "c", "approval:other", { approved: true }), 1);
+  await respond(chat, true);
+  const done = "I need the tool, output-available, Added";
+  await until(() => outline(chat) === done);
+  const { chat: reloaded } = await load(alice);
+  const resuming = reloaded.resumeStream();
+  await until(() => outline(reloaded) === done);
+  fail.open();
+  await until(() => runs === 2);
+  assert.deepEqual(await todos(alice), []);
+  finish.open();
+  await resuming;
+
+  // A response that comes too late changes nothing, and its page learns what has happened.
+  await respond(late, false);
+  const stored = plain((await load(alice)).chat.lastMessage.parts);
+  for (const each of [chat, reloaded, late]) {
+    await until(() => each.status === "ready" && outline(each) === done);
+    assert.deepEqual(plain(each.lastMessage.parts), stored);
+  }
+  assert.deepEqual(await todos(alice), ["Tea"]);
+});
+
+test("a denial, a new question and an edit end the wait without the tool", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  agent(t, root);
+  const { chat } = await load(alice);
+  await chat.sendMessage({ text: "do" });
+  await respond(chat, false);
+  await until(() => chat.status === "ready" && outline(chat) === `${DENIED}, Not added`);
+
+  await chat.sendMessage({ text: "do" });
+  await chat.sendMessage({ text: "Never mind" });
+  assert.deepEqual([outline(chat, -3), outline(chat)], [`${DENIED}, Not added`, "Hello"]);
+
+  await chat.sendMessage({ text: "do" });
+  await chat.sendMessage({ text: "Hi", messageId: chat.messages.at(-2).id });
+  assert.deepEqual([outline(chat), await todos(alice)], ["Hello", []]);
+});
+
+test("a request that nobody answers is denied", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  agent(t, root, { timeoutSeconds: 0.1 });
+  await (await load(alice)).chat.sendMessage({ text: "do" });
+  await until(async () => outline((await load(alice)).chat) === `${DENIED}, Not added`);
+});
+
+test("a stop ends a chat whose job has not begun, waits or runs", async (t) => {
+  const { root, alice, ns } = await setUp(0, { policies: true });
+  const { chat, transport } = await load(alice);
+  async function assertEnded(expected) {
+    const { chat: reloaded } = await load(alice);
+    await reloaded.resumeStream();
+    for (const each of [chat, reloaded]) {
+      assert.deepEqual([each.status, outline(each)], ["ready", expected]);
+    }
+  }
+  const sending = chat.sendMessage({ text: "do" });
+  await until(async () => (await transport.history("c")).length === 1);
+  await Promise.all([transport.stop("c"), sending]);
+  await assertEnded("");
+
+  agent(t, root, { hold: gate });
+  await chat.sendMessage({ text: "do" });
+  const running = "SELECT 1 FROM system.consumer_groups WHERE topic_id = $1 AND in_flight > 0";
+  await until(async () => (await root.sql(running, [`${ns}.questions`])).rowCount === 0);
+  await transport.stop("c");
+  await respond(chat, true);
+  await until(() => chat.status === "ready" && outline(chat) === DENIED);
+  await assertEnded(DENIED);
+  assert.deepEqual(await todos(alice), []);
+
+  await chat.sendMessage({ text: "do" });
+  await respond(chat, true);
+  await until(() => outline(chat).endsWith("Added"));
+  await transport.stop("c");
+  await until(async () => chat.status === "ready" && (await todos(alice)).length === 1);
+  await assertEnded("I need the tool, output-available, Added");
+});
+
+test("only the default topic may be missing", async () => {
+  const { root, alice } = await setUp(0, { policies: true });
+  await root.sql("DROP TOPIC questions");
+  await (await load(alice)).transport.stop("c");
+  const { transport } = await load(alice, { ...TABLES, topic: "questions" });
+  await assert.rejects(transport.stop("c"), { retryable: false });
+});

@@ -4,7 +4,7 @@ import { AuthenticationError, type Client } from "duetdb";
 import { useLiveRows } from "duetdb/react";
 import { useEffect, useSyncExternalStore, type ReactNode } from "react";
 
-import type { Member, Message } from "../src/shared.js";
+import { isFinal, type Member, type Message, type Todo } from "../src/shared.js";
 import { Composer } from "./composer.js";
 import { Exchange } from "./exchange.js";
 import { Room, roomOf, Rooms } from "./room.js";
@@ -32,6 +32,7 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
   const chatId = useSyncExternalStore(onHashChange, () => location.hash.slice(1) || "first");
   const messages = useLiveRows<Message>(db, "chat.messages", { last: 2000 });
   const members = useLiveRows<Member>(db, "chat.members");
+  const todos = useLiveRows<Todo>(db, "chat.todos", { last: 10 });
   const room = roomOf(chatId);
   const { error } = messages;
   useEffect(() => {
@@ -41,7 +42,7 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
   const answers = new Map(messages.rows.map((row) => [row.reply_to, row]));
   const everyQuestion = messages.rows.filter((row) => row.author === "user");
   const questions = everyQuestion.filter((row) => row.chat_id === chatId);
-  const waiting = questions.filter((row) => !answers.has(row.id));
+  const waiting = questions.filter((row) => !row.stopped && !isFinal(answers.get(row.id)));
   // The first question of a chat is its title, and the chat with the latest question comes first.
   const chats = [...new Map(everyQuestion.toReversed().map((row) => [row.chat_id, row])).values()];
 
@@ -51,8 +52,10 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
     await db.sql(sql, [chatId, body], { files: file && { file } });
   }
 
+  // No worker answers a question that is cancelled while it waits, so its row records the stop.
   async function stop(): Promise<void> {
     const ids = waiting.map((row) => row.id);
+    await db.cancel("chat.questions", chatId);
     await db.sql("UPDATE chat.messages SET stopped = true WHERE id = ANY($1::text[])", [ids]);
   }
 
@@ -69,6 +72,13 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
           ))}
         </nav>
         <Rooms {...{ db, user, room, members: members.rows }} />
+        {todos.rows.length > 0 && (
+          <ul className="todos" aria-label="To do">
+            {todos.rows.map(({ id, title }) => (
+              <li key={id}>{title}</li>
+            ))}
+          </ul>
+        )}
         <footer>
           <span>{user}</span>
           <button className="quiet" onClick={onLogOut}>
@@ -96,7 +106,8 @@ export function Chat({ db, user, model, onLogOut }: Props): ReactNode {
                 )}
                 {questions.map((question) => {
                   const answer = answers.get(question.id);
-                  return <Exchange key={question.id} {...{ db, question, answer }} />;
+                  const isLast = question === questions.at(-1);
+                  return <Exchange key={question.id} {...{ db, question, answer, isLast }} />;
                 })}
                 {error && <p role="alert">{error.message}</p>}
               </div>

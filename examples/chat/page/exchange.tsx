@@ -1,15 +1,18 @@
 // A question and its answer.
 
-import { currentAnswer, type Client, type FileCell, type TokenRow } from "duetdb";
+import type { UIMessage } from "ai";
+import { currentAnswer, currentMessage, type Client, type FileCell, type TokenRow } from "duetdb";
 import { useLiveRows } from "duetdb/react";
 import { useEffect, useState, type ReactNode } from "react";
 
-import type { Message } from "../src/shared.js";
+import { isFinal, type Message } from "../src/shared.js";
+import { Parts } from "./parts.js";
 
 interface Props {
   db: Client;
   question: Message;
   answer: Message | undefined;
+  isLast: boolean;
 }
 
 interface StreamedProps {
@@ -20,27 +23,51 @@ interface StreamedProps {
 
 const PREVIEW_MAX_BYTES = 10_000_000;
 
-export function Exchange({ db, question, answer }: Props): ReactNode {
+export function Exchange(props: Props): ReactNode {
+  const { db, question, answer, isLast } = props;
+  const isStopped = answer && isFinal(answer) ? answer.stopped : question.stopped;
+  const parts = answer?.ui_message?.parts ?? [{ type: "text", text: answer?.body ?? "" }];
+  // After a stop, the tokens stay in view until the worker has stored them.
+  const isStreamed = !isFinal(answer) && (!isStopped || isLast);
   return (
     <>
       <article className="question">
         {question.attachment && <Attachment db={db} file={question.attachment} />}
         {question.body && <p>{question.body}</p>}
       </article>
-      <article className="answer" aria-busy={!answer}>
-        {answer ? (
-          <p>{answer.body}</p>
-        ) : (
-          <Streamed db={db} table="chat.tokens" where={{ question: question.id }} />
-        )}
-        {answer?.stopped && <small>Stopped</small>}
+      <article className="answer" aria-busy={!isFinal(answer) && !isStopped}>
+        {isStreamed ? <Unfinished {...props} /> : <Parts parts={parts} />}
+        {isStopped && <small>Stopped</small>}
         {answer?.error && <small role="alert">No answer: {answer.error}</small>}
       </article>
     </>
   );
 }
 
-/** Shows as much of an answer as the worker has streamed. */
+/** Shows an answer that grows, or that waits for the user's approval. */
+function Unfinished({ db, question, answer }: Props): ReactNode {
+  const where = { question: question.id };
+  const { rows, error } = useLiveRows<TokenRow>(db, "chat.tokens", { where });
+  const { parts } = currentMessage<UIMessage>(rows, question.id, answer?.ui_message);
+
+  // The name binds the response to its request, so that it can approve nothing else.
+  async function respond(id: string, approved: boolean): Promise<void> {
+    const reached = await db.signal("chat.questions", question.chat_id, `approval:${id}`, {
+      approved,
+    });
+    if (reached === 0) throw new Error("The agent no longer waits for this.");
+  }
+
+  return (
+    <>
+      <Parts parts={parts} onRespond={question.stopped ? undefined : respond} />
+      {parts.every(({ type }) => type === "step-start") && <p />}
+      {error && <small role="alert">{error.message}</small>}
+    </>
+  );
+}
+
+/** Shows as much of a text as the worker has streamed. */
 export function Streamed({ db, table, where }: StreamedProps): ReactNode {
   const { rows, error } = useLiveRows<TokenRow>(db, table, { where });
   return (

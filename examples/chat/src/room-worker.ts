@@ -1,8 +1,9 @@
 // The worker that answers in rooms. Their tables are SHARED, so it writes as itself.
 
+import type { ModelMessage } from "ai";
 import { Client, Reject, type Job } from "duetdb";
 
-import { answer, type Turn } from "./model.js";
+import { answer } from "./model.js";
 import type { Post } from "./shared.js";
 
 // The server looks up the time of the question, because a Date drops its microseconds.
@@ -23,17 +24,24 @@ function post(job: Job<Post>, body: string, error: string | null): void {
   job.write(REPLY, [job.row.id, body, error]);
 }
 
+/** Rooms have no tools, and show only the text of an answer. */
+async function* words(turns: ModelMessage[], signal: AbortSignal): AsyncGenerator<string> {
+  for await (const chunk of answer(turns, signal)) {
+    if (chunk.type === "text-delta") yield chunk.delta;
+  }
+}
+
 async function reply(job: Job<Post>): Promise<void> {
   const { room, id } = job.row;
   // The model gets only what the user who asked may see.
   const { rows } = await job.query<Post>(HISTORY, [room, id], { asUser: job.writer });
   if (rows.length === 0) throw new Reject(`${job.writer} has left the room`);
-  const turns = rows.reverse().map(({ author, body }): Turn => {
+  const turns = rows.reverse().map(({ author, body }): ModelMessage => {
     return author === null
       ? { role: "assistant", content: body }
       : { role: "user", content: `${author}: ${body}` };
   });
-  const tokens = answer(turns, job.signal);
+  const tokens = words(turns, job.signal);
   post(job, await job.stream(tokens, "chat.post_tokens", { columns: { room } }), null);
 }
 

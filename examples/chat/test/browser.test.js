@@ -66,6 +66,10 @@ async function enter(page, label, name) {
   await page.getByLabel(label).press("Enter");
 }
 
+function press(page, name) {
+  return page.getByRole("button", { name }).click();
+}
+
 describe("with a model", () => {
   const model = createServer();
   const requests = on(model, "request");
@@ -88,12 +92,22 @@ describe("with a model", () => {
   async function asked() {
     const [request, response] = (await requests.next()).value;
     assert.equal(request.url, "/v1/chat/completions");
-    const event = (data) => response.write(`data: ${data}\n\n`);
+    const event = (choice) => response.write(`data: ${JSON.stringify({ choices: [choice] })}\n\n`);
+    function end(reason = "stop") {
+      event({ delta: {}, finish_reason: reason });
+      response.end("data: [DONE]\n\n");
+    }
     return {
       response,
       messages: (await json(request)).messages,
-      say: (content) => event(JSON.stringify({ choices: [{ delta: { content } }] })),
-      end: () => [event("[DONE]"), response.end()],
+      say: (content) => event({ delta: { content } }),
+      think: (text) => event({ delta: { reasoning_content: text } }),
+      addTodo(title) {
+        const call = { name: "add_todo", arguments: JSON.stringify({ title }) };
+        event({ delta: { tool_calls: [{ index: 0, id: "call", function: call }] } });
+        end("tool_calls");
+      },
+      end,
     };
   }
 
@@ -186,6 +200,72 @@ describe("with a model", () => {
     );
     next.response.writeHead(400).end();
     assert.match(await page.getByRole("alert").innerText(), /HTTP 400/);
+  });
+
+  async function todos(user) {
+    const { rows } = await (await connect(user)).sql("SELECT title FROM chat.todos ORDER BY id");
+    return rows.map(({ title }) => title);
+  }
+
+  test("a tool runs after the user's approval, which survives a reload", async (t) => {
+    const page = await open(t, "alice", "approve");
+    await send(page, "Remind me of the milk");
+    const first = await asked();
+    first.think("That is a to-do.");
+    first.say("One moment.");
+    first.addTodo("Buy milk");
+    await shows(page, "Needs your approval", { busy: true });
+    const db = await connect("alice");
+    for await (const rows of db.live("chat.messages", { where: { chat_id: "approve" } })) {
+      if (rows.length === 2) break;
+    }
+
+    await page.reload();
+    await shows(page, "One moment.", { busy: true });
+    await page.getByText("Reasoning").click();
+    await shows(page, "That is a to-do.", { busy: true });
+    assert.deepEqual(await todos("alice"), []);
+    await press(page, "Approve");
+    // The first call of the model is a step, so the next request already has the tool's result.
+    const second = await asked();
+    assert.deepEqual(second.messages.at(-1), {
+      role: "tool",
+      tool_call_id: "call",
+      content: "added",
+    });
+    second.say("It is on your list.");
+    await shows(page, "It is on your list.", { busy: true });
+    second.end();
+    await shows(page, "Done", { busy: false });
+    await page.getByRole("list", { name: "To do" }).getByText("Buy milk").waitFor();
+    assert.deepEqual(await todos("alice"), ["Buy milk"]);
+  });
+
+  test("a tool does not run after a denial or a stop", async (t) => {
+    const page = await open(t, "bob", "deny");
+    await send(page, "Remind me of the tea");
+    (await asked()).addTodo("Buy tea");
+    await press(page, "Deny");
+    const second = await asked();
+    assert.match(second.messages.at(-1).content, /denied/);
+    second.say("As you wish.");
+    second.end();
+    await shows(page, "Denied", { busy: false });
+
+    await send(page, "Remind me after all");
+    (await asked()).addTodo("Buy tea");
+    await shows(page, "Needs your approval", { busy: true });
+    await press(page, "Stop");
+    await shows(page, "Stopped", { busy: false });
+    await page.reload();
+    await shows(page, "Stopped", { busy: false });
+    assert.equal(await page.getByRole("button", { name: /Approve|Stop/ }).count(), 0);
+    await send(page, "Hello?");
+    const next = await asked();
+    next.say("Yes?");
+    next.end();
+    await shows(page, "Yes?", { busy: false });
+    assert.deepEqual(await todos("bob"), []);
   });
 
   test("an attachment reaches the model and comes back", async (t) => {
@@ -302,7 +382,8 @@ describe("with a model", () => {
       `INSERT INTO chat.messages (id, chat_id, author, body)
        SELECT id, 'e', 'user', 'Yes' FROM chat.messages WHERE chat_id = 'e' AND author = 'agent'
        ON CONFLICT (id) DO UPDATE SET body = excluded.body`,
-      "INSERT INTO chat.tokens VALUES ('q', 'z', 0, 'Yes')",
+      "INSERT INTO chat.tokens VALUES ('q', 'z', 0, 'Yes', NULL)",
+      "INSERT INTO chat.todos (title) VALUES ('Yes')",
       `${post} ('desk', 'a', NULL, 'Yes', NULL)`,
       `${post} ('desk', 'a', 'bob', 'Yes', NULL)`,
       `${post} ('desk', 'a', 'alice', 'Yes', 'q')`,
@@ -314,7 +395,9 @@ describe("with a model", () => {
     ]) {
       await assert.rejects(db.sql(sql), { code: "PERMISSION_DENIED" }, sql);
     }
-    const edit = await db.sql("UPDATE chat.messages SET body = 'Yes' WHERE author = 'agent'");
+    const edit = await db.sql(
+      "UPDATE chat.messages SET body = 'Yes', ui_message = '{}' WHERE author = 'agent'",
+    );
     assert.equal(edit.rowCount, 0);
     for (const rows of ["messages WHERE chat_id = 'e'", "posts WHERE room = 'desk'"]) {
       const stored = await db.sql(`SELECT body FROM chat.${rows} ORDER BY id`);
@@ -332,4 +415,7 @@ test("without a model, the worker echoes and says so", async (t) => {
   await logIn(page, example.url, "bob");
   await send(page, "Hi");
   await shows(page, "No model is configured, so I only echo. You wrote: Hi", { busy: false });
+  await send(page, "todo: Buy milk");
+  await press(page, "Approve");
+  await shows(page, "It is on your list.", { busy: false });
 });

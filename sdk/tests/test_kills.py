@@ -1,19 +1,12 @@
 """Kills workers of all kinds 50 times and the leader 5 times while users ask."""
 
-import itertools
-import os
-import random
-import signal
 import sys
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from subprocess import PIPE, Popen
 
-from duetdb import Client
-from harness import PASSWORD, ROOT, WAIT, fault, until
+from harness import group
+from kills import Kills, client_of, run_with_kills
 
-WORKER_KILLS, LEADER_KILLS = 50, 5
+KILLS = Kills(workers=50, leaders=5, lines_max=4)
 ASK = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $2)"
 HERE = Path(__file__).parent
 
@@ -31,59 +24,22 @@ def ask(db, stop):
 
 
 def test_every_prompt_has_exactly_one_answer(root, ns):
-    options = "dead_letter = NULL, max_deliveries = NULL, backoff_max_ms = 50"
-    root.sql(f"ALTER CONSUMER GROUP 'agent' ON {ns}.questions WITH ({options})")
     # A killed node may take tokens in memory with it. Those of an ordinary table must be complete.
     root.sql(f"""DROP TABLE {ns}.tokens;
                  CREATE STREAM TABLE {ns}.tokens (question TEXT, attempt TEXT, n INT, text TEXT,
                    PRIMARY KEY (question, attempt, n)) WITH (TTL_SECONDS = 3600)""")
-    users = {}
-    for name in ["ann", "bob"]:
-        root.sql(f"CREATE USER IF NOT EXISTS {name} WITH PASSWORD '{PASSWORD}'")
-        users[name] = Client(user=name, password=PASSWORD, namespace=ns)
     commands = [
         [sys.executable, HERE / "worker.py", ns, "threads"],
         [sys.executable, HERE / "worker.py", ns, "asyncio"],
         ["node", HERE / "worker.js", ns],
     ]
-    environment = os.environ | {"PYTHONPATH": str(ROOT / "sdk/python/src")}
-    workers = [Popen(command, stdout=PIPE, env=environment) for command in commands]
-    stop, threads = threading.Event(), ThreadPoolExecutor()
-    try:
-        asking = {name: threads.submit(ask, db, stop) for name, db in users.items()}
-        for kill, at in zip(range(WORKER_KILLS), itertools.cycle(range(len(workers)))):
-            if kill % (WORKER_KILLS // LEADER_KILLS) == 2:
-                fault(f"kill {(leader := fault('leader'))}")
-            elif kill % (WORKER_KILLS // LEADER_KILLS) == 6:
-                fault(f"start {leader}")
-            with workers[at] as worker:
-                # Skip the steps so far, and kill the worker at one of its next ones.
-                assert worker.stdout.read1(), "the worker has ended by itself"
-                for _ in range(random.randrange(5)):
-                    worker.stdout.readline()
-                worker.kill()
-            assert worker.returncode == -signal.SIGKILL
-            workers[at] = Popen(commands[at], stdout=PIPE, env=environment)
-        for worker in workers:
-            assert worker.stdout.readline()
-        stop.set()
-        followed = {name: result.result(WAIT) for name, result in asking.items()}
-        sql = "SELECT * FROM system.consumer_groups WHERE topic_id = $1 AND lag = 0"
-        [group] = until(lambda: root.sql(sql, [f"{ns}.questions"]))
-        for worker in workers:
-            worker.terminate()
-        assert [worker.wait(WAIT) for worker in workers] == [0, 0, 0]
-
-        for name, (asked, last_rows) in followed.items():
-            check(name, users[name], asked, last_rows)
-        print(sum(len(asked) for asked, _ in followed.values()), "prompts:", group)
-        assert group["redelivered"] >= WORKER_KILLS // 2, "the kills hit workers during jobs"
-    finally:
-        for worker in workers:
-            with worker:
-                worker.kill()
-        for db in users.values():
-            db.close()
+    followed = run_with_kills(root, ns, commands, ask, KILLS)
+    for name, (asked, last_rows) in followed.items():
+        with client_of(name, ns) as db:
+            check(name, db, asked, last_rows)
+    counts = group(root, ns)
+    print(sum(len(asked) for asked, _ in followed.values()), "prompts:", counts)
+    assert counts["redelivered"] >= KILLS.workers // 2, "the kills hit workers during jobs"
 
 
 def check(name, db, asked, followed):

@@ -41,7 +41,7 @@ usage: cargo xtask COMMAND
   differential [ARGS]   build, then compare Duet's answers to SQL with PostgreSQL's; --minutes N,
                         --seed S, --first N, --refused
   backlog [ARGS]        build, then compare claims with a small and a large backlog; --messages N,
-                        --shapes one-key,many-keys,scheduled
+                        --waiting N, --shapes one-key,many-keys,scheduled,waiting
   subscribers [ARGS]    build, then measure idle subscribers; --idle N, --rooms N
   bench [ARGS]          build a release, compare Duet with PostgreSQL, Redis, etcd and NATS, and
                         write the results into docs and README.md; takes 80 minutes. A trial with

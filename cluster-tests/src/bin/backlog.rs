@@ -8,12 +8,23 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Parser, ValueEnum};
+use cluster_tests::http::objects;
 use cluster_tests::{Cluster, User};
+use futures::{StreamExt, stream};
 use serde_json::json;
 
 const SMALL: u64 = 1_000;
 const CLAIMS: usize = 500;
 const ROWS_AT_ONCE: u64 = 10_000;
+/// Number of messages in a lease whose jobs begin to wait.
+const WAITS_PER_LEASE: u64 = 50;
+const LEASES_IN_FLIGHT: usize = 64;
+/// The options of a sleep, of a wait for a signal with a timeout, and of one without.
+const WAITS: [&str; 3] = [
+    "timeout_ms = 86400000",
+    "signal = 'approval', timeout_ms = 86400000",
+    "signal = 'approval'",
+];
 const RATIO_MAX: f64 = 2.0;
 
 /// Compare claims with a small and with a large backlog
@@ -23,6 +34,9 @@ struct Arguments {
     #[arg(long, default_value_t = 1_000_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(SMALL..))]
     messages: u64,
+    /// Number of jobs in the shape `waiting`
+    #[arg(long, default_value_t = 100_000)]
+    waiting: u64,
     /// Measure only these shapes
     #[arg(long, value_delimiter = ',')]
     shapes: Vec<Shape>,
@@ -37,6 +51,8 @@ enum Shape {
     ManyKeys,
     /// They are scheduled for tomorrow, and the worker gets others
     Scheduled,
+    /// Their jobs sleep or wait for a signal, and the worker gets others
+    Waiting,
 }
 
 /// A node with a backlog, and the times of its claims.
@@ -59,6 +75,7 @@ impl Backlog {
             Shape::OneKey => "0, NULL".to_owned(),
             Shape::ManyKeys => format!("n % {}, NULL", messages / 10),
             Shape::Scheduled => "n, now() + interval '1 day'".to_owned(),
+            Shape::Waiting => "n, NULL".to_owned(),
         };
         let insert = async |values: &str, first: u64, last: u64| {
             let rows = format!("SELECT n, {values} FROM generate_series({first}, {last}) n");
@@ -68,7 +85,15 @@ impl Backlog {
             let first = step * ROWS_AT_ONCE + 1;
             insert(&values, first, messages.min(first + ROWS_AT_ONCE - 1)).await;
         }
-        if shape == Shape::Scheduled {
+        if shape == Shape::Waiting {
+            let leases = stream::iter(0..messages.div_ceil(WAITS_PER_LEASE));
+            let waits = leases
+                .map(|_| wait(&root))
+                .buffer_unordered(LEASES_IN_FLIGHT);
+            let counts: Vec<u64> = waits.collect().await;
+            assert_eq!(counts.iter().sum::<u64>(), messages, "all jobs wait");
+        }
+        if matches!(shape, Shape::Scheduled | Shape::Waiting) {
             insert("n, NULL", messages + 1, messages + SMALL).await;
         }
         let times = Vec::new();
@@ -103,14 +128,40 @@ impl Backlog {
     }
 }
 
+/// Leases some messages, and lets their jobs wait. Returns the number of those that do.
+async fn wait(root: &User) -> u64 {
+    let request = json!({
+        "topic_id": "public.work", "group_id": "g", "limit": WAITS_PER_LEASE, "lease_seconds": 3600,
+    });
+    let leased = root.consume(request).await;
+    let lease = leased.lease();
+    let statement = |(offset, options): (u64, &&str)| {
+        let message = format!("public.work GROUP 'g' LEASE '{lease}' OFFSET {offset}");
+        format!("WAIT {message} NAME 'wait' WITH ({options})")
+    };
+    let offsets = leased.offsets().into_iter();
+    let statements: Vec<String> = offsets.zip(WAITS.iter().cycle()).map(statement).collect();
+    let reply = root.sql(&statements.join("; ")).await;
+    let rows = reply.results().iter().flat_map(objects);
+    rows.filter(|row| row["state"] == "waiting").count() as u64
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let Arguments { messages, shapes } = Arguments::parse();
+    let Arguments {
+        messages,
+        waiting,
+        shapes,
+    } = Arguments::parse();
     let is_wanted = |shape: &&Shape| shapes.is_empty() || shapes.contains(shape);
     let mut code = ExitCode::SUCCESS;
     for shape in Shape::value_variants().iter().filter(is_wanted) {
-        let mut large = Backlog::fill(*shape, messages).await;
-        let mut small = Backlog::fill(*shape, SMALL).await;
+        let (few, many) = match shape {
+            Shape::Waiting => (0, waiting),
+            _ => (SMALL, messages),
+        };
+        let mut large = Backlog::fill(*shape, many).await;
+        let mut small = Backlog::fill(*shape, few).await;
         for _ in 0..CLAIMS {
             small.claim().await;
             large.claim().await;
@@ -119,8 +170,8 @@ async fn main() -> ExitCode {
             (small.result().await, large.result().await);
         let ratio = large_ms / small_ms;
         println!(
-            "{shape:?}: a claim takes {small_ms:.2} ms with {SMALL} messages and {large_ms:.2} ms \
-             with {messages} ({ratio:.2} times); the node has {small_mib:.0} and {large_mib:.0} MiB"
+            "{shape:?}: a claim takes {small_ms:.2} ms with {few} messages and {large_ms:.2} ms \
+             with {many} ({ratio:.2} times); the node has {small_mib:.0} and {large_mib:.0} MiB"
         );
         if ratio > RATIO_MAX {
             code = ExitCode::FAILURE;

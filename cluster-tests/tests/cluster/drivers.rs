@@ -168,7 +168,7 @@ async fn kalam_client() {
 
 #[tokio::test]
 async fn psycopg() {
-    run_python("psycopg", &["shop.py", "chat.py", "worker.py"]).await;
+    run_python("psycopg", &["shop.py", "chat.py", "worker.py", "steps.py"]).await;
 }
 
 #[tokio::test]

@@ -104,7 +104,16 @@ async fn spread(root: &User, ann: &User, bob: &User) -> [String; 2] {
     ))
     .await;
     let (plain, _) = consume(root, "d.asked", Some("plain"), 4).await;
-    [plain, consume(root, "d.asked", Some("queue"), 2).await.0]
+    root.ok(&format!(
+        "STEP d.asked GROUP 'plain' LEASE '{plain}' OFFSET 0 NAME '{SECRET}' RESULT '\"{SECRET}\"';
+         SIGNAL d.asked KEY '{SECRET}' NAME '{SECRET}' VALUE '\"{SECRET}\"' FOR USER ann"
+    ))
+    .await;
+    let (lease, _) = consume(root, "d.asked", Some("queue"), 1).await;
+    let wait = format!("WAIT d.asked GROUP 'queue' LEASE '{lease}' NAME '{SECRET}'");
+    root.ok(&format!("{wait} WITH (signal = '{SECRET} later')"))
+        .await;
+    [plain, consume(root, "d.asked", Some("queue"), 1).await.0]
 }
 
 #[tokio::test]

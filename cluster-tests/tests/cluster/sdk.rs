@@ -7,6 +7,7 @@
 
 mod behaviours;
 mod rust;
+mod step_kills;
 mod streamed_kills;
 
 use std::path::{Path, PathBuf};
@@ -57,7 +58,8 @@ pub async fn run_with_cluster(command: Command) {
     run_with(Cluster::start(3).await, command).await;
 }
 
-pub async fn run_with(mut cluster: Cluster, mut command: Command) {
+/// Runs tests that must succeed, and returns the cluster as they have left it.
+pub async fn run_with(mut cluster: Cluster, mut command: Command) -> Cluster {
     let control = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = control.local_addr().unwrap().port();
     let mut tests = command
@@ -79,6 +81,7 @@ pub async fn run_with(mut cluster: Cluster, mut command: Command) {
         }
     };
     assert!(status.success(), "{status}");
+    cluster
 }
 
 async fn inject(cluster: &mut Cluster, connection: TcpStream) {

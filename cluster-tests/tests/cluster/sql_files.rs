@@ -58,7 +58,8 @@ async fn check_part(name: &str) {
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
-const PAGES: [&str; 16] = [
+const PAGES: [&str; 17] = [
+    "docs/agents.md",
     "docs/data-model.md",
     "docs/files.md",
     "docs/permissions.md",

@@ -116,6 +116,24 @@ async fn an_older_leader_refuses_to_restore_rows_without_messages() {
     assert_same_state(&cluster).await;
 }
 
+#[tokio::test]
+async fn steps_and_signals_need_all_nodes_to_be_upgraded() {
+    let mut cluster = Cluster::describe(2, &[]);
+    cluster.nodes_mut()[0].set_server(Some(binary::of_full_tier(OLD)));
+    cluster.bootstrap().await;
+    let (root, ids) = (cluster.root().await, cluster.ids().await);
+    root.ok("CREATE TOPIC public.t").await;
+    let newer = cluster.urls().remove(1);
+    let step = "STEP public.t GROUP 'g' LEASE 'l' NAME 'a' RESULT 1";
+    let group = "CREATE CONSUMER GROUP 'g' ON public.t WITH (ordered_by_key, user_signals)";
+    for (leader, sql) in [(ids[0], step), (ids[1], step), (ids[1], group)] {
+        cluster.client().transfer_leader(leader).await.unwrap();
+        let reply = root.sql_on(&newer, sql, &[]).await;
+        let said = reply.body.to_string();
+        assert!(said.contains("upgrade all nodes"), "{sql}: {said}");
+    }
+}
+
 /// Inserts a row with the idempotency key of a step. Returns the log index of the first insert with
 /// this key.
 async fn insert_once(client: &Client, step: usize) -> u64 {

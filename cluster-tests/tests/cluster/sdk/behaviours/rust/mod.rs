@@ -3,6 +3,7 @@
 mod faults;
 mod handlers;
 mod in_memory;
+mod steps;
 mod urls;
 mod values;
 

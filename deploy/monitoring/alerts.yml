@@ -243,7 +243,7 @@ groups:
           description: >-
             Check with `duet topic groups` whether the group is paused, has no workers, or keeps
             failing on one message (docs/topics.md, "Watching groups"). Adjust the threshold to your
-            workload.
+            workload, and leave out groups whose jobs wait for signals or sleep.
 
       # Only ready nodes count here too. DuetNoLeader covers a cluster without a leader.
       - alert: DuetSchedulesOverdue

@@ -125,7 +125,9 @@ export class ChatTable {
 
   /** Cancels the jobs of the chat. Returns false if it has reached none. */
   async cancel(): Promise<boolean> {
-    const options = await this.#ownJobs();
+    // A higher role needs no `user_signals`, so a program for an older schema must not name itself.
+    const hasOptedIn = this.hasMessages || this.tables.topic !== undefined;
+    const options = hasOptedIn ? await this.#ownJobs() : {};
     try {
       return (await this.client.cancel(this.#topic, this.chatId, options)) > 0;
     } catch (error) {

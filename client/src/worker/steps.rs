@@ -84,6 +84,7 @@ type Records = HashMap<String, Record>;
 struct Name {
     steps: Arc<Steps>,
     text: String,
+    is_step: bool,
     is_stored: bool,
 }
 
@@ -95,6 +96,13 @@ impl Name {
 
 impl Drop for Name {
     fn drop(&mut self) {
+        if self.is_step {
+            let mut failed = lock(&self.steps.failed);
+            failed.retain(|name| *name != self.text);
+            if !self.is_stored {
+                failed.push(self.text.clone());
+            }
+        }
         if !self.is_stored {
             lock(&self.steps.names).remove(&self.text);
         }
@@ -108,6 +116,8 @@ pub struct Steps {
     /// The records of earlier runs.
     earlier: OnceCell<Records>,
     names: Mutex<HashSet<String>>,
+    /// The steps that have failed and have not succeeded since, the latest last.
+    failed: Mutex<Vec<String>>,
     /// Running steps share this lock. A wait has it alone, because it may end the lease.
     turn: Arc<RwLock<()>>,
     /// The future of the handler holds the only receiver.
@@ -120,6 +130,7 @@ impl Steps {
             lease,
             earlier: OnceCell::new(),
             names: Mutex::default(),
+            failed: Mutex::default(),
             turn: Arc::default(),
             handler: watch::Sender::new(()),
         }
@@ -132,6 +143,7 @@ impl Steps {
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
         let mut name = self.take_name(name)?;
+        name.is_step = true;
         let text = name.text.clone();
         let turn = Arc::clone(&self.turn).read_owned().await;
         let earlier = self.earlier(&text).await?;
@@ -190,7 +202,7 @@ impl Steps {
         name: &str,
         options: Vec<(&'static str, Value)>,
     ) -> Result<Record, WaitError> {
-        let mut name = self.take_name(name)?;
+        let mut name = self.take_name(&self.wait_name(name))?;
         let earlier = self.earlier(&name.text).await?;
         if let Some(record) = earlier.filter(|record| record.state != WAITING) {
             name.keep();
@@ -203,7 +215,7 @@ impl Steps {
         let lease = &self.lease;
         // An extension can be refused before the response to WAIT arrives.
         lease.may_wait.store(true, Ordering::Relaxed);
-        match send_wait(lease, &name.text, options).await {
+        match self.send_waits(&name.text, options).await {
             Ok(record) if record.state == WAITING => {}
             // An earlier try, whose response was lost, may have ended the lease.
             Err(error) if error.code() == Some(ErrorCode::LeaseLost) => {}
@@ -221,6 +233,37 @@ impl Steps {
         Err(Error::Configuration(message.into()).into())
     }
 
+    /// Puts the latest failed step in front, because a run in which it succeeds may skip the wait.
+    fn wait_name(&self, name: &str) -> String {
+        let step = lock(&self.failed).last().cloned();
+        step.map_or_else(|| name.to_owned(), |step| format!("{step}/{name}"))
+    }
+
+    /// Sends a wait. One that this run has skipped ends first, so that it uses up its own signal.
+    async fn send_waits(
+        &self,
+        name: &str,
+        options: Vec<(&'static str, Value)>,
+    ) -> Result<Record, Error> {
+        if let Some(skipped) = self.skipped_wait() {
+            // A stored wait keeps its signal and its deadline, whatever the options are.
+            let any = vec![timeout_option(Duration::ZERO)];
+            let record = send_wait(&self.lease, &skipped, any).await?;
+            if record.state == WAITING {
+                return Ok(record);
+            }
+        }
+        send_wait(&self.lease, name, options).await
+    }
+
+    /// Returns the wait that has ended an earlier run, if this run has not called it.
+    fn skipped_wait(&self) -> Option<String> {
+        let mut records = self.earlier.get()?.iter();
+        let (name, _) = records.find(|(_, record)| record.state == WAITING)?;
+        let is_called = lock(&self.names).contains(name);
+        (!is_called).then(|| name.clone())
+    }
+
     /// Takes the first free one of `name`, `name#2`, `name#3` and so on.
     fn take_name(self: &Arc<Self>, name: &str) -> Result<Name, Error> {
         if StepWrites::current(&self.lease).is_some() {
@@ -236,6 +279,7 @@ impl Steps {
         Ok(Name {
             steps: Arc::clone(self),
             text,
+            is_step: false,
             is_stored: false,
         })
     }

@@ -196,6 +196,41 @@ async fn a_sleep_and_a_timeout_end() {
 }
 
 #[tokio::test]
+async fn a_wait_after_a_failure_is_not_reused() {
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+    let (app, alice) = ordered().await;
+    app.ask(&["a"]).await;
+    let handler = async |job: Job| {
+        let call = || async {
+            match count(&CALLS) {
+                1 => Err(Failure::from("no model")),
+                _ => Ok(()),
+            }
+        };
+        while job.step("call", call()).await.is_err() {
+            // sleep: it is the subject of the test.
+            job.sleep(Duration::ZERO).await?;
+            job.wait_for::<String>("approval", None).await?;
+        }
+        let approval = job.wait_for::<String>("approval", None).await?;
+        job.step("say", said(&job, &approval)).await?;
+        // sleep: it ends the handler.
+        job.sleep(WAIT_MAX).await?;
+        say(&job, "too early");
+        Ok(())
+    };
+    let worker = app.worker(|_| {});
+    for value in ["retry", "book"] {
+        worker.run_until_idle(handler).await.unwrap();
+        let sent = alice.signal("app.asked", "a", "approval", value, None);
+        assert_eq!(sent.await.unwrap(), 1);
+    }
+    worker.run_until_idle(handler).await.unwrap();
+    assert_eq!(app.alice.cells(ANSWERS).await, json!([["book"]]));
+    assert_eq!(app.root.cells(GROUP).await, json!([[1, 0, 0]]));
+}
+
+#[tokio::test]
 async fn a_cancel_keeps_the_text_so_far() {
     let (app, alice) = ordered().await;
     app.ask(&["returns", "fails"]).await;

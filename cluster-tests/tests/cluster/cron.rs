@@ -79,11 +79,13 @@ async fn a_schedule_appends_one_message_after_an_outage() {
 }
 
 #[tokio::test]
-async fn a_schedule_returns_from_a_backup() {
+async fn a_schedule_and_a_limit_return_from_a_backup() {
     let cluster = Cluster::start(1).await;
     let root = cluster.root().await;
     let table = "CREATE TABLE app.t (id INT PRIMARY KEY)";
-    root.ok(&format!("{TOPIC}; {table}; {EACH_SECOND}")).await;
+    let limit = "ALTER TOPIC app.ticks SET LIMIT PER USER (messages = 5, per_seconds = 60)";
+    root.ok(&format!("{TOPIC}; {table}; {limit}; {EACH_SECOND}"))
+        .await;
     ticks(&root, 1).await;
     let target = format!("file://{}", cluster.directory().join("backups").display());
     cluster.duet_ok(&["backup", "--to", &target]).await;
@@ -95,6 +97,8 @@ async fn a_schedule_returns_from_a_backup() {
     let row = |topic: &str| json!([topic, "k", r#"{"it's": 1}"#]);
     let expected = json!([row("app.ticks"), row("app_old.ticks")]);
     assert_eq!(root.cells(all).await, expected);
+    let limited = root.cells("SELECT topic_id FROM system.topic_limits ORDER BY 1");
+    assert_eq!(limited.await, json!([["app.ticks"], ["app_old.ticks"]]));
 
     let mut restored = Cluster::describe(1, &[]);
     let data_dir = restored.nodes()[0].data_dir().display().to_string();

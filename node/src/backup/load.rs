@@ -159,6 +159,9 @@ pub async fn load_tables(
             }
         }
     }
+    if matches!(selection, Selection::Namespace { .. }) {
+        load_limits_and_schedules(target, manifest, restore).await?;
+    }
     let recreation = selected(restore, selection)?;
     let tables = recreation.tables.iter();
     let prefixes = tables.map(|table| rows::table_prefix(table.original.storage_id()));
@@ -194,6 +197,34 @@ pub async fn load_tables(
     clock.finish_and_clear();
     block_in_place(|| check_files(&needed, chunks))?;
     Ok(recreation)
+}
+
+/// Loads the definitions of topics whose keys come after the messages.
+async fn load_limits_and_schedules(
+    target: &Target,
+    manifest: &Manifest,
+    restore: &Restore,
+) -> Result<(), BackupError> {
+    let parts = || parts_with(manifest, PartContent::State);
+    // Use a binary search, because the messages can be most of the backup.
+    let (mut first, mut end) = (0, parts().count());
+    while first < end {
+        let middle = usize::midpoint(first, end);
+        let mut one = contents(target, parts().skip(middle).take(1));
+        match one.next().await.transpose()? {
+            Some((_, bytes)) if kind_of(&bytes) < Some(Kind::MessageLimit) => first = middle + 1,
+            _ => end = middle,
+        }
+    }
+    let mut loaded = contents(target, parts().skip(first));
+    while let Some((_, bytes)) = loaded.next().await.transpose()? {
+        match kind_of(&bytes) {
+            Some(Kind::MessageLimit | Kind::Cron) => write(restore, &bytes)?,
+            Some(Kind::MessageCount) => {}
+            _ => break,
+        }
+    }
+    Ok(())
 }
 
 /// Returns the statements that create the selected tables of a loaded state again.

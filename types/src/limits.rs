@@ -695,10 +695,15 @@ pub const SIGNALS_MAX: usize = 100;
 /// Size of their values together. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const SIGNALS_MAX_BYTES: usize = 256 * KIB;
 /// Maximum number of messages of a key that a signal or a cancel reads in a group. Beyond: a cancel
-/// ends only those that it has read, and a signal that has found none gets 400 `VALUE_TOO_LARGE`.
+/// ends only those that it has read, and either gets 400 `VALUE_TOO_LARGE` if it has found none.
 pub const NOTIFY_READ_MAX: usize = 10_000;
 /// Size of the messages after which it reads no more of them. Beyond: as for [`NOTIFY_READ_MAX`].
 pub const NOTIFY_READ_MAX_BYTES: usize = 16 * MIB;
+/// Same as [`NOTIFY_READ_MAX`], for the messages of others that the role user passes. These stay,
+/// so a user could make apply read them again and again.
+pub const NOTIFY_PASSED_MAX: usize = 200;
+/// Same as [`NOTIFY_READ_MAX_BYTES`], for these messages.
+pub const NOTIFY_PASSED_MAX_BYTES: usize = MIB;
 /// Time for which a lease lasts after its last message was cancelled.
 pub const CANCEL_GRACE_MS: u64 = 10_000;
 

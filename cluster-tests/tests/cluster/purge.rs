@@ -113,7 +113,7 @@ async fn spread(root: &User, ann: &User, bob: &User) -> [String; 2] {
     let wait = format!("WAIT d.asked GROUP 'queue' LEASE '{lease}' NAME '{SECRET}'");
     root.ok(&format!("{wait} WITH (signal = '{SECRET} later')"))
         .await;
-    [plain, consume(root, "d.asked", Some("queue"), 1).await.0]
+    [plain, consume(root, "d.asked", Some("queue"), 2).await.0]
 }
 
 #[tokio::test]

@@ -103,7 +103,7 @@ impl StatementBatch<'_> {
         // This may read thousands of messages.
         let count = async move { groups::reached(&*state, &notify) };
         let count = service.threads.run(user, self.call.deadline, count).await?;
-        let count = service.consensus.stored(count)?;
+        let count = service.consensus.stored(count)??;
         if count == 0 && !in_transaction && !commands.iter().any(Command::is_audit) {
             evaluated.plan = Plan::nothing(Answer::done(""));
         }

@@ -11,7 +11,8 @@ use storage::{Batch, Read, keys, purges};
 use types::command::{Notify, Signal};
 use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId, Version};
 use types::limits::{
-    CANCEL_GRACE_MS, NOTIFY_READ_MAX, NOTIFY_READ_MAX_BYTES, SIGNAL_VALUE_MAX_BYTES,
+    CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_PASSED_MAX_BYTES, NOTIFY_READ_MAX,
+    NOTIFY_READ_MAX_BYTES, SIGNAL_VALUE_MAX_BYTES,
 };
 use types::outcome::CommandResult;
 use types::partition::partition_of;
@@ -66,7 +67,10 @@ pub fn cancelled(read: &dyn Read, topic: TopicId, group: &str) -> storage::Resul
 }
 
 /// Returns the number of messages that [`notify`] would reach in this state.
-pub fn reached(read: &dyn Read, command: &Notify) -> storage::Result<u64> {
+///
+/// # Refusals
+/// `VALUE_TOO_LARGE` if a limit has ended the search before it found any.
+pub fn reached(read: &dyn Read, command: &Notify) -> storage::Result<types::Result<u64>> {
     Ok(count(&search(read, command)?))
 }
 
@@ -89,11 +93,12 @@ fn run(
     command: &Notify,
 ) -> Result<CommandResult, CommandFailure> {
     let groups = search(batch, command)?;
+    let count = count(&groups)?;
     match &command.signal {
         Some(signal) => send(batch, at, (command, signal), &groups)?,
         None => cancel(batch, at, command.topic_id, &groups)?,
     }
-    Ok(CommandResult::Reached(count(&groups)))
+    Ok(CommandResult::Reached(count))
 }
 
 /// The search for the messages of a command in one group.
@@ -116,8 +121,14 @@ struct Found {
     version: Version,
 }
 
-fn count(groups: &[Search]) -> u64 {
-    groups.iter().map(|group| group.found.len() as u64).sum()
+fn count(groups: &[Search]) -> types::Result<u64> {
+    let count: u64 = groups.iter().map(|group| group.found.len() as u64).sum();
+    if count == 0 && groups.iter().any(|group| group.is_cut_off) {
+        let message = "too many messages of others wait under this key to search for one that the \
+                       caller reaches; try again when the group has caught up";
+        return Err(Error::new(ErrorCode::ValueTooLarge, message));
+    }
+    Ok(count)
 }
 
 fn search(read: &dyn Read, command: &Notify) -> storage::Result<Vec<Search>> {
@@ -164,32 +175,45 @@ impl Search {
         let chains = part_prefix(topic, &self.group, partition, Part::Chain);
         let chain: Option<List> = record::load(read, &numbered(&chains, number))?;
         let (mut next, is_signal) = (chain.and_then(|of| of.first), command.signal.is_some());
+        let (mut passed, mut passed_bytes) = (0, 0);
         while let Some(offset) = next {
-            if self.messages == NOTIFY_READ_MAX || self.bytes >= NOTIFY_READ_MAX_BYTES {
+            let is_far = passed >= NOTIFY_PASSED_MAX || passed_bytes >= NOTIFY_PASSED_MAX_BYTES;
+            if (is_far && command.needs_user_signals)
+                || self.messages == NOTIFY_READ_MAX
+                || self.bytes >= NOTIFY_READ_MAX_BYTES
+            {
                 self.is_cut_off = true;
                 break;
             }
             self.messages += 1;
             let item = item_at(read, (topic, &self.group, partition), offset)?;
             next = item.in_chain.next;
-            // Retention may have removed the message, and its user is then unknown.
             let fetched = fetch::fetch_one(read, (topic, &self.group), partition, offset)?;
-            let Some(fetched) = fetched else {
-                continue;
+            let bytes = fetched.as_ref().map_or(0, |fetched| fetched.raw().len());
+            self.bytes += bytes;
+            let (is_reached, version) = if let Some(fetched) = &fetched {
+                let message = fetched.message()?;
+                let author = message.author()?;
+                // Other users and keys can have the same hash.
+                let is_reached = message.sender() == sender
+                    && command.user.as_ref().is_none_or(|user| *user == author);
+                (is_reached, message.version)
+            } else {
+                // After retention, a job may still run. Its chain tells its owner, but no writer.
+                let is_known = !owner.is_empty() || command.user.is_none();
+                (
+                    is_known && item.status() == Status::Leased,
+                    Version::default(),
+                )
             };
-            self.bytes += fetched.raw().len();
-            let message = fetched.message()?;
-            let author = message.author()?;
-            // Other users and keys can have the same hash.
-            let is_reached = message.sender() == sender
-                && command.user.as_ref().is_none_or(|user| *user == author);
             if !is_reached || (is_signal && item.is_cancelled()) {
+                (passed, passed_bytes) = (passed + 1, passed_bytes + bytes);
                 continue;
             }
             self.found.push(Found {
                 partition,
                 offset,
-                version: message.version,
+                version,
             });
             if is_signal {
                 break;
@@ -216,10 +240,7 @@ fn send(
     let mut checked = Vec::new();
     for search in groups {
         let Some(found) = search.found.first() else {
-            match search.is_cut_off {
-                true => return Err(too_far().into()),
-                false => continue,
-            }
+            continue;
         };
         let place = (command.topic_id, search.group.as_str(), found.partition);
         let mut stored = Stored::open(batch, place, found.offset)?;
@@ -252,15 +273,6 @@ fn send(
         index.finish()?;
     }
     Ok(())
-}
-
-fn too_far() -> Error {
-    let message = format!(
-        "a signal reads at most {NOTIFY_READ_MAX} messages of its key, with \
-         {NOTIFY_READ_MAX_BYTES} bytes, and can reach none of these; send it when the group has \
-         caught up"
-    );
-    Error::new(ErrorCode::ValueTooLarge, message)
 }
 
 fn cancel(

@@ -71,6 +71,7 @@ fn run_step(
 
 /// Returns the record of a wait. It gets the oldest unused signal of its name that has arrived by
 /// the deadline, or else times out at the deadline. Until then, the lease lets the message go.
+/// A cancelled message gets no result, so that its worker does not act on one, and ends.
 ///
 /// # Refusals
 /// Those of [`store_step`], except `CONFLICT`. `INVALID_INPUT` for an invalid timeout, and for a
@@ -92,6 +93,12 @@ fn run_wait(batch: &mut Batch, at: ApplyContext, command: &Wait) -> Result<Step,
             stored.remove(&waiting);
             waiting
         }
+        None if command.signal.is_some() && !held.has_chain => {
+            return Err(invalid(
+                "a wait for a signal needs a group with ordered_by_key = true, and a message with \
+                 a key",
+            ));
+        }
         None => Step {
             name: command.name.clone(),
             state: StepState::Waiting.into(),
@@ -104,20 +111,15 @@ fn run_wait(batch: &mut Batch, at: ApplyContext, command: &Wait) -> Result<Step,
             ..Step::default()
         },
     };
-    if !step.signal.is_empty() && !held.has_chain {
-        return Err(invalid(
-            "a wait for a signal needs a group with ordered_by_key = true, and a message with a \
-             key",
-        ));
-    }
     let deadline = step.lease_time;
     // No signal has an empty name, so a sleep finds none.
     let signal = stored.signal(batch, &step.signal)?;
-    if let Some(signal) = signal.filter(|signal| signal.lease_time <= deadline) {
+    let signal = signal.filter(|signal| signal.lease_time <= deadline);
+    if let Some(signal) = signal.filter(|_| !held.is_cancelled) {
         stored.remove(&signal);
         step.set_state(StepState::Signalled);
         (step.result, step.sender, step.at) = (signal.result, signal.sender, signal.at);
-    } else if deadline <= at.lease_time {
+    } else if deadline <= at.lease_time && !held.is_cancelled {
         step.set_state(StepState::TimedOut);
         step.at = at.wall_time;
     } else {

@@ -26,6 +26,8 @@ pub struct Held<'a> {
     pub offset: Offset,
     /// True if the message keeps the order of its key. Only then can a signal reach it.
     pub has_chain: bool,
+    /// True if the message ends with its lease.
+    pub is_cancelled: bool,
     lease: Lease,
     /// The options, if the group has an index.
     options: Option<GroupOptions>,
@@ -56,11 +58,12 @@ impl<'a> Held<'a> {
                 Some(_) => in_index(read, place, lease.id, range)?,
                 None => in_segments(read, place, lease.id, cursor.committed, range)?,
             };
-            if let Some((offset, has_chain)) = found {
+            if let Some((offset, item)) = found {
                 return Ok(Held {
                     place,
                     offset,
-                    has_chain,
+                    has_chain: item.chain.is_some(),
+                    is_cancelled: item.is_cancelled(),
                     lease,
                     options,
                 });
@@ -128,8 +131,8 @@ fn candidates(lease: &Lease, offset: Option<Offset>) -> Result<Vec<Range<Offset>
     }
 }
 
-/// An offset, and whether its message has a chain.
-type Found = Option<(Offset, bool)>;
+/// An offset with its item, which is empty in a group without options.
+type Found = Option<(Offset, Item)>;
 
 /// Returns an offset in a range that a lease of a queue holds.
 fn in_index(
@@ -142,7 +145,7 @@ fn in_index(
     for offset in range {
         let item: Option<Item> = record::load(read, &keys::queues::numbered(&items, offset))?;
         if let Some(item) = item.filter(|item| item.lease() == Some(lease)) {
-            return Ok(Some((offset, item.chain.is_some())));
+            return Ok(Some((offset, item)));
         }
     }
     Ok(None)
@@ -168,7 +171,7 @@ fn in_segments(
             break;
         }
         if segment.state.lease() == Some(lease) {
-            return Ok(Some((segment.start.max(range.start), false)));
+            return Ok(Some((segment.start.max(range.start), Item::default())));
         }
     }
     Ok(None)

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use storage::keys::Kind;
 use types::ErrorCode;
 use types::command::{Extend, NO_TABLE, Notify, Position, RouteTarget, RowEvent, Signal};
-use types::limits::{CANCEL_GRACE_MS, NOTIFY_READ_MAX_BYTES, SIGNALS_MAX};
+use types::limits::{CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_READ_MAX_BYTES, SIGNALS_MAX};
 use types::outcome::{CommandResult, Grant};
 use types::partition::partition_of;
 use types::queue::{FairBy, GroupOptions};
@@ -49,8 +49,8 @@ impl Queue {
         command.partitions = self.partitions;
         let count = groups::reached(&*self.world.snapshot(), &command).unwrap();
         let result = self.checked(|batch, at| groups::notify(batch, at, &command))?;
-        assert_eq!(result, CommandResult::Reached(count));
-        Ok(count)
+        assert_eq!(Ok(result), count.clone().map(CommandResult::Reached));
+        count
     }
 
     /// Appends a message with the key `a`.
@@ -193,6 +193,49 @@ fn signals_beyond_their_limits_are_refused() {
     queue.write("", "ann", b"x");
     let too_far = queue.notify(signal("ok", "1")).unwrap_err();
     assert_eq!(too_far.code, ErrorCode::ValueTooLarge);
+}
+
+#[test]
+fn a_user_passes_few_messages_of_others() {
+    let options = GroupOptions {
+        user_signals: true,
+        ..ordered()
+    };
+    let mut queue = Queue::new(1, &options);
+    for _ in 0..NOTIFY_PASSED_MAX {
+        queue.write("", "bob", b"x");
+    }
+    queue.write("", "ann", b"x");
+    let as_user = Notify {
+        needs_user_signals: true,
+        ..cancel()
+    };
+    let too_far = queue.notify(as_user).unwrap_err();
+    assert_eq!(too_far.code, ErrorCode::ValueTooLarge);
+    assert_eq!(queue.notify(cancel()), Ok(1));
+}
+
+#[test]
+fn a_cancel_outweighs_an_unused_signal_and_reaches_a_job_after_retention() {
+    let mut queue = with_messages(&ordered(), 1);
+    let grant = queue.claim(1).unwrap();
+    assert_eq!(queue.notify(signal("ok", "1")), Ok(1));
+    queue.remove_below(1);
+    assert_eq!(queue.notify(cancel()), Ok(1));
+    assert_eq!(queue.approval(&grant, "w", Some(0)), "waiting");
+    queue.assert_no_steps();
+    assert_eq!(queue.position().in_flight, 0);
+}
+
+#[test]
+fn a_wait_times_out_after_its_group_has_lost_its_order() {
+    let mut queue = with_messages(&ordered(), 1);
+    let grant = queue.claim(1).unwrap();
+    assert_eq!(queue.approval(&grant, "w", Some(10)), "waiting");
+    queue.arrange(&GroupOptions::default());
+    queue.now += 10;
+    let woken = queue.claim(1).unwrap();
+    assert_eq!(queue.approval(&woken, "w", Some(10)), "timed_out");
 }
 
 #[test]

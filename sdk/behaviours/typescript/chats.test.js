@@ -143,6 +143,7 @@ async function assertConstantCost(app, action) {
 test("a_question_reads_no_history", async (t) => {
   const { root, alice, ns } = await setUp(0, { policies: true });
   let asked;
+  let stops = 0;
   await exampleWorker(t, ns, async (turns) => {
     if (turns.at(-1) !== "wait") return `${turns.length} turns`;
     asked.open();
@@ -152,13 +153,15 @@ test("a_question_reads_no_history", async (t) => {
     const { chat, transport } = await load(alice, {}, 2);
     await chat.resumeStream();
     await chat.sendMessage({ text: "one" });
-    assert.deepEqual(texts(chat).slice(4), ["one", "21 turns"]);
+    // The model gets the question and 20 rows, except the empty answers of stopped questions.
+    assert.deepEqual(texts(chat).slice(4), ["one", `${21 - stops} turns`]);
     asked = gate();
     const editing = chat.sendMessage({ text: "wait", messageId: chat.messages[4].id });
     await asked;
     await Promise.all([chat.stop(), editing]);
     await Promise.all([chat.resumeStream(), transport.stop("c")]);
     assert.deepEqual([chat.status, ...texts(chat).slice(4)], ["ready", "wait", ""]);
+    stops += 1;
   });
 
   // A table of an earlier release has fewer indexes and columns.

@@ -18,6 +18,7 @@ export { toMessage } from "./chat/messages.js";
 export type { MessageRow, Tables } from "./chat/table.js";
 
 type Transport = ChatTransport<UIMessage>;
+type Sending = Parameters<Transport["sendMessages"]>[0];
 type Chunks = ReadableStream<UIMessageChunk>;
 
 /** A question whose whole answer a chat has not got. */
@@ -41,6 +42,22 @@ interface Start {
 /** The server looks up at most this many values in an index. */
 const LAST_QUESTIONS_MAX = 1000;
 
+/**
+ * Runs an action after the `earlier` calls of its chat, and keeps it in `running` until it ends. It
+ * waits only for calls that have begun already, so two calls never wait for each other.
+ */
+function after<T>(
+  earlier: ReadonlyMap<Promise<unknown>, string>,
+  running: Map<Promise<unknown>, string>,
+  chatId: string,
+  action: () => Promise<T>,
+): Promise<T> {
+  const calls = [...earlier.keys()].filter((call) => earlier.get(call) === chatId);
+  const call = Promise.allSettled(calls).then(action);
+  running.set(call, chatId);
+  return call.finally(() => running.delete(call));
+}
+
 /** Stores each question as a row, and streams the answer that a worker writes. */
 export class DuetChatTransport implements Transport {
   /** Each answer is replayed from its start. */
@@ -52,8 +69,10 @@ export class DuetChatTransport implements Transport {
   readonly #unfinished = new Map<string, Unfinished>();
   /** The questions whose streams have not ended with a final answer. */
   readonly #partial = new Set<string>();
-  /** The calls of `stop` that have not returned. */
-  readonly #stops = new Set<Promise<void>>();
+  /** The calls of `stop` that have not returned, with the ids of their chats. */
+  readonly #stops = new Map<Promise<unknown>, string>();
+  /** The same for `sendMessages`. */
+  readonly #sends = new Map<Promise<unknown>, string>();
 
   /**
    * An answer fails after `timeoutSeconds` without a new token. That ends the chat of a question
@@ -97,12 +116,15 @@ export class DuetChatTransport implements Transport {
     return messages;
   }
 
-  async sendMessages(options: Parameters<Transport["sendMessages"]>[0]): Promise<Chunks> {
+  async sendMessages(options: Sending): Promise<Chunks> {
+    // A stop that the user has asked for earlier must not reach this question.
+    return after(this.#stops, this.#sends, options.chatId, () => this.#send(options));
+  }
+
+  async #send(options: Sending): Promise<Chunks> {
     const { chatId, messages, abortSignal, trigger, messageId } = options;
     const asked = messages.find(({ id }) => id === messageId) ?? messages.at(-1);
     await requireSupportedAi();
-    // A stop that the user has asked for earlier must not reach this question.
-    await Promise.allSettled(this.#stops);
     if (asked?.role !== "user") return this.#respond(chatId, messages, asked, abortSignal);
     const table = this.#table(chatId);
     // The watch begins before the question exists, so nothing has to search for its answer.
@@ -114,7 +136,10 @@ export class DuetChatTransport implements Transport {
       const form = { hasMessages: table.hasMessages, isUnchanged };
       const content = await toQuestion(asked, earlier?.attachment ?? null, form);
       // The job of a replaced question would hold up the new one, above all if it waits.
-      if (earlier && (await table.cancel())) await table.markStopped();
+      if (earlier) {
+        const waiting = await table.waiting();
+        if (await table.cancel()) await table.markStopped(waiting);
+      }
       // A chat that disconnects now has still asked.
       await abortable(watch.ready, abortSignal).catch((error: unknown) => {
         if (!abortSignal?.aborted) throw error;
@@ -146,9 +171,8 @@ export class DuetChatTransport implements Transport {
    * `stop` of `useChat` only disconnects, as a reload does.
    */
   async stop(chatId: string): Promise<void> {
-    const stopping = this.#table(chatId).stop();
-    this.#stops.add(stopping);
-    await stopping.finally(() => this.#stops.delete(stopping));
+    // A question that is being sent has no job yet.
+    await after(this.#sends, this.#stops, chatId, () => this.#table(chatId).stop());
   }
 
   /** Sends the responses to the approvals of an answer, and streams its continuation. */
@@ -168,7 +192,7 @@ export class DuetChatTransport implements Transport {
     }
     const table = this.#table(chatId);
     // Without a job, nothing would ever continue the answer.
-    if (!(await table.respond(responses))) await table.markStopped();
+    if (!(await table.respond(responses))) await table.markStopped(await table.waiting());
     return this.#answer(chatId, { question, messages, responses }, { shown, signal });
   }
 

@@ -98,8 +98,16 @@ describe("readers", { timeout: 60_000 }, () => {
     const { db, send } = source();
     const [answer, tokens, chunks] = [gate(), db.live("tokens"), []];
     const output = { enqueue: (chunk) => chunks.push(chunk.delta ?? chunk.type), close() {} };
-    const parts = { question: "q", answer, tokens, timeoutSeconds: Infinity, async prepare() {} };
-    const writing = writeAnswer(output, parts, new AbortController().signal);
+    async function follow(report) {
+      report({ isStopped: false });
+      report({ isStopped: false, answer: await answer });
+    }
+    const parts = { question: "q", follow, tokens, responses: [], timeoutSeconds: Infinity };
+    const writing = writeAnswer(
+      output,
+      { ...parts, async prepare() {} },
+      new AbortController().signal,
+    );
     send("row 1:0:a", "row 1:1:b", "ready");
     await until(() => chunks.includes("ab"));
     send("reset", "row 1:0:a", "ready");

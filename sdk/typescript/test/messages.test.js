@@ -51,8 +51,11 @@ function* say(text, type = "text") {
   yield { type: `${type}-end`, id: type };
 }
 
-/** Runs an agent whose model calls its tool for "do". It awaits `hold` before each last event. */
-function agent(t, root, { hold = () => undefined, timeoutSeconds } = {}) {
+/**
+ * Runs an agent whose model calls its tool for "do". It awaits `hold` before each last event, and
+ * `inTool` before the tool's write.
+ */
+function agent(t, root, { hold = () => undefined, inTool, timeoutSeconds } = {}) {
   async function* events(job, { role, content }) {
     if (role === "tool") {
       yield* say(content[0].output.type === "text" ? "Added" : "Not added");
@@ -72,7 +75,8 @@ function agent(t, root, { hold = () => undefined, timeoutSeconds } = {}) {
   }
   work(t, root, async (job) => {
     const doStream = ({ prompt }) => ({ stream: ReadableStream.from(events(job, prompt.at(-1))) });
-    const execute = ({ title }) => {
+    const execute = async ({ title }) => {
+      await inTool?.(job);
       job.write("INSERT INTO todos (title) VALUES ($1)", [title]);
       return "added";
     };
@@ -251,6 +255,98 @@ test("a stop ends a chat whose job has not begun, waits or runs", async (t) => {
   await transport.stop("c");
   await until(async () => chat.status === "ready" && (await todos(alice)).length === 1);
   await assertEnded("I need the tool, output-available, Added");
+});
+
+/** Asks without `useChat`, and returns the text of the answer. */
+async function ask(transport, text) {
+  const messages = [{ id: text, role: "user", parts: [{ type: "text", text }] }];
+  const chunks = await transport.sendMessages({ chatId: "c", trigger: "submit-message", messages });
+  let answer = "";
+  for await (const { delta = "" } of chunks) answer += delta;
+  return answer;
+}
+
+const stopped = async (db) =>
+  (await db.sql("SELECT body FROM messages WHERE stopped")).rows.map((row) => row.body);
+
+test("a stop reaches a question that is being sent, and no later one", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  const { transport } = await load(alice);
+  const [first, stopping] = [ask(transport, "do"), transport.stop("c")];
+  const second = ask(transport, "Hi");
+  await stopping;
+  assert.deepEqual([await stopped(alice), await first], [["do"], ""]);
+  agent(t, root);
+  assert.equal(await second, "Hello");
+});
+
+test("a stop marks no question that comes after its cancel", async (t) => {
+  const { alice } = await setUp(0, { policies: true });
+  const insert = "INSERT INTO messages (chat_id, author, body) VALUES ('c', 'user', $1)";
+  const cancel = alice.cancel.bind(alice);
+  t.mock.method(alice, "cancel", (...all) =>
+    cancel(...all).finally(() => alice.sql(insert, ["after"])),
+  );
+  await alice.sql(insert, ["before"]);
+  await (await load(alice)).transport.stop("c");
+  assert.deepEqual(await stopped(alice), ["before"]);
+});
+
+test("a question that is marked but not cancelled holds up no other", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  agent(t, root);
+  const transport = new DuetChatTransport(alice, TABLES, { timeoutSeconds: 20 });
+  await ask(transport, "do");
+  await alice.sql("UPDATE messages SET stopped = true WHERE author = 'user'");
+  assert.deepEqual([await ask(transport, "Hi"), await todos(alice)], ["Hello", []]);
+});
+
+test("a stop fails a running tool, and keeps only its earlier writes", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  const [begun, finish] = [gate(), gate()];
+  function inTool(job) {
+    job.write("INSERT INTO todos (title) VALUES ('Early')");
+    begun.open();
+    return finish;
+  }
+  agent(t, root, { inTool });
+  const { chat, transport } = await load(alice);
+  await chat.sendMessage({ text: "do" });
+  await respond(chat, true);
+  await begun;
+  await transport.stop("c");
+  await until(async () => outline((await load(alice)).chat) === "I need the tool, output-error");
+  finish.open();
+  assert.deepEqual([await ask(transport, "Hi"), await todos(alice)], ["Hello", ["Early"]]);
+});
+
+test("a stop frees a chat whose rows were deleted during an approval", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  agent(t, root);
+  const transport = new DuetChatTransport(alice, TABLES, { timeoutSeconds: 20 });
+  await ask(transport, "do");
+  await alice.sql("DELETE FROM messages");
+  await transport.stop("c");
+  assert.deepEqual([await ask(transport, "Hi"), await todos(alice)], ["Hello", []]);
+});
+
+test("with an older schema, only the role user cancels", async () => {
+  const { root, alice } = await setUp();
+  await root.sql(`
+    CREATE SHARED TABLE old (
+      id TEXT PRIMARY KEY DEFAULT ULID(), chat_id TEXT, body TEXT, reply_to TEXT, stopped BOOLEAN
+    );
+    ALTER TOPIC questions ADD SOURCE old ON INSERT KEY (chat_id);
+    ALTER TABLE messages DROP COLUMN ui_message`);
+  await root.sql("INSERT INTO old (chat_id, body) VALUES ('c', 'Hi')");
+  await root.sql("PUBLISH INTO questions (key, payload) VALUES ('c', '{}')");
+  await new DuetChatTransport(root, { ...TABLES, messages: "old" }).stop("c");
+  assert.deepEqual((await root.sql("SELECT stopped FROM old")).rows, [{ stopped: true }]);
+  assert.notEqual(await root.cancel("questions", "c"), 0);
+
+  await alice.sql("INSERT INTO messages (chat_id, author, body) VALUES ('c', 'user', 'Hi')");
+  await new DuetChatTransport(alice, TABLES).stop("c");
+  assert.equal(await alice.cancel("questions", "c"), 0);
 });
 
 test("only the default topic may be missing", async () => {

@@ -119,16 +119,18 @@ export class ChatTable {
   async denyBefore(question: string): Promise<void> {
     if (!this.hasMessages) return;
     const latest = await this.lastQuestions(RECENT_QUESTIONS);
-    const ids = latest.filter(({ id, stopped }) => id < question && !stopped).map(({ id }) => id);
+    // The column `stopped` does not prove that a job has been cancelled.
+    const ids = latest.map(({ id }) => id).filter((id) => id < question);
     for (const answer of (await this.answers(ids)).values()) await this.deny(answer);
   }
 
   /** Cancels the jobs of the chat. Returns false if it has reached none. */
   async cancel(): Promise<boolean> {
-    // A higher role needs no `user_signals`, so a program for an older schema must not name itself.
     const hasOptedIn = this.hasMessages || this.tables.topic !== undefined;
     const options = hasOptedIn ? await this.#ownJobs() : {};
     try {
+      // A higher role needs no `user_signals`, so an older schema would not refuse its cancel.
+      if (!hasOptedIn && (await this.#role()) !== "user") return false;
       return (await this.client.cancel(this.#topic, this.chatId, options)) > 0;
     } catch (error) {
       // The default topic may be missing or closed to users, or the node may lack CANCEL.
@@ -140,16 +142,14 @@ export class ChatTable {
 
   /** Cancels the jobs of the chat, and marks their questions. */
   async stop(): Promise<void> {
-    // A cancelled worker may answer at once.
-    const waiting = await this.#waiting();
+    // After the cancel, its worker may have answered, and a new question may have a job.
+    const waiting = await this.waiting();
     // In this order, a chat never looks stopped while a job still holds up its next question.
     await this.cancel();
     await this.markStopped(waiting);
   }
 
-  /** Marks the questions at the end of the chat that have no final answer, and the `others`. */
-  async markStopped(others: string[] = []): Promise<void> {
-    const ids = [...new Set([...others, ...(await this.#waiting())])];
+  async markStopped(ids: string[]): Promise<void> {
     if (ids.length === 0) return;
     await this.client.sql(`UPDATE ${this.#table} SET stopped = true WHERE id IN (${list(ids)})`);
   }
@@ -181,7 +181,8 @@ export class ChatTable {
     return id;
   }
 
-  async #waiting(): Promise<string[]> {
+  /** Returns the ids of the questions at the end of the chat that have no final answer. */
+  async waiting(): Promise<string[]> {
     for (let count = RECENT_QUESTIONS; ; count *= 2) {
       const [questions, answers] = await this.exchanges(count);
       const waiting = questions.map(({ id }) => id).filter((id) => !isFinal(answers.get(id)));
@@ -194,6 +195,10 @@ export class ChatTable {
     const { rows, columns } = await this.client.sql<MessageRow>(sql);
     this.hasMessages = columns.includes("ui_message");
     return rows;
+  }
+
+  async #role(): Promise<string> {
+    return (await this.client.request<{ user: { role: string } }>("/v1/api/auth/me")).user.role;
   }
 
   /** A role above `user` reaches its own jobs only if it names itself. */

@@ -149,6 +149,34 @@ def test_a_sleep_and_a_timeout_end(root, alice, ns, finish):
     assert (answers(alice), runs) == (["timeout True"], [1, 1, 1])
 
 
+def test_a_wait_after_a_failure_is_not_reused(root, alice, ns, work):
+    failures = [ConnectionError()]
+
+    def call():
+        if failures:
+            raise failures.pop()
+
+    async def answer(job):
+        while True:
+            try:
+                await job.step("call", call)
+                break
+            except ConnectionError:
+                await job.sleep(0)
+                await job.wait_for("approval")
+        approval = await job.wait_for("approval")
+        await job.step("say", lambda: job.write(REPLY, [approval]))
+        await job.sleep(86400)
+        job.write(REPLY, ["too early"])
+
+    alice.sql(ASK, ["a"])
+    for value in ["retry", "book"]:
+        work(answer)
+        assert root.signal("questions", "a", "approval", value, user="alice") == 1
+    work(answer)
+    assert (answers(alice), group(root, ns)["lag"]) == (["book"], 1)
+
+
 def test_a_cancel_keeps_the_text_so_far(root, alice, ns, work, caplog):
     reached = []
 

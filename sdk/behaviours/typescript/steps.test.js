@@ -136,6 +136,29 @@ describe("steps", { concurrency: 3, timeout: 90_000 }, () => {
     assert(performance.now() - began >= 550);
   });
 
+  test("a_wait_after_a_failure_is_not_reused", async () => {
+    const { root, alice, ns } = await setUp();
+    await ask(alice, "a");
+    let calls = 0;
+    const call = () => (++calls > 1 ? true : assert.fail());
+    const answer = async (job) => {
+      while (!(await job.step("call", call).catch(() => false))) {
+        await job.sleep(0);
+        await job.waitFor("approval");
+      }
+      const approval = await job.waitFor("approval");
+      await job.step("say", () => job.write(REPLY, [approval]));
+      await job.sleep(86400);
+      job.write(REPLY, ["too early"]);
+    };
+    for (const value of ["retry", "book"]) {
+      assert.deepEqual(await drain(root, answer), []);
+      assert.equal(await root.signal("questions", "a", "approval", value, { user: ns }), 1);
+    }
+    assert.deepEqual(await drain(root, answer), []);
+    assert.deepEqual([await answers(alice), (await group(root, ns)).lag], [["book"], 1n]);
+  });
+
   test("a_cancel_keeps_the_text_so_far", async () => {
     const { root, alice, ns } = await setUp();
     await alter(root, ns, "user_signals = true");

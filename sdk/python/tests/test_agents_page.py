@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from duetdb import Client
-from harness import ASK, ROOT, WAIT, group, running, shown, until
+from harness import ASK, ROOT, group, running, shown, until
 
 PAGE = (ROOT / "docs/agents.md").read_text()
 SCHEMA = re.findall(r"```sql duet\n(.*?)```", PAGE, re.DOTALL)[0]
@@ -58,7 +58,9 @@ def test_a_cancelled_answer_keeps_its_text(root: Client, alice: Client, ns: str)
 
     def model(_: str) -> Iterator[str]:
         yield "So far"
-        ended.wait(WAIT)
+        # With threads, a stream notices the cancel at the next token.
+        while not ended.wait(0.05):
+            yield ""
 
     chat = run(CHAT.replace("chat.", f"{ns}."), model=model)["chat"]
     alice.sql(ASK, ["chat-1"])

@@ -131,6 +131,11 @@ export class Job<R = Row> {
     return new Job(row as R, table, lease, writes, sender);
   }
 
+  /** Calls a handler with its job. */
+  static run<R>(job: Job<R>, handler: (job: Job<R>) => unknown): unknown {
+    return job.#steps.runHandler(() => handler(job));
+  }
+
   /**
    * Adds a statement to the transaction that acknowledges the message. It runs as the message's
    * user, or as the worker if there is none. To write a SHARED table for a message that has a user,

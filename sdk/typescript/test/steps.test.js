@@ -1,6 +1,7 @@
 // Steps with large commits, lost responses and mistakes, and the cost of cancels.
 
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { describe, test } from "node:test";
 
 import { Client } from "duetdb";
@@ -57,6 +58,31 @@ describe("steps", { timeout: 90_000 }, () => {
       if (late) await assert.rejects(late, /"outer" has returned/);
     });
     assert.deepEqual(bodies, []);
+  });
+
+  test("a write that has missed its step is refused", async (t) => {
+    if (!process.getBuiltinModule) return t.skip("needs AsyncLocalStorage");
+    // As with a connection that is older than the job, its callbacks lack the job's context.
+    const older = new AsyncResource("connection");
+    const bodies = await answer(async (job) => {
+      const [began, written] = [gate(), gate()];
+      const write = (body) => () => job.write(REPLY, [body]);
+      const step = job.step("a", async () => {
+        began.open();
+        await written;
+        assert.throws(() => older.runInAsyncScope(write("lost")), /AsyncResource\.bind/);
+        older.runInAsyncScope(AsyncResource.bind(write("bound")));
+      });
+      await began;
+      job.write(REPLY, ["beside"]);
+      written.open();
+      await step;
+      assert.deepEqual((await job.query("SELECT body FROM messages WHERE body <> ''")).rows, [
+        { body: "bound" },
+      ]);
+      older.runInAsyncScope(write("after"));
+    });
+    assert.deepEqual(bodies, ["after", "beside", "bound"]);
   });
 
   test("a step commits files", async () => {

@@ -44,6 +44,8 @@ class Steps:
         self._lease = lease
         self._loop = asyncio.get_running_loop()
         self._names: set[str] = set()
+        # The steps that have failed and have not succeeded since, the latest last.
+        self._failed: list[str] = []
         self._names_lock = threading.Lock()
         self._running: set[Step] = set()
         self._step_ended = asyncio.Event()
@@ -78,9 +80,12 @@ class Steps:
             step = Step(free, Writes())
             self._running.add(step)
             outside = _current.set((self._lease, step.writes))
+            has_failed = True
             try:
                 yield step
+                has_failed = False
             finally:
+                self._note_outcome(free, has_failed)
                 _close(step)
                 step.writes.discard()
                 self._running.discard(step)
@@ -132,17 +137,31 @@ class Steps:
         """Returns if the sleep is over, and otherwise raises Waiting."""
         await self._wait("sleep", {"timeout_ms": _milliseconds("seconds", seconds)})
 
+    def _note_outcome(self, name: str, has_failed: bool) -> None:
+        with self._names_lock:
+            others = [each for each in self._failed if each != name]
+            self._failed = [*others, name] if has_failed else others
+
     async def _wait(self, name: str, options: dict[str, object]) -> Row:
-        with self._named(name) as free:
+        # A run in which the failed step succeeds may skip this wait.
+        with self._named("/".join([*self._failed[-1:], name])) as free:
             # Steps that were started together with this wait begin first.
             await asyncio.sleep(0)
             while not (record := await self.find(free)):
                 async with self._turn:
                     if not self._running:
+                        await self._end_skipped_wait()
                         return await self._lease.wait(free, options)
                     self._step_ended.clear()
                 await self._lease.during_handler(self._step_ended.wait)
             return record
+
+    async def _end_skipped_wait(self) -> None:
+        """Lets a wait that this run has skipped use up its signal, which a later one would get."""
+        for name, record in (self._stored or {}).items():
+            if record["state"] == "waiting" and name not in self._names:
+                # A stored wait keeps its signal and its deadline, whatever the options are.
+                await self._lease.wait(name, {"timeout_ms": 0})
 
     @contextmanager
     def _named(self, name: str) -> Iterator[str]:

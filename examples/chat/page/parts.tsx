@@ -30,7 +30,7 @@ export function Parts({ parts, onRespond }: Props): ReactNode {
     return (
       <details key={at}>
         <summary>Reasoning</summary>
-        {part.text}
+        <p>{part.text}</p>
       </details>
     );
   });

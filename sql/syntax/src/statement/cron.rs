@@ -8,13 +8,13 @@ use crate::names::QualifiedName;
 pub struct ChangeSchedule {
     /// The schedule. Its namespace is that of its topic.
     pub name: QualifiedName,
-    /// What the statement does.
+    /// The kind of the statement: CREATE, ALTER or DROP.
     pub action: ScheduleAction,
     /// CREATE has at least CRON and PAYLOAD, ALTER at least one clause, and DROP none.
     pub clauses: ScheduleClauses,
 }
 
-/// What a [`ChangeSchedule`] does.
+/// The kinds of [`ChangeSchedule`], each with its own clauses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScheduleAction {
     /// CREATE SCHEDULE.

@@ -43,7 +43,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         | Index | UniqueIndex | RowTime | Schedule | ChangeLog | Change | LastChange | Message
         | Tail | DeadLetter | Redriven | Group | Cursor | Segment | Lease | Deadline | LeaseEnd
         | Queue | QueueIndex | Step | Cancel | MessageLimit | MessageCount | Cron | CronTime
-        | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop => return None,
+        | BulkAudit | UserSettings | UserBytes | ByteLimit | LastDrop | Delivery => return None,
     })
 }
 

@@ -40,6 +40,7 @@ pub fn append(
         let notes = Notes {
             has_no_key: target.key.as_deref() == Some(""),
             origin: None,
+            traceparent: String::new(),
             writer: match at.apply_version {
                 KEEPS_WRITER.. => event.writer.clone(),
                 _ => String::new(),

@@ -57,3 +57,14 @@ pub struct ApplyContext {
     /// The version of apply of the entry.
     pub apply_version: u32,
 }
+
+impl ApplyContext {
+    /// Returns the wall time of a lease time, if both clocks run at the same speed.
+    pub(crate) fn wall_time_of(&self, lease_time: LeaseTimeMs) -> WallTimeUs {
+        let us = lease_time.abs_diff(self.lease_time).saturating_mul(1_000);
+        match lease_time > self.lease_time {
+            true => self.wall_time.saturating_add_unsigned(us),
+            false => self.wall_time.saturating_sub_unsigned(us),
+        }
+    }
+}

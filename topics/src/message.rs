@@ -77,6 +77,9 @@ pub struct Notes {
     /// The user whose statement has changed a SHARED row, or empty.
     #[prost(string, tag = "3")]
     pub writer: String,
+    /// The `traceparent` of the write, or empty.
+    #[prost(string, tag = "4")]
+    pub traceparent: String,
 }
 
 /// The place and the reason of a dead letter's failure.

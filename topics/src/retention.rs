@@ -13,7 +13,7 @@ use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 
 use crate::groups::queue::removal;
 use crate::groups::steps::stored::clear as clear_steps;
-use crate::{Tail, chain, message, owners};
+use crate::{ApplyContext, Tail, chain, message, owners};
 
 /// The retention limits of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,11 +78,11 @@ pub fn due(
 }
 
 /// Removes all messages of a topic. New messages continue with the next offsets.
-pub fn clear(batch: &mut Batch, apply_version: u32, command: &ClearTopic) -> storage::Result<()> {
+pub fn clear(batch: &mut Batch, at: ApplyContext, command: &ClearTopic) -> storage::Result<()> {
     for partition in 0..command.partitions {
         let tail = Tail::load(batch, command.topic_id, partition)?;
         raise_floor(batch, command.topic_id, partition, tail, tail.next, 0)?;
-        removal::clear(batch, apply_version, command.topic_id, partition)?;
+        removal::clear(batch, at, command.topic_id, partition)?;
     }
     clear_steps(batch, command.topic_id)
 }

@@ -260,7 +260,7 @@ fn the_chain_continues_after_retention_and_clear() {
         topic_id: 1,
         partitions: 1,
     };
-    retention::clear(&mut cut, types::command::APPLY_VERSION, &clear).unwrap();
+    retention::clear(&mut cut, at(), &clear).unwrap();
     assert_eq!(chain_value(&cut, None), chain_value(&whole, Some(2)));
     assert!(chain_value(&cut, Some(1)).is_err());
     let event = event(RowOp::Insert, &[PayloadMode::Full]);

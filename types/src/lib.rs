@@ -12,6 +12,7 @@ pub mod error;
 pub mod file;
 pub mod grant;
 pub mod histogram;
+pub mod history;
 pub mod ids;
 pub mod infinity;
 pub mod interval;

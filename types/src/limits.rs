@@ -707,6 +707,22 @@ pub const NOTIFY_PASSED_MAX_BYTES: usize = MIB;
 /// Time for which a lease lasts after its last message was cancelled.
 pub const CANCEL_GRACE_MS: u64 = 10_000;
 
+// ---- The history of deliveries ----------------------------------------------------------------
+
+/// Default of `history_seconds`: 7 days.
+pub const HISTORY_DEFAULT_SECONDS: u64 = 7 * 24 * 3_600;
+/// Largest value of `history_seconds`: 366 days. Beyond: 400 `INVALID_INPUT`.
+pub const HISTORY_MAX_SECONDS: u64 = 366 * 24 * 3_600;
+/// Default of `history_max_bytes`. Beyond: the group removes its oldest deliveries.
+pub const HISTORY_DEFAULT_BYTES: u64 = 64 * MIB as u64;
+/// Largest value of `history_max_bytes`. Beyond: 400 `INVALID_INPUT`.
+pub const HISTORY_MAX_BYTES: u64 = 16 * 1_024 * MIB as u64;
+/// Maximum number of the steps and waits that a delivery lists. Beyond: it only counts them.
+pub const HISTORY_STEPS_MAX: usize = 100;
+/// Maximum number of deliveries that one command removes from a history that is already beyond a
+/// limit. The next command of the group continues.
+pub const HISTORY_TRIM_MAX: usize = 1_000;
+
 // ---- The audit log ----------------------------------------------------------------------------
 
 /// Time for which records of the audit log are kept: 90 days.

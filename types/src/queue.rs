@@ -4,7 +4,8 @@ use prost::Message;
 
 use crate::ids::{TopicId, WallTimeUs};
 use crate::limits::{
-    BACKOFF_DEFAULT_MS, BACKOFF_MAX_DEFAULT_MS, DELIVERIES_DEFAULT, LEASE_DEFAULT_MS,
+    BACKOFF_DEFAULT_MS, BACKOFF_MAX_DEFAULT_MS, DELIVERIES_DEFAULT, HISTORY_DEFAULT_BYTES,
+    HISTORY_DEFAULT_SECONDS, LEASE_DEFAULT_MS,
 };
 use crate::steps::Step;
 
@@ -50,6 +51,12 @@ pub struct GroupOptions {
     /// True if the role `user` can signal and cancel its own messages.
     #[prost(bool, tag = "12")]
     pub user_signals: bool,
+    /// Time for which the history keeps a delivery, in seconds. 0 turns the history off.
+    #[prost(uint64, optional, tag = "13")]
+    pub history_seconds: Option<u64>,
+    /// Maximum size of the history, in bytes.
+    #[prost(uint64, optional, tag = "14")]
+    pub history_max_bytes: Option<u64>,
 }
 
 /// A topic for dead letters.
@@ -119,6 +126,25 @@ impl GroupOptions {
         self.lease_seconds.map_or(LEASE_DEFAULT_MS, |s| s * 1_000)
     }
 
+    /// Returns true unless the history is turned off.
+    pub fn keeps_history(&self) -> bool {
+        self.history_seconds != Some(0)
+    }
+
+    /// Returns the time of the oldest delivery that the history keeps at `now`. It is later than all
+    /// times if the history is turned off.
+    pub fn history_since(&self, now: WallTimeUs) -> WallTimeUs {
+        match self.history_seconds.unwrap_or(HISTORY_DEFAULT_SECONDS) {
+            0 => WallTimeUs::MAX,
+            seconds => now.saturating_sub_unsigned(seconds.saturating_mul(1_000_000)),
+        }
+    }
+
+    /// Returns the maximum size of the history, in bytes.
+    pub fn history_bytes(&self) -> u64 {
+        self.history_max_bytes.unwrap_or(HISTORY_DEFAULT_BYTES)
+    }
+
     /// Returns the end of the pause, if the group is paused at `now`.
     pub fn pause_end(&self, now: WallTimeUs) -> Option<WallTimeUs> {
         self.paused_until.filter(|until| *until > now)
@@ -140,6 +166,9 @@ pub struct DeadLetterMark {
     /// The steps, waits and unused signals that the message had.
     #[prost(message, repeated, tag = "4")]
     pub steps: Vec<Step>,
+    /// The number of its last delivery in the history of the group, or 0.
+    #[prost(uint64, tag = "5")]
+    pub delivery: u64,
 }
 
 #[cfg(test)]
@@ -177,9 +206,11 @@ mod tests {
             max_per_second: Some(10),
             paused_until: Some(11),
             user_signals: true,
+            history_seconds: Some(0),
+            history_max_bytes: Some(14),
         };
         let frozen = b"\x0a\x01t\x10\x02\x1a\x04\x08\x03\x10\x01\x20\x04\x28\x05\x30\x06\x38\x01\
-                       \x40\x02\x48\x09\x50\x0a\x58\x0b\x60\x01";
+                       \x40\x02\x48\x09\x50\x0a\x58\x0b\x60\x01\x68\x00\x70\x0e";
         assert_eq!(options.encode_to_vec(), frozen);
     }
 }

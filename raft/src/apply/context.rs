@@ -45,11 +45,17 @@ impl EntryContext {
 
     /// Returns the context of the next change or command, and counts it.
     pub fn next(&mut self) -> ApplyContext {
+        let next = self.peek();
+        self.ordinal += 1;
+        next
+    }
+
+    /// Same as [`EntryContext::next`], for a command that is not counted.
+    pub fn peek(&self) -> ApplyContext {
         let version = Version {
             index: self.index,
             ordinal: self.ordinal,
         };
-        self.ordinal += 1;
         ApplyContext {
             version,
             apply_version: self.apply_version,

@@ -10,10 +10,10 @@ use types::outcome::CommandResult;
 /// Removes all messages of a topic.
 pub(super) fn clear(
     batch: &mut Batch,
-    apply_version: u32,
+    at: ApplyContext,
     command: &ClearTopic,
 ) -> storage::Result<CommandResult> {
-    topics::retention::clear(batch, apply_version, command).map(|()| CommandResult::Done)
+    topics::retention::clear(batch, at, command).map(|()| CommandResult::Done)
 }
 
 /// Removes old messages of a partition.

@@ -360,7 +360,7 @@ fn run(
         Notify(notify) => topics::groups::notify(batch, context.next(), notify)?,
         Release(release) => groups::release(batch, context.next(), release)?,
         Reset(reset) => groups::reset(batch, context.next(), reset)?,
-        ClearTopic(clear) => Ok(groups::clear(batch, context.apply_version, clear)?),
+        ClearTopic(clear) => Ok(groups::clear(batch, context.peek(), clear)?),
         Retain(retain) => Ok(groups::retain(batch, retain)?),
         UseGroup(group) => Ok(groups::record_use(batch, context.next(), group)?),
         ExpireGroup(group) => Ok(groups::expire(batch, context.next(), group)?),

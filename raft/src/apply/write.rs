@@ -29,9 +29,10 @@ pub(super) fn run(
         if let Some(counter) = &counter {
             counter.range(batch, &range)?;
         }
-        // The plan that drops a group cannot name its steps, because older builds do not know them.
+        // The plan that drops a group cannot name keys that older builds do not know.
         if Kind::of(&range.start) == Some(Kind::Group) {
             topics::groups::forget_steps(batch, &range.start)?;
+            topics::groups::forget_history(batch, &range.start)?;
         }
         batch.delete_range(range);
     }

@@ -59,6 +59,7 @@
 //! | BulkAudit | 53 | section (u8), log index (u64), ordinal (u32) | JSON |
 //! | UserSettings | 54 | name | version, JSON |
 //! | LastDrop | 55 | SHA-256 of a user name (32 bytes) | version |
+//! | Delivery | 56 | topic id, group, see [`history`] | `types::history::Delivery`, or empty |
 //!
 //! The table id in the keys of rows, index entries, row times and changes is the table's storage
 //! id. It differs from the id of the table after a statement that has rewritten all rows.
@@ -76,6 +77,7 @@ pub mod catalog;
 pub mod changes;
 pub mod cron;
 pub mod encoding;
+pub mod history;
 pub mod log;
 pub mod message_limits;
 pub mod meta;
@@ -201,6 +203,8 @@ pub enum Kind {
     UserSettings = 54,
     /// The last DROP USER of each name, which makes its older rows in memory void.
     LastDrop = 55,
+    /// The history of the deliveries of groups with options, and its indexes.
+    Delivery = 56,
 }
 
 /// The kinds by their numbers. This table makes the lookup fast, because every read and write needs
@@ -217,7 +221,7 @@ static BY_NUMBER: [Option<Kind>; 256] = {
 
 impl Kind {
     /// All kinds, in order.
-    pub const ALL: [Kind; 53] = [
+    pub const ALL: [Kind; 54] = [
         Kind::Meta,
         Kind::Counter,
         Kind::Namespace,
@@ -271,6 +275,7 @@ impl Kind {
         Kind::BulkAudit,
         Kind::UserSettings,
         Kind::LastDrop,
+        Kind::Delivery,
     ];
 
     /// Returns the kind of a key, or `None` if it is not a key of the state database.
@@ -291,7 +296,8 @@ impl Kind {
             | Kind::Schedule
             | Kind::LastChange
             | Kind::QueueIndex
-            | Kind::Step => Family::Rows,
+            | Kind::Step
+            | Kind::Delivery => Family::Rows,
             Kind::Message | Kind::Redriven | Kind::Change | Kind::Staged => Family::Messages,
             _ => Family::Meta,
         }

@@ -11,6 +11,7 @@ pub use self::state::Definitions;
 use self::state::State;
 use crate::changes::check as changes;
 use crate::groups::check as groups;
+use crate::groups::history::check as history;
 use crate::groups::queue::check as queues;
 use crate::groups::steps::check as steps;
 use crate::limits;
@@ -52,6 +53,7 @@ fn rule(kind: Kind) -> Option<Rule> {
         Redriven => queues::redriven,
         Step => steps::step,
         Cancel => steps::cancel,
+        Delivery => history::delivery,
         MessageLimit => limits::check_limit,
         MessageCount => limits::check_count,
         ChangeLog => changes::log,

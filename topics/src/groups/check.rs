@@ -7,6 +7,7 @@ use storage::keys::{Kind, topics as keys};
 use storage::{Direction, KeyRange, Result, ensure};
 use types::ids::Offset;
 
+use super::history::check as history;
 use super::lease::Lease;
 use super::lease_id::LeaseId;
 use super::queue::check as queue;
@@ -44,6 +45,7 @@ pub(crate) fn group(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> 
         "group {name:?} counts {} leased messages, but its partitions have {leased}",
         group.leased
     );
+    history::counted(state, (topic, &name), &group.history.unwrap_or_default())?;
     let mut done = 0;
     for pair in all(Kind::Lease) {
         let (key, stored) = pair?;

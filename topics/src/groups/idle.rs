@@ -14,12 +14,14 @@ use types::command::{CommandKind, GroupId};
 use types::ids::{TopicId, WallTimeUs};
 use types::limits::{GROUP_IDLE_MAX_MS, GROUP_USED_STEP_MS};
 
+use super::history;
 use super::queue::options::options;
 use super::record::{self, Cursor, Group};
 use super::steps::stored::forget_under;
 use crate::ApplyContext;
 
-/// Records that consumers use the group. Does nothing if the group does not exist.
+/// Records that consumers use the group, and trims its history. Does nothing if the group does not
+/// exist.
 pub fn record_use(batch: &mut Batch, at: ApplyContext, command: &GroupId) -> storage::Result<()> {
     let key = keys::topics::group(command.topic_id, &command.group);
     let group: Option<Group> = record::load(batch, &key)?;
@@ -32,6 +34,10 @@ pub fn record_use(batch: &mut Batch, at: ApplyContext, command: &GroupId) -> sto
             ..group
         };
         record::store(batch, key, &used);
+        let id = (command.topic_id, command.group.as_str());
+        if let Some(options) = options(batch, id.0, id.1)? {
+            history::trim(batch, at.wall_time, id, &options)?;
+        }
     }
     Ok(())
 }

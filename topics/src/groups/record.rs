@@ -2,11 +2,13 @@
 //! [`storage::keys::topics`].
 
 use prost::Message;
-use storage::{Batch, Error, Read};
+use storage::check::{Fields, under};
+use storage::keys::Kind;
+use storage::{Batch, Error, KeyRange, Read};
 use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, WallTimeUs};
 use types::limits::{GROUP_IN_FLIGHT_MAX, GROUP_RELEASED_MAX};
 
-use super::queue::records::Summary;
+use super::queue::records::{History, Summary};
 
 /// A group of a topic.
 #[derive(Clone, PartialEq, Message)]
@@ -33,6 +35,9 @@ pub struct Group {
     /// For a group with `max_per_second`, the deliveries of the last second, oldest first.
     #[prost(message, repeated, tag = "7")]
     pub recent: Vec<Deliveries>,
+    /// For a group with options, the summary of its history since the first attempt.
+    #[prost(message, optional, tag = "8")]
+    pub history: Option<History>,
 }
 
 /// Deliveries that count towards `max_per_second`.
@@ -202,6 +207,20 @@ pub fn decode<R: Message + Default>(key: &[u8], stored: &[u8]) -> storage::Resul
 /// Stores a record under a key.
 pub fn store(batch: &mut Batch, key: Vec<u8>, record: &impl Message) {
     batch.put(key, record.encode_to_vec());
+}
+
+/// Removes the keys of these kinds that belong to a topic, a group or a group's partition. `prefix`
+/// is a prefix of any kind that names it.
+pub fn forget_kinds(batch: &mut Batch, kinds: &[Kind], prefix: &[u8]) -> storage::Result<()> {
+    for kind in kinds {
+        let own = [&kind.prefix()[..], Fields::of(prefix).rest()].concat();
+        // Older builds make no such change, so make it only if there are records.
+        let first = under(batch, &own).next().transpose()?;
+        if first.is_some() {
+            batch.delete_range(KeyRange::prefix(&own));
+        }
+    }
+    Ok(())
 }
 
 /// The error for a damaged or missing record.

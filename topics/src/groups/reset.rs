@@ -81,7 +81,8 @@ fn run(
     match (is_queue, partition) {
         (true, _) => {
             for (partition, _) in &targets {
-                queue::removal::forget_all(batch, (topic_id, &command.group, *partition))?;
+                let place = (topic_id, command.group.as_str(), *partition);
+                queue::removal::forget_all(batch, at, place, "the group was reset")?;
             }
         }
         (false, None) => cancel_all_leases(batch, command),

@@ -122,7 +122,7 @@ impl Driver {
                     topic_id: TOPIC,
                     partitions: self.partitions,
                 };
-                self.apply(|batch, at| retention::clear(batch, at.apply_version, &command).map(Ok))
+                self.apply(|batch, at| retention::clear(batch, at, &command).map(Ok))
                     .unwrap();
                 String::new()
             }

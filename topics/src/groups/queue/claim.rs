@@ -60,6 +60,7 @@ pub fn grant(
         let (deliveries, has_waited) = (item.deliveries, std::mem::take(&mut item.has_waited));
         index.cursor.redelivered += u64::from(deliveries > 1 && !has_waited);
         index.keep_in_new_index(offset);
+        index.begin_attempt(offset, &command.consumer_id)?;
         granted.push((offset, deliveries));
     }
     index.finish()?;

@@ -7,6 +7,7 @@
 use prost::Message as _;
 use storage::{Batch, Read, keys, purges};
 use types::command::{DeadLetterId, Redrive};
+use types::history::DeadLetterPlace;
 use types::ids::{Offset, TopicId};
 use types::queue::DeadLetterMark;
 use types::steps::Step;
@@ -33,7 +34,10 @@ fn redrive_one(
     DeadLetterId { partition, offset }: DeadLetterId,
 ) -> storage::Result<()> {
     let mark = keys::queues::dead_letter(dead_topic, partition, offset);
-    let Some(DeadLetterMark { steps, .. }) = record::load(batch, &mark)? else {
+    let Some(DeadLetterMark {
+        steps, delivery, ..
+    }) = record::load(batch, &mark)?
+    else {
         return Ok(());
     };
     let key = keys::topics::message(dead_topic, partition, offset);
@@ -59,6 +63,17 @@ fn redrive_one(
     let tail = Tail::load(batch, place.0, place.2)?;
     let mut index = Index::open(batch, at, place, &options)?;
     index.skip_removed(tail);
+    let returned = DeadLetterPlace {
+        topic_id: dead_topic,
+        partition,
+        offset,
+    };
+    index.change_delivery(delivery, |last| {
+        // A group of the same name may have given this number to another delivery.
+        if last.dead_letter == Some(returned) {
+            last.redriven_at = Some(at.wall_time);
+        }
+    })?;
     // After a reset, the group may have the message already, or get it when it catches up.
     if origin.offset < index.cursor.next && index.get(origin.offset)?.is_none() {
         let key = keys::queues::redriven(place.0, place.1, place.2, origin.offset);
@@ -67,6 +82,7 @@ fn redrive_one(
         let item = Item {
             is_redriven: true,
             has_steps: !steps.is_empty(),
+            queued_at: index.keeps_times().then_some(at.wall_time),
             ..Item::default()
         };
         if item.has_steps {

@@ -2,6 +2,7 @@
 
 use prost::Message as _;
 use storage::{keys, purges};
+use types::history::{DeadLetterPlace, DeliveryOutcome};
 use types::ids::{LeaseTimeMs, Offset};
 use types::partition::partition_of;
 use types::queue::DeadLetterMark;
@@ -71,6 +72,8 @@ impl Index<'_> {
             bytes = self.send_dead_letter(&fetched)?;
             self.cursor.dead_lettered += 1;
         } else {
+            let number = self.item(offset)?.delivery;
+            self.change_delivery(number, |last| last.set_outcome(DeliveryOutcome::Dropped))?;
             self.cursor.dropped += 1;
         }
         self.remove(offset, LetGo::Lost)?;
@@ -94,6 +97,7 @@ impl Index<'_> {
             error: item.error.clone(),
             wall_time: message.written_at()?,
         };
+        let delivery = item.delivery;
         let steps = match item.has_steps {
             true => stored::all(self.batch, self.place, fetched.offset)?,
             false => Vec::new(),
@@ -120,9 +124,18 @@ impl Index<'_> {
             group: group.to_owned(),
             bytes: bytes as u64,
             steps,
+            delivery,
         };
         let key = keys::queues::dead_letter(dead.topic_id, to, offset);
         record::store(self.batch, key, &mark);
+        self.change_delivery(delivery, |last| {
+            last.set_outcome(DeliveryOutcome::DeadLetter);
+            last.dead_letter = Some(DeadLetterPlace {
+                topic_id: dead.topic_id,
+                partition: to,
+                offset,
+            });
+        })?;
         Ok(bytes)
     }
 }

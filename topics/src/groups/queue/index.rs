@@ -5,12 +5,14 @@ use std::ops::Range;
 use sha2::{Digest, Sha256};
 use storage::keys::queues::Part;
 use storage::{Batch, Direction, KeyRange, Read, keys};
+use types::history::HISTORY_VERSION;
 use types::ids::{LeaseTimeMs, Offset};
 use types::queue::{FairBy, GroupOptions};
 
 use super::lists::Records;
 use super::records::{Item, Lane, List, Place, Status, Summary};
 use crate::ApplyContext;
+use crate::groups::history::Recorder;
 use crate::groups::holdings::Holdings;
 use crate::groups::lease::{HoldsLeases, LeasedOffsets};
 use crate::groups::lease_id::LeaseId;
@@ -40,6 +42,8 @@ pub struct Index<'b> {
     pub summary: Summary,
     /// Size of the steps that were moved to dead letters, in bytes.
     pub moved_bytes: usize,
+    /// The history, if this command has used it.
+    pub recorder: Option<Recorder>,
     stored: Cursor,
     items: Records<Item>,
     chains: Records<List>,
@@ -67,6 +71,7 @@ impl<'b> Index<'b> {
             options,
             summary: summary.ok_or_else(|| record::corrupt(&key, "the group has no index"))?,
             moved_bytes: 0,
+            recorder: None,
             stored: cursor.clone(),
             cursor,
             items: Records::new(place, Part::Item),
@@ -75,6 +80,11 @@ impl<'b> Index<'b> {
             holdings: Holdings::default(),
             has_lost_first: false,
         })
+    }
+
+    /// Returns true if this entry keeps the times of attempts.
+    pub fn keeps_times(&self) -> bool {
+        self.at.apply_version >= HISTORY_VERSION
     }
 
     /// Returns a copy of an item, or none if the message is done or not indexed.
@@ -183,8 +193,9 @@ impl<'b> Index<'b> {
 
     /// Lets a detached item wait until a lease time.
     pub fn delay(&mut self, offset: Offset, until: LeaseTimeMs) -> storage::Result<()> {
+        let queued_at = self.keeps_times().then(|| self.at.wall_time_of(until));
         let item = self.items.change(self.batch, offset)?;
-        item.until = until.max(1);
+        (item.until, item.queued_at) = (until.max(1), queued_at);
         if until <= self.at.lease_time {
             return self.wake(offset);
         }
@@ -375,10 +386,14 @@ impl<'b> Index<'b> {
             record::store(self.batch, key, &self.cursor);
         }
         let leased_before = self.stored.queue.map_or(0, |summary| summary.leased);
-        if self.summary.leased != leased_before {
+        if self.summary.leased != leased_before || self.recorder.is_some() {
             let key = keys::topics::group(topic, group);
             let mut record: Group = record::required(self.batch, &key)?;
             record.leased = (record.leased + self.summary.leased).saturating_sub(leased_before);
+            if let Some(mut recorder) = self.recorder.take() {
+                recorder.trim(self.batch, self.at.wall_time, self.options)?;
+                record.history = Some(recorder.history);
+            }
             record::store(self.batch, key, &record);
         }
         self.holdings

@@ -27,6 +27,7 @@
 pub mod allowance;
 pub mod arrange;
 pub mod arrival;
+mod attempts;
 pub mod check;
 pub mod claim;
 pub mod dead_letters;

@@ -9,6 +9,7 @@ use storage::check::{Fields, under};
 use storage::keys::queues::{Part, numbered, part_prefix};
 use storage::{Batch, Read, keys, purges};
 use types::command::{Notify, Signal};
+use types::history::DeliveryOutcome;
 use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId, Version};
 use types::limits::{
     CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_PASSED_MAX_BYTES, NOTIFY_READ_MAX,
@@ -304,6 +305,10 @@ impl Index<'_> {
         self.keep_in_new_index(offset);
         let (at, item) = (self.at, self.item(offset)?);
         if item.status() != Status::Leased || item.until <= at.lease_time {
+            match item.status() {
+                Status::Leased => self.end_attempt(offset, DeliveryOutcome::Cancelled, "")?,
+                _ => self.record_cancel(offset)?,
+            }
             return self.remove(offset, LetGo::Lost).map(|()| None);
         }
         if item.is_cancelled() {

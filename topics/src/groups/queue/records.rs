@@ -1,7 +1,8 @@
 //! The stored records of a queue's index.
 
 use prost::Message;
-use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId};
+use types::history::Timings;
+use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId, WallTimeUs};
 
 use crate::groups::lease_id::LeaseId;
 
@@ -58,6 +59,33 @@ pub struct Summary {
     /// Number of items that REDRIVE has returned.
     #[prost(uint64, tag = "8")]
     pub redriven: u64,
+}
+
+/// The summary of a group's history, and the times of all its jobs. It is part of the group's
+/// record.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct History {
+    /// The number of the last delivery. Numbers are never used again.
+    #[prost(uint64, tag = "1")]
+    pub last: u64,
+    /// No record has a lower number. A scan from here meets no tombstones of old records.
+    #[prost(uint64, tag = "2")]
+    pub first: u64,
+    /// Size of the records with their keys, in bytes.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// No record is older than this.
+    #[prost(int64, tag = "4")]
+    pub oldest_at: WallTimeUs,
+    /// No record is younger than this.
+    #[prost(int64, tag = "5")]
+    pub newest_at: WallTimeUs,
+    /// The times from which messages could be delivered until their claims.
+    #[prost(message, required, tag = "6")]
+    pub waits: Timings,
+    /// The times from the claims until the ends of the attempts.
+    #[prost(message, required, tag = "7")]
+    pub durations: Timings,
 }
 
 /// The states of an [`Item`].
@@ -121,6 +149,15 @@ pub struct Item {
     /// Index of the log entry that has cancelled it, or 0. Only a leased item can be cancelled.
     #[prost(uint64, tag = "14")]
     pub cancelled_at: LogIndex,
+    /// The number of its last delivery in the history, or 0.
+    #[prost(uint64, tag = "15")]
+    pub delivery: u64,
+    /// The end of its last delay, or the time of its REDRIVE.
+    #[prost(int64, optional, tag = "16")]
+    pub queued_at: Option<WallTimeUs>,
+    /// The time of its claim, until the attempt has ended.
+    #[prost(int64, optional, tag = "17")]
+    pub leased_at: Option<WallTimeUs>,
 }
 
 impl Item {
@@ -213,6 +250,14 @@ mod tests {
             ..item
         };
         assert_eq!(hex(&with_steps), format!("{frozen}60016801700e"));
+        let with_times = Item {
+            delivery: 15,
+            queued_at: Some(16),
+            leased_at: Some(17),
+            ..with_steps
+        };
+        let times = "60016801700e780f800110880111";
+        assert_eq!(hex(&with_times), format!("{frozen}{times}"));
         let lane = Lane {
             in_turns: links,
             retries: list,

@@ -5,15 +5,17 @@ use std::ops::Range;
 use storage::keys::encoding::take_name;
 use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read};
+use types::history::{DeliveryOutcome, HISTORY_VERSION};
 use types::ids::{Offset, PartitionId, TopicId};
 
-use super::options;
+use super::index::Index;
 use super::records::Place;
-use crate::Tail;
+use super::{due, options};
 use crate::groups::lease::Lease;
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record::{self, Cursor, Group, LeaseRecord};
 use crate::groups::{missed, partition};
+use crate::{ApplyContext, Tail};
 
 /// Returns the leases that hold offsets of a partition, including expired ones.
 pub fn leases(
@@ -56,9 +58,16 @@ pub fn forget_items(batch: &mut Batch, place: Place<'_>) -> storage::Result<Curs
     Ok(cursor)
 }
 
-/// Same as [`forget_items`], but also ends the leases and removes the copies.
-pub fn forget_all(batch: &mut Batch, place: Place<'_>) -> storage::Result<()> {
+/// Same as [`forget_items`], but also ends the leases and removes the copies. The attempts that
+/// run get `reason` as their error.
+pub fn forget_all(
+    batch: &mut Batch,
+    at: ApplyContext,
+    place: Place<'_>,
+    reason: &str,
+) -> storage::Result<()> {
     let (topic, group, partition) = place;
+    end_attempts(batch, at, place, reason)?;
     let before = forget_items(batch, place)?;
     if before.open == 0 {
         return Ok(());
@@ -72,10 +81,31 @@ pub fn forget_all(batch: &mut Batch, place: Place<'_>) -> storage::Result<()> {
     Ok(())
 }
 
+fn end_attempts(
+    batch: &mut Batch,
+    at: ApplyContext,
+    place: Place<'_>,
+    reason: &str,
+) -> storage::Result<()> {
+    let key = keys::topics::cursor(place.0, place.1, place.2);
+    let summary = record::required::<Cursor>(batch, &key)?.queue;
+    if at.apply_version >= HISTORY_VERSION
+        && summary.is_some_and(|summary| summary.leased > 0)
+        && let Some(options) = options::options(batch, place.0, place.1)?
+    {
+        let mut index = Index::open(batch, at, place, &options)?;
+        for (_, offset) in due::leased(index.batch, place, usize::MAX)? {
+            index.end_attempt(offset, DeliveryOutcome::Released, reason)?;
+        }
+        index.finish()?;
+    }
+    Ok(())
+}
+
 /// Empties all queues of a partition whose messages CLEAR TOPIC has removed.
 pub fn clear(
     batch: &mut Batch,
-    apply_version: u32,
+    at: ApplyContext,
     topic: TopicId,
     partition: PartitionId,
 ) -> storage::Result<()> {
@@ -84,9 +114,14 @@ pub fn clear(
         let Some(mut cursor) = record::load::<Cursor>(batch, &key)? else {
             continue;
         };
-        forget_all(batch, (topic, &group, partition))?;
+        forget_all(
+            batch,
+            at,
+            (topic, &group, partition),
+            "the topic was cleared",
+        )?;
         let end = Tail::load(batch, topic, partition)?.next;
-        if apply_version >= missed::COUNTED_SINCE {
+        if at.apply_version >= missed::COUNTED_SINCE {
             cursor.dropped += cursor.open + end.saturating_sub(cursor.next);
         }
         record::store(batch, key, &cursor.moved_to(end));

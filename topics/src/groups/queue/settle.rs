@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use storage::{Batch, Read};
 use types::command::{Ack, Nack, Release, Undeliverable};
+use types::history::DeliveryOutcome::{Done, Failed, Released};
 use types::ids::{LeaseTimeMs, Offset};
 use types::limits::NACK_STEPS_MAX_BYTES;
 use types::queue::GroupOptions;
@@ -28,6 +29,7 @@ pub fn ack(
 ) -> Result<Cursor, CommandFailure> {
     let mut index = Index::open(batch, at, place, options)?;
     for offset in held_by(&index, lease, selection)?.into_iter().flatten() {
+        index.end_attempt(offset, Done, "")?;
         index.remove(offset, LetGo::Done)?;
     }
     Ok(index.finish()?)
@@ -73,6 +75,7 @@ pub fn ack_upto(
         )));
     }
     for offset in held {
+        index.end_attempt(offset, Done, "")?;
         index.remove(offset, LetGo::Done)?;
     }
     Ok(index.finish()?)
@@ -98,6 +101,9 @@ pub fn nack(
     let mut index = Index::open(batch, at, place, options)?;
     for offset in held_by(&index, lease, selection)?.into_iter().flatten() {
         index.let_go(offset, LetGo::Returned)?;
+        let is_failure = command.rejects || !command.is_free;
+        let outcome = if is_failure { Failed } else { Released };
+        index.end_attempt(offset, outcome, &command.error)?;
         let item = index.item(offset)?;
         if !command.error.is_empty() {
             item.error.clone_from(&command.error);
@@ -160,12 +166,14 @@ pub fn release(
     released.retain(|one| one.start >= command.from_offset);
     for offset in released.iter().cloned().flatten() {
         index.let_go(offset, LetGo::Returned)?;
-        let item = index.item(offset)?;
         if let Some(Undeliverable { error, delay_ms }) = failure.take() {
-            item.error.clone_from(error);
+            index.end_attempt(offset, Failed, error)?;
+            index.item(offset)?.error.clone_from(error);
             let delay_ms = options.deliveries_max().is_none().then_some(*delay_ms);
             index.fail(offset, at.lease_time, delay_ms, str::to_owned)?;
         } else {
+            index.end_attempt(offset, Released, "")?;
+            let item = index.item(offset)?;
             item.deliveries = item.deliveries.saturating_sub(1);
             index.retry_at(offset, at.lease_time)?;
         }
@@ -194,6 +202,7 @@ pub fn end_leases(
             };
             index.let_go(offset, LetGo::Lost)?;
             if item.status() == Status::Leased {
+                index.end_attempt(offset, Released, "the cluster was restored")?;
                 index.retry_at(offset, at.lease_time)?;
             }
         }

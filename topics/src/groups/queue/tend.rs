@@ -4,16 +4,20 @@
 use storage::keys::queues::Part;
 use storage::{Batch, KeyRange, Read, keys};
 use types::command::TendGroup;
+use types::history::DeliveryOutcome::Expired;
 use types::ids::{LeaseTimeMs, Offset};
 use types::limits::{TEND_MAX, TEND_MAX_BYTES};
 
 use super::index::{Index, LetGo};
 use super::records::Status;
 use super::{due, options, repair};
-use crate::groups::{demand, missed};
+use crate::groups::{demand, history, missed};
 use crate::{ApplyContext, Tail, fetch};
 
-/// Tends a partition. Does nothing if the group has no options or no such partition.
+const EXPIRED: &str = "the lease expired";
+
+/// Tends a partition, and trims the group's history. Does nothing if the group has no options or no
+/// such partition.
 pub fn tend(batch: &mut Batch, at: ApplyContext, command: &TendGroup) -> storage::Result<()> {
     let place = (command.topic_id, command.group.as_str(), command.partition);
     repair::repair(batch, at, place.0, place.1)?;
@@ -24,6 +28,7 @@ pub fn tend(batch: &mut Batch, at: ApplyContext, command: &TendGroup) -> storage
         let mut index = Index::open(batch, at, place, &options)?;
         index.tend(TEND_MAX)?;
         index.finish()?;
+        history::trim(batch, at.wall_time, (place.0, place.1), &options)?;
     }
     Ok(())
 }
@@ -94,9 +99,10 @@ impl Index<'_> {
             if bytes >= TEND_MAX_BYTES {
                 break;
             }
+            self.end_attempt_at(offset, Expired, EXPIRED, self.at.wall_time_of(until))?;
             bytes += self.fail(offset, until, None, |before| match before {
-                "" => "the lease expired".to_owned(),
-                before => format!("the lease expired; an earlier delivery failed with: {before}"),
+                "" => EXPIRED.to_owned(),
+                before => format!("{EXPIRED}; an earlier delivery failed with: {before}"),
             })?;
         }
         Ok(())

@@ -51,7 +51,7 @@ fn run_step(
     let name = &command.name;
     check_name("step", name)?;
     check_size("result of a step", &command.result, STEP_RESULT_MAX_BYTES)?;
-    let (held, mut stored) = open(batch, at, &command.message)?;
+    let (held, stored) = open(batch, at, &command.message)?;
     if stored.step(batch, name)?.is_some() {
         let message = format!("the message already has a step \"{name}\"; use its stored result");
         let error = SqlState::UniqueViolation.error(ErrorCode::Conflict, message);
@@ -64,8 +64,7 @@ fn run_step(
         number: stored.head.next_number,
         ..Step::default()
     };
-    stored.add(&step);
-    finish(batch, at, &held, stored)?;
+    finish(batch, at, &held, stored, &step)?;
     Ok(CommandResult::Done)
 }
 
@@ -125,8 +124,7 @@ fn run_wait(batch: &mut Batch, at: ApplyContext, command: &Wait) -> Result<Step,
     } else {
         stored.head.awaited.clone_from(&step.signal);
     }
-    stored.add(&step);
-    finish(batch, at, &held, stored)?;
+    finish(batch, at, &held, stored, &step)?;
     if step.state() == StepState::Waiting {
         held.wait_until(batch, at, deadline)?;
     }
@@ -160,18 +158,21 @@ fn open<'a>(
     Ok((held, stored))
 }
 
+/// Adds a step or a wait to the records, and stores them.
 fn finish(
     batch: &mut Batch,
     at: ApplyContext,
     held: &Held<'_>,
-    stored: Stored,
+    mut stored: Stored,
+    step: &Step,
 ) -> Result<(), CommandFailure> {
+    stored.add(step);
     stored.check_limits()?;
     if stored.is_new {
         held.note_steps(batch, at)?;
     }
     stored.finish(batch);
-    Ok(())
+    Ok(held.record(batch, at, step)?)
 }
 
 /// Returns `INVALID_INPUT` if the name of a step, a wait or a signal is empty or too long.

@@ -5,8 +5,10 @@ use std::ops::Range;
 use storage::keys::queues::Part;
 use storage::{Batch, Direction, KeyRange, Read, keys};
 use types::command::LeasedMessage;
+use types::history::DeliveryOutcome;
 use types::ids::{LeaseTimeMs, Offset};
 use types::queue::GroupOptions;
+use types::steps::Step;
 
 use crate::ApplyContext;
 use crate::groups::failure::{CommandFailure, invalid, lease_lost};
@@ -86,6 +88,16 @@ impl<'a> Held<'a> {
         Ok(())
     }
 
+    /// Adds the time of a step or a wait to the history, if the group has one.
+    pub fn record(&self, batch: &mut Batch, at: ApplyContext, step: &Step) -> storage::Result<()> {
+        let Some(options) = self.options.as_ref().filter(|of| of.keeps_history()) else {
+            return Ok(());
+        };
+        let mut index = Index::open(batch, at, self.place, options)?;
+        index.record_step(self.offset, step)?;
+        index.finish().map(drop)
+    }
+
     /// Takes the message from its lease, and delays it until a lease time. The delivery does not
     /// count.
     pub fn wait_until(
@@ -97,6 +109,7 @@ impl<'a> Held<'a> {
         if let Some(options) = &self.options {
             let mut index = Index::open(batch, at, self.place, options)?;
             index.let_go(self.offset, LetGo::Returned)?;
+            index.end_attempt(self.offset, DeliveryOutcome::Waiting, "")?;
             let item = index.item(self.offset)?;
             item.deliveries = item.deliveries.saturating_sub(1);
             item.has_waited = true;

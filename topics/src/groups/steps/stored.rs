@@ -237,15 +237,7 @@ pub fn forget_range(batch: &mut Batch, place: Place<'_>, mut range: Range<Offset
 /// Removes the steps and cancels of a topic, a group or a group's partition. `prefix` is a prefix
 /// of any kind that names it.
 pub fn forget_under(batch: &mut Batch, prefix: &[u8]) -> Result<()> {
-    for kind in keys::steps::KINDS {
-        let own = [&kind.prefix()[..], Fields::of(prefix).rest()].concat();
-        // Older builds make no such change, so make it only if there are records.
-        let first = under(batch, &own).next().transpose()?;
-        if first.is_some() {
-            batch.delete_range(KeyRange::prefix(&own));
-        }
-    }
-    Ok(())
+    record::forget_kinds(batch, &keys::steps::KINDS, prefix)
 }
 
 /// Removes the steps and cancels of a topic whose messages CLEAR TOPIC has removed.

@@ -225,7 +225,7 @@ impl Run {
                     topic_id: TOPIC,
                     partitions: PARTITIONS,
                 };
-                self.apply(|batch, at| retention::clear(batch, at.apply_version, &command).map(Ok))
+                self.apply(|batch, at| retention::clear(batch, at, &command).map(Ok))
                     .unwrap();
                 for part in &mut self.model.partitions {
                     part.earliest = part.end;

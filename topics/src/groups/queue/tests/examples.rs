@@ -140,7 +140,7 @@ fn reset_and_clear_end_the_leases_and_free_the_limits() {
         topic_id: TOPIC,
         partitions: 1,
     };
-    queue.run(|batch, at| retention::clear(batch, at.apply_version, &clear));
+    queue.run(|batch, at| retention::clear(batch, at, &clear));
     assert_eq!(queue.count(Kind::QueueIndex, TOPIC), 0);
     assert_eq!(
         queue.ack(of(&again.unwrap())).unwrap_err().code,
@@ -172,7 +172,7 @@ fn clearing_the_dead_letters_removes_their_records() {
         topic_id: DEAD.topic_id,
         partitions: 1,
     };
-    queue.run(|batch, at| retention::clear(batch, at.apply_version, &clear));
+    queue.run(|batch, at| retention::clear(batch, at, &clear));
     assert_eq!(queue.count(Kind::DeadLetter, DEAD.topic_id), 0);
 }
 

@@ -166,7 +166,7 @@ fn each_removed_message_that_was_not_done_is_counted_once() {
             topic_id: TOPIC,
             partitions: 1,
         };
-        queue.run(|batch, at| retention::clear(batch, at.apply_version, &clear));
+        queue.run(|batch, at| retention::clear(batch, at, &clear));
         assert_eq!(queue.dropped(), 8);
     }
 }

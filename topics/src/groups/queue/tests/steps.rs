@@ -146,7 +146,7 @@ impl Queue {
             topic_id: TOPIC,
             partitions: 1,
         };
-        self.run(|batch, at| retention::clear(batch, at.apply_version, &command));
+        self.run(|batch, at| retention::clear(batch, at, &command));
     }
 
     /// Purges a user from the records of one kind.

@@ -1,0 +1,147 @@
+//! Records the attempts of a queue in its history, and counts their times.
+
+use storage::{Batch, Result, keys, purges};
+use types::history::{Delivery, DeliveryOutcome, StepTime};
+use types::ids::{Offset, WallTimeUs};
+use types::limits::HISTORY_STEPS_MAX;
+use types::steps::{Step, StepState};
+
+use super::index::Index;
+use crate::fetch;
+use crate::groups::history::Recorder;
+use crate::groups::record::{self, Group};
+
+impl Index<'_> {
+    /// Records that a consumer has just leased an item.
+    pub fn begin_attempt(&mut self, offset: Offset, worker: &str) -> Result<()> {
+        let now = self.at.wall_time;
+        self.item(offset)?.delivery = 0;
+        let Some(delivery) = self.new_delivery(offset)? else {
+            return Ok(());
+        };
+        let (_, recorder) = self.recorder()?;
+        recorder.history.waits.add(delivery.queued_at, now);
+        let delivery = Delivery {
+            attempt: self.item(offset)?.deliveries,
+            worker: worker.to_owned(),
+            leased_at: Some(now),
+            ..delivery
+        };
+        let number = self.record(&delivery)?;
+        let item = self.item(offset)?;
+        (item.delivery, item.leased_at) = (number, Some(now));
+        Ok(())
+    }
+
+    /// Ends the last attempt at an item now. If its lease had expired, this replaces that outcome.
+    pub fn end_attempt(&mut self, offset: Offset, how: DeliveryOutcome, error: &str) -> Result<()> {
+        self.end_attempt_at(offset, how, error, self.at.wall_time)
+    }
+
+    /// Same as [`Index::end_attempt`], at another time.
+    pub fn end_attempt_at(
+        &mut self,
+        offset: Offset,
+        outcome: DeliveryOutcome,
+        error: &str,
+        ended_at: WallTimeUs,
+    ) -> Result<()> {
+        let item = self.item(offset)?;
+        let outcome = match item.is_cancelled() {
+            true => DeliveryOutcome::Cancelled,
+            false => outcome,
+        };
+        let number = item.delivery;
+        if let Some(leased_at) = item.leased_at.take() {
+            let (_, recorder) = self.recorder()?;
+            recorder.history.durations.add(leased_at, ended_at);
+        }
+        self.change_delivery(number, |delivery| {
+            delivery.set_outcome(outcome);
+            delivery.ended_at = Some(ended_at.max(delivery.recorded_at()));
+            error.clone_into(&mut delivery.error);
+        })
+    }
+
+    /// Records the cancel of an item that no consumer has.
+    pub fn record_cancel(&mut self, offset: Offset) -> Result<()> {
+        if let Some(mut delivery) = self.new_delivery(offset)? {
+            delivery.set_outcome(DeliveryOutcome::Cancelled);
+            delivery.ended_at = Some(self.at.wall_time);
+            self.record(&delivery)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a step or a wait that has just got its state to the last attempt at an item.
+    pub fn record_step(&mut self, offset: Offset, step: &Step) -> Result<()> {
+        let number = self.get(offset)?.map_or(0, |item| item.delivery);
+        let at = match step.state() {
+            StepState::Signalled => step.at,
+            StepState::Done | StepState::TimedOut | StepState::Waiting => self.at.wall_time,
+        };
+        self.change_delivery(number, |delivery| {
+            if delivery.steps.len() < HISTORY_STEPS_MAX {
+                let (name, state) = (step.name.clone(), step.state);
+                delivery.steps.push(StepTime { name, state, at });
+            } else {
+                delivery.steps_omitted = delivery.steps_omitted.saturating_add(1);
+            }
+        })
+    }
+
+    /// Changes the record with this number, if the history has one.
+    pub fn change_delivery(&mut self, number: u64, how: impl FnOnce(&mut Delivery)) -> Result<()> {
+        if number == 0 {
+            return Ok(());
+        }
+        let (batch, recorder) = self.recorder()?;
+        recorder.change(batch, number, how)
+    }
+
+    /// Returns a record with the facts of an item's message, unless retention has removed that.
+    fn new_delivery(&mut self, offset: Offset) -> Result<Option<Delivery>> {
+        if !self.keeps_times() {
+            return Ok(None);
+        }
+        let (topic, group, partition) = self.place;
+        let Some(fetched) = fetch::fetch_one(self.batch, (topic, group), partition, offset)? else {
+            return Ok(None);
+        };
+        let message = fetched.message()?;
+        let queued_at = self.item(offset)?.queued_at.unwrap_or(message.wall_time);
+        Ok(Some(Delivery {
+            partition,
+            offset,
+            user: message.author()?,
+            key: message.key.to_owned(),
+            queued_at: queued_at.min(self.at.wall_time),
+            traceparent: message.notes()?.traceparent,
+            ..Delivery::default()
+        }))
+    }
+
+    /// Adds a record to the history. Returns its number, or 0 if the history does not keep it.
+    fn record(&mut self, delivery: &Delivery) -> Result<u64> {
+        // The purge may have passed the history already.
+        if !self.options.keeps_history() || purges::is_unfinished(self.batch, &delivery.user)? {
+            return Ok(0);
+        }
+        let (batch, recorder) = self.recorder()?;
+        Ok(recorder.add(batch, delivery))
+    }
+
+    /// Opens the history, which [`Index::finish`] then stores.
+    fn recorder(&mut self) -> Result<(&mut Batch, &mut Recorder)> {
+        let (topic, group, _) = self.place;
+        let recorder = match self.recorder.take() {
+            Some(open) => open,
+            None => {
+                let key = keys::topics::group(topic, group);
+                let found: Group = record::required(self.batch, &key)?;
+                Recorder::new(topic, group, found.history)
+            }
+        };
+        Ok((self.batch, self.recorder.insert(recorder)))
+    }
+}

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use storage::keys::encoding::{put_ordered, put_value, take_value};
+use storage::keys::history::HistoryKeys;
 use storage::keys::queues::{self, Part};
 use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, catalog, changes, log, meta, rows, steps, topics};
@@ -118,6 +119,9 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
         (steps::signals(&steps::head(4, "g", 5, 6), "n"), "00013000000004670001000000050000000000000006026e0001"),
         (steps::cancel(4, "g", 5, 6), "00013100000004670001000000050000000000000006"),
         (steps::last_cancel(4, "g"), "00013100000004670001"),
+        (HistoryKeys::new(4, "g").record(7), "00013800000004670001000000000000000007"),
+        (HistoryKeys::new(4, "g").of_sender("u", "k"), "00013800000004670001017500016b0001"),
+        (HistoryKeys::new(4, "g").of_message(5, 6), "0001380000000467000102000000050000000000000006"),
         (queues::dead_letter(4, 5, 6), "00012000000004000000050000000000000006"),
         (queues::redriven(4, "g", 5, 6), "00012100000004670001000000050000000000000006"),
         (storage::keys::message_limits::limit(4, None), "00012200000004"),

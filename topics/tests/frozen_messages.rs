@@ -66,7 +66,7 @@ fn the_bytes_of_a_dead_letter_are_frozen() {
     let notes = Notes {
         has_no_key: true,
         origin: Some(origin),
-        writer: String::new(),
+        ..Notes::default()
     };
     let message = Message {
         notes: &notes.encode_to_vec(),

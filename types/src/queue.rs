@@ -131,8 +131,8 @@ impl GroupOptions {
         self.history_seconds != Some(0)
     }
 
-    /// Returns the time of the oldest delivery that the history keeps at `now`. It is later than all
-    /// times if the history is turned off.
+    /// Returns the time of the oldest delivery that the history keeps at `now`. It is later than
+    /// all times if the history is turned off.
     pub fn history_since(&self, now: WallTimeUs) -> WallTimeUs {
         match self.history_seconds.unwrap_or(HISTORY_DEFAULT_SECONDS) {
             0 => WallTimeUs::MAX,

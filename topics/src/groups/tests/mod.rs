@@ -23,6 +23,8 @@ pub struct World {
     index: u64,
     /// The version of apply of the next commands.
     pub apply_version: u32,
+    /// True if the wall time is the lease time. Otherwise it counts the commands.
+    pub has_one_clock: bool,
 }
 
 impl World {
@@ -31,6 +33,7 @@ impl World {
             engine: MemoryEngine::new(),
             index: 0,
             apply_version: types::command::APPLY_VERSION,
+            has_one_clock: false,
         }
     }
 
@@ -51,6 +54,10 @@ impl World {
         command: impl FnOnce(&mut Batch, ApplyContext) -> storage::Result<types::Result<T>>,
     ) -> types::Result<T> {
         self.index += 1;
+        let wall_ms = match self.has_one_clock {
+            true => lease_time,
+            false => self.index,
+        };
         let at = ApplyContext {
             apply_version: self.apply_version,
             version: Version {
@@ -58,7 +65,7 @@ impl World {
                 ordinal: 0,
             },
             lease_time,
-            wall_time: i64::try_from(self.index).unwrap() * 1_000,
+            wall_time: i64::try_from(wall_ms).unwrap() * 1_000,
         };
         let mut batch = Batch::new(self.engine.snapshot());
         let result = command(&mut batch, at).unwrap();

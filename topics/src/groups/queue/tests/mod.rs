@@ -1,6 +1,7 @@
 //! Tests queues with examples, and with random commands against a model.
 
 mod examples;
+mod history;
 mod machine;
 mod model;
 mod repairs;

@@ -17,7 +17,7 @@ use crate::groups::tests::{GROUP, TOPIC};
 use crate::{append, groups};
 
 /// Returns a cancel of the key `a`, which `boss` sends for `ann`.
-fn cancel() -> Notify {
+pub fn cancel() -> Notify {
     Notify {
         topic_id: TOPIC,
         key: "a".to_owned(),
@@ -27,7 +27,7 @@ fn cancel() -> Notify {
     }
 }
 
-fn signal(name: &str, value: &str) -> Notify {
+pub fn signal(name: &str, value: &str) -> Notify {
     let (name, value) = (name.to_owned(), value.to_owned());
     Notify {
         signal: Some(Signal { name, value }),
@@ -45,7 +45,7 @@ fn with_messages(options: &GroupOptions, count: usize) -> Queue {
 }
 
 impl Queue {
-    fn notify(&mut self, mut command: Notify) -> types::Result<u64> {
+    pub fn notify(&mut self, mut command: Notify) -> types::Result<u64> {
         command.partitions = self.partitions;
         let count = groups::reached(&*self.world.snapshot(), &command).unwrap();
         let result = self.checked(|batch, at| groups::notify(batch, at, &command))?;

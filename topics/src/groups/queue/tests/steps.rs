@@ -157,6 +157,7 @@ impl Queue {
             self.run(|batch, at| match kind {
                 Kind::Step => purge::step(batch, at, user, &key),
                 Kind::DeadLetter => purge::dead_letter(batch, user, &key),
+                Kind::Delivery => purge::delivery(batch, user, &key),
                 Kind::Redriven => purge::redriven(batch, at, user, &key),
                 _ => purge::message(batch, at, user, &key),
             });

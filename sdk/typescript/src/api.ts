@@ -3,6 +3,7 @@
 import { NotFound, PermissionDenied } from "./errors.js";
 import type { Request, RequestOptions } from "./request.js";
 import { parts, qualified, result, type Result, type ResultBody, type Statement } from "./sql.js";
+import { activeTraceparent } from "./telemetry.js";
 import type { Transport } from "./transport.js";
 import { decoder, type Decoders, type FileCell, type Vectors } from "./values.js";
 import { now } from "./waiting.js";
@@ -34,6 +35,12 @@ export class Api {
   /** Returns the same routes with further defaults. */
   with(options: RequestOptions): Api {
     return new Api(this.transport, this.settings, { ...this.defaults, ...options }, this.payloads);
+  }
+
+  /** Returns the routes whose requests carry the span that is active now, if there is one. */
+  traced(): Api {
+    const traceparent = activeTraceparent();
+    return traceparent ? this.with({ traceparent }) : this;
   }
 
   /** Returns the name of a table or topic with its namespace. */

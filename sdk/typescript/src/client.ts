@@ -208,7 +208,7 @@ export class Client {
     // Any other text could change the host to which the token is sent.
     if (!path.startsWith("/")) throw new TypeError("the path must begin with a slash");
     const headers = { ...(options.body && once()), ...options.headers };
-    const api = anonymous ? this.#api : await this.#call(options.signal);
+    const api = anonymous ? this.#api.traced() : await this.#call(options.signal);
     return api.json<T>({ ...options, path, headers, isLogin: anonymous });
   }
 
@@ -271,6 +271,7 @@ export class Client {
 
   /** Returns the routes for one call of the program, whose requests all have the same user. */
   async #call(signal?: AbortSignal): Promise<Api> {
-    return this.#api.with({ signal, user: await this.#api.transport.userOfCall({ signal }) });
+    const api = this.#api.traced();
+    return api.with({ signal, user: await api.transport.userOfCall({ signal }) });
   }
 }

@@ -8,7 +8,7 @@ const CAUSES_MAX = 16;
 const SEPARATOR = "; caused by: ";
 
 /** Returns the result of `read`, or undefined if a getter, a proxy or `toString` throws. */
-function tried<T>(read: () => T): T | undefined {
+export function tried<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch {

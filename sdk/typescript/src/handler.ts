@@ -42,7 +42,7 @@ export async function handle<R>(
   const job = await abortable(Job.decode<R>(lease, writes, sender), outOfTime);
   const run = async (): Promise<void> => {
     try {
-      checkResult(await Job.run(job, handler), writes);
+      checkResult(await lease.span.run(() => Job.run(job, handler)), writes);
     } finally {
       writes.isClosed = true;
     }

@@ -18,6 +18,7 @@ import type { Sender } from "./sender.js";
 import { readUntil, type Source } from "./source.js";
 import { statement, type Params, type Result } from "./sql.js";
 import { Steps, type Signal } from "./steps.js";
+import { activeTraceparent } from "./telemetry.js";
 import { Answer } from "./tokens.js";
 import { decodeRow, encode, type FileCell, type Row } from "./values.js";
 import type { Writes } from "./writes.js";
@@ -72,6 +73,8 @@ export class Job<R = Row> {
   /** The payload as plain JSON. */
   readonly payload: unknown;
   readonly deadLetter: DeadLetter | undefined;
+  /** The W3C header `traceparent` of the request that created the message, if it had one. */
+  readonly traceparent: string | undefined;
   /**
    * Aborted at a cancel, a wait, a timeout, the loss of the lease, or the end of the grace time.
    * For `fetch`.
@@ -102,6 +105,7 @@ export class Job<R = Row> {
     this.attempt = message.deliveries;
     this.payload = message.payload;
     this.deadLetter = message.dead_letter;
+    this.traceparent = message.traceparent ?? undefined;
     this.signal = lease.interrupted;
     this.#lease = lease;
     this.#writes = writes;
@@ -197,7 +201,7 @@ export class Job<R = Row> {
     if (WRITE.test(sql)) {
       throw new TypeError("use job.write, so that the write commits with the acknowledgement");
     }
-    const { api } = this.#lease;
+    const api = this.#lease.api.traced();
     return api.result((await api.sql(statement(sql, params, this.#userFor(asUser)))).at(-1));
   }
 
@@ -206,7 +210,7 @@ export class Job<R = Row> {
     checkNoOptions(none);
     if (!table) throw new TypeError("the message has no table; pass the table of the file");
     if (typeof table !== "string") throw new TypeError("the table must be a string");
-    return this.#lease.api.download(table, file, this.user);
+    return this.#lease.api.traced().download(table, file, this.user);
   }
 
   /**
@@ -244,7 +248,8 @@ export class Job<R = Row> {
     const checkRunning = (): void => this.#checkRunning();
     const numbering = { numbers, jobNumbers: this.#jobNumbers };
     const target = { table, user, question, columns: { ...columns }, ...numbering, checkRunning };
-    const answer = new Answer(this.#lease, this.#sender, target);
+    const traceparent = activeTraceparent() ?? this.#lease.span.traceparent;
+    const answer = new Answer(this.#lease, this.#sender, { ...target, traceparent });
     return answer.stream(readUntil(tokens, this.signal), options);
   }
 

@@ -5,6 +5,7 @@ import type { Claims } from "./claims.js";
 import { Cancelled, DuetError, LeaseLost, Reject, RetryLater } from "./errors.js";
 import { describe, isA } from "./failure.js";
 import type { RequestOptions } from "./request.js";
+import { WorkSpan } from "./spans.js";
 import { literal, qualified, statement, type Statement } from "./sql.js";
 import { after, now, onAbort, pause } from "./waiting.js";
 import type { Writes } from "./writes.js";
@@ -30,6 +31,7 @@ export interface Message {
   key?: string;
   user?: string;
   writer?: string;
+  traceparent?: string | null;
   dead_letter?: DeadLetter;
 }
 
@@ -66,6 +68,8 @@ export class Lease {
   isWaiting = false;
   /** True if the message is cancelled. The lease still lasts for a grace time. */
   isCancelled = false;
+  /** The span of the run, once it has begun. */
+  span = WorkSpan.NONE;
   readonly #brief: RequestOptions;
   /** The extensions since the last failure of one. */
   #extensions = 0;
@@ -93,6 +97,16 @@ export class Lease {
   /** The fields that name this lease in a request. */
   get fence(): object {
     return { topic_id: this.message.topic_id, group_id: this.claims.group, lease_id: this.id };
+  }
+
+  /** Starts the span of the run. The caller must end it. */
+  beginSpan(): WorkSpan {
+    return (this.span = WorkSpan.ofJob(this.message, this.claims.group));
+  }
+
+  /** Returns true if an error that ends a handler or a step is a failure, as a wait is not. */
+  isFailure(error: unknown): boolean {
+    return !(this.isWaiting || this.isCancelled || isA(error, RetryLater));
   }
 
   /** Cancels the work on the message. */
@@ -133,8 +147,9 @@ export class Lease {
   }
 
   /** Commits a statement that may be repeated, if the lease still lasts. */
-  async write(write: Statement): Promise<void> {
-    await this.#noticingLoss(this.api.sql([this.#own("FENCE"), write], this.#brief));
+  async write(write: Statement, traceparent: string | undefined): Promise<void> {
+    const options = { ...this.#brief, traceparent };
+    await this.#noticingLoss(this.api.sql([this.#own("FENCE"), write], options));
   }
 
   /** Adds rows to tables in memory. Each write has its own fence, and may be repeated. */
@@ -152,12 +167,13 @@ export class Lease {
    * the next message, if one is ready and the writes fit into one request.
    */
   commit(writes: Writes, wantsNext: boolean): Promise<Lease | undefined> {
-    return this.#commit(writes, this.#own("ACK"), wantsNext);
+    return this.#commit(writes, this.#own("ACK"), wantsNext, this.span);
   }
 
   /** Commits the writes together with a step, whose result is a JSON text. */
-  async storeStep(name: string, result: string, writes: Writes): Promise<void> {
-    await this.#commit(writes, this.#own("STEP", " NAME $2 RESULT $3", [name, result]), false);
+  async storeStep(name: string, result: string, writes: Writes, span: WorkSpan): Promise<void> {
+    const step = this.#own("STEP", " NAME $2 RESULT $3", [name, result]);
+    await this.#commit(writes, step, false, span);
   }
 
   /** Returns the stored steps and waits of the message. */
@@ -204,8 +220,13 @@ export class Lease {
     }
   }
 
-  async #commit(writes: Writes, last: Statement, wantsNext: boolean): Promise<Lease | undefined> {
-    const [claims, api] = [this.claims, this.#committing];
+  async #commit(
+    writes: Writes,
+    last: Statement,
+    wantsNext: boolean,
+    { traceparent }: WorkSpan,
+  ): Promise<Lease | undefined> {
+    const [claims, api] = [this.claims, this.#committing.with({ traceparent })];
     const statements = writes.finish(last);
     if (statements && wantsNext) {
       return Lease.of(claims, await this.#noticingLoss(claims.commitAndTake(api, statements)));

@@ -14,6 +14,8 @@ import { backoff, now, pause } from "./waiting.js";
 
 export interface RequestOptions extends Waiter {
   headers?: Record<string, string>;
+  /** The W3C header of the span that it is sent for, unless `headers` has one. */
+  traceparent?: string;
   /**
    * After which failures it is sent again. A conflict ends an open transaction. `evenIfLate` is
    * for little work, which misses its deadline only if the cluster has a problem.

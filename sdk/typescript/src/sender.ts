@@ -1,6 +1,7 @@
 // Sends the tokens of all answers of a worker together.
 
 import { DuetError, fromBody } from "./errors.js";
+import { withSpan } from "./telemetry.js";
 import type { Answer } from "./tokens.js";
 import { now, onAbort, pause } from "./waiting.js";
 
@@ -45,7 +46,8 @@ export class Sender {
   /** Includes an answer in the next request. */
   wake(answer: Answer): void {
     this.#due.add(answer);
-    if (!this.#isSending) void this.#drain();
+    // The requests serve all jobs, so they must not join the trace of this one.
+    if (!this.#isSending) void withSpan(undefined, () => this.#drain());
   }
 
   async #drain(): Promise<void> {

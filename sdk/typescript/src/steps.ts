@@ -3,6 +3,7 @@
 import { LeaseLost, WaitTimeout } from "./errors.js";
 import type { Lease, Step } from "./lease.js";
 import { asyncStorage, type AsyncStorage } from "./platform.js";
+import type { WorkSpan } from "./spans.js";
 import { strictJson } from "./values.js";
 import { pause } from "./waiting.js";
 import { Writes } from "./writes.js";
@@ -159,6 +160,18 @@ export class Steps {
   }
 
   async #run(name: string, work: () => unknown): Promise<Step> {
+    const span = this.lease.span.step(name);
+    try {
+      return await span.run(() => this.#callAndStore(name, work, span));
+    } catch (error) {
+      if (this.lease.isFailure(error)) span.fail(error);
+      throw error;
+    } finally {
+      span.end();
+    }
+  }
+
+  async #callAndStore(name: string, work: () => unknown, span: WorkSpan): Promise<Step> {
     const call = { steps: this, name, writes: new Writes() };
     if (!this.#storage) this.#onlyCall = call;
     this.#runningCalls += 1;
@@ -172,7 +185,7 @@ export class Steps {
     const text = strictJson(value, `the result of the step "${name}"`);
     this.checkRunning();
     try {
-      await this.lease.storeStep(name, text, call.writes);
+      await this.lease.storeStep(name, text, call.writes, span);
       return { name, state: "done", result: JSON.parse(text), sender: null };
     } catch (error) {
       // The response may be lost, or the commit of an earlier call may have arrived late.

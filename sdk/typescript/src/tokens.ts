@@ -31,6 +31,8 @@ export interface Target {
   jobNumbers: { next: number };
   /** Throws once the handler has ended. */
   checkRunning: () => void;
+  /** The span for the commits of an ordinary table. */
+  traceparent: string | undefined;
 }
 
 interface Piece {
@@ -203,7 +205,7 @@ export class Answer {
       const { n: own, text, chunks } = this.#rows[this.sent] as Piece;
       const n = this.#isOrdinary ? target.jobNumbers.next++ : own;
       const params = [target.question, lease.id, n, text, ...Object.values(target.columns)];
-      await lease.write(statement(sql, [...params, ...chunks], target.user));
+      await lease.write(statement(sql, [...params, ...chunks], target.user), target.traceparent);
       this.sent += 1;
     }
     this.#isWriting = false;

@@ -60,7 +60,8 @@ export async function transactOnce<T>(api: Api, work: (send: Send) => Promise<T>
   };
   const send: Send = (request) => {
     if (!isOpen) throw new Error("the transaction has ended");
-    const running = latest.then(() => request(api.with({ headers, repeat: "never" }))).catch(doubt);
+    const inside = api.traced().with({ headers, repeat: "never" });
+    const running = latest.then(() => request(inside)).catch(doubt);
     latest = running.catch(() => undefined);
     return running;
   };

@@ -176,6 +176,9 @@ function prepare(
 ): [RequestInit, number] {
   const { body: content } = request;
   const headers = newHeaders({ ...request.headers }, token);
+  if (request.traceparent && !headers.has("traceparent")) {
+    headers.set("traceparent", request.traceparent);
+  }
   if (content instanceof FormData) {
     let bytes = 0;
     content.forEach((part) => (bytes += new Blob([part]).size));

@@ -12,8 +12,10 @@ import { notify, stopAtSignals } from "./platform.js";
 import { LASTING } from "./request.js";
 import { Sender } from "./sender.js";
 import { Shutdown } from "./shutdown.js";
+import { withSpan } from "./telemetry.js";
 import type { Row } from "./values.js";
 import { abortable, after, backoff, pause } from "./waiting.js";
+import type { Writes } from "./writes.js";
 
 export interface WorkerOptions {
   /** The number of handlers that run at once. Default: 8. */
@@ -122,11 +124,12 @@ export class Worker<R = Row> {
     const { signals = true } = checked(options, { signals: FLAG });
     const ignoreSignals = signals ? stopAtSignals(() => this.stop()) : undefined;
     const finish = this.#shutdown.enter();
-    const polls = await Promise.allSettled(begin());
+    // Polls and jobs are no part of a span in which the program has started the worker.
+    const polls = await Promise.allSettled(withSpan(undefined, begin));
     await Promise.all(this.#jobs);
     if (this.#isStopping && this.#claims.hasAbandoned) {
       // No later poll would return these messages. If this fails, their leases expire.
-      await this.#poll(0).catch(() => false);
+      await withSpan(undefined, () => this.#poll(0)).catch(() => false);
     }
     finish();
     ignoreSignals?.();
@@ -223,27 +226,31 @@ export class Worker<R = Row> {
     const { handlers, commits } = this.#shutdown;
     void lease.keep();
     const unwatch = this.#cancels.watch(lease);
-    let writes;
+    const span = lease.beginSpan();
+    let writes: Writes | undefined;
     try {
       const { timeoutSeconds } = this.#options;
       const handling = handle(lease, this.#sender, this.handler, timeoutSeconds, handlers);
-      writes = await handling.finally(unwatch);
+      const done = (writes = await handling.finally(unwatch));
       lease.signal.throwIfAborted();
-      return await abortable(lease.commit(writes, !this.#isStopping), commits);
+      const commit = span.run(() => lease.commit(done, !this.#isStopping));
+      return await abortable(commit, commits);
     } catch (error) {
       lease.end();
       if (lease.isWaiting) return undefined;
+      // A cancelled handler may throw anything, but a commit that fails is still worth a report.
+      const isExpected = isA(error, RetryLater) || (lease.isCancelled && !writes);
+      if (lease.isLost ? !lease.isCancelled : !isExpected) span.fail(error);
       if (lease.isLost) {
         this.#report(`discarded the work on ${name}:`, "the lease is lost");
         return undefined;
       }
       await this.#release(lease, error);
-      // A cancelled handler may throw anything, but a commit that fails is still worth a report.
-      const isExpected = isA(error, RetryLater) || (lease.isCancelled && !writes);
-      if (!isExpected) this.#report(`${name} has failed:`, error);
+      if (!isExpected) span.run(() => this.#report(`${name} has failed:`, error));
       return undefined;
     } finally {
       lease.end();
+      span.end();
     }
   }
 

@@ -15,6 +15,8 @@ pub const TIMEOUT_MS: &str = "duet-timeout-ms";
 pub const TRANSACTION: &str = "duet-transaction";
 /// Request: id of the last event that the client received from a stream.
 pub const LAST_EVENT_ID: &str = "last-event-id";
+/// Request: the trace that the messages of the SQL statements belong to (W3C Trace Context).
+pub const TRACEPARENT: &str = "traceparent";
 
 /// Response: log index that the response reflects.
 pub const INDEX: &str = "duet-index";

@@ -252,6 +252,16 @@ pub struct MessageWriter {
     pub writer: Option<String>,
 }
 
+/// A further field of [`Delivery`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct MessageTrace {
+    /// The `traceparent` of the write that has created the message, in version 00 of W3C Trace
+    /// Context. Absent if the write had none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traceparent: Option<String>,
+}
+
 /// A payload in a response.
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]

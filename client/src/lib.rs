@@ -38,6 +38,7 @@ mod rows;
 mod send;
 mod sql;
 mod topics;
+mod trace;
 mod worker;
 
 pub use api;

@@ -19,7 +19,7 @@ use self::nodes::{Node, Nodes, REQUEST_SILENCE};
 pub(crate) use self::open::{OpenResponse, receive};
 use self::tries::{AttemptError, Deadline, Retries, Tries};
 use crate::options::{Answer, RequestOptions, Safety};
-use crate::{Error, UnknownCause};
+use crate::{Error, UnknownCause, trace};
 
 /// Extra time to wait after the request's deadline, so that the server's deadline error arrives
 /// before the client gives up.
@@ -256,6 +256,9 @@ impl Sender {
         }
         if let Some(consistency) = options.consistency {
             request = request.header(headers::CONSISTENCY, consistency.as_str());
+        }
+        if let Some(traceparent) = trace::traceparent() {
+            request = request.header(headers::TRACEPARENT, traceparent);
         }
         request
     }

@@ -12,6 +12,7 @@ use raft::RequestId;
 use sql::Rows;
 use types::ids::{LogIndex, Term};
 use types::sequence::TakenNumber;
+use types::trace::TraceParent;
 use types::{Error, ErrorCode, limits};
 
 use super::operation::{ErrorShape, Operation, Retry};
@@ -96,6 +97,8 @@ pub struct Call {
     pub min_index: LogIndex,
     /// Idempotency key, which makes a write happen at most once.
     pub idempotency_key: Option<String>,
+    /// The trace that the messages of the call's statements belong to.
+    pub traceparent: Option<TraceParent>,
     /// The parts of the client's session that the serving node needs, such as its open transaction.
     /// Empty for clients without a session.
     pub session: ClientSession,
@@ -132,6 +135,7 @@ impl Call {
             consistency: Consistency::Linearizable,
             min_index: 0,
             idempotency_key: None,
+            traceparent: None,
             session: ClientSession::default(),
             request: new_request(),
             term: None,

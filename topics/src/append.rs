@@ -13,8 +13,8 @@ use crate::message::{Message, Notes};
 use crate::render::RENDERER_VERSION;
 use crate::{ApplyContext, Tail, owners};
 
-/// The version of apply since which a message keeps the writer of its row.
-const KEEPS_WRITER: u32 = 12;
+/// The version of apply since which a message keeps the writer and the trace of its event.
+const KEEPS_WRITER_AND_TRACE: u32 = 12;
 
 /// Appends one message for each target of a row change, and adds their offsets to `appended`. A
 /// target is a partition of a topic.
@@ -37,15 +37,14 @@ pub fn append(
         let payload = PayloadMode::try_from(target.payload)
             .map_err(|_| unknown("payload mode", target.payload))?;
         let (before, after) = images(op, payload, event.before.as_deref(), after)?;
-        let notes = Notes {
+        let mut notes = Notes {
             has_no_key: target.key.as_deref() == Some(""),
-            origin: None,
-            traceparent: String::new(),
-            writer: match at.apply_version {
-                KEEPS_WRITER.. => event.writer.clone(),
-                _ => String::new(),
-            },
+            ..Notes::default()
         };
+        if at.apply_version >= KEEPS_WRITER_AND_TRACE {
+            notes.writer.clone_from(&event.writer);
+            notes.traceparent.clone_from(&event.traceparent);
+        }
         let notes = notes.encode_to_vec();
         let mut message = Message {
             renderer: RENDERER_VERSION,

@@ -36,6 +36,7 @@ fn event(op: RowOp, payloads: &[PayloadMode]) -> RowEvent {
         op: op.into(),
         user: "u".to_owned(),
         writer: String::new(),
+        traceparent: String::new(),
         message_key: "k".to_owned(),
         before: (op != RowOp::Insert).then(|| BEFORE.into()),
         targets: payloads.iter().map(target).collect(),

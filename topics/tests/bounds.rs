@@ -37,6 +37,7 @@ impl World {
                 op: RowOp::Insert.into(),
                 user: String::new(),
                 writer: String::new(),
+                traceparent: String::new(),
                 message_key: String::new(),
                 before: None,
                 targets: vec![target],

@@ -215,3 +215,12 @@ fn the_bytes_of_a_writer_are_frozen() {
     };
     assert_eq!(notes.encode_to_vec(), b"\x1a\x03ann");
 }
+
+#[test]
+fn the_bytes_of_a_trace_are_frozen() {
+    let notes = Notes {
+        traceparent: "00-t".to_owned(),
+        ..Notes::default()
+    };
+    assert_eq!(notes.encode_to_vec(), b"\x22\x0400-t");
+}

@@ -69,7 +69,7 @@ use crate::steps::STEPS_VERSION;
 ///   that are removed before they are done. `ArrangeGroup` puts a leased message first among those
 ///   of its key, and `TendGroup` repairs options that refer to something dropped. The state marks
 ///   the partitions that have messages of users. `Audit` stores its record in its `section`.
-///   Messages keep the `writer` of their `RowEvent`.
+///   Messages keep the `writer` and the `traceparent` of their `RowEvent`.
 ///   It adds `CountMessages`.
 ///   It adds `Purge`, and groups skip the messages that it has erased.
 ///   It adds `UseBytes` and `CountBytes`, and `Write` counts the bytes of users if one has a limit.
@@ -545,6 +545,9 @@ pub struct RowEvent {
     /// system's own work.
     #[prost(string, tag = "7")]
     pub writer: String,
+    /// The [`crate::trace::TraceParent`] of the write, or empty.
+    #[prost(string, tag = "8")]
+    pub traceparent: String,
 }
 
 /// The target of one message.

@@ -45,6 +45,8 @@ pub struct Job {
     pub attempt: u32,
     /// The origin and last error of a dead letter.
     pub dead_letter: Option<DeadLetter>,
+    /// The W3C `traceparent` of the write that has created the message, if it had one.
+    pub traceparent: Option<String>,
     lease: Arc<Lease>,
     streams: Arc<Streams>,
     steps: Arc<Steps>,
@@ -78,6 +80,7 @@ impl Job {
             key: message.key.clone(),
             attempt: message.deliveries,
             dead_letter: message.dead_letter.clone(),
+            traceparent: message.traceparent.clone(),
             lease,
             streams,
             steps,

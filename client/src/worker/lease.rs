@@ -23,6 +23,7 @@ use super::write::{Write, literal, qualified, statement};
 use crate::claims::Claims;
 use crate::lock::lock;
 use crate::topics::once;
+use crate::trace::Span;
 use crate::{Client, Error, RequestOptions};
 
 /// Pause before a request is repeated that no node has served.
@@ -51,6 +52,8 @@ pub struct Group {
 /// A message with its payload as JSON.
 #[derive(Debug, Deserialize)]
 pub struct Message {
+    pub partition_id: u32,
+    pub offset: u64,
     /// Not yet parsed, so that a payload which a [`Value`] cannot hold fails only its own job.
     pub payload: Box<RawValue>,
     pub key: Option<String>,
@@ -59,6 +62,7 @@ pub struct Message {
     pub op: Op,
     pub deliveries: u32,
     pub dead_letter: Option<DeadLetter>,
+    pub traceparent: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -247,6 +251,27 @@ impl Lease {
     pub fn lose(&self) {
         self.discard_writes();
         self.lost.notify_one();
+    }
+
+    /// Starts the span of the job.
+    pub fn start_span(&self) -> Span {
+        let (group, message) = (&self.group, &self.message);
+        Span::of_job(
+            (group.topic.as_str(), group.name.as_str()),
+            (message.partition_id, message.offset),
+            message.deliveries,
+            message.traceparent.as_deref(),
+        )
+    }
+
+    /// Marks the span of the job or of a step as failed. A cancel and a delay are no errors.
+    pub fn fail_span(&self, span: &Span, failure: &Failure) {
+        let is_cancelled = *self.is_cancelled.borrow();
+        match failure {
+            Failure::Error(_) if !is_cancelled => span.fail("Error"),
+            Failure::Reject(_) if !is_cancelled => span.fail("Reject"),
+            _ => {}
+        }
     }
 
     /// Returns the condition that the lease still lasts.

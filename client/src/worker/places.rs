@@ -20,6 +20,7 @@ use super::steps::Steps;
 use super::tokens::Streams;
 use crate::Error;
 use crate::lock::lock;
+use crate::trace::Span;
 
 /// Largest number of requests that wait for a message at once.
 const POLLS_MAX: usize = 4;
@@ -134,6 +135,7 @@ where
 
     /// Handles a message. Returns the next one if the commit has leased it.
     async fn handle(self: &Arc<Self>, lease: &Arc<Lease>) -> Option<Lease> {
+        let span = lease.start_span();
         let mut keep = pin!(lease.keep());
         let outcome = match self.is_working() {
             false => Err(GIVE_BACK),
@@ -143,17 +145,20 @@ where
                     tracing::warn!(lease = lease.id, "a cancelled handler did not end in time");
                     return None;
                 }
-                outcome = self.attempt(lease) => outcome,
+                outcome = self.attempt(lease, &span) => outcome,
                 () = self.out_of_time() => Err(GIVE_BACK),
                 () = &mut keep => {
                     if !lease.may_wait.load(Ordering::Relaxed) {
                         tracing::warn!(lease = lease.id, "lease lost; work cancelled");
+                        if !*lease.is_cancelled.borrow() {
+                            span.fail("LeaseLost");
+                        }
                     }
                     return None;
                 }
             },
         };
-        let mut finished = pin!(self.finish(lease, outcome));
+        let mut finished = pin!(span.scope().run(self.finish(lease, &span, outcome)));
         tokio::select! {
             biased;
             next = &mut finished => next,
@@ -163,18 +168,18 @@ where
     }
 
     /// Runs the handler. Dropping the future cancels it.
-    async fn attempt(self: &Arc<Self>, lease: &Arc<Lease>) -> Result<(), Failure> {
+    async fn attempt(self: &Arc<Self>, lease: &Arc<Lease>, span: &Span) -> Result<(), Failure> {
         // The handler may drop its job before it ends.
         let streams = Arc::new(Streams::new(self.sender.clone()));
-        let steps = Arc::new(Steps::new(Arc::clone(lease)));
+        let steps = Arc::new(Steps::new(Arc::clone(lease), span.scope()));
         let runs = steps.handler.subscribe();
         let job = Job::decode(Arc::clone(lease), Arc::clone(&streams), steps).await?;
         // A task turns a panic into an error, and cannot keep its place if it never ends.
         let (mut task, places) = (JoinSet::new(), Arc::clone(self));
-        task.spawn(async move {
+        task.spawn(span.scope().run(async move {
             let _runs = runs;
             (places.handler)(job).await
-        });
+        }));
         let seconds = self.timeout_seconds.unwrap_or(u64::MAX);
         match timeout(Duration::from_secs(seconds), task.join_next()).await {
             Ok(Some(Ok(outcome))) => outcome,
@@ -186,7 +191,12 @@ where
     }
 
     /// Commits or releases a message. Returns the next one if the commit has leased it.
-    async fn finish(&self, lease: &Lease, outcome: Result<(), Failure>) -> Option<Lease> {
+    async fn finish(
+        &self,
+        lease: &Lease,
+        span: &Span,
+        outcome: Result<(), Failure>,
+    ) -> Option<Lease> {
         let is_expected = outcome.is_err() && *lease.is_cancelled.borrow();
         let failure = match outcome {
             Err(failure) => failure,
@@ -210,6 +220,7 @@ where
             }
         };
         lease.discard_writes();
+        lease.fail_span(span, &failure);
         if !is_expected && !matches!(failure, Failure::RetryLater(_)) {
             tracing::warn!(lease = lease.id, ?failure, "the work on a message failed");
         }

@@ -19,6 +19,7 @@ use super::lease::{Lease, Writes};
 use super::results::rows;
 use super::write::Write;
 use crate::lock::lock;
+use crate::trace::Scope;
 use crate::{Error, RequestOptions};
 
 const DONE: &str = "done";
@@ -113,6 +114,8 @@ impl Drop for Name {
 #[derive(Debug)]
 pub struct Steps {
     lease: Arc<Lease>,
+    /// The span of the job.
+    scope: Scope,
     /// The records of earlier runs.
     earlier: OnceCell<Records>,
     names: Mutex<HashSet<String>>,
@@ -125,9 +128,10 @@ pub struct Steps {
 }
 
 impl Steps {
-    pub fn new(lease: Arc<Lease>) -> Steps {
+    pub fn new(lease: Arc<Lease>, scope: Scope) -> Steps {
         Steps {
             lease,
+            scope,
             earlier: OnceCell::new(),
             names: Mutex::default(),
             failed: Mutex::default(),
@@ -156,16 +160,16 @@ impl Steps {
             lease_id: self.lease.id.clone(),
             writes: Mutex::default(),
         });
-        let result = CURRENT.scope(Arc::clone(&step), work).await?;
-        let result = serde_json::to_string(&result)
-            .map_err(|error| format!("the result of `{text}` is not JSON: {error}"))?;
-        // A stored result that cannot be read would fail every later attempt.
-        parse::<T>(&text, &result)?;
+        let (span, lease) = (self.scope.step(&text), Arc::clone(&self.lease));
+        let work = span.scope().run(CURRENT.scope(Arc::clone(&step), work));
+        let result = work.await.and_then(|result| to_json(&text, &result));
+        let result = result.inspect_err(|failure| lease.fail_span(&span, failure))?;
         let writes = std::mem::take(&mut *lock(&step.writes));
         // The handler may drop this future, which must not leave a transaction open.
         let stored = tokio::spawn(async move {
             let _turn = turn;
-            store(name, result, writes).await
+            let stored = span.scope().run(store(name, result, writes)).await;
+            stored.inspect_err(|failure| lease.fail_span(&span, failure))
         });
         let result = stored.await??;
         Ok(parse(&text, &result)?)
@@ -375,6 +379,15 @@ async fn records(
 fn timeout_option(time: Duration) -> (&'static str, Value) {
     let ms = i64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX);
     ("timeout_ms", ms.into())
+}
+
+/// Returns the result of a step as JSON.
+fn to_json<T: Serialize + DeserializeOwned>(name: &str, result: &T) -> Result<String, Failure> {
+    let json = serde_json::to_string(result)
+        .map_err(|error| format!("the result of `{name}` is not JSON: {error}"))?;
+    // A stored result that cannot be read would fail every later attempt.
+    parse::<T>(name, &json)?;
+    Ok(json)
 }
 
 /// Reads the result of a step or wait.

@@ -119,6 +119,7 @@ mod tls;
 mod topic_rights;
 mod topic_streams;
 mod topics;
+mod traces;
 mod upgrade;
 mod user_bytes;
 mod user_rows;

@@ -5,6 +5,8 @@ use serde_json::json;
 
 use crate::own::Own;
 
+const HEADERS: &str = "authorization,content-type,duet-timeout-ms,traceparent,tracestate";
+
 #[tokio::test]
 async fn a_web_page_from_this_machine_can_run_sql() {
     let own = Own::new().await;
@@ -15,10 +17,7 @@ async fn a_web_page_from_this_machine_can_run_sql() {
             let headers = [
                 ("Origin", origin),
                 ("Access-Control-Request-Method", "POST"),
-                (
-                    "Access-Control-Request-Headers",
-                    "authorization,content-type,duet-timeout-ms",
-                ),
+                ("Access-Control-Request-Headers", HEADERS),
             ];
             let path = "/v1/api/sql";
             let reply = api.send(Method::OPTIONS, url, path, None, &headers).await;
@@ -29,7 +28,7 @@ async fn a_web_page_from_this_machine_can_run_sql() {
         assert_eq!(reply.status, 200, "{reply:?}");
         assert_eq!(reply.headers["access-control-allow-origin"], page);
         let allowed = &reply.headers["access-control-allow-headers"];
-        assert_eq!(allowed, "authorization,content-type,duet-timeout-ms");
+        assert_eq!(allowed, HEADERS);
         let reply = preflight("https://example.com").await;
         let allowed = reply.headers.get("access-control-allow-origin");
         assert!(allowed.is_none(), "{reply:?}");

@@ -39,9 +39,11 @@ use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use service::admission::Admission;
 use service::share::Shares;
+use sql::parse::split_traced;
 use sql::statement::SessionStatement;
 use tokio::sync::OnceCell;
 use types::limits::{BODY_SMALL_BYTES, PG_MEMORY_MAX_BYTES};
+use types::trace::TraceParent;
 
 use super::calls::create_public;
 use super::login::Login;
@@ -242,15 +244,15 @@ impl SimpleQueryHandler for Handler {
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
     {
         let session = session(client)?;
-        let statements = long_texts::read(&message.query, sql::split).await;
-        let statements = statements.map_err(|error| errors::of(&error))?;
+        let statements = long_texts::read(&message.query, split_traced).await;
+        let (statements, traceparent) = statements.map_err(|error| errors::of(&error))?;
         if statements.is_empty() {
             let empty = EmptyQueryResponse::new();
             client
                 .feed(PgWireBackendMessage::EmptyQueryResponse(empty))
                 .await?;
         }
-        let done = run_all(client, &session, &statements).await;
+        let done = run_all(client, &session, &statements, traceparent).await;
         let is_copying = matches!(client.state(), PgWireConnectionState::CopyInProgress(_));
         if done.is_ok() && is_copying {
             // The message is answered when the client has sent its data.
@@ -277,7 +279,12 @@ impl SimpleQueryHandler for Handler {
 }
 
 /// Runs statements and sends their results. After an error the others do not run.
-async fn run_all<C>(client: &mut C, session: &Session, statements: &[&str]) -> PgWireResult<()>
+async fn run_all<C>(
+    client: &mut C,
+    session: &Session,
+    statements: &[&str],
+    traceparent: Option<TraceParent>,
+) -> PgWireResult<()>
 where
     C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
     C::PortalStore: PortalStore,
@@ -286,7 +293,8 @@ where
 {
     let parts = session.parts(statements).await?;
     for (at, text) in statements.iter().enumerate() {
-        let sent = session.parse(text).await?;
+        let mut sent = session.parse(text).await?;
+        sent.traceparent.clone_from(&traceparent);
         session.begin_in_message(&parts, at).await?;
         if let Some(SessionStatement::Copy(copy)) = sent.of_session() {
             copy::start(client, session, copy.clone(), false).await?;
@@ -465,7 +473,8 @@ impl ExtendedQueryHandler for Handler {
             // The portal is finished even if the statement fails.
             *state = PortalExecutionState::Finished;
             let prepared = &portal.statement.statement;
-            let sent = session.parse(prepared.text()).await?;
+            let mut sent = session.parse(prepared.text()).await?;
+            sent.traceparent = prepared.take_traceparent();
             session.begin_execute(&sent).await?;
             if let Some(SessionStatement::Copy(copy)) = sent.of_session() {
                 return copy::start(client, &session, copy.clone(), true).await;

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use pgwire::api::portal::{Format, Portal};
 use pgwire::api::results::{FieldFormat, FieldInfo};
 use pgwire::api::stmt::QueryParser;
@@ -14,10 +15,11 @@ use pgwire::error::PgWireResult;
 use pgwire::messages::response::TransactionStatus;
 use service::sql::Described;
 use sql::param::TypeText;
-use sql::parse::{ParamUse, declared_params, param_uses};
+use sql::parse::{ParamUse, declared_params, param_uses, split_traced};
 use sql::statement::SessionStatement;
 use sql::{Param, TimeZone};
 use tokio::sync::OnceCell;
+use types::trace::TraceParent;
 use types::{Error, ErrorCode, limits};
 
 use super::named::check_zone;
@@ -50,12 +52,20 @@ pub struct Prepared {
     accepted: OnceLock<Shape>,
     /// True if the statement had other columns than described when this was last checked.
     is_outdated: AtomicBool,
+    /// The trace in the comment of the text, until the statement has run.
+    traceparent: Mutex<Option<TraceParent>>,
 }
 
 impl Prepared {
     /// Returns the text of the statement.
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// Returns the trace of the text to the first execution. Later ones may serve other requests of
+    /// the application, so they have none.
+    pub fn take_traceparent(&self) -> Option<TraceParent> {
+        self.traceparent.lock().take()
     }
 
     /// Returns the approximate size of the statement in memory, in bytes.
@@ -351,8 +361,8 @@ impl QueryParser for Preparer {
                 message,
             )));
         }
-        let statements = long_texts::read(text, sql::split).await;
-        let statements = statements.map_err(|error| errors::of(&error))?;
+        let statements = long_texts::read(text, split_traced).await;
+        let (statements, traceparent) = statements.map_err(|error| errors::of(&error))?;
         let chosen: Vec<_> = self.oids.iter().copied().map(values::known).collect();
         let declared = chosen
             .iter()
@@ -371,6 +381,7 @@ impl QueryParser for Preparer {
                 uses: OnceCell::new(),
                 accepted: OnceLock::new(),
                 is_outdated: AtomicBool::new(false),
+                traceparent: Mutex::new(traceparent),
             }))),
             _ => {
                 let message = "cannot insert multiple commands into a prepared statement";

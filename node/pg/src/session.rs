@@ -158,6 +158,7 @@ impl Session {
     ) -> PgWireResult<Outcome> {
         let mut state = self.state.lock().await;
         state.continues_statement = continues_statement;
+        state.traceparent.clone_from(&sent.traceparent);
         let open = state.transaction.as_ref();
         if open.is_some_and(|open| open.is_implicit) && matches!(sent.action, Action::Savepoint(_))
         {
@@ -694,6 +695,7 @@ impl Session {
         let call = self.client.own(Call {
             min_index: state.seen,
             session: state.session(self.backend_pid),
+            traceparent: state.traceparent.clone(),
             deadline: Instant::now() + Duration::from_millis(deadline_ms),
             ..call
         });

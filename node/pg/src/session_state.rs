@@ -15,6 +15,7 @@ use sql::statement::{Discarded, Isolation, SessionStatement, TransactionModes};
 use sql::{ResultColumn, Rows, TimeZone};
 use types::ids::LogIndex;
 use types::sequence::TakenNumber;
+use types::trace::TraceParent;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result, SqlState};
 
@@ -65,6 +66,8 @@ pub struct SessionState {
     pub seen: LogIndex,
     /// The value of [`ClientSession::continues_statement`] for the latest statement.
     pub continues_statement: bool,
+    /// The trace of the latest statement.
+    pub traceparent: Option<TraceParent>,
 }
 
 /// The settings that can change when a transaction ends: ROLLBACK restores them, and SET LOCAL is
@@ -176,6 +179,7 @@ impl SessionState {
             numbers: Vec::new(),
             seen,
             continues_statement: false,
+            traceparent: None,
         };
         state.reset_all()?;
         state.reported = (

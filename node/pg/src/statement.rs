@@ -10,6 +10,7 @@ use sql::statement::{
 };
 use sql::{Erased, Parsed, Statement};
 use types::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
+use types::trace::TraceParent;
 use types::value::DataType;
 use types::{Error, ErrorCode, Result};
 
@@ -21,6 +22,8 @@ pub struct Sent<'a> {
     pub parsed: Erased<Parsed>,
     /// What the session does with it.
     pub action: Action,
+    /// The trace that the client has named in a comment, which is not part of `text`.
+    pub traceparent: Option<TraceParent>,
 }
 
 /// The variants of [`Statement`] that a session tells apart. A future that holds this type compiles
@@ -95,6 +98,7 @@ impl<'a> Sent<'a> {
             text,
             parsed: Erased::new(parsed),
             action,
+            traceparent: None,
         })
     }
 

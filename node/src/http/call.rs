@@ -14,6 +14,7 @@ use service::operation::{ErrorShape, Operation};
 use service::session::ClientSession;
 use service::slots::Slot;
 use service::sql::Sql;
+use types::trace::TraceParent;
 use types::{Error, ErrorCode, Result, limits};
 
 use super::delivery::watch;
@@ -120,6 +121,7 @@ impl Incoming {
             consistency,
             min_index: self.number(headers::MIN_INDEX)?.unwrap_or(0),
             idempotency_key,
+            traceparent: self.traceparent(),
             session: ClientSession {
                 transaction: self.transaction()?,
                 ..ClientSession::default()
@@ -131,6 +133,14 @@ impl Incoming {
             statement: None,
             files: Bytes::new(),
         })
+    }
+
+    /// Returns the trace of the request. An invalid or repeated header counts as none, because a
+    /// fault in tracing must not fail a write.
+    fn traceparent(&self) -> Option<TraceParent> {
+        let mut values = self.headers.get_all(headers::TRACEPARENT).iter();
+        let only = values.next().filter(|_| values.next().is_none())?;
+        TraceParent::parse(only.to_str().ok()?)
     }
 
     /// Returns the id of the open transaction in which the SQL statements run.

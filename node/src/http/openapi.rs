@@ -41,6 +41,7 @@ pub fn document() -> OpenApi {
     routes.add_fields::<SqlBody, NextClaimId>();
     routes.add_fields::<ConsumeBody, ClaimIds>();
     routes.add_fields::<api::workers::Delivery, api::workers::MessageWriter>();
+    routes.add_fields::<api::workers::Delivery, api::workers::MessageTrace>();
     routes.add_fields::<api::ResultSet, ResultFlags>();
     let token = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
@@ -394,6 +395,9 @@ fn parameters(operation: &Operation, route: &Route) -> Vec<Parameter> {
         let transaction = "Id of the open transaction in which the statements run. COMMIT and \
                            ROLLBACK end it. COMMIT can be repeated if its response was lost.";
         parameters.push(header(headers::TRANSACTION, transaction, string()));
+        let trace = "The trace of the request (W3C Trace Context). Each message that the \
+                     statements create keeps it. An invalid value is ignored.";
+        parameters.push(header(headers::TRACEPARENT, trace, string()));
     }
     parameters
 }
@@ -481,6 +485,7 @@ mod tests {
             ("SqlRequest", "\"claim_id\":"),
             ("ConsumeBody", "\"abandoned_claims\":"),
             ("ResultSet", "\"rolled_back\":"),
+            ("Message", "\"traceparent\":"),
         ] {
             let schema = document["components"]["schemas"][name].to_string();
             assert!(schema.contains(field), "{name}: {schema}");

@@ -185,6 +185,7 @@ mod tests {
             op: RowOp::Insert.into(),
             user: String::new(),
             writer: String::new(),
+            traceparent: String::new(),
             message_key: String::new(),
             before: None,
             targets: vec![target],

@@ -247,6 +247,7 @@ fn event(op: RowOp) -> RowEvent {
         op: op.into(),
         user: "ann".into(),
         writer: String::new(),
+        traceparent: String::new(),
         message_key: "1".into(),
         before: None,
         targets: vec![RouteTarget {

@@ -110,6 +110,9 @@ pub struct ForwardedCall {
     /// See [`crate::call::Caller::claims`].
     #[prost(string, optional, tag = "25")]
     pub claims: Option<String>,
+    /// See [`crate::call::Call::traceparent`].
+    #[prost(string, optional, tag = "26")]
+    pub traceparent: Option<String>,
 }
 
 /// A message from the leader, back to the node that the client is connected to.

@@ -106,6 +106,7 @@ impl Forwarder {
             remaining_ms: u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX),
             min_index: call.min_index,
             idempotency_key: call.idempotency_key.clone().unwrap_or_default(),
+            traceparent: call.traceparent.as_ref().map(|t| t.as_str().to_owned()),
             transaction: call.session.transaction.clone().unwrap_or_default(),
             session: call.session.locks.clone().unwrap_or_default(),
             temporary: call.session.temporary.clone().unwrap_or_default(),

@@ -15,6 +15,7 @@ use tokio::task::AbortHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use types::limits;
+use types::trace::TraceParent;
 
 use super::frames::{ForwardedCall, Request, RequestKind, Response};
 use super::wire::forward_server::{Forward, ForwardServer};
@@ -251,6 +252,10 @@ fn call_of(forwarded: ForwardedCall) -> Option<Call> {
         consistency: Consistency::Linearizable,
         min_index: forwarded.min_index,
         idempotency_key: Some(forwarded.idempotency_key).filter(|key| !key.is_empty()),
+        traceparent: forwarded
+            .traceparent
+            .as_deref()
+            .and_then(TraceParent::parse),
         session: ClientSession {
             transaction: Some(forwarded.transaction).filter(|id| !id.is_empty()),
             locks: Some(forwarded.session).filter(|id| !id.is_empty()),

@@ -19,6 +19,7 @@ use types::command::Command;
 use types::file::{FileId, FileRecord};
 use types::ids::WallTimeUs;
 use types::schema::{Namespace, User};
+use types::trace::TraceParent;
 
 use super::step_rows;
 use super::temporary::TemporarySessions;
@@ -121,6 +122,7 @@ impl Planning {
             },
             uploads: request.uploads.clone(),
             ip: caller.ip.clone(),
+            traceparent: call.traceparent.clone(),
             claims: caller.claims.clone(),
             time_zone: call.session.zone()?,
             backend_pid: call.session.backend_pid,
@@ -154,6 +156,7 @@ pub struct StatementSession {
     temporary: Option<Arc<Found<Namespace>>>,
     uploads: Option<Arc<Uploads>>,
     ip: Option<String>,
+    traceparent: Option<TraceParent>,
     claims: Option<ProviderClaims>,
     backend_pid: i32,
     /// See [`Session::search_path`].
@@ -338,6 +341,7 @@ impl StatementSession {
             search_path: &self.search_path,
             now: self.now,
             ip: self.ip.as_deref(),
+            traceparent: self.traceparent.as_ref().map_or("", TraceParent::as_str),
             sequences: Some(&self.sequences),
             uploads: self.uploads.as_ref(),
             backend_pid: self.backend_pid,

@@ -14,13 +14,16 @@ use types::schema::RowOp;
 use super::TopicService;
 use super::read::Reading;
 
-/// A [`Delivery`] with the field of [`api::workers::MessageWriter`].
+/// A [`Delivery`] with the fields of [`api::workers::MessageWriter`] and
+/// [`api::workers::MessageTrace`].
 #[derive(Serialize)]
 pub struct Rendered {
     #[serde(flatten)]
     pub(super) delivery: Delivery,
     #[serde(skip_serializing_if = "String::is_empty")]
     writer: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    traceparent: String,
 }
 
 /// The same as [`api::workers::Deliveries`], with all fields of the messages.
@@ -74,8 +77,12 @@ fn rendered(
         index: Some(message.version.index),
         dead_letter: dead_letter(&message)?,
     };
-    let writer = message.notes()?.writer;
-    Ok(Rendered { delivery, writer })
+    let notes = message.notes()?;
+    Ok(Rendered {
+        delivery,
+        writer: notes.writer,
+        traceparent: notes.traceparent,
+    })
 }
 
 /// Returns the origin of a message, if it is a dead letter.

@@ -50,6 +50,8 @@ pub struct Session<'a> {
     pub now: WallTimeUs,
     /// IP address of the client, for the audit log.
     pub ip: Option<&'a str>,
+    /// The `traceparent` that the statement's messages get, or empty.
+    pub traceparent: &'a str,
     /// The process id that PostgreSQL's clients know for their connection, or 0 for HTTP.
     pub backend_pid: i32,
     /// The sequences that the client's session uses. `None` if the session ends with the statement.
@@ -82,6 +84,7 @@ impl<'a> Session<'a> {
             search_path: &[],
             now,
             ip: None,
+            traceparent: "",
             sequences: None,
             uploads: None,
             backend_pid: 0,

@@ -12,7 +12,7 @@ use storage::keys::{Kind, catalog, meta, rows as keys};
 use types::file::FileReference;
 use types::ids::{TableId, Version};
 use types::row::written_at;
-use types::schema::Table;
+use types::schema::{RowOp, Table};
 use types::value::Value;
 
 use super::objects::file_record;
@@ -223,7 +223,7 @@ pub(super) fn schedule(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<(
             .split_due(key)
             .map_err(|error| violation(error.to_string()))?;
         // If an UPDATE shares the message, the key alone is enough to send it.
-        let is_shared = !versioned(stored)?.1.is_empty();
+        let is_shared = versioned(stored)?.1.starts_with(&[RowOp::Update as u8]);
         ensure!(
             is_shared || due_at(row)? == Some(time),
             "no message of {name} is scheduled for this time"

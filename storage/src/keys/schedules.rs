@@ -3,7 +3,7 @@
 //! | after table id and topic id | value after the version |
 //! |---|---|
 //! | 0, row | time at which the row's message is due (i64), operation (u8) |
-//! | 1, that time (i64), row | empty, or the operation (u8) if an UPDATE shares the message |
+//! | 1, that time (i64), row | the byte 1 if an UPDATE shares the message, `traceparent` if any |
 //! | 2, row | empty; the running backfill does not have to send the row |
 //! | 3, row | empty; the row has changed since DROP SOURCE, in a transaction that has not ended |
 //!

@@ -257,6 +257,7 @@ impl Driver {
                     op: RowOp::Insert.into(),
                     user: String::new(),
                     writer: String::new(),
+                    traceparent: String::new(),
                     message_key: format!("k{number}"),
                     before: None,
                     targets: targets.clone(),

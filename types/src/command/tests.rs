@@ -212,3 +212,12 @@ fn the_bytes_of_audit_are_frozen() {
     assert_eq!(bytes[1], [0x52, 5, 0x0a, 1, b'r', 0x10, 1]);
     assert_eq!(bytes[2], [0x52, 5, 0x0a, 1, b'r', 0x10, 2]);
 }
+
+#[test]
+fn the_bytes_of_the_trace_of_an_event_are_frozen() {
+    let event = RowEvent {
+        traceparent: "t".to_owned(),
+        ..RowEvent::default()
+    };
+    assert_eq!(event.encode_to_vec(), [0x42, 1, b't']);
+}

@@ -339,6 +339,7 @@ impl Row {
             op: op.into(),
             user: OWNERS[self.owner].unwrap_or_default().into(),
             writer: String::new(),
+            traceparent: String::new(),
             message_key: self.number.to_string(),
             before,
             targets: (0..self.table).map(target).collect(),

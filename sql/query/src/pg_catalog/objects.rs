@@ -131,6 +131,7 @@ impl PgCatalog {
             search_path: &self.search_path,
             now: self.now,
             ip: None,
+            traceparent: "",
             sequences: None,
             uploads: None,
             backend_pid: self.backend_pid,

@@ -56,8 +56,10 @@ struct Due {
     key: Vec<u8>,
     version: Version,
     at: WallTimeUs,
-    /// True if its value is [`SHARED_BY_UPDATE`].
+    /// True if its value starts with [`SHARED_BY_UPDATE`].
     is_shared: bool,
+    /// The rest of its value.
+    traceparent: String,
     row_key: Vec<u8>,
     owner: Option<String>,
 }
@@ -71,8 +73,10 @@ impl Due {
         let (at, row) = split.map_err(damaged)?;
         let row_key = [&table_prefix(table.storage_id()), row].concat();
         let (_, owner, _) = split_row(&row_key).map_err(damaged)?;
+        let after_mark = value.strip_prefix(&SHARED_BY_UPDATE[..]);
         Ok(Due {
-            is_shared: value == SHARED_BY_UPDATE,
+            is_shared: after_mark.is_some(),
+            traceparent: String::from_utf8_lossy(after_mark.unwrap_or(value)).into_owned(),
             key,
             version,
             at,
@@ -163,7 +167,8 @@ fn take(
         false => unchanged(&row.key, row.version),
     });
     let event = writer.event_of(&[at], table.routes[at].op, (&row.values, None), &row.key);
-    let event = noted(event, errors).map_or_else(|| writer.event_without_key(at, &row), Ok)?;
+    let mut event = noted(event, errors).map_or_else(|| writer.event_without_key(at, &row), Ok)?;
+    event.traceparent.clone_from(&due.traceparent);
     // The defaults of new columns can make a row too large. It is then sent without them.
     let body = noted(writer.image(&row), errors);
     let body = body.unwrap_or_else(|| Bytes::copy_from_slice(&row.row));

@@ -159,6 +159,7 @@ impl RowWriter<'_> {
             op: op.into(),
             user: user.to_owned(),
             writer: String::new(),
+            traceparent: self.context.session.traceparent.to_owned(),
             message_key,
             before,
             targets,

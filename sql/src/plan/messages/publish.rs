@@ -139,6 +139,7 @@ pub(super) fn event(
         op: RowOp::Insert.into(),
         user: user.to_owned(),
         writer: String::new(),
+        traceparent: context.session.traceparent.to_owned(),
         message_key: String::new(),
         before: None,
         targets: vec![RouteTarget {

@@ -28,7 +28,7 @@ use crate::plan::draft::Draft;
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
 
-/// The value of a key in the index by time whose message is also that of an UPDATE.
+/// The start of the value of a key in the index by time whose message is also that of an UPDATE.
 pub(super) const SHARED_BY_UPDATE: [u8; 1] = [RowOp::Update as u8];
 
 /// The scheduled message of a row.
@@ -214,7 +214,9 @@ impl RowWriter<'_> {
                 self.reschedule(*topic, &before.key, next)?;
             }
             if let Some((due_at, _)) = next.filter(|_| is_shared && (is_same || is_insert)) {
-                self.push(keys.due(due_at, row), Some(SHARED_BY_UPDATE.into()), None)?;
+                let traceparent = self.context.session.traceparent.as_bytes();
+                let value = [&SHARED_BY_UPDATE[..], traceparent].concat();
+                self.push(keys.due(due_at, row), Some(value), None)?;
             }
         }
         Ok(())
@@ -311,7 +313,8 @@ impl RowWriter<'_> {
             Some((due_at, op)) => {
                 let value = [&due_at.to_be_bytes()[..], &[op as u8]].concat();
                 self.push(keys.pending(row), Some(value), None)?;
-                self.push(keys.due(due_at, row), Some(Vec::new()), None)?;
+                let traceparent = self.context.session.traceparent.as_bytes().to_vec();
+                self.push(keys.due(due_at, row), Some(traceparent), None)?;
             }
             None if before.is_some() => self.push(keys.pending(row), None, None)?,
             None => {}

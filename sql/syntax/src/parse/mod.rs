@@ -69,6 +69,7 @@ mod tables;
 mod temporary;
 mod tokens;
 mod topics;
+mod trace_comment;
 mod transactions;
 mod truncate;
 mod tuning;
@@ -96,6 +97,7 @@ use sqlparser::ast::Query;
 use sqlparser::keywords::Keyword::{CREATE, EXTENSION};
 use sqlparser::tokenizer::Location;
 use tokens::{Tokens, keyword};
+pub use trace_comment::split_traced;
 use types::limits::STATEMENTS_MAX;
 use types::{Error, ErrorCode, Result, SqlState};
 

@@ -85,6 +85,7 @@ impl World {
             op: RowOp::Insert.into(),
             user: "u".to_owned(),
             writer: String::new(),
+            traceparent: String::new(),
             message_key: "k".to_owned(),
             before: None,
             targets: vec![RouteTarget {

@@ -4,6 +4,7 @@ mod faults;
 mod handlers;
 mod in_memory;
 mod steps;
+mod traces;
 mod urls;
 mod values;
 

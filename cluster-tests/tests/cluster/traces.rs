@@ -148,9 +148,9 @@ async fn a_dead_letter_and_its_redrive_keep_the_trace() {
 async fn a_scheduled_message_has_the_trace_that_has_set_its_time() {
     let app = App::start().await;
     let rows = "INSERT INTO app.later VALUES
-        (1, now() + interval '1 millisecond'), (2, now() + interval '1 day')";
+        (1, now() + interval '1 ms'), (2, now() + interval '1 day')";
     app.write(rows, &parent(1), &[]).await;
-    let update = "UPDATE app.later SET due = now() + interval '1 millisecond' WHERE id = 2";
+    let update = "UPDATE app.later SET due = now() + interval '1 ms' WHERE id = 2";
     app.write(update, &parent(2), &[]).await;
     let both = async || Some(app.traces("app.out").await).filter(|traces| traces.len() == 2);
     let traces = wait::until("both messages are due", Duration::from_secs(60), both).await;

@@ -2,6 +2,10 @@ import re
 import uuid
 
 import pytest
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from duetdb import Client
 from harness import PASSWORD, ROOT, URLS
@@ -22,6 +26,22 @@ def root(ns):
         # The tests' users also write rows with the author `agent`, which start no job.
         client.sql("ALTER TABLE messages DISABLE ROW LEVEL SECURITY")
         yield client
+
+
+@pytest.fixture
+def provider(monkeypatch):
+    """The global tracer provider, for one test. `set_tracer_provider` could not be undone."""
+    provider = TracerProvider(shutdown_on_exit=False)
+    monkeypatch.setattr(trace, "_TRACER_PROVIDER", provider)
+    return provider
+
+
+@pytest.fixture
+def spans(provider):
+    """Returns the finished spans of a name, in the order of their ends."""
+    exporter = InMemorySpanExporter()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    return lambda name: [span for span in exporter.get_finished_spans() if span.name == name]
 
 
 @pytest.fixture

@@ -53,6 +53,11 @@ def group(root, ns, name="agent"):
     return root.sql(sql, [f"{ns}.questions", name])[0]
 
 
+def traceparent(span):
+    ids = span.get_span_context()
+    return f"00-{ids.trace_id:032x}-{ids.span_id:016x}-{ids.trace_flags:02x}"
+
+
 @contextmanager
 def running(worker):
     with ThreadPoolExecutor(1) as thread:

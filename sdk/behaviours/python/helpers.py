@@ -96,6 +96,20 @@ def log_in(user, password=PASSWORD):
     return response.json()["access_token"]
 
 
+class Awaited:
+    """Lets an async handler use the job of the threaded client."""
+
+    def __init__(self, job):
+        self.job = job
+
+    def __getattr__(self, name):
+        async def call(*arguments, **options):
+            return member(*arguments, **options)
+
+        member = getattr(self.job, name)
+        return call if callable(member) and name != "write" else member
+
+
 def work_async(ns, handler, **options):
     """Runs a worker of AsyncClient until it is idle."""
 

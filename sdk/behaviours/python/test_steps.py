@@ -6,46 +6,13 @@ import threading
 from functools import partial
 
 import pytest
-from helpers import dead_letters, one_attempt, work_async
+from helpers import Awaited, dead_letters, one_attempt
 
 import duetdb
 from duetdb import Signal, WaitTimeout
 from harness import ASK, REPLY, answers, group, shown, until
 
 ASK_IN = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $2)"
-
-
-class Awaited:
-    """Lets an async handler use the job of the threaded client."""
-
-    def __init__(self, job):
-        self.job = job
-
-    def __getattr__(self, name):
-        async def call(*arguments, **options):
-            return member(*arguments, **options)
-
-        member = getattr(self.job, name)
-        return call if callable(member) and name != "write" else member
-
-
-@pytest.fixture(params=["threads", "asyncio"])
-def work(request, root, ns):
-    """Runs an async handler in a worker of either client, until that is idle."""
-
-    def in_threads(handler, **options):
-        def blocking(job):
-            asyncio.run(handler(Awaited(job)))
-
-        root.worker("questions", "agent", blocking, **options).run_until_idle()
-
-    return in_threads if request.param == "threads" else partial(work_async, ns)
-
-
-@pytest.fixture
-def finish(work, root, ns):
-    """Same as `work`, but also waits for delayed messages."""
-    return lambda handler: until(lambda: work(handler) or group(root, ns)["lag"] == 0)
 
 
 def reports(caplog):

@@ -5,20 +5,10 @@ import { describe, test } from "node:test";
 
 import { Cancelled, WaitTimeout } from "duetdb";
 
-import { answers, ask, drain, gate, group, REPLY, setUp, until } from "./support.js";
+import { answers, ask, drain, finish, gate, group, REPLY, setUp, until } from "./support.js";
 
 const alter = (root, ns, options) =>
   root.sql(`ALTER CONSUMER GROUP 'agent' ON ${ns}.questions WITH (${options})`);
-
-/** Handles all messages, also those that return later. Returns the reported errors. */
-async function finish(root, ns, handler) {
-  const errors = [];
-  await until(async () => {
-    errors.push(...(await drain(root, handler)));
-    return (await group(root, ns)).lag === 0n;
-  });
-  return errors;
-}
 
 describe("steps", { concurrency: 3, timeout: 90_000 }, () => {
   test("a_step_is_not_called_again", async () => {

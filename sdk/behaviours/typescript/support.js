@@ -34,6 +34,16 @@ export async function group(root, ns) {
   return (await root.sql(sql, [`${ns}.questions`])).rows[0];
 }
 
+/** Handles all messages, also those that return later. Returns the reported errors. */
+export async function finish(root, ns, handler) {
+  const errors = [];
+  await until(async () => {
+    errors.push(...(await drain(root, handler)));
+    return (await group(root, ns)).lag === 0n;
+  });
+  return errors;
+}
+
 export async function tokenOf(db, user, password = PASSWORD) {
   const login = { body: { user, password }, anonymous: true };
   return (await db.request("/v1/api/auth/login", login)).access_token;

@@ -40,6 +40,8 @@ class Message:
     dead_letter: dict[str, Any] | None
     #: The user who wrote the row of a SHARED table, or None for other messages.
     writer: str | None = None
+    #: The W3C header `traceparent` of the request that created the message, if it had one.
+    traceparent: str | None = None
 
 
 async def decode(lease: Lease) -> Message:
@@ -67,6 +69,7 @@ async def decode(lease: Lease) -> Message:
         payload=payload,
         dead_letter=message.get("dead_letter"),
         writer=message.get("writer"),
+        traceparent=message.get("traceparent"),
     )
 
 
@@ -116,10 +119,11 @@ class AsyncJob(Message):
         with self._steps.running(name, function) as step:
             if record := await self._steps.find(step.name):
                 return record["result"]
-            result = function()
-            if inspect.isawaitable(result):
-                result = await result
-            return await self._steps.store(step, result)
+            with self._steps.traced(step):
+                result = function()
+                if inspect.isawaitable(result):
+                    result = await result
+                return await self._steps.store(step, result)
 
     async def wait_for(self, name: str, timeout: float | None = None) -> Any:
         """Returns the value of a signal, or raises WaitTimeout after `timeout` seconds.

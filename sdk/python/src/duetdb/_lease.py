@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from ._api import Api, new_key
 from ._errors import Error, LeaseLost, Reject, RetryLater, Waiting, describe, is_transient
 from ._sql import Statement, literal, qualified, statement
+from ._tracing import WorkSpan
 from ._transaction import AsyncTransaction
 from ._transport import Request, backoff
 from ._values import Row
@@ -42,6 +43,8 @@ class Lease:
         self.writes = Writes()
         #: The `n` of tokens in ordinary tables, whose key need not include the question.
         self.token_numbers = count()
+        #: The span of the run, once it has begun.
+        self.span = WorkSpan()
         self._group = group
         self._seconds = seconds
         self._extended_at = time.monotonic()
@@ -61,6 +64,16 @@ class Lease:
     def is_interrupted(self) -> bool:
         """True if the handler should end, because its job is cancelled or closed."""
         return self.is_cancelled or self.writes.is_closed
+
+    @contextmanager
+    def traced(self) -> Iterator[None]:
+        """Runs the block in the span of the job."""
+        self.span = WorkSpan.of_job(self.message, self._group)
+        try:
+            with self.span.active():
+                yield
+        finally:
+            self.span.end()
 
     def check(self) -> None:
         """Raises Waiting or LeaseLost if the handler can no longer use its job."""

@@ -56,6 +56,8 @@ async def follow(
     # All connections use one request, so that they have the same user.
     request = Request("GET", path, {"params": _parameters(query)}, is_background=True)
     request.timeout, request.stream_silence = 10, _SILENCE_SECONDS
+    # A subscription outlives the span in which it begins.
+    request.traceparent = None
     failures, has_begun, has_first_rows = 0, False, False
     while True:
         api.transport.check_user(request.bearer)

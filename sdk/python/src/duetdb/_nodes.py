@@ -13,6 +13,8 @@ from typing import TypeVar
 
 import httpx
 
+from ._tracing import untraced
+
 T = TypeVar("T")
 
 # The times of a probe are counted in ticks, so that a stall of this process is only one of them.
@@ -93,7 +95,7 @@ class Nodes:
     async def wait(self, node: Node, work: Awaitable[T], *, is_stream: bool = False) -> T:
         """Waits for bytes from a node. Raises Interrupted if it hangs."""
         if len(self.all) > 1 and (self._judge is None or self._judge.done()):
-            self._judge = asyncio.create_task(self._judge_all())
+            self._judge = asyncio.create_task(self._judge_all(), context=untraced())
         wait = asyncio.timeout(None)
         try:
             async with wait:
@@ -144,7 +146,7 @@ class Nodes:
                     node.probe_answered_at = node.heard_at
 
         if node.probe is None or node.probe.done():
-            node.probe = asyncio.create_task(ask())
+            node.probe = asyncio.create_task(ask(), context=untraced())
 
 
 class WatchedStream(httpx.AsyncByteStream):

@@ -6,6 +6,7 @@ import time
 from ._errors import from_body, is_transient
 from ._lease import Lease
 from ._tokens import PAUSE_SECONDS, Numbers, Target, TokenWriter, Write
+from ._tracing import untraced
 from ._transport import Request, Transport
 
 _APPEND = "/v1/api/tables/append"
@@ -59,7 +60,8 @@ class Sender:
 
     def _start(self) -> None:
         if not self._is_closed and (self._task is None or self._task.done()):
-            self._task = asyncio.create_task(self._run())
+            # The requests serve all jobs, so they must not join the trace of the one that woke it.
+            self._task = asyncio.create_task(self._run(), context=untraced())
 
     async def _run(self) -> None:
         while True:

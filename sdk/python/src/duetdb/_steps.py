@@ -11,7 +11,7 @@ from itertools import chain, count
 from numbers import Real
 from typing import Any, NamedTuple
 
-from ._errors import Cancelled, Error, WaitTimeout
+from ._errors import Cancelled, Error, RetryLater, WaitTimeout
 from ._json import json_text, loads
 from ._lease import Lease
 from ._values import Row
@@ -91,6 +91,21 @@ class Steps:
                 self._running.discard(step)
                 self._loop.call_soon_threadsafe(self._step_ended.set)
                 _current.reset(outside)
+
+    @contextmanager
+    def traced(self, step: Step) -> Iterator[None]:
+        """Runs the block in the span of a step."""
+        lease = self._lease
+        span = lease.span.step(step.name)
+        try:
+            with span.active():
+                yield
+        except BaseException as error:
+            if not (lease.is_waiting or lease.is_cancelled or isinstance(error, RetryLater)):
+                span.fail(type(error))
+            raise
+        finally:
+            span.end()
 
     async def find(self, name: str) -> Row | None:
         """Returns the finished record of a name. Without one, a cancelled job raises Cancelled."""

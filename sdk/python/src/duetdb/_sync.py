@@ -105,7 +105,8 @@ class Job(Message):
         with self._steps.running(name, function) as step:
             if record := wait(self._steps.find(step.name)):
                 return record["result"]
-            return wait(self._steps.store(step, function()))
+            with self._steps.traced(step):
+                return wait(self._steps.store(step, function()))
 
     def wait_for(self, name: str, timeout: float | None = None) -> Any:
         """Returns the value of a signal, or raises WaitTimeout after `timeout` seconds.
@@ -286,7 +287,8 @@ class Client:
         def call(job: AsyncJob) -> None:
             job._steps.begin_handler()
             try:
-                result: object = handler(Job(job))  # type: ignore[func-returns-value]
+                with job._lease.span.active():
+                    result: object = handler(Job(job))  # type: ignore[func-returns-value]
             finally:
                 job._lease.writes.close(HANDLER_RETURNED)
             check_result(result, "use AsyncClient", has_written=not job._lease.writes.is_empty)

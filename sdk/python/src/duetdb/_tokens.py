@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Coroutine, Mapping
+from contextvars import copy_context
 from typing import Any, NamedTuple, TypeAlias
 
 from ._errors import Error, LeaseLost, Waiting, is_transient
@@ -61,6 +62,8 @@ class TokenWriter:
         self._is_in_memory = False
         self._user = target.user
         self._wake = wake
+        # Its commits belong to the trace of the stream's caller, also if the sender starts them.
+        self._context = copy_context()
         # The numbers belong to the lease, so that a second stream continues the first.
         self._numbers = numbers
         self._key = (target.table, encode(target.question)[0].strip('"'))
@@ -213,7 +216,7 @@ class TokenWriter:
                 self._task = self._outcome = None
             self._advance()
 
-        self._task = asyncio.create_task(run())
+        self._task = asyncio.create_task(run(), context=self._context.copy())
 
     def _fail(self, error: Exception | Waiting) -> None:
         self._error = error

@@ -25,6 +25,7 @@ from ._errors import (
 from ._json import loads
 from ._nodes import Interrupted, Node, Nodes, WatchedStream
 from ._pool import Pool
+from ._tracing import active_traceparent
 
 log = logging.getLogger("duetdb")
 
@@ -68,6 +69,8 @@ class Request:
     bearer: Bearer | None = None
     #: Becomes true when an attempt fails that may have taken effect.
     is_in_doubt: bool = False
+    #: The W3C header of the span that it is sent for.
+    traceparent: str | None = field(default_factory=active_traceparent)
 
 
 def backoff(failures: int) -> float:
@@ -253,6 +256,8 @@ class Transport:
             timeout = max(timeout, 30)
         if "content" in request.content:
             headers["Content-Type"] = "application/json"
+        if request.traceparent:
+            headers["traceparent"] = request.traceparent
         if request.bearer:
             headers["Authorization"] = f"Bearer {request.bearer.text}"
         silence = request.stream_silence or timeout + _GRACE_SECONDS
@@ -279,7 +284,7 @@ class Transport:
 
     async def _log_in(self, user: str, password: str) -> str:
         login = {"json": {"user": user, "password": password}}
-        request = Request("POST", "/v1/api/auth/login", login, needs_token=False)
+        request = Request("POST", "/v1/api/auth/login", login, needs_token=False, traceparent=None)
         return str((await self.json(request))["access_token"])
 
 

@@ -6,6 +6,7 @@ import logging
 import math
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import closing, suppress
+from contextvars import Context, copy_context
 from typing import Any, TypedDict, TypeVar, Unpack
 
 from ._api import Api
@@ -18,6 +19,7 @@ from ._options import check_options, or_default
 from ._polls import Polls
 from ._sender import Sender
 from ._signals import stop_at_signals
+from ._tracing import untraced
 from ._transport import backoff
 
 T = TypeVar("T")
@@ -131,8 +133,11 @@ class AsyncWorker:
         if self._error:
             raise self._error
 
-    def _start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        task = asyncio.create_task(work)
+    def _start(
+        self, work: Coroutine[Any, Any, T], context: Context | None = None
+    ) -> asyncio.Task[T]:
+        """Starts a task. Without a context it belongs to no span, as polls and extensions must."""
+        task = asyncio.create_task(work, context=untraced() if context is None else context)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
@@ -150,7 +155,12 @@ class AsyncWorker:
             while not self._stopping.is_set() and not polls.is_idle:
                 lease = await self._poll(polls)
                 while lease:
-                    following = await self._process(lease, polls, cancels, sender, out_of_time)
+                    if self._stopping.is_set():
+                        await self._release(lease, RetryLater(0))
+                        polls.replace(lease, None)
+                        break
+                    with lease.traced():
+                        following = await self._process(lease, polls, cancels, sender, out_of_time)
                     polls.replace(lease, following)
                     lease = following
         except Exception as error:
@@ -185,11 +195,8 @@ class AsyncWorker:
 
         Returns the next message if the commit has leased it.
         """
-        if self._stopping.is_set():
-            await self._release(lease, RetryLater(0))
-            return None
         overdue: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        handling = self._start(self._handle(lease, sender, overdue))
+        handling = self._start(self._handle(lease, sender, overdue), copy_context())
         keeping = self._start(lease.keep())
         ends: list[asyncio.Future[Any]] = [handling, overdue, out_of_time]
         reason = LOST
@@ -214,6 +221,8 @@ class AsyncWorker:
             elif out_of_time.done():
                 await self._release(lease, RetryLater(0))
             else:
+                if not lease.is_cancelled:
+                    lease.span.fail(LeaseLost)
                 log.warning("cancelled the handler of %s: its lease is lost", self._name(lease))
                 # The handler keeps its place until it has ended.
                 await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
@@ -257,6 +266,8 @@ class AsyncWorker:
             try:
                 return await lease.commit(not self._stopping.is_set(), polls.abandon)
             except LeaseLost:
+                if not lease.is_cancelled:
+                    lease.span.fail(LeaseLost)
                 log.warning("discarded the work on %s: its lease is lost", self._name(lease))
                 return None
             except Exception as error:
@@ -265,6 +276,8 @@ class AsyncWorker:
         return None
 
     async def _fail(self, lease: Lease, failure: BaseException) -> None:
+        if not isinstance(failure, RetryLater):
+            lease.span.fail(type(failure))
         if isinstance(failure, LeaseLost):
             log.warning("discarded the work on %s: %s", self._name(lease), describe(failure))
         elif not isinstance(failure, RetryLater):

@@ -704,6 +704,9 @@ pub const NOTIFY_READ_MAX_BYTES: usize = 16 * MIB;
 pub const NOTIFY_PASSED_MAX: usize = 200;
 /// Same as [`NOTIFY_READ_MAX_BYTES`], for these messages.
 pub const NOTIFY_PASSED_MAX_BYTES: usize = MIB;
+/// Maximum number of signals and cancels of the role user in one transaction, because each can make
+/// apply pass that many messages. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const TRANSACTION_USER_NOTIFIES_MAX: usize = 10;
 /// Time for which a lease lasts after its last message was cancelled.
 pub const CANCEL_GRACE_MS: u64 = 10_000;
 

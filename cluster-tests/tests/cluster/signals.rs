@@ -124,8 +124,12 @@ async fn a_signal_belongs_to_its_transaction_and_has_limits() {
     let ask = own.sql("INSERT INTO {ns}.asked VALUES (2, '8')");
     let both = format!("BEGIN; {ask}; {}; COMMIT", signal("8 NAME 'go'"));
     assert_eq!(alice.sql(&both).await.results()[2]["rows"], json!([["1"]]));
-    let hundred = vec![signal("8 NAME 'go'"); 99].join(";");
-    alice.ok(&format!("BEGIN; {hundred}; COMMIT")).await;
+    let many = |sql: String, count| format!("BEGIN; {}; COMMIT", vec![sql; count].join(";"));
+    let eleven = many(signal("8 NAME 'go'"), 11);
+    alice.refused(&eleven, 400, "VALUE_TOO_LARGE").await;
+    alice.ok(&many(signal("8 NAME 'go'"), 10)).await;
+    let for_alice = signal(&format!("8 NAME 'go' FOR USER {}", alice.name));
+    agent.ok(&many(for_alice, 89)).await;
     let large = format!("7 NAME 'go' VALUE '\"{}\"'", "x".repeat(64 << 10));
     for (rest, code) in [
         ("8 NAME 'go'", "VALUE_TOO_LARGE"),

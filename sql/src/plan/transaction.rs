@@ -26,7 +26,7 @@ use storage::keys::Kind;
 use storage::{Batch, KeyRange, Read, Snapshot};
 use types::command::{Command, CommandKind, DeleteRange, Expectation, ExpectationKind, Write};
 use types::ids::Version;
-use types::limits::DEFERRED_REFERENCES_MAX;
+use types::limits::{DEFERRED_REFERENCES_MAX, TRANSACTION_USER_NOTIFIES_MAX};
 use types::schema::CheckTime;
 use types::{Error, ErrorCode};
 
@@ -81,6 +81,8 @@ pub struct Transaction {
     check_times: Arc<CheckTimes>,
     /// The size of all plans, if one of them inserts into a table in memory.
     relayed_bytes: Option<usize>,
+    /// Number of the signals and cancels of the role `user`.
+    user_notifies: usize,
 }
 
 /// A point to which a [`Transaction`] can be rolled back.
@@ -92,6 +94,7 @@ pub struct Mark {
     reshaped: usize,
     check_times: Arc<CheckTimes>,
     relayed_bytes: Option<usize>,
+    user_notifies: usize,
 }
 
 impl Transaction {
@@ -113,6 +116,7 @@ impl Transaction {
             examined: 0,
             check_times: Arc::default(),
             relayed_bytes: None,
+            user_notifies: 0,
         }
     }
 
@@ -163,6 +167,7 @@ impl Transaction {
             reshaped: self.reshaped.len(),
             check_times: Arc::clone(&self.check_times),
             relayed_bytes: self.relayed_bytes,
+            user_notifies: self.user_notifies,
         }
     }
 
@@ -191,6 +196,7 @@ impl Transaction {
         self.examined = self.examined.min(mark.deferred);
         self.check_times = mark.check_times;
         self.relayed_bytes = mark.relayed_bytes;
+        self.user_notifies = mark.user_notifies;
     }
 
     /// Returns true if the transaction has to check references after this plan, which is not pushed
@@ -221,11 +227,12 @@ impl Transaction {
     ///
     /// # Errors
     /// `VALUE_TOO_LARGE` if the transaction has removed too many rows for the plan (see
-    /// [`prefix_unchanged`]), or has too many deferred references. `INVALID_SQL` if it would have
-    /// rows of a table in memory and other changes. The transaction must then be rolled back, at
-    /// least to an earlier [`Mark`].
+    /// [`prefix_unchanged`]), or has too many deferred references, signals or cancels.
+    /// `INVALID_SQL` if it would have rows of a table in memory and other changes. The transaction
+    /// must then be rolled back, at least to an earlier [`Mark`].
     pub fn push(&mut self, plan: Plan) -> Result<()> {
         let relayed_bytes = self.relayed_bytes_with(&plan)?;
+        self.count_user_notifies(&plan)?;
         if let Some(spill) = &self.spill {
             spill.check_next(&plan)?;
         }
@@ -253,6 +260,22 @@ impl Transaction {
         }
         self.commands.extend(plan.commands);
         self.relayed_bytes = relayed_bytes;
+        Ok(())
+    }
+
+    fn count_user_notifies(&mut self, plan: &Plan) -> Result<()> {
+        let notifies = plan.commands.iter().filter(|command| match &command.kind {
+            Some(CommandKind::Notify(notify)) => notify.needs_user_signals,
+            _ => false,
+        });
+        self.user_notifies += notifies.count();
+        if self.user_notifies > TRANSACTION_USER_NOTIFIES_MAX {
+            let message = format!(
+                "a transaction can have at most {TRANSACTION_USER_NOTIFIES_MAX} SIGNAL and CANCEL \
+                 statements of the role user; split it into smaller ones"
+            );
+            return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
+        }
         Ok(())
     }
 

@@ -5,8 +5,10 @@ use storage::{Direction, Durability, Engine, KeyRange, Op};
 use types::ErrorCode;
 use types::command::CommandKind;
 use types::ids::Version;
+use types::limits::TRANSACTION_USER_NOTIFIES_MAX;
 use types::value::Value;
 
+use crate::plan::Transaction;
 use crate::plan::tests::fixture::{Database, assert_error, text};
 
 /// Returns a database with a topic and keys of all kinds for each of these groups.
@@ -88,6 +90,29 @@ fn a_group_that_does_not_exist_cannot_be_dropped() {
     database
         .apply(&stale.expectations, &stale.commands)
         .expect_err("stale");
+}
+
+#[test]
+fn the_role_user_has_a_limit_on_the_signals_and_cancels_of_a_transaction() {
+    let database = with_groups(&[]);
+    let group = "CREATE CONSUMER GROUP 'g' ON e WITH (ordered_by_key = true, user_signals = true)";
+    database.ok("root", group);
+    let plan = |who: &str, sql: &str| database.plan(who, sql).unwrap();
+    let (signal, cancel) = ("SIGNAL e KEY 'k' NAME 'go'", "CANCEL e KEY 'k'");
+    let mut transaction = Transaction::new(database.storage.snapshot());
+    for _ in 1..TRANSACTION_USER_NOTIFIES_MAX {
+        transaction.push(plan("ann", signal)).unwrap();
+        transaction.push(plan("root", signal)).unwrap();
+    }
+    let mark = transaction.mark();
+    transaction.push(plan("ann", cancel)).unwrap();
+    let error = transaction.push(plan("ann", cancel)).unwrap_err();
+    assert!(
+        error.to_string().contains("10 SIGNAL and CANCEL"),
+        "{error}"
+    );
+    transaction.rollback(mark);
+    transaction.push(plan("ann", cancel)).unwrap();
 }
 
 #[test]

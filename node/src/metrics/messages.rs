@@ -8,10 +8,11 @@ use sql::Catalog;
 use sql::query::GroupRow;
 use storage::{Read, Result};
 use topics::{fetch, groups};
+use types::history::Timings;
 use types::ids::{TopicId, WallTimeUs};
 use types::limits::{METRICS_GROUPS_MAX, METRICS_SCAN_MAX, METRICS_TOPICS_MAX};
 
-use super::text::{Family, Text};
+use super::text::{Family, Text, Unit};
 
 const APPENDED: Family = Family::counter(
     "duet_topic_messages_appended_total",
@@ -50,6 +51,15 @@ const DROPPED: Family = Family::counter(
     "Messages of the partition that the group has given up without a dead-letter topic, or that \
      were removed before it had acknowledged them.",
 );
+const JOB_WAIT: Family = Family::histogram(
+    "duet_topic_group_job_wait_seconds",
+    "Time from the append of a message, or from the end of its delay, until a consumer of the \
+     group has leased it.",
+);
+const JOB_DURATION: Family = Family::histogram(
+    "duet_topic_group_job_duration_seconds",
+    "Time from the lease of a message until the end of that attempt.",
+);
 const LEASES: Family = Family::gauge(
     "duet_topic_leases",
     "Leases with at least one message, over all groups. At most 20000 leases are examined, \
@@ -71,11 +81,20 @@ struct Shown {
     kept: u64,
 }
 
+/// The times of the attempts of one group.
+struct Jobs {
+    topic_id: TopicId,
+    group: String,
+    waits: Timings,
+    durations: Timings,
+}
+
 /// The metrics of the topics and groups in a state.
 pub struct TopicsObserved {
     topics: BTreeMap<TopicId, Shown>,
     topics_left_out: usize,
     groups: Vec<GroupRow>,
+    jobs: Vec<Jobs>,
     groups_left_out: usize,
     leases: usize,
 }
@@ -118,10 +137,28 @@ pub fn observe(catalog: &Catalog, state: &dyn Read, now: WallTimeUs) -> Result<T
     Ok(TopicsObserved {
         topics,
         topics_left_out,
+        jobs: jobs(state, &groups)?,
         groups,
         groups_left_out,
         leases: groups::leases(state, METRICS_SCAN_MAX)?,
     })
+}
+
+/// Returns the times of those groups that have counted attempts. The rows of a group are adjacent.
+fn jobs(state: &dyn Read, rows: &[GroupRow]) -> Result<Vec<Jobs>> {
+    let mut jobs = Vec::new();
+    for partitions in rows.chunk_by(|a, b| a.topic_id == b.topic_id && a.group_id == b.group_id) {
+        let (topic_id, group) = (partitions[0].topic_id, &partitions[0].group_id);
+        if let Some((waits, durations)) = groups::timings(state, topic_id, group)? {
+            jobs.push(Jobs {
+                topic_id,
+                group: group.clone(),
+                waits,
+                durations,
+            });
+        }
+    }
+    Ok(jobs)
 }
 
 /// Writes the metrics about topics. `delivered` is the number of messages this process sent to
@@ -144,9 +181,25 @@ pub fn render(text: &mut Text, seen: &TopicsObserved, delivered: u64) {
     groups_of(text, &REDELIVERED, seen, |group| group.redelivered);
     groups_of(text, &DEAD_LETTERED, seen, |group| group.dead_lettered);
     groups_of(text, &DROPPED, seen, |group| group.dropped);
+    jobs_of(text, &JOB_WAIT, seen, |jobs| &jobs.waits);
+    jobs_of(text, &JOB_DURATION, seen, |jobs| &jobs.durations);
     text.one(&LEASES, seen.leases);
     text.one(&TOPICS_LEFT_OUT, seen.topics_left_out);
     text.one(&GROUPS_LEFT_OUT, seen.groups_left_out);
+}
+
+fn jobs_of(text: &mut Text, family: &Family, seen: &TopicsObserved, of: fn(&Jobs) -> &Timings) {
+    let mut samples = text.family(family);
+    for jobs in &seen.jobs {
+        let Some(topic) = seen.topics.get(&jobs.topic_id) else {
+            continue;
+        };
+        let labels = [
+            ("topic", topic.name.as_str()),
+            ("group", jobs.group.as_str()),
+        ];
+        samples.distribution(&labels, &of(jobs).distribution(), Unit::Microseconds);
+    }
 }
 
 fn groups_of<V: std::fmt::Display>(

@@ -36,6 +36,8 @@ pub type Labels<'a> = &'a [(&'a str, &'a str)];
 pub enum Unit {
     /// Nanoseconds, written as seconds.
     Nanoseconds,
+    /// Microseconds, written as seconds.
+    Microseconds,
     /// A count, written as it is.
     Count,
 }
@@ -138,6 +140,7 @@ impl Unit {
         match self {
             // Values above 2^53 ns (a hundred days) lose their last digits, which do not matter.
             Unit::Nanoseconds => (value as f64 / 1e9).to_string(),
+            Unit::Microseconds => (value as f64 / 1e6).to_string(),
             Unit::Count => value.to_string(),
         }
     }

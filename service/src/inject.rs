@@ -2,16 +2,19 @@
 //! inputs: unique ids and facts about the cluster.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use rand::RngExt;
-use sql::query::{ActivityRow, ActivityScope, ClusterRow, GroupRow, SystemFacts, TopicOffsetRow};
+use sql::query::{
+    ActivityRow, ActivityScope, ClusterRow, GroupRow, PendingScan, SystemFacts, TopicOffsetRow,
+};
 use sql::{Catalog, Entropy};
 use storage::Read;
 use topics::groups::GroupPosition;
-use types::ids::{NodeId, WallTimeUs};
+use types::ids::{NodeId, Offset, PartitionId, TopicId, WallTimeUs};
 use types::schema::Topic;
 
 use crate::dispatch::Dispatcher;
@@ -148,6 +151,17 @@ impl SystemFacts for ClusterFacts {
         };
         let of = |partition| topics::groups::position(read, topic.id, group, partition).transpose();
         (0..topic.partitions).filter_map(of).map(row).collect()
+    }
+
+    fn pending_messages<'a>(
+        &self,
+        read: &'a dyn Read,
+        place: (TopicId, &'a str, PartitionId),
+        offsets: Range<Offset>,
+        with_senders: bool,
+    ) -> storage::Result<PendingScan<'a>> {
+        let messages = topics::groups::pending(read, place, offsets, with_senders)?;
+        Ok(Box::new(messages))
     }
 
     fn started_at(&self) -> WallTimeUs {

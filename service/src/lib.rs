@@ -47,6 +47,8 @@ pub mod slots;
 pub mod sql;
 pub mod topics;
 
+#[cfg(test)]
+mod history_tests;
 // The budget is for this platform.
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]

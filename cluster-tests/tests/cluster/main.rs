@@ -26,6 +26,7 @@ mod controls;
 mod crash;
 mod cron;
 mod damaged_files;
+mod deliveries;
 mod deploy;
 mod differential;
 mod difficult_clients;

@@ -58,10 +58,11 @@ async fn check_part(name: &str) {
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
-const PAGES: [&str; 17] = [
+const PAGES: [&str; 18] = [
     "docs/agents.md",
     "docs/data-model.md",
     "docs/files.md",
+    "docs/history.md",
     "docs/permissions.md",
     "docs/policies.md",
     "docs/sql/clients.md",

@@ -5,6 +5,7 @@ pub(crate) mod rich;
 use std::sync::Arc;
 
 use storage::check::under;
+use storage::keys::history::HistoryKeys;
 use storage::keys::{Kind, catalog, topics as topic_keys};
 use storage::{Batch, KeyRange, Pair, Read, Snapshot};
 use types::command::AuditSection;
@@ -233,6 +234,7 @@ fn options_without_their_group_are_reported() {
         {
             batch.delete_range(KeyRange::prefix(prefix));
         }
+        batch.delete_range(KeyRange::prefix(HistoryKeys::new(1, "workers").prefix()));
     });
     let violation = "Queue 00000001776f726b6572730001: group \"workers\" of topic 1 has options, \
                      but no positions";

@@ -8,6 +8,7 @@ pub mod audit;
 pub mod catalog;
 pub mod cron;
 pub mod failure;
+pub mod history;
 pub mod locks;
 pub mod message_limits;
 pub mod message_tables;

@@ -295,8 +295,11 @@ impl<'a> QueryContext<'a> {
             return Err(external(ErrorCode::PermissionDenied, message));
         }
         if namespace == SYSTEM_NAMESPACE {
-            let (read, catalog) = (&source.read, source.catalog);
-            return system::table(name.table(), read, catalog, source.facts, self.session);
+            let (name, read, catalog) = (name.table(), &source.read, source.catalog);
+            return match system::table(name, read, catalog, source.facts, self.session)? {
+                None => system::queues::table(name, read, catalog, source.facts, self.session),
+                found => Ok(found),
+            };
         }
         if pg_catalog::is_schema(namespace) {
             let Some(catalog) = self.pg_catalog() else {

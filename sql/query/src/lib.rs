@@ -53,8 +53,8 @@ pub use select::streamed::{ArrowWriter, Portion, RowStream};
 pub use system::rows::access_level;
 pub use system::rows::column_default;
 pub use system::{
-    ActivityRow, ActivityScope, ClusterRow, GroupRow, SystemFacts, TopicOffsetRow, table_columns,
-    table_names,
+    ActivityRow, ActivityScope, ClusterRow, GroupRow, PendingScan, SystemFacts, TopicOffsetRow,
+    table_columns, table_names,
 };
 pub use tables::keys::key_of_result;
 pub use tables::row_filter::{Ground, PolicySet, RowFilter};

@@ -90,6 +90,7 @@ pub use queue::arrange::arrange;
 pub use queue::dead_letters::redrive;
 pub use queue::notify::{Cancelled, cancelled, notify, reached};
 pub use queue::options::options;
+pub use queue::pending::pending;
 pub use queue::repair::unrepaired;
 pub use queue::tend::{tend, untended};
 pub use release::release;

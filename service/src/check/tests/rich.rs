@@ -62,8 +62,10 @@ const ROWS: &str = "
 
 pub struct Database {
     engine: MemoryEngine,
-    planner: Planner,
-    index: LogIndex,
+    pub planner: Planner,
+    pub index: LogIndex,
+    /// The time that has passed for apply since the first entry.
+    pub elapsed_ms: u32,
 }
 
 /// Returns the same state each time.
@@ -73,11 +75,7 @@ pub fn rich_state() -> Arc<dyn Snapshot> {
 
 /// Returns a database with [`rich_state`].
 pub fn rich_database() -> Database {
-    let mut database = Database {
-        engine: MemoryEngine::new(),
-        planner: Planner::new(PLANNER.engine().with_empty_caches(), crate::check::inject()),
-        index: 0,
-    };
+    let mut database = Database::empty();
     database.run(DEFINITIONS);
     let follow = upkeep::follow(&*database.engine.snapshot(), 1, NOW);
     database.apply(follow.unwrap().unwrap());
@@ -105,6 +103,19 @@ pub fn rich_database() -> Database {
 }
 
 impl Database {
+    pub fn empty() -> Database {
+        Database {
+            engine: MemoryEngine::new(),
+            planner: Planner::new(PLANNER.engine().with_empty_caches(), crate::check::inject()),
+            index: 0,
+            elapsed_ms: 0,
+        }
+    }
+
+    pub fn now(&self) -> WallTimeUs {
+        NOW + i64::from(self.elapsed_ms) * 1_000
+    }
+
     pub fn state(&self) -> Arc<dyn Snapshot> {
         self.engine.snapshot()
     }
@@ -271,8 +282,8 @@ impl Database {
         self.index += 1;
         let entry = Entry {
             apply_version: APPLY_VERSION,
-            lease_time: self.index,
-            wall_time: NOW,
+            lease_time: self.index + u64::from(self.elapsed_ms),
+            wall_time: self.now(),
             envelopes: vec![envelope],
         };
         let mut batch = Batch::new(self.engine.snapshot());

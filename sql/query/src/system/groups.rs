@@ -193,9 +193,15 @@ fn shown(read: &dyn Read, catalog: &Catalog, options: &GroupOptions) -> storage:
         "max_in_flight": options.max_in_flight,
         "max_per_second": options.max_per_second,
     });
-    // A group without this option keeps the text that earlier releases show for it.
+    // A group without these options keeps the text that earlier releases show for it.
     if options.user_signals {
         shown["user_signals"] = true.into();
+    }
+    if let Some(seconds) = options.history_seconds {
+        shown["history_seconds"] = seconds.into();
+    }
+    if let Some(bytes) = options.history_max_bytes {
+        shown["history_max_bytes"] = bytes.into();
     }
     Ok(shown.to_string())
 }

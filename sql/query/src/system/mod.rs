@@ -1,8 +1,8 @@
 //! The tables of the `system` namespace. A query that names one builds it from the snapshot's
 //! catalog and the state of the node.
 //!
-//! [`schemas`], [`constraints`] and [`grants`] contain some of the tables, [`audit`] contains the
-//! largest of them, and [`rows`] converts their rows to Arrow.
+//! [`schemas`], [`constraints`] and [`grants`] contain some of the tables, [`audit`] and
+//! [`queues`] contain the largest of them, and [`rows`] converts their rows to Arrow.
 
 mod activity;
 mod audit;
@@ -10,6 +10,7 @@ pub mod cancel;
 mod constraints;
 mod grants;
 mod groups;
+pub mod queues;
 mod row_owners;
 pub mod rows;
 mod schedules;
@@ -18,6 +19,7 @@ pub mod sequence_row;
 mod topic_limits;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::common::{DataFusionError, Result};
@@ -27,8 +29,9 @@ use sql_catalog::permissions::Permissions;
 use sql_catalog::session::Session;
 use sql_functions::values::cast;
 use storage::{Read, Snapshot};
-use types::ids::{LogIndex, NodeId, Offset, PartitionId, Term, WallTimeUs};
+use types::ids::{LogIndex, NodeId, Offset, PartitionId, Term, TopicId, WallTimeUs};
 use types::job::JobState;
+use types::pending::PendingMessage;
 use types::schema::{Role, TableKind, Topic};
 use types::temporary::is_temporary;
 use types::value::{DataType, Value};
@@ -40,11 +43,15 @@ use constraints::{CONSTRAINTS, constraints};
 use grants::{GRANTS, grants};
 pub use groups::GroupRow;
 use groups::{CONSUMER_GROUPS, ConsumerGroups};
+use queues::columns::{DELIVERIES, PENDING_MESSAGES};
 use row_owners::{ROW_OWNERS, SETTINGS, row_owners, settings};
 use rows::{Builder, Columns, access_level, column_default, optional_number, optional_text};
 use schedules::{SCHEDULES, Schedules};
 use schemas::{SCHEMAS, SEQUENCES, schemas, sequences};
 use topic_limits::{TOPIC_LIMITS, topic_limits};
+
+/// The result of [`SystemFacts::pending_messages`].
+pub type PendingScan<'a> = Box<dyn Iterator<Item = storage::Result<PendingMessage>> + 'a>;
 
 /// State of the node that the system tables show and the snapshot does not contain.
 pub trait SystemFacts: Send + Sync {
@@ -62,6 +69,18 @@ pub trait SystemFacts: Send + Sync {
         group: Option<&str>,
         now: WallTimeUs,
     ) -> storage::Result<Vec<GroupRow>>;
+
+    /// Returns the messages with these offsets that a group with options is not done with in a
+    /// partition, in offset order. They have users and keys only if `with_senders` is set.
+    fn pending_messages<'a>(
+        &self,
+        _read: &'a dyn Read,
+        _place: (TopicId, &'a str, PartitionId),
+        _offsets: Range<Offset>,
+        _with_senders: bool,
+    ) -> storage::Result<PendingScan<'a>> {
+        Ok(Box::new(std::iter::empty()))
+    }
 
     /// Returns the time at which the server was started.
     fn started_at(&self) -> WallTimeUs;
@@ -214,16 +233,18 @@ const JOBS: Columns = &[
 ];
 
 /// All system tables, sorted by name.
-const SYSTEM_TABLES: [(&str, Columns); 21] = [
+const SYSTEM_TABLES: [(&str, Columns); 23] = [
     ("activity", ACTIVITY),
     ("audit_log", AUDIT_LOG),
     ("cluster", CLUSTER),
     ("columns", COLUMNS),
     ("constraints", CONSTRAINTS),
     ("consumer_groups", CONSUMER_GROUPS),
+    ("deliveries", DELIVERIES),
     ("grants", GRANTS),
     ("jobs", JOBS),
     ("namespaces", NAMESPACES),
+    ("pending_messages", PENDING_MESSAGES),
     ("row_owners", ROW_OWNERS),
     ("schedules", SCHEDULES),
     ("schemas", SCHEMAS),
@@ -240,11 +261,15 @@ const SYSTEM_TABLES: [(&str, Columns); 21] = [
 
 /// Returns true if users with this role may read a table of `system`.
 pub fn may_read(name: &str, role: Role) -> bool {
-    role >= Role::Dba
-        || !matches!(
-            name,
-            "audit_log" | "jobs" | "row_owners" | "topic_limits" | "user_settings"
-        )
+    role >= least_role(name)
+}
+
+fn least_role(name: &str) -> Role {
+    match name {
+        "audit_log" | "jobs" | "row_owners" | "topic_limits" | "user_settings" => Role::Dba,
+        "deliveries" | "pending_messages" => Role::Service,
+        _ => Role::User,
+    }
 }
 
 /// Returns the names of the system tables.
@@ -257,8 +282,14 @@ pub fn table_names() -> impl Iterator<Item = &'static str> {
 /// # Errors
 /// `PERMISSION_DENIED` if the session's role may not read the table.
 pub fn table_columns(name: &str, session: &Session<'_>) -> types::Result<Option<Columns>> {
-    if !may_read(name, session.role) {
-        let message = format!("permission denied for table {name}: reading requires role dba");
+    // The result of EXECUTE AS USER is meant for its target, but the caller keeps their own role.
+    let role = match session.is_acting {
+        true => Role::User,
+        false => session.role,
+    };
+    if !may_read(name, role) {
+        let least = least_role(name).as_str();
+        let message = format!("permission denied for table {name}: reading requires role {least}");
         return Err(types::Error::new(
             types::ErrorCode::PermissionDenied,
             message,
@@ -268,7 +299,7 @@ pub fn table_columns(name: &str, session: &Session<'_>) -> types::Result<Option<
     Ok(found.map(|(_, columns)| *columns))
 }
 
-/// Returns a system table, or None if there is no table of this name.
+/// Returns a system table, or None if there is no table of this name or [`queues::table`] has it.
 ///
 /// # Errors
 /// `PERMISSION_DENIED` if the session's role may not read the table.

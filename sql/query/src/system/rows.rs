@@ -73,6 +73,19 @@ pub fn optional_text(text: Option<&str>) -> Value {
     text.map_or(Value::Null, |text| Value::Text(text.to_owned()))
 }
 
+/// Returns a text, or NULL if it is empty.
+pub fn text_or_null(text: String) -> Value {
+    match text.is_empty() {
+        true => Value::Null,
+        false => Value::Text(text),
+    }
+}
+
+/// Returns an INT, which is the largest one if the number does not fit.
+pub fn int(number: u32) -> Value {
+    Value::Int(i32::try_from(number).unwrap_or(i32::MAX))
+}
+
 /// Returns the SQL keyword of an access level.
 pub fn access_level(access: AccessLevel) -> &'static str {
     match access {

@@ -15,7 +15,8 @@ use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{DefineGroup, GroupChanges, Pause};
 use storage::keys::{queues as keys, topics as topic_keys};
 use types::SqlState;
-use types::command::{ArrangeGroup, CommandKind};
+use types::command::{ArrangeGroup, CommandKind, TendGroup};
+use types::history::HISTORY_VERSION;
 use types::ids::WallTimeUs;
 use types::limits::QUEUES_MAX;
 use types::queue::{DeadLetterTopic, GroupOptions, QUEUES_VERSION};
@@ -82,6 +83,18 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
     if options.user_signals {
         draft.require_version(STEPS_VERSION);
     }
+    let history = |options: &GroupOptions| (options.history_seconds, options.history_max_bytes);
+    if history(&options) != (None, None) {
+        draft.require_version(HISTORY_VERSION);
+    }
+    if before.is_some_and(|before| history(&before) != history(&options)) {
+        // This trims the history now. An idle group may have no other command for a long time.
+        draft.command(CommandKind::TendGroup(TendGroup {
+            topic_id: id,
+            group: group.clone(),
+            partition: 0,
+        }));
+    }
     draft.audit_object(&context.session, action, &target, &group);
     Ok(draft.into_plan(Answer::done(format!("Group {group} of {target} {done}")))?)
 }
@@ -94,6 +107,8 @@ fn change(context: &Context<'_>, options: &mut GroupOptions, changes: &GroupChan
         (&mut options.lease_seconds, changes.lease_seconds),
         (&mut options.max_in_flight, changes.max_in_flight),
         (&mut options.max_per_second, changes.max_per_second),
+        (&mut options.history_seconds, changes.history_seconds),
+        (&mut options.history_max_bytes, changes.history_max_bytes),
     ];
     for (option, setting) in numbers {
         *option = setting.unwrap_or(*option);

@@ -289,6 +289,8 @@ struct Sources {
     has_system: bool,
     /// True if the query reads a system table that only the role `dba` can read.
     has_secret: bool,
+    /// True if the query reads a system table that the role `user` cannot read.
+    has_private: bool,
     /// The tables from later namespaces of the search path whose names in the query have no
     /// namespace, by the names that they would have in the first one.
     later: BTreeMap<FullName, Relation>,
@@ -338,12 +340,13 @@ impl Sources {
         names: &Names,
     ) -> Result<bool> {
         if namespace == SYSTEM_NAMESPACE {
-            let as_service = Session {
-                role: Role::Service,
+            let with_role = |role: Role| Session {
+                role,
                 ..context.session
             };
-            let columns = table_columns(&name.name, &as_service);
+            let columns = table_columns(&name.name, &with_role(Role::Service));
             self.has_secret |= columns.is_err();
+            self.has_private |= table_columns(&name.name, &with_role(Role::User)).is_err();
             let exists = !matches!(columns, Ok(None));
             self.has_system |= exists;
             return Ok(exists);
@@ -418,7 +421,7 @@ impl Sources {
         let has = |level| tables.clone().any(|table| table.access == level);
         let access = if self.has_secret || has(AccessLevel::Dba) {
             AccessLevel::Dba
-        } else if has(AccessLevel::Private) || has(AccessLevel::Restricted) {
+        } else if self.has_private || has(AccessLevel::Private) || has(AccessLevel::Restricted) {
             AccessLevel::Private
         } else {
             AccessLevel::Public

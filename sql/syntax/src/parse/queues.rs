@@ -3,7 +3,9 @@
 use std::ops::RangeInclusive;
 
 use types::Result;
-use types::limits::{GROUP_OPTION_MAX, LEASE_MAX_MS, NACK_DELAY_MAX_MS};
+use types::limits::{
+    GROUP_OPTION_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_SECONDS, LEASE_MAX_MS, NACK_DELAY_MAX_MS,
+};
 use types::queue::FairBy;
 
 use super::clauses::if_not_exists;
@@ -18,7 +20,8 @@ use crate::statement::{
 };
 
 const GROUP_OPTIONS: &str = "max_deliveries, dead_letter, backoff_ms, backoff_max_ms, \
-    lease_seconds, ordered_by_key, user_signals, fair_by, max_in_flight and max_per_second";
+    lease_seconds, ordered_by_key, user_signals, fair_by, max_in_flight, max_per_second, \
+    history_seconds and history_max_bytes";
 
 pub(super) fn create_group(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let if_not_exists = if_not_exists(tokens)?;
@@ -92,6 +95,8 @@ fn group_changes(mut options: Options) -> Result<GroupChanges> {
         lease_seconds: number("lease_seconds", 1..=LEASE_MAX_MS / 1_000)?,
         max_in_flight: number("max_in_flight", 1..=GROUP_OPTION_MAX)?,
         max_per_second: number("max_per_second", 1..=GROUP_OPTION_MAX)?,
+        history_seconds: number("history_seconds", 0..=HISTORY_MAX_SECONDS)?,
+        history_max_bytes: number("history_max_bytes", 1..=HISTORY_MAX_BYTES)?,
         dead_letter: options
             .take("dead_letter")
             .as_ref()

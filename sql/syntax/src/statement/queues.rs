@@ -128,6 +128,10 @@ pub struct GroupChanges {
     pub max_in_flight: Setting<u64>,
     /// `max_per_second`.
     pub max_per_second: Setting<u64>,
+    /// `history_seconds`.
+    pub history_seconds: Setting<u64>,
+    /// `history_max_bytes`.
+    pub history_max_bytes: Setting<u64>,
     /// PAUSE or RESUME.
     pub pause: Option<Pause>,
 }

@@ -13,7 +13,7 @@ use crate::groups::queue::records::{History, Status};
 use crate::groups::record::{self, Group};
 
 /// A key is one of the three of a delivery, which all exist.
-pub(crate) fn delivery(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
+pub(crate) fn delivery(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let mut fields = Fields::of(key);
     let (topic, group) = (fields.u32()?, fields.name()?);
     let (of, number) = (HistoryKeys::new(topic, &group), number(key).unwrap_or(0));
@@ -21,7 +21,7 @@ pub(crate) fn delivery(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
     let delivery = delivery.ok_or_else(|| violation(format!("delivery {number} has no record")))?;
     let [own, entries @ ..] = of.all(number, &delivery);
     if key != own {
-        let is_entry = entries.iter().any(|entry| entry == key);
+        let is_entry = stored.is_empty() && entries.iter().any(|entry| entry == key);
         ensure!(is_entry, "the entry does not fit delivery {number}");
         return Ok(());
     }

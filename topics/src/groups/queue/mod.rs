@@ -37,6 +37,7 @@ pub mod index;
 mod lists;
 pub mod notify;
 pub mod options;
+pub mod pending;
 pub mod records;
 pub mod removal;
 pub mod repair;

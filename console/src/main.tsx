@@ -8,12 +8,16 @@ import { ClusterPage } from "./cluster";
 import { Login } from "./login";
 import { logOut, resume, type Session } from "./session";
 import { SqlPage } from "./sql/page";
+import { TablesPage } from "./tables/page";
 import { TopicsPage } from "./topics/page";
 import { Reporter, type Report } from "./ui/action";
 import { Failure } from "./ui/states";
+import { UsersPage } from "./users/page";
 
 const PAGES = [
   { path: "topics", title: "Topics", Page: TopicsPage },
+  { path: "tables", title: "Tables", Page: TablesPage },
+  { path: "users", title: "Users", Page: UsersPage },
   { path: "cluster", title: "Cluster", Page: ClusterPage },
   { path: "sql", title: "SQL" },
   { path: "activity", title: "Activity", Page: ActivityPage },
@@ -40,7 +44,7 @@ function Guard({ children }: { children: VNode }): VNode {
 }
 
 function Frame({ session, onLogOut }: { session: Session; onLogOut: () => void }): VNode {
-  const [[path, id], setRoute] = useState(route);
+  const [[path, id, ...rest], setRoute] = useState(route);
   const [report, setReport] = useState<Report>();
   const main = useRef<HTMLElement>(null);
   const page = PAGES.find((each) => each.path === path) ?? PAGES[0];
@@ -85,7 +89,7 @@ function Frame({ session, onLogOut }: { session: Session; onLogOut: () => void }
       <main ref={main} tabIndex={-1}>
         {page.path !== "sql" && (
           <Guard key={page.path}>
-            <page.Page session={session} id={id} />
+            <page.Page session={session} id={id} rest={rest} />
           </Guard>
         )}
         {/* This page stays, so that a statement and its outcome outlast a visit to another. */}

@@ -1,6 +1,6 @@
 // Logs in, and keeps the tokens for as long as the tab is open.
 
-import { AuthenticationError, Client, type RequestOptions } from "duetdb";
+import { AuthenticationError, Client, DuetError, type RequestOptions } from "duetdb";
 
 export interface Session {
   db: Client;
@@ -8,6 +8,15 @@ export interface Session {
   role: string;
   /** True if the page can call all members, and not only the node that it came from. */
   reachesMembers: boolean;
+  /** Sends a DELETE, which the client cannot. */
+  remove: (path: string) => Promise<void>;
+}
+
+/** The address of a page is `#/PAGE/id/rest…`. */
+export interface PageProps {
+  session: Session;
+  id?: string;
+  rest: string[];
 }
 
 interface Stored {
@@ -31,6 +40,18 @@ export const PATIENT = { timeoutSeconds: 30, retrySeconds: 30 } satisfies Reques
 
 export function isAdmin({ role }: Session): boolean {
   return role === "dba" || role === "system";
+}
+
+/** Returns true for the role `service` and higher ones. */
+export function isService({ role }: Session): boolean {
+  return role !== "user";
+}
+
+/** Runs a statement that changes something, and returns the server's message. */
+export async function change({ db }: Session, sql: string): Promise<string> {
+  type Response = { results: { message?: string }[] };
+  const { results } = await db.request<Response>("/v1/api/sql", { body: { sql }, ...PATIENT });
+  return results[0]?.message ?? "Done.";
 }
 
 /**
@@ -94,9 +115,26 @@ export function resume(onEnd: () => void): Session | undefined {
     return stored.access_token;
   }
 
+  async function remove(path: string): Promise<void> {
+    // This call renews a token that has expired.
+    await db.request("/v1/api/auth/me");
+    const headers = { Authorization: `Bearer ${await token()}` };
+    for (const node of stored.nodes) {
+      const signal = AbortSignal.timeout(PATIENT.timeoutSeconds * 1000);
+      const response = await fetch(node + path, { method: "DELETE", headers, signal }).catch(
+        () => {},
+      );
+      if (!response) continue;
+      if (response.ok) return;
+      const body = (await response.json().catch(() => ({}))) as { message?: string };
+      throw new Error(body.message ?? `the node has responded with status ${response.status}`);
+    }
+    throw new DuetError("no node has responded", "NO_RESPONSE", { maybeApplied: true });
+  }
+
   const onTokenRefused = (): void => void (isRefused = true);
   const times = { timeoutSeconds: 5, retrySeconds: 4 };
   const db = new Client(stored.nodes, { token, onTokenRefused, ...times });
   const { id: user, role } = stored.user;
-  return { db, user, role, reachesMembers: stored.nodes.length > 1 };
+  return { db, user, role, reachesMembers: stored.nodes.length > 1, remove };
 }

@@ -1,4 +1,4 @@
-// Formats values for people, and names for SQL.
+// Formats values for people, and names for SQL and addresses.
 
 export function count(value: number | bigint): string {
   return value.toLocaleString("en-US", { maximumFractionDigits: 1 });
@@ -24,6 +24,11 @@ export function duration(ms: number): string {
 /** Returns a time in the browser's zone, as in `2026-01-31 12:00:00`. */
 export function time(value: number | Date): string {
   return new Date(value).toLocaleString("sv-SE");
+}
+
+/** Returns the address of a page. Each part can be any text. */
+export function address(...parts: (string | number)[]): string {
+  return `#/${parts.map(encodeURIComponent).join("/")}`;
 }
 
 export function literal(text: string): string {

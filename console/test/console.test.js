@@ -1,4 +1,4 @@
-// Uses the console in Chromium, on three nodes. SCREENSHOTS names a directory for pictures.
+// Uses the console in Chromium, on three nodes.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -12,26 +12,24 @@ import { Client, Reject } from "duetdb";
 
 import { launchBrowser } from "../../sdk/typescript/test/chromium.js";
 import { fault, PASSWORD, setUp, until, URLS, work } from "../../sdk/typescript/test/harness.js";
-import { go, logIn, open, press, rows, runSql } from "./browser.js";
+import {
+  confirm,
+  go,
+  logIn,
+  MARKUP,
+  open,
+  picture,
+  press,
+  rows,
+  runSql,
+  shows,
+} from "./browser.js";
 
 const ASK = "INSERT INTO messages (chat_id, author, body) VALUES ($1, 'user', $1)";
-const MARKUP = `<img src=x onerror=alert(1)><b>bold</b>`;
 let browser;
 
 before(async () => (browser = await launchBrowser()));
 after(() => browser.close());
-
-async function picture(page, name) {
-  const { SCREENSHOTS } = process.env;
-  if (SCREENSHOTS) await page.screenshot({ path: join(SCREENSHOTS, `${name}.png`) });
-}
-
-const shows = (page, text) => page.getByText(text).filter({ visible: true }).first().waitFor();
-
-async function confirm(page, within, label) {
-  await press(within, label);
-  await press(page.getByRole("dialog"), label);
-}
 
 test("a login that fails or ends says so, and a user gets only their own rights", async (t) => {
   const { ns, root } = await setUp();
@@ -212,6 +210,7 @@ test("the editor completes names, marks errors, pages results and runs as a user
   await page.getByLabel("As user").fill("");
   await press(page, "Run");
   await shows(page, "No rows");
+  await shows(page, "has read only those of root");
   await runSql(page, "SELECT pg_sleep(60)");
   await go(page, "Activity");
   await rows(page, "Running statements", "pg_sleep(60)").waitFor();

@@ -66,6 +66,12 @@ async fn in_a_browser() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
+async fn messages_tables_and_users_in_a_browser() {
+    run_with(Cluster::start(3).await, node("console/test/pages")).await;
+}
+
+#[tokio::test]
 #[ignore = "needs Chromium, and writes a million messages"]
 async fn a_topic_of_a_million_messages_opens_like_a_small_one() {
     run_with(Cluster::start(3).await, node("console/test/large")).await;

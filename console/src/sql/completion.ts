@@ -6,12 +6,14 @@ import { PostgreSQL, schemaCompletionSource } from "@codemirror/lang-sql";
 import { quoted } from "../text";
 import type { Names, TableInfo } from "./names";
 
-const KEYWORDS =
-  `ACK ADD ALTER AND AS ASC BEGIN BETWEEN BY CASE COLUMN COMMIT CONFLICT CONSUME CONSUMER
-  CREATE DEFAULT DELETE DESC DESCRIBE DISTINCT DROP EARLIEST ELSE END EXISTS EXPLAIN FROM GRANT GROUP
-  HAVING IN INDEX INSERT INTO IS JOIN KEY LATEST LEFT LIKE LIMIT NAMESPACE NOT NULL OFFSET ON OR ORDER
-  PAUSE PRIMARY PUBLISH REDRIVE RESET RESUME RETURNING REVOKE ROLLBACK SELECT SET SHOW SOURCE TABLE THEN
-  TOPIC UNION UPDATE USER VALUES VIEW WHEN WHERE WITH`.split(/\s+/);
+const KEYWORDS = `ACK ADD ALTER AND AS ASC BEGIN BETWEEN BY CANCEL CANCELLED CASE COLUMN COMMIT
+  CONFLICT CONSUME CONSUMER CREATE CRON DEFAULT DELETE DESC DESCRIBE DISTINCT DROP
+  EARLIEST ELSE END EXECUTE EXISTS EXPLAIN EXTEND FOR FROM GRANT GROUP HAVING IN
+  INDEX INSERT INTO IS JOIN KEY LATEST LEASE LEFT LIKE LIMIT NACK NAME NAMESPACE NOT
+  NULL OFFSET OFFSETS ON OR ORDER PARTITION PAUSE PAYLOAD PRIMARY PUBLISH REDRIVE
+  RESET RESULT RESUME RETURNING REVOKE ROLLBACK SCHEDULE SELECT SET SHOW SIGNAL
+  SOURCE STEP STEPS TABLE THEN TIME TOPIC UNION UPDATE USER VALUE VALUES VIEW WAIT
+  WHEN WHERE WITH ZONE`.split(/\s+/);
 
 const columnsOf = (table: TableInfo): string[] => table.columns.map((column) => column.column_name);
 
@@ -23,7 +25,7 @@ function unqualified(tables: TableInfo[]): CompletionSource {
     const words = new Set(context.state.doc.toString().toLowerCase().match(/\w+/g));
     const named = tables.filter((table) => words.has(table.name.toLowerCase()));
     const columns = [...new Set(named.flatMap(columnsOf))].map((label) => {
-      const apply = /^[a-z_][a-z\d_]*$/.test(label) ? label : quoted(label);
+      const apply = /^(?!offset$)[a-z_][a-z\d_]*$/.test(label) ? label : quoted(label);
       return { label, apply, boost: 1 };
     });
     return { from: word.from, options: [...columns, ...KEYWORDS.map((label) => ({ label }))] };

@@ -13,7 +13,8 @@ function unknownName({ sqlstate, table, column, message }: DuetError): string | 
   return sqlstate === "42883" ? /^function (?:\w+\.)?(\w+)\(/.exec(message)?.[1] : undefined;
 }
 
-function firstUse(name: string, text: string, statement: number): number | undefined {
+/** Returns the position of a name in a statement of the text, which is counted from 0. */
+export function firstUse(name: string, text: string, statement: number): number | undefined {
   const statements = PostgreSQL.language.parser.parse(text).topNode.getChildren("Statement");
   let found: number | undefined;
   statements[statement]?.cursor().iterate(({ from, to, name: kind }) => {

@@ -4,13 +4,14 @@ import { DuetError } from "duetdb";
 import type { VNode } from "preact";
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 
-import { isAdmin, type Session } from "../session";
+import { isAdmin, isService, type Session } from "../session";
 import { duration } from "../text";
 import { usePoll } from "../ui/poll";
 import { Empty, Failure, Progress } from "../ui/states";
 import { completion } from "./completion";
 import { Editor } from "./editor";
 import { locate } from "./errors";
+import { OwnerHint } from "./hint";
 import { loadNames } from "./names";
 import { Rows } from "./results";
 import { run, type Outcome, type Run } from "./statement";
@@ -129,14 +130,27 @@ export function SqlPage({ session, isShown }: { session: Session; isShown: boole
             <Failure error={state.error}>{remains(state.error, state.request)}</Failure>
           )}
           {state.is === "done" &&
-            state.outcome.results.map((result) => (
-              <Rows
-                result={result}
-                offset={state.request.offset}
-                first={state.first}
-                hasMore={state.outcome.hasMore}
-                onFetch={(offset, first) => void start({ ...state.request, offset }, first)}
-              />
+            state.outcome.results.map((result, at) => (
+              <>
+                <Rows
+                  result={result}
+                  offset={state.request.offset}
+                  first={state.first}
+                  hasMore={state.outcome.hasMore}
+                  onFetch={(offset, first) => void start({ ...state.request, offset }, first)}
+                />
+                {result.schema &&
+                  !result.rows?.length &&
+                  !state.request.asUser &&
+                  isService(session) && (
+                    <OwnerHint
+                      text={state.request.text}
+                      statement={at}
+                      owned={names.data?.owned ?? []}
+                      user={session.user}
+                    />
+                  )}
+              </>
             ))}
         </div>
         <aside aria-label="Tables">

@@ -7,7 +7,7 @@ import { count } from "../text";
 import { Long, Table, type Column } from "../ui/table";
 import { FETCHED_ROWS, type Result } from "./statement";
 
-const PAGE_ROWS = 50;
+export const PAGE_ROWS = 50;
 const NUMBERS = /^"(SmallInt|Int|BigInt|Float|Double|Numeric)"|^\{"Decimal"/;
 
 interface Props {
@@ -30,16 +30,20 @@ function Cell({ value, type }: { value: unknown; type: unknown }): VNode {
   return <Long text={typeof value === "string" ? value : JSON.stringify(value)} />;
 }
 
+export function columnsOf(schema: NonNullable<Result["schema"]>): Column<unknown[]>[] {
+  return schema.map(({ name, data_type }, at): Column<unknown[]> => {
+    const kind = NUMBERS.test(JSON.stringify(data_type)) ? "number" : undefined;
+    return { title: name, kind, cell: (row) => <Cell value={row[at]} type={data_type} /> };
+  });
+}
+
 export function Rows({ result, offset, hasMore, onFetch, ...props }: Props): VNode {
   const [first, setFirst] = useState(props.first);
   const { schema, rows = [], message, row_count } = result;
   if (!schema) return <p class="notice good text">{message ?? `${count(row_count)} rows`}</p>;
   const end = offset + rows.length;
   const shown = rows.slice(first - offset, first - offset + PAGE_ROWS);
-  const columns = schema.map(({ name, data_type }, at): Column<unknown[]> => {
-    const kind = NUMBERS.test(JSON.stringify(data_type)) ? "number" : undefined;
-    return { title: name, kind, cell: (row) => <Cell value={row[at]} type={data_type} /> };
-  });
+  const columns = columnsOf(schema);
 
   function go(row: number): void {
     if (row >= offset && row < end) setFirst(row);

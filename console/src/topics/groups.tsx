@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 
-import { PATIENT, type Session } from "../session";
+import { change, type Session } from "../session";
 import { count, duration, literal } from "../text";
 import { Action } from "../ui/action";
 import { Empty } from "../ui/states";
@@ -12,15 +12,9 @@ import { link, type Group, type Topic } from "./load";
 
 export interface TopicProps {
   session: Session;
+  topics: Topic[];
   topic: Topic;
   onChange: () => void;
-}
-
-/** Runs a statement that changes something, and returns the server's message. */
-export async function change({ db }: Session, sql: string): Promise<string> {
-  type Response = { results: { message?: string }[] };
-  const { results } = await db.request<Response>("/v1/api/sql", { body: { sql }, ...PATIENT });
-  return results[0]?.message ?? "Done.";
 }
 
 export function DeadLetters(props: Pick<Group, "deadLettered" | "dropped" | "deadTopic">): VNode {

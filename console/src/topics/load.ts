@@ -2,7 +2,7 @@
 
 import type { Client } from "duetdb";
 
-import { quoted } from "../text";
+import { address, quoted } from "../text";
 
 export interface Source {
   table_id: string;
@@ -24,6 +24,16 @@ export interface Group {
   dropped: number;
   isPaused: boolean;
   deadTopic?: string;
+  hasOptions: boolean;
+  /** True with `ordered_by_key`. */
+  isOrdered: boolean;
+}
+
+/** The place of a message. */
+export interface Place {
+  topic_id: string;
+  partition_id: number;
+  offset: number;
 }
 
 /** The messages of a partition are those from `earliest` to before `next`. */
@@ -69,10 +79,7 @@ type GroupRow = Record<Counter, bigint> & {
   options: string | null;
 };
 
-interface Partition {
-  topic_id: string;
-  partition_id: number;
-}
+type Partition = Omit<Place, "offset">;
 
 const HISTORY_SECONDS = 600;
 const PARTITIONS_PER_REQUEST = 1_000;
@@ -104,7 +111,8 @@ export async function ranges(
 
 function group([name, rows = []]: [string, GroupRow[] | undefined]): Group {
   const all = (counter: Counter): number[] => rows.map((row) => Number(row[counter]));
-  const options = JSON.parse(rows[0]?.options ?? "{}") as { dead_letter?: string | null };
+  type Options = { dead_letter?: string | null; ordered_by_key?: boolean };
+  const options = JSON.parse(rows[0]?.options ?? "{}") as Options;
   return {
     name,
     lag: sum(all("lag")),
@@ -115,6 +123,8 @@ function group([name, rows = []]: [string, GroupRow[] | undefined]): Group {
     dropped: sum(all("dropped")),
     isPaused: rows.some((row) => row.paused),
     deadTopic: options.dead_letter ?? undefined,
+    hasOptions: Boolean(rows[0]?.options),
+    isOrdered: options.ordered_by_key ?? false,
   };
 }
 
@@ -159,7 +169,17 @@ export async function loadTopics(db: Client, signal: AbortSignal): Promise<Topic
 }
 
 export function link(topic: string): string {
-  return `#/topics/${encodeURIComponent(topic)}`;
+  return address("topics", topic);
+}
+
+export function messageLink({ topic_id, partition_id, offset }: Place): string {
+  return address("topics", topic_id, partition_id, offset);
+}
+
+/** Returns the groups with options that get a message. */
+export function queuesOf(topics: Topic[], { topic_id }: Place): Group[] {
+  const groups = topics.find((topic) => topic.id === topic_id)?.groups ?? [];
+  return groups.filter((group) => group.hasOptions);
 }
 
 /** Returns the number of messages that retention has not removed. */

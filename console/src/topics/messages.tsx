@@ -1,109 +1,44 @@
-// The messages of a topic. Dead letters can be returned to their group.
+// The messages of a topic, page by page or by a search.
 
 import type { VNode } from "preact";
 import { useCallback, useEffect, useMemo, useState } from "preact/hooks";
 
-import { count, time } from "../text";
+import { change, isService } from "../session";
+import { count } from "../text";
 import { Action } from "../ui/action";
+import { fields } from "../ui/form";
 import { usePoll } from "../ui/poll";
 import { Empty, Progress } from "../ui/states";
-import { Long, Table, type Column } from "../ui/table";
-import { change, type TopicProps } from "./groups";
-import { link, size } from "./load";
-import { decoded, indented, PAGE_MESSAGES, Reader, type Message } from "./read";
-
-function Payload({ payload }: { payload: string }): VNode {
-  const whole = useMemo(() => indented(decoded(payload)), [payload]);
-  const line = useMemo(() => whole.replace(/\n */g, " "), [whole]);
-  return (
-    <code>
-      <Long text={line} whole={whole} />
-    </code>
-  );
-}
-
-function Origin({ dead_letter: letter }: Message): VNode | null {
-  if (!letter) return null;
-  return (
-    <>
-      <div class="bad">
-        <Long text={letter.error ?? "The worker gave no reason."} />
-      </div>
-      <div class="quiet">
-        {letter.group_id} on <a href={link(letter.topic_id)}>{letter.topic_id}</a>, attempt{" "}
-        {letter.deliveries}
-      </div>
-    </>
-  );
-}
-
-/** The letters that were redriven from this tab. The server does not list the others. */
-const redriven = new Set<string>();
-
-function Redrive({
-  session,
-  topic,
-  onChange,
-  message,
-}: TopicProps & { message: Message }): VNode | null {
-  const { partition_id, offset, timestamp_ms } = message;
-  const sql = `REDRIVE ${topic.sqlName} PARTITION ${partition_id} OFFSETS (${offset})`;
-  // A topic that is created again begins with the same offsets.
-  const key = `${sql} ${timestamp_ms}`;
-  if (redriven.has(key)) return <span class="badge good">redriven</span>;
-  if (session.role === "user") return null;
-  async function run(): Promise<string> {
-    const report = await change(session, sql);
-    redriven.add(key);
-    return report;
-  }
-  return <Action label="Redrive" run={run} onDone={onChange} />;
-}
-
-function columns(props: TopicProps, messages: Message[]): Column<Message>[] {
-  const first: Column<Message>[] = [
-    { title: "Offset", kind: "number", cell: (message) => message.offset },
-    { title: "Time", cell: (message) => <time>{time(message.timestamp_ms)}</time> },
-    { title: "Change", cell: (message) => message.op },
-    { title: "User", cell: (message) => <Long text={message.user ?? ""} /> },
-    { title: "Key", cell: (message) => <Long text={message.key ?? ""} /> },
-  ];
-  const payload: Column<Message> = {
-    title: "Payload",
-    kind: "wide",
-    cell: (message) => <Payload payload={message.payload} />,
-  };
-  if (!messages.some((message) => message.dead_letter)) return [...first, payload];
-  return [
-    ...first,
-    { title: "Error", kind: "wide", cell: (message) => <Origin {...message} /> },
-    payload,
-    {
-      title: "Actions",
-      kind: "actions",
-      cell: (message) => message.dead_letter && <Redrive {...props} message={message} />,
-    },
-  ];
-}
+import { Found } from "./found";
+import type { TopicProps } from "./groups";
+import { MessageList } from "./list";
+import { size, sum } from "./load";
+import { PAGE_MESSAGES, Reader, type Filter } from "./read";
 
 export function Messages(props: TopicProps): VNode {
   const { session, topic, onChange } = props;
-  const [chosen, choose] = useState<number>();
-  const [first, setFirst] = useState<number>();
-  const filled = topic.partitions.findIndex((range) => range.next > range.earliest);
-  if (first === undefined && filled >= 0) setFirst(filled);
-  const partition = chosen ?? first ?? 0;
+  const [partition, setPartition] = useState("");
+  const [filter, setFilter] = useState<Filter>();
+  const [readsTopic, setReadsTopic] = useState(false);
+  const hasQueues = topic.groups.some((group) => group.hasOptions);
+  const usesHistory = filter && hasQueues && isService(session) && !readsTopic;
+  const view = JSON.stringify([partition, filter]);
+
+  function search(event: SubmitEvent): void {
+    const { user = "", key = "" } = fields(event);
+    setFilter(user || key ? { user, key } : undefined);
+    setReadsTopic(false);
+  }
+
   return (
     <section>
       <div class="heading">
         <h2>{topic.hasDeadLetters ? "Dead letters" : "Messages"}</h2>
-        {topic.partitions.length > 1 && (
+        {topic.partitions.length > 1 && !usesHistory && (
           <label>
             Partition
-            <select
-              value={partition}
-              onChange={(event) => choose(Number(event.currentTarget.value))}
-            >
+            <select value={partition} onChange={(event) => setPartition(event.currentTarget.value)}>
+              <option value="">all</option>
               {topic.partitions.map((range, at) => (
                 <option value={at}>
                   {at} (messages: {count(size([range]))})
@@ -112,7 +47,7 @@ export function Messages(props: TopicProps): VNode {
             </select>
           </label>
         )}
-        {topic.hasDeadLetters && filled >= 0 && session.role !== "user" && (
+        {topic.hasDeadLetters && size(topic.partitions) > 0 && isService(session) && (
           <Action
             label="Redrive all"
             question={`Redrive all dead letters of ${topic.id}?`}
@@ -129,77 +64,127 @@ export function Messages(props: TopicProps): VNode {
       {topic.hasDeadLetters && (
         <p class="quiet">A dead letter can be redriven once, and stays in this list afterwards.</p>
       )}
-      <Pages key={chosen} {...props} partition={partition} />
+      {hasQueues && !isService(session) && (
+        <p class="quiet">Log in with the role service to see the states of messages.</p>
+      )}
+      <form class="toolbar" role="search" onSubmit={search} onReset={() => setFilter(undefined)}>
+        <label>
+          User <input name="user" placeholder="exact name" autocomplete="off" />
+        </label>
+        <label>
+          Key <input name="key" placeholder="exact key" autocomplete="off" />
+        </label>
+        <button>Search</button>
+        {filter && <button type="reset">Clear</button>}
+      </form>
+      {usesHistory ? (
+        <>
+          <Found
+            key={view}
+            session={session}
+            topics={props.topics}
+            topic={topic.id}
+            filter={filter}
+          />
+          <p class="quiet">
+            {!filter.user && "Without a user, a search reads the topic's whole history. "}
+            For messages that are older than the history,{" "}
+            <button class="link" onClick={() => setReadsTopic(true)}>
+              search the topic itself
+            </button>
+            .
+          </p>
+        </>
+      ) : (
+        <Pages key={view} {...props} partition={partition} filter={filter} />
+      )}
     </section>
   );
 }
 
-function Pages(props: TopicProps & { partition: number }): VNode {
-  const { session, topic, partition } = props;
-  const { db } = session;
-  const [view, setView] = useState({ before: Infinity, isLive: false });
-  const reader = useMemo(() => new Reader(db, topic.id, partition), [db, topic.id, partition]);
-  const load = useCallback(
-    (signal: AbortSignal) =>
-      view.isLive ? reader.nextPage(signal) : reader.page(view.before, signal),
-    [reader, view],
+/** Shows one partition, or all if `partition` is empty. */
+function Pages(props: TopicProps & { partition: string; filter?: Filter }): VNode {
+  const { session, topics, topic, partition, filter } = props;
+  const { length } = topic.partitions;
+  const partitions = useMemo(
+    () => (partition ? [Number(partition)] : Array.from({ length }, (_, at) => at)),
+    [partition, length],
   );
-  const polled = usePoll(load, view.isLive ? 250 : undefined);
-  const { from = 0, end = 0, messages = [] } = polled.data ?? {};
-  const { earliest = 0, next = 0 } = topic.partitions[partition] ?? {};
+  const reader = useMemo(
+    () => new Reader(session.db, topic.id, partitions, filter),
+    [session, topic.id, partitions, filter],
+  );
+  // `trail` has the ends of the pages from which Older has led here.
+  const [view, setView] = useState({ before: [] as number[], trail: [] as number[][] });
+  const [isLive, setLive] = useState(false);
+  const load = useCallback(
+    (signal: AbortSignal) => reader.page(isLive ? [] : view.before, signal),
+    [reader, view, isLive],
+  );
+  const polled = usePoll(load, isLive ? 500 : undefined);
+  const { from = [], end = [], messages = [], hasOlder } = polled.data ?? {};
+  const next = sum(partitions.map((at) => topic.partitions[at]?.next ?? 0));
+  const newer = polled.data ? next - sum(end) : 0;
   const { refresh } = polled;
-  const hasFirstMessages = polled.data !== undefined && from === end && next > end;
+  const isEmpty = polled.data !== undefined && messages.length === 0 && !hasOlder;
+  const hasFirstMessages = isEmpty && !filter && view.before.length === 0 && newer > 0;
   useEffect(() => void (hasFirstMessages && refresh()), [hasFirstMessages, refresh]);
-  const show = (before: number): void => setView({ before, isLive: false });
+
+  function show(before: number[], trail: number[][] = []): void {
+    setView({ before, trail });
+    setLive(false);
+  }
+
+  const { trail } = view;
+  const following = trail.at(-1) ?? (end.length > 1 ? [] : end.map((at) => at + PAGE_MESSAGES));
   return (
     <>
-      <form
-        class="toolbar"
-        onSubmit={(event) => {
-          event.preventDefault();
-          show(Number(new FormData(event.currentTarget).get("offset")) + 1);
-        }}
-      >
+      <form class="toolbar" onSubmit={(event) => show([Number(fields(event).offset) + 1])}>
         <label>
           <input
             type="checkbox"
-            checked={view.isLive}
-            onChange={(event) =>
-              setView({ before: end > from ? end : Infinity, isLive: event.currentTarget.checked })
-            }
+            checked={isLive}
+            onChange={(event) => {
+              show(isEmpty ? [] : end);
+              setLive(event.currentTarget.checked);
+            }}
           />
           Live
         </label>
-        <button type="button" disabled={end >= next} onClick={() => show(Infinity)}>
+        <button type="button" disabled={newer <= 0} onClick={() => show([])}>
           Newest
         </button>
-        <button type="button" disabled={end >= next} onClick={() => show(end + PAGE_MESSAGES)}>
+        <button
+          type="button"
+          disabled={newer <= 0}
+          onClick={() => show(following, trail.slice(0, -1))}
+        >
           Newer
         </button>
-        <button type="button" disabled={from <= earliest} onClick={() => show(from)}>
+        <button type="button" disabled={!hasOlder} onClick={() => show(from, [...trail, end])}>
           Older
         </button>
-        <label>
-          Go to offset <input name="offset" type="number" min={0} required />
-        </label>
-        {polled.data && !view.isLive && next > end && (
-          <span class="quiet">{count(next - end)} newer</span>
+        {partitions.length === 1 && (
+          <label>
+            Go to offset <input name="offset" type="number" min={0} required />
+          </label>
+        )}
+        {!isLive && newer > 0 && <span class="quiet">{count(newer)} newer</span>}
+        {filter && polled.data && (
+          <span class="quiet">
+            Searched {count(sum(end) - sum(from))}.{hasOlder && " Older continues the search."}
+          </span>
         )}
       </form>
       <Progress of={polled} />
-      {messages.length > 0 && (
-        <Table
-          label="Messages"
-          columns={columns(props, messages)}
-          rows={messages}
-          keyOf={(of) => of.offset}
-        />
-      )}
+      {messages.length > 0 && <MessageList session={session} topics={topics} messages={messages} />}
       {polled.data && messages.length === 0 && (
         <Empty>
-          {from < end
-            ? "These offsets have no messages that you may read. Try older ones."
-            : "There are no messages. Choose Live to see them arrive."}
+          {filter
+            ? "None of these messages matches."
+            : hasOlder
+              ? "These offsets have no messages that you may read. Try older ones."
+              : "There are no messages. Choose Live to see them arrive."}
         </Empty>
       )}
     </>

@@ -3,15 +3,16 @@
 import type { VNode } from "preact";
 import { useCallback } from "preact/hooks";
 
-import type { Session } from "../session";
+import type { PageProps } from "../session";
 import { count } from "../text";
 import { Chart } from "../ui/chart";
 import { usePoll } from "../ui/poll";
 import { Empty, Progress } from "../ui/states";
 import { Table, type Column } from "../ui/table";
-import { DeadLetters, Groups } from "./groups";
+import { DeadLetters, Groups, type TopicProps } from "./groups";
 import { link, loadTopics, size, sum, type Source, type Topic } from "./load";
 import { Messages } from "./messages";
+import { Timeline } from "./timeline";
 
 const COLUMNS: Column<Topic>[] = [
   {
@@ -68,14 +69,22 @@ const SOURCES: Column<Source>[] = [
   { title: "Payload", cell: (source) => source.payload_mode },
 ];
 
-export function TopicsPage({ session, id }: { session: Session; id?: string }): VNode {
+export function TopicsPage({ session, id, rest }: PageProps): VNode {
   const { db } = session;
   const load = useCallback((signal: AbortSignal) => loadTopics(db, signal), [db]);
   const polled = usePoll(load, 2_000);
   const topic = polled.data?.find((each) => each.id === id);
+  const props = topic && { session, topics: polled.data ?? [], topic, onChange: polled.refresh };
+  const [, partition, offset] = /^(\d{1,4})\/(\d{1,15})$/.exec(rest.join("/")) ?? [];
   return (
     <>
-      <h1>{id ?? "Topics"}</h1>
+      {id !== undefined && offset ? (
+        <h1>
+          <a href={link(id)}>{id}</a> message {partition}:{offset}
+        </h1>
+      ) : (
+        <h1>{id ?? "Topics"}</h1>
+      )}
       <Progress of={polled} />
       {polled.data && id === undefined && <List topics={polled.data} />}
       {polled.data && id !== undefined && !topic && (
@@ -84,7 +93,15 @@ export function TopicsPage({ session, id }: { session: Session; id?: string }): 
           <a href="#/topics">See all topics.</a>
         </Empty>
       )}
-      {topic && <Details key={id} session={session} topic={topic} onChange={polled.refresh} />}
+      {props && !offset && <Details key={id} {...props} />}
+      {props && offset && (
+        <Timeline
+          key={[id, ...rest].join()}
+          {...props}
+          partition_id={Number(partition)}
+          offset={Number(offset)}
+        />
+      )}
     </>
   );
 }
@@ -106,7 +123,7 @@ function List({ topics }: { topics: Topic[] }): VNode {
   );
 }
 
-function Details(props: { session: Session; topic: Topic; onChange: () => void }): VNode {
+function Details(props: TopicProps): VNode {
   const { history, groups, sources, hasDeadLetters, sqlName } = props.topic;
   const times = history.map((sample) => sample.seconds);
   const rates = [{ name: "appended", values: history.map((sample) => sample.rate) }];

@@ -33,8 +33,10 @@ export function Table<R>({ label, columns, rows, keyOf }: Props<R>): VNode {
         <tbody>
           {rows.map((row, at) => (
             <tr key={keyOf(row, at)}>
-              {columns.map(({ cell, kind }) => (
-                <td class={kind}>{cell(row)}</td>
+              {columns.map(({ title, cell, kind }) => (
+                <td class={kind} data-title={title}>
+                  <div>{cell(row)}</div>
+                </td>
               ))}
             </tr>
           ))}

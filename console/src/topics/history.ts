@@ -1,0 +1,173 @@
+// Reads what the groups with options have done with messages, and finds those of a user or a key.
+
+import type { Client } from "duetdb";
+
+import { literal } from "../text";
+import type { Place } from "./load";
+import { inTurns, readOne, type Filter, type Message } from "./read";
+
+interface Row {
+  topic_id: string;
+  group_id: string;
+  partition_id: number;
+  offset: bigint;
+  user_id: string | null;
+  key: string | null;
+}
+
+export interface Delivery extends Row {
+  attempt: number | bigint | null;
+  worker: string | null;
+  queued_at: Date;
+  leased_at: Date | null;
+  ended_at: Date | null;
+  outcome: string | null;
+  error: string | null;
+  steps: { name: string; state: string; at: string }[] | null;
+  steps_omitted: number | bigint;
+  traceparent: string | null;
+  dead_letter_topic: string | null;
+  dead_letter_partition: number | null;
+  dead_letter_offset: bigint | null;
+  redriven_at: Date | null;
+}
+
+export interface Pending extends Row {
+  state: string;
+  attempts: number | bigint;
+  error: string | null;
+  available_at: Date | null;
+}
+
+type Position = Omit<Row, "offset" | "user_id" | "key"> & { last_acked_offset: bigint | null };
+
+/** The records of some messages, in all groups. */
+export interface Records {
+  /** The places that were asked for, as `idOf` names them. */
+  ids: Set<string>;
+  /** Oldest first. */
+  deliveries: Delivery[];
+  pending: Pending[];
+  positions: Position[];
+  loadedAt: number;
+}
+
+/** The records of one message in one group. */
+export interface History {
+  deliveries: Delivery[];
+  pending?: Pending;
+  /** True if the group is done with all messages up to this one. */
+  isPassed: boolean;
+}
+
+export function idOf(place: Place | Row): string {
+  return `${place.partition_id}:${place.offset} ${place.topic_id}`;
+}
+
+/** Returns a query with a part for each partition, because only such a part needs no scan. */
+function rowsAt(table: string, places: Place[]): string {
+  const partitions = Map.groupBy(places, (place) => {
+    return `topic_id = ${literal(place.topic_id)} AND partition_id = ${place.partition_id}`;
+  });
+  const parts = [...partitions].map(([partition, inside]) => {
+    const offsets = inside.map((place) => place.offset).join();
+    return `SELECT * FROM system.${table} WHERE ${partition} AND "offset" IN (${offsets})`;
+  });
+  return parts.join(" UNION ALL ");
+}
+
+/** Reads the last `depth` deliveries of each message and group, and those that were redriven. */
+export async function loadRecords(
+  db: Client,
+  places: Place[],
+  depth: number,
+  signal: AbortSignal,
+): Promise<Records> {
+  const read = async <R>(sql: string): Promise<R[]> =>
+    places.length === 0 ? [] : (await db.sql<R>(sql, [], { signal })).rows;
+  const topics = [...new Set(places.map((place) => literal(place.topic_id)))].join();
+  const [pending, positions] = await Promise.all([
+    read<Pending>(rowsAt("pending_messages", places)),
+    read<Position>(`SELECT * FROM system.topic_offsets WHERE topic_id IN (${topics})`),
+  ]);
+  // This query comes last, so that a message which is no longer pending has its outcome.
+  const deliveries = await read<Delivery>(`SELECT * FROM (
+      SELECT *, row_number() OVER (
+        PARTITION BY topic_id, group_id, partition_id, "offset" ORDER BY delivery_id DESC) AS depth
+      FROM (${rowsAt("deliveries", places)}) AS found) AS numbered
+    WHERE depth <= ${depth} OR redriven_at IS NOT NULL ORDER BY delivery_id`);
+  return { ids: new Set(places.map(idOf)), deliveries, pending, positions, loadedAt: Date.now() };
+}
+
+export function historyOf(records: Records, place: Place, group: string): History {
+  const id = idOf(place);
+  const isOwn = (row: Row): boolean => row.group_id === group && idOf(row) === id;
+  const isPassed = records.positions.some(
+    (row) =>
+      row.topic_id === place.topic_id &&
+      row.group_id === group &&
+      row.partition_id === place.partition_id &&
+      (row.last_acked_offset ?? -1) >= place.offset,
+  );
+  const deliveries = records.deliveries.filter(isOwn);
+  return { deliveries, pending: records.pending.find(isOwn), isPassed };
+}
+
+/** Returns the place of the dead letter that an attempt has left, unless its topic is dropped. */
+export function letterOf(delivery: Delivery): Place | undefined {
+  const { dead_letter_topic: topic_id, dead_letter_partition, dead_letter_offset } = delivery;
+  if (topic_id === null) return undefined;
+  const [partition_id, offset] = [Number(dead_letter_partition), Number(dead_letter_offset)];
+  return { topic_id, partition_id, offset };
+}
+
+/** Returns what a record knows about its message, for one that is no longer in its topic. */
+export function remains(row: Omit<Row, "group_id"> & { queued_at?: Date }): Message {
+  const { topic_id, partition_id, user_id: user, key } = row;
+  const timestamp_ms = row.queued_at?.getTime() ?? Date.now();
+  return { topic_id, partition_id, offset: Number(row.offset), user, key, timestamp_ms };
+}
+
+export interface Search extends Filter {
+  /** An empty text stands for all topics. */
+  topic: string;
+  limit: number;
+  /** Returns the slowest of the messages that had an attempt, instead of the newest. */
+  isBySlowness: boolean;
+  /** Also reads all unfinished messages, which have no index by user or key. */
+  readsPending: boolean;
+}
+
+const SEARCH_SECONDS = 120;
+
+/** Finds messages. With a user, it reads only that user's part of the history. */
+export async function search(db: Client, query: Search, signal: AbortSignal): Promise<Message[]> {
+  type Found = Parameters<typeof remains>[0];
+  const { topic, user, key, limit, isBySlowness } = query;
+  const given = Object.entries({ topic_id: topic, user_id: user, key }).filter(([, is]) => is);
+  const where = given.map(([name], at) => `"${name}" = $${at + 1}`).join(" AND ");
+  async function find(sql: string): Promise<Found[]> {
+    const options = { signal, timeoutSeconds: SEARCH_SECONDS };
+    const params = given.map(([, value]) => value);
+    return (await db.sql<Found>(`${sql} LIMIT ${limit}`, params, options)).rows;
+  }
+  const columns = `topic_id, partition_id, "offset", user_id, "key"`;
+  const unfinished = `SELECT DISTINCT ${columns} FROM system.pending_messages WHERE ${where}
+    ORDER BY "offset" DESC`;
+  const order = isBySlowness ? "ended_at - queued_at" : "queued_at";
+  const attempted = `SELECT * FROM (
+      SELECT ${columns}, min(queued_at) AS queued_at, max(coalesce(ended_at, now())) AS ended_at
+      FROM system.deliveries WHERE ${where} GROUP BY ${columns}) AS found
+    ORDER BY ${order} DESC, "offset" DESC`;
+  // In this order, a message that ends between the queries is still found.
+  const pending = query.readsPending && !isBySlowness ? await find(unfinished) : [];
+  const rows = new Map([...pending, ...(await find(attempted))].map(remains).map(byId));
+  const messages = await inTurns([...rows.values()], async (known) => {
+    return (await readOne(db, known, signal)) ?? known;
+  });
+  if (!isBySlowness)
+    messages.sort((a, b) => b.timestamp_ms - a.timestamp_ms || b.offset - a.offset);
+  return messages.slice(0, limit);
+}
+
+const byId = (message: Message): [string, Message] => [idOf(message), message];

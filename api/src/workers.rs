@@ -121,7 +121,7 @@ pub struct ClaimIds {
     pub abandoned_claims: Vec<String>,
 }
 
-/// A further field of [`SqlBody`].
+/// Further fields of [`SqlBody`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct NextClaimId {
@@ -129,6 +129,9 @@ pub struct NextClaimId {
     /// messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub claim_id: Option<String>,
+    /// With `next`: the name of the consumer that gets these messages, as in a consume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer_id: Option<String>,
 }
 
 /// Further fields of [`ResultSet`].

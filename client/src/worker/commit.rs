@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use types::ErrorCode;
 use types::limits::DEADLINE_MAX_MS;
 
-use super::lease::{Delivery, Lease};
+use super::lease::{Delivery, Lease, WORKER_NAME};
 use super::write::{Request, Write, requests};
 use crate::lock::lock;
 use crate::send::Call;
@@ -28,6 +28,8 @@ struct Commit {
     body: SqlBody,
     #[serde(skip_serializing_if = "Option::is_none")]
     claim_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    consumer_id: Option<&'static str>,
 }
 
 #[derive(Deserialize)]
@@ -91,6 +93,7 @@ async fn in_one_request(
             ..SqlBody::default()
         },
         claim_id: claim.as_ref().map(|claim| claim.id.clone()),
+        consumer_id: wants_next.then(|| WORKER_NAME.as_str()),
     };
     let (options, attempts) = (once(), AtomicU32::new(0));
     let attach = |request: RequestBuilder, _: bool| {

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
+use std::{env, fs, process};
 
 use api::append::AppendFence;
 use api::topics::{ConsumeRequest, ExtendRequest, NackRequest, Op, StartPosition};
@@ -25,6 +26,13 @@ use crate::lock::lock;
 use crate::topics::once;
 use crate::trace::Span;
 use crate::{Client, Error, RequestOptions};
+
+/// The host and the process id, by which the history of a group names this worker.
+pub static WORKER_NAME: LazyLock<String> = LazyLock::new(|| {
+    let host = fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| env::var("HOSTNAME"));
+    let host = host.unwrap_or_else(|_| "unknown".to_owned());
+    format!("{:.60}:{}", host.trim(), process::id())
+});
 
 /// Pause before a request is repeated that no node has served.
 pub const PAUSE: Duration = Duration::from_millis(250);
@@ -98,6 +106,7 @@ impl Group {
                 limit: Some(1),
                 timeout_seconds: Some(seconds),
                 lease_seconds: Some(self.lease_seconds),
+                consumer_id: Some(WORKER_NAME.clone()),
                 ..ConsumeRequest::default()
             },
             payload_format: Some(PayloadFormat::Json),

@@ -1,5 +1,7 @@
 import asyncio
 import math
+import os
+import socket
 import threading
 from contextlib import closing
 from pathlib import Path
@@ -361,3 +363,10 @@ def test_a_worker_runs_until_idle(root, alice, ns):
     alice.batch((ASK, [key]) for key in ["a", "later", "waits"])
     worker.run_until_idle()
     assert answers(alice) == ["a", "a+", "a++", "waits", "wakes"]
+
+
+def test_the_history_names_the_worker(root, alice, ns):
+    alice.batch((ASK, [key]) for key in "abc")
+    root.worker("questions", "agent", lambda job: None, concurrency=1).run_until_idle()
+    rows = root.sql("SELECT worker FROM system.deliveries WHERE topic_id = $1", [f"{ns}.questions"])
+    assert [row["worker"] for row in rows] == [f"{socket.gethostname()[:60]}:{os.getpid()}"] * 3

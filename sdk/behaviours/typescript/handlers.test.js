@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { hostname } from "node:os";
 import { describe, test } from "node:test";
 
 import { Client, currentAnswer, Reject, RetryLater } from "duetdb";
@@ -258,5 +259,15 @@ describe("handlers", { concurrency: 3 }, () => {
     await ask(alice, "b");
     await worker.runUntilIdle();
     assert.deepEqual(await answers(alice), ["a+++", "b+++"]);
+  });
+
+  test("the_history_names_the_worker", async () => {
+    const { root, alice, ns } = await setUp();
+    await ask(alice, "a", "b", "c");
+    await root.worker("questions", "agent", () => {}, { concurrency: 1 }).runUntilIdle();
+    const sql = "SELECT worker FROM system.deliveries WHERE topic_id = $1";
+    const { rows } = await root.sql(sql, [`${ns}.questions`]);
+    const worker = `${hostname().slice(0, 60)}:${process.pid}`;
+    assert.deepEqual(rows, [{ worker }, { worker }, { worker }]);
   });
 });

@@ -3,6 +3,7 @@
 import { uniqueId, type Api } from "./api.js";
 import { DuetError } from "./errors.js";
 import type { Delivery } from "./lease.js";
+import { workerName } from "./platform.js";
 import type { Statement } from "./sql.js";
 
 /** The most ids that a consume can have. */
@@ -13,6 +14,7 @@ const ABANDONED_KEPT = 1024;
 export class Claims {
   /** The ids of claims that may have leased a message without the worker's knowledge. */
   #abandoned: string[] = [];
+  readonly #name = workerName();
 
   constructor(
     readonly api: Api,
@@ -31,6 +33,7 @@ export class Claims {
     const body = {
       topic_id: this.topic,
       group_id: this.group,
+      consumer_id: this.#name,
       start: "Earliest",
       limit: 1,
       timeout_seconds: waitSeconds,
@@ -56,7 +59,8 @@ export class Claims {
     let delivery: Delivery | undefined;
     try {
       const noting = api.with({ onFailure: () => (hasFailed = true) });
-      delivery = await noting.acknowledge(statements, { next: this.#terms(), claim_id: id });
+      const fields = { next: this.#terms(), claim_id: id, consumer_id: this.#name };
+      delivery = await noting.acknowledge(statements, fields);
       return delivery;
     } finally {
       // The response to a repeated commit lacks the message that the first attempt has leased.

@@ -3,6 +3,7 @@
 type Signal = "SIGTERM" | "SIGINT";
 
 interface Process {
+  pid?: number;
   env?: Record<string, string | undefined>;
   on?: (signal: Signal, listener: () => void) => void;
   off?: (signal: Signal, listener: () => void) => void;
@@ -35,6 +36,18 @@ export function asyncStorage<T>(): AsyncStorage<T> | undefined {
   const scope = process?.getBuiltinModule?.("node:async_hooks") ?? globalThis;
   const { AsyncLocalStorage } = scope as { AsyncLocalStorage?: new () => AsyncStorage<T> };
   return AsyncLocalStorage && new AsyncLocalStorage();
+}
+
+/** Returns the host and the process id, by which the history of a group names a worker. */
+export function workerName(): string | undefined {
+  const os = process?.getBuiltinModule?.("node:os") as { hostname(): string } | undefined;
+  let host = "unknown";
+  try {
+    host = os?.hostname() ?? variable("HOSTNAME") ?? host;
+  } catch {
+    // Deno refuses both without a permission.
+  }
+  return process?.pid === undefined ? undefined : `${host.slice(0, 60)}:${process.pid}`;
 }
 
 /** Returns true in a page or a web worker, where users sign in and out. */

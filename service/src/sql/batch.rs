@@ -178,7 +178,7 @@ impl<'a> StatementBatch<'a> {
             return Err(Error::new(ErrorCode::InvalidInput, message));
         }
         let named: NextClaimId = self.call.json()?;
-        topics::next_claim(next, named.claim_id.as_deref()).map(Some)
+        topics::next_claim(next, named).map(Some)
     }
 
     /// Returns the JSON of the messages that this claim has got.

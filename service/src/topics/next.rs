@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use api::workers::NextMessages;
+use api::workers::{NextClaimId, NextMessages};
 use prost::Message;
 use sql::Spill;
 use types::Result;
@@ -26,22 +26,26 @@ use crate::call::{Call, CallFailure};
 /// Returns the claim for the field `next` of a request, without a topic and a group.
 ///
 /// # Errors
-/// INVALID_INPUT if a number or the length of the id is out of its bounds.
-pub fn next_claim(next: &NextMessages, id: Option<&str>) -> Result<ClaimRequest> {
-    if let Some(id) = id {
+/// INVALID_INPUT if a number or the length of an id is out of its bounds.
+pub fn next_claim(next: &NextMessages, named: NextClaimId) -> Result<ClaimRequest> {
+    if let Some(id) = &named.claim_id {
         check_name("claim_id", id)?;
+    }
+    let consumer_id = named.consumer_id.unwrap_or_default();
+    if !consumer_id.is_empty() {
+        check_name("consumer_id", &consumer_id)?;
     }
     Ok(ClaimRequest {
         topic: String::new(),
         group: String::new(),
         partition: next.partition_id,
         start: Start::Earliest,
-        consumer_id: String::new(),
+        consumer_id,
         limit: limit(next.limit.or(Some(1)))?,
         lease_ms: lease_ms(next.lease_seconds)?,
         has_default_lease: next.lease_seconds.is_none(),
         max_bytes: None,
-        id: id.map(str::to_owned),
+        id: named.claim_id,
         abandoned: Vec::new(),
     })
 }

@@ -2,6 +2,8 @@
 
 import asyncio
 import logging
+import os
+import socket
 import time
 import uuid
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -31,6 +33,11 @@ _DELAY_MAX_SECONDS = 12 * 3600
 # A request is given up when it has failed this often and this long although the cluster works.
 _HOPELESS_FAILURES = 3
 _HOPELESS_SECONDS = 60
+
+
+def worker_name() -> str:
+    """Returns the host and the process id, by which the history of a group names this worker."""
+    return f"{socket.gethostname()[:60]}:{os.getpid()}"
 
 
 class Lease:
@@ -204,7 +211,8 @@ class Lease:
         """
         ack, claim_id = self._own("ACK"), uuid.uuid4().hex
         claim = {"lease_seconds": self._seconds, "payload_format": "json"}
-        fields = {"next": claim, "claim_id": claim_id} if wants_next else {}
+        names = {"claim_id": claim_id, "consumer_id": worker_name()}
+        fields = {"next": claim, **names} if wants_next else {}
         request = self._commit_request(self.writes, ack, fields)
         if request is None:
             await self._outlast(lambda: self._commit_in_transaction(self.writes, ack))

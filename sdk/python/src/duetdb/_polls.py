@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from ._api import Api
 from ._errors import Error, RetryLater
-from ._lease import Lease
+from ._lease import Lease, worker_name
 from ._transport import Request
 
 # A stopping worker waits for its polls, because a cancelled one may have leased a message.
@@ -85,6 +85,7 @@ class Polls:
         body = {
             "topic_id": self._topic,
             "group_id": self._group,
+            "consumer_id": worker_name(),
             "start": "Earliest",
             "limit": 1,
             "timeout_seconds": seconds,

@@ -283,7 +283,8 @@ pub fn table_names() -> impl Iterator<Item = &'static str> {
 /// `PERMISSION_DENIED` if the session's role may not read the table.
 pub fn table_columns(name: &str, session: &Session<'_>) -> types::Result<Option<Columns>> {
     // The result of EXECUTE AS USER is meant for its target, but the caller keeps their own role.
-    let role = match session.is_acting {
+    // Releases have let it read the tables of the role `dba`.
+    let role = match session.is_acting && least_role(name) == Role::Service {
         true => Role::User,
         false => session.role,
     };

@@ -320,6 +320,18 @@ async fn a_worker_runs_until_idle() {
 }
 
 #[tokio::test]
+async fn the_history_names_the_worker() {
+    let app = App::start(1).await;
+    app.ask(&["a", "b", "c"]).await;
+    let worker = app.worker(|options| options.concurrency = 1);
+    worker.run_until_idle(async |_: Job| Ok(())).await.unwrap();
+    let process = std::process::id();
+    let named =
+        format!("SELECT count(*)::int FROM system.deliveries WHERE worker LIKE '_%:{process}'");
+    assert_eq!(app.root.cells(&named).await, json!([[3]]));
+}
+
+#[tokio::test]
 async fn a_message_of_a_shared_row_names_its_writer() {
     let app = App::start(1).await;
     let rooms = "

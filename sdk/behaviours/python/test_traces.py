@@ -1,5 +1,8 @@
 """Each test runs with both clients."""
 
+import os
+import socket
+
 from opentelemetry import trace
 from opentelemetry.trace import SpanKind, StatusCode
 
@@ -42,6 +45,7 @@ def test_a_trace_leads_from_a_write_to_its_job_and_steps(alice, root, ns, finish
             "messaging.consumer.group.name": "agent",
             "messaging.destination.partition.id": "0",
             "messaging.message.id": "0:0",
+            "messaging.client.id": f"{socket.gethostname()[:60]}:{os.getpid()}",
             "duet.attempt": attempt,
         }
     assert (step.kind, step.parent) == (SpanKind.INTERNAL, first.context)

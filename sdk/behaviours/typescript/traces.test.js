@@ -1,6 +1,7 @@
 // The behaviours under "Traces".
 
 import assert from "node:assert/strict";
+import { hostname } from "node:os";
 import { describe, test } from "node:test";
 
 import { SpanKind, SpanStatusCode } from "@opentelemetry/api";
@@ -44,6 +45,7 @@ describe("traces", { timeout: 90_000 }, () => {
         "messaging.consumer.group.name": "agent",
         "messaging.destination.partition.id": "0",
         "messaging.message.id": "0:0",
+        "messaging.client.id": `${hostname().slice(0, 60)}:${process.pid}`,
         "duet.attempt": at + 1,
         ...(at === 0 && { "error.type": "RangeError" }),
       });

@@ -14,7 +14,7 @@ const ABANDONED_KEPT = 1024;
 export class Claims {
   /** The ids of claims that may have leased a message without the worker's knowledge. */
   #abandoned: string[] = [];
-  readonly #name = workerName();
+  readonly workerName = workerName();
 
   constructor(
     readonly api: Api,
@@ -33,7 +33,7 @@ export class Claims {
     const body = {
       topic_id: this.topic,
       group_id: this.group,
-      consumer_id: this.#name,
+      consumer_id: this.workerName,
       start: "Earliest",
       limit: 1,
       timeout_seconds: waitSeconds,
@@ -59,7 +59,7 @@ export class Claims {
     let delivery: Delivery | undefined;
     try {
       const noting = api.with({ onFailure: () => (hasFailed = true) });
-      const fields = { next: this.#terms(), claim_id: id, consumer_id: this.#name };
+      const fields = { next: this.#terms(), claim_id: id, consumer_id: this.workerName };
       delivery = await noting.acknowledge(statements, fields);
       return delivery;
     } finally {

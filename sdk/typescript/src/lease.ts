@@ -101,7 +101,7 @@ export class Lease {
 
   /** Starts the span of the run. The caller must end it. */
   beginSpan(): WorkSpan {
-    return (this.span = WorkSpan.ofJob(this.message, this.claims.group));
+    return (this.span = WorkSpan.ofJob(this.message, this.claims.group, this.claims.workerName));
   }
 
   /** Returns true if an error that ends a handler or a step is a failure, as a wait is not. */

@@ -33,7 +33,7 @@ export class WorkSpan {
   }
 
   /** Starts the span of one run of a handler, in the trace of its message. */
-  static ofJob(message: Traced, group: string): WorkSpan {
+  static ofJob(message: Traced, group: string, worker: string | undefined): WorkSpan {
     if (!hasProvider()) return WorkSpan.NONE;
     const { topic_id: topic, partition_id: partition, offset } = message;
     const attributes = {
@@ -44,6 +44,7 @@ export class WorkSpan {
       "messaging.consumer.group.name": group,
       "messaging.destination.partition.id": String(partition),
       "messaging.message.id": `${partition}:${offset}`,
+      ...(worker !== undefined && { "messaging.client.id": worker }),
       "duet.attempt": message.deliveries,
     };
     const parent = remoteSpan(message.traceparent ?? undefined);

@@ -75,7 +75,7 @@ class Lease:
     @contextmanager
     def traced(self) -> Iterator[None]:
         """Runs the block in the span of the job."""
-        self.span = WorkSpan.of_job(self.message, self._group)
+        self.span = WorkSpan.of_job(self.message, self._group, worker_name)
         try:
             with self.span.active():
                 yield

@@ -4,7 +4,7 @@ No failure of OpenTelemetry gets beyond this module.
 """
 
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import Context, copy_context
 from typing import TYPE_CHECKING, Any
@@ -50,11 +50,11 @@ class WorkSpan:
         self._span = span
 
     @staticmethod
-    def of_job(message: Mapping[str, Any], group: str) -> "WorkSpan":
+    def of_job(message: Mapping[str, Any], group: str, worker: Callable[[], str]) -> "WorkSpan":
         """Starts the span of one run of a handler, in the trace of its message."""
         if _is_imported():
             with suppress(Exception):
-                return WorkSpan(_start_job(message, group))
+                return WorkSpan(_start_job(message, group, worker))
         return WorkSpan()
 
     def step(self, name: str) -> "WorkSpan":
@@ -99,7 +99,7 @@ class WorkSpan:
                 self._span.end()
 
 
-def _start_job(message: Mapping[str, Any], group: str) -> "Span | None":
+def _start_job(message: Mapping[str, Any], group: str, worker: Callable[[], str]) -> "Span | None":
     from opentelemetry import trace
 
     provider = trace.get_tracer_provider()
@@ -117,6 +117,7 @@ def _start_job(message: Mapping[str, Any], group: str) -> "Span | None":
         "messaging.consumer.group.name": group,
         "messaging.destination.partition.id": str(partition),
         "messaging.message.id": f"{partition}:{message['offset']}",
+        "messaging.client.id": worker(),
         "duet.attempt": message["deliveries"],
     }
     headers = {"traceparent": message.get("traceparent") or ""}

@@ -9,7 +9,7 @@ pub struct Span;
 
 impl Span {
     pub fn of_job(
-        _names: (&str, &str),
+        _names: (&str, &str, &str),
         _position: (u32, u64),
         _attempt: u32,
         _traceparent: Option<&str>,

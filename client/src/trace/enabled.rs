@@ -33,7 +33,7 @@ pub struct Span(Context);
 impl Span {
     /// Starts the span of one run of a handler.
     pub fn of_job(
-        (topic, group): (&str, &str),
+        (topic, group, worker): (&str, &str, &str),
         (partition, offset): (u32, u64),
         attempt: u32,
         traceparent: Option<&str>,
@@ -48,6 +48,7 @@ impl Span {
                 KeyValue::new("messaging.consumer.group.name", group.to_owned()),
                 KeyValue::new("messaging.destination.partition.id", partition.to_string()),
                 KeyValue::new("messaging.message.id", format!("{partition}:{offset}")),
+                KeyValue::new("messaging.client.id", worker.to_owned()),
                 KeyValue::new("duet.attempt", i64::from(attempt)),
             ]);
         let mut parent = Context::new();

@@ -266,7 +266,7 @@ impl Lease {
     pub fn start_span(&self) -> Span {
         let (group, message) = (&self.group, &self.message);
         Span::of_job(
-            (group.topic.as_str(), group.name.as_str()),
+            (&group.topic, &group.name, WORKER_NAME.as_str()),
             (message.partition_id, message.offset),
             message.deliveries,
             message.traceparent.as_deref(),

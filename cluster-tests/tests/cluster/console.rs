@@ -67,7 +67,13 @@ async fn in_a_browser() {
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
-async fn messages_tables_and_users_in_a_browser() {
+async fn messages_in_a_browser() {
+    run_with(Cluster::start(3).await, node("console/test/messages")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn tables_and_users_in_a_browser() {
     run_with(Cluster::start(3).await, node("console/test/pages")).await;
 }
 

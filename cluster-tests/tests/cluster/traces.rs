@@ -119,7 +119,9 @@ async fn each_message_has_the_trace_of_its_request() {
     app.write(&insert(8), &parent(8).to_uppercase(), &[]).await;
     let repeated = [("traceparent", traceparent.as_str())];
     app.write(&insert(9), &parent(9), &repeated).await;
-    let expected = parents(&[1, 2, 3, 4, 0, 6, 7, 0, 0]);
+    let joined = format!("{}, {traceparent}", parent(10));
+    app.write(&insert(10), &joined, &[]).await;
+    let expected = parents(&[1, 2, 3, 4, 0, 6, 7, 0, 9, 10]);
     assert_eq!(app.traces("app.out").await, expected);
 
     let path = "/v1/api/topics/app.out/stream?partition=0&from=0";

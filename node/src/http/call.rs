@@ -135,12 +135,12 @@ impl Incoming {
         })
     }
 
-    /// Returns the trace of the request. An invalid or repeated header counts as none, because a
-    /// fault in tracing must not fail a write.
+    /// Returns the trace of the request. An invalid header counts as none, because a fault in
+    /// tracing must not fail a write.
     fn traceparent(&self) -> Option<TraceParent> {
-        let mut values = self.headers.get_all(headers::TRACEPARENT).iter();
-        let only = values.next().filter(|_| values.next().is_none())?;
-        TraceParent::parse(only.to_str().ok()?)
+        // An instrumented HTTP client adds its own value to that of an SDK.
+        let values = self.headers.get(headers::TRACEPARENT)?.to_str().ok()?;
+        TraceParent::parse(values.split(',').next()?)
     }
 
     /// Returns the id of the open transaction in which the SQL statements run.

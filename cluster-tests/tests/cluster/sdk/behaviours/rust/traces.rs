@@ -88,6 +88,7 @@ async fn a_trace_leads_from_a_write_to_its_job_and_steps() {
         "messaging.consumer.group.name": "agent",
         "messaging.destination.partition.id": "0",
         "messaging.message.id": "0:0",
+        "messaging.client.id": app.root.cells("SELECT worker FROM system.deliveries").await[0][0],
         "duet.attempt": "1",
     });
     assert_eq!(attributes(&runs[0]), expected);

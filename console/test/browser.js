@@ -77,12 +77,13 @@ function defects(isNarrow) {
   const parts = isNarrow ? "td > div, p, pre, h1, h2, a, button, input, select" : ".actions button";
   const isOff = (each) => {
     const { left, right } = each.getBoundingClientRect();
-    return left < 0 || right > clientWidth || each.scrollWidth > clientWidth;
+    const content = each.matches("input") ? 0 : each.scrollWidth;
+    return left < 0 || Math.max(right, left + content) > clientWidth;
   };
   const found = [
     ...all(parts).filter(isOff),
     ...all("input, select").filter((each) => each.labels.length === 0 && !each.ariaLabel),
-    ...all("main img[src], main b"),
+    ...all("main img[onerror], main b"),
   ].map((each) => each.outerHTML.slice(0, 200));
   return scrollWidth > clientWidth ? [`the page is ${scrollWidth} px wide`, ...found] : found;
 }

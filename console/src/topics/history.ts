@@ -4,7 +4,7 @@ import type { Client } from "duetdb";
 
 import { literal } from "../text";
 import type { Place } from "./load";
-import { inTurns, readOne, type Filter, type Message } from "./read";
+import { byAge, inTurns, readOne, type Filter, type Message } from "./read";
 
 interface Row {
   topic_id: string;
@@ -165,8 +165,7 @@ export async function search(db: Client, query: Search, signal: AbortSignal): Pr
   const messages = await inTurns([...rows.values()], async (known) => {
     return (await readOne(db, known, signal)) ?? known;
   });
-  if (!isBySlowness)
-    messages.sort((a, b) => b.timestamp_ms - a.timestamp_ms || b.offset - a.offset);
+  if (!isBySlowness) messages.sort(byAge);
   return messages.slice(0, limit);
 }
 

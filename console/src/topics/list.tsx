@@ -138,8 +138,12 @@ export function MessageList(props: ListProps & { messages: Message[]; isOfUser?:
     ...(hasStates ? stateColumns(topics, records.data) : []),
     hasLetters && { title: "Error", kind: "wide", cell: (message) => <Origin {...message} /> },
     !hasLetters && { title: "Change", cell: (message) => message.op },
-    !isOfUser && { title: "User", cell: (message) => <UserLink name={author(message)} /> },
-    { title: "Key", cell: ({ key }) => key && <Long text={key} /> },
+    !isOfUser && {
+      title: "User",
+      kind: "narrow",
+      cell: (message) => <UserLink name={author(message)} />,
+    },
+    { title: "Key", kind: "narrow", cell: ({ key }) => key && <Long text={key} /> },
     {
       title: "Payload",
       kind: "wide",

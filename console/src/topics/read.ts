@@ -13,6 +13,8 @@ export interface Message extends Place {
   user?: string | null;
   writer?: string;
   timestamp_ms: number;
+  /** The log index of its commit. */
+  index?: number;
   traceparent?: string | null;
   dead_letter?: Place & { group_id: string; deliveries: number; error?: string | null };
 }
@@ -39,6 +41,11 @@ const PARALLEL_READS = 4;
 
 /** Returns the owner of a message's row, or else its writer. */
 export const author = (message: Message): string => message.user ?? message.writer ?? "";
+
+/** Sorts messages, newest first. Several commits can have the same millisecond. */
+export function byAge(a: Message, b: Message): number {
+  return b.timestamp_ms - a.timestamp_ms || (b.index ?? 0) - (a.index ?? 0) || b.offset - a.offset;
+}
 
 /** Works like `map`, with a few calls at a time. */
 export async function inTurns<T, R>(all: T[], call: (each: T) => Promise<R>): Promise<R[]> {
@@ -119,7 +126,6 @@ export class Reader {
     const { user = "", key = "" } = this.filter ?? {};
     const step = Math.ceil((this.filter ? SEARCHED_OFFSETS / 4 : PAGE_MESSAGES) / cursors.length);
     const position = (): number => sum(cursors.map((each) => each.offset + each.unused.length));
-    const time = (cursor: Cursor): number => cursor.unused.at(-1)?.timestamp_ms ?? -Infinity;
     const [first, messages] = [position(), [] as Message[]];
     while (messages.length < PAGE_MESSAGES && first - position() < SEARCHED_OFFSETS) {
       const empty = cursors.filter((each) => !each.unused.length && each.offset > each.earliest);
@@ -131,8 +137,9 @@ export class Reader {
         cursor.unused = await read(this.db, cursor, end, signal);
       });
       if (empty.length > 0) continue;
-      const message = cursors.reduce((a, b) => (time(b) > time(a) ? b : a)).unused.pop();
+      const [message] = cursors.flatMap((each) => each.unused.slice(-1)).sort(byAge);
       if (!message) break;
+      cursors.find((each) => each.partition_id === message.partition_id)?.unused.pop();
       if ((!user || author(message) === user) && (!key || message.key === key)) {
         messages.push(message);
       }

@@ -33,7 +33,12 @@ function Cancel({ session, topic, message, onChange }: Props): VNode {
     return `Cancelled messages: ${count(Number(results[0]?.rows[0][0]))}.`;
   }
   return (
-    <Action label="Cancel" question="Cancel all messages of this key?" run={run} onDone={onChange}>
+    <Action
+      label="Cancel messages"
+      question="Cancel all messages of this key?"
+      run={run}
+      onDone={onChange}
+    >
       <p>
         This ends <strong>all unfinished messages</strong> with the key{" "}
         <code class="text">{message.key}</code>{" "}

@@ -25,7 +25,13 @@ function options(names: string[], width: number): Plot.Options {
     legend: { live: false },
     cursor: { show: false },
     scales: {
-      x: { range: (_, first, last) => [Math.min(first, last - 60), last] },
+      // uPlot's own bounds for a single time are years apart.
+      x: {
+        range: ({ data: [times = []] }) => {
+          const last = times[times.length - 1] ?? Date.now() / 1000;
+          return [Math.min(times[0] ?? last, last - 60), last];
+        },
+      },
       y: { range: (_, __, largest) => [0, Math.max(largest * 1.1, 4)] },
     },
     axes: [

@@ -6,7 +6,7 @@ import { useState } from "preact/hooks";
 export interface Column<R> {
   title: string;
   cell: (row: R) => ComponentChildren;
-  kind?: "number" | "wide" | "actions";
+  kind?: "number" | "narrow" | "wide" | "actions";
 }
 
 interface Props<R> {

@@ -1,6 +1,7 @@
 // A user's bytes, and the limits on them and on the user's messages.
 
 import type { VNode } from "preact";
+import { useEffect } from "preact/hooks";
 
 import { change } from "../session";
 import { address, bytes, count, duration, literal } from "../text";
@@ -20,6 +21,11 @@ function Exempt({ user }: { user: User }): VNode | null {
 export function Storage({ session, user, onChange }: UserProps): VNode {
   const { name, tables, maxBytes, defaultMaxBytes } = user;
   const [limit, isCounted] = [maxBytes ?? defaultMaxBytes, tables.every((of) => of.bytes !== null)];
+  const isCounting = limit !== null && !isCounted;
+  useEffect(() => {
+    const timer = isCounting ? setTimeout(onChange, 2_000) : undefined;
+    return () => clearTimeout(timer);
+  }, [isCounting, onChange, user]);
   const columns: Column<Owned>[] = [
     {
       title: "Table",

@@ -150,13 +150,13 @@ test("each state looks different, and a timeline retries and cancels", async (t)
   await page.goto(`${URLS[1]}/console/#/topics/${ns}.questions/0/5`);
   await events(page).getByText("approval").waitFor();
   await inspect(page, "timeline-waiting");
-  await press(page, "Cancel");
+  await press(page, "Cancel messages");
   assert.match(
     await page.getByRole("dialog").innerText(),
     /all unfinished messages with the key book it/,
   );
   await inspect(page, "cancel");
-  await press(page.getByRole("dialog"), "Cancel");
+  await press(page.getByRole("dialog"), "Cancel messages");
   await shows(page, "Cancelled messages: 2.");
   await events(page).last().getByText("cancelled").waitFor();
   assert.deepEqual((await titles(page)).slice(2), ["Wait or sleep", "Cancel"]);
@@ -213,6 +213,31 @@ test("all partitions form one list, which is searched by user and key", async (t
   assert.equal(await user.getByRole("alert").count(), 0);
 });
 
+test("a message can lack its history, and a history its message", async (t) => {
+  const { ns, root } = await setUp();
+  await root.sql(`CREATE TOPIC jobs PARTITIONS 32;
+    CREATE CONSUMER GROUP 'agent' ON jobs WITH (max_deliveries = 3);
+    CREATE CONSUMER GROUP 'forgetful' ON jobs WITH (history_seconds = 0);
+    PUBLISH INTO jobs (key, payload) SELECT 'k' || n, n::text FROM generate_series(10, 33) AS s (n)`);
+  const lease = async (group) =>
+    (await root.sql("CONSUME FROM jobs GROUP $1 LIMIT 1", [group])).rows[0];
+  const [kept, forgotten] = [await lease("agent"), await lease("forgetful")];
+  await root.sql("ACK jobs GROUP 'agent' LEASE $1", [kept.lease_id]);
+  await root.sql("ACK jobs GROUP 'forgetful' LEASE $1", [forgotten.lease_id]);
+  const page = await open(t, browser, URLS[1]);
+  await go(page, `${ns}.jobs`);
+  await hasState(page, forgotten.key, "passed");
+  await hasState(page, kept.key, "done");
+  assert.equal(await rows(page, "Messages").count(), 24);
+  await inspect(page, "two-groups");
+  await root.sql("CLEAR TOPIC jobs");
+  await openMessage(page, kept.key);
+  await shows(page, "The message is no longer in its topic");
+  assert.deepEqual(await titles(page), ["Queued", "Attempt 1"]);
+  await page.goto(`${URLS[1]}/console/#/topics/${ns}.jobs/0/999`);
+  await shows(page, "This message does not exist");
+});
+
 test("a large backlog is searched only on request", async (t) => {
   const { ns, root } = await setUp();
   await root.sql(
@@ -251,6 +276,6 @@ test("markup and quotes in a name, a key, a step and an error stay text", async 
   const failed = await events(page).filter({ hasText: "failed" }).innerText();
   assert.equal(failed.split(text).length, 3);
   await inspect(page, "markup-timeline");
-  await confirm(page, page, "Cancel");
+  await confirm(page, page, "Cancel messages");
   await shows(page, "Cancelled messages: 1.");
 });

@@ -155,7 +155,9 @@ async fn a_scheduled_message_has_the_trace_that_has_set_its_time() {
     let update = "UPDATE app.later SET due = now() + interval '1 ms' WHERE id = 2";
     app.write(update, &parent(2), &[]).await;
     let both = async || Some(app.traces("app.out").await).filter(|traces| traces.len() == 2);
-    let traces = wait::until("both messages are due", Duration::from_secs(60), both).await;
+    let mut traces = wait::until("both messages are due", Duration::from_secs(60), both).await;
+    // A message that is overdue at its commit can be appended after a later one.
+    traces.sort_by_key(Value::to_string);
     assert_eq!(traces, parents(&[1, 2]));
 }
 

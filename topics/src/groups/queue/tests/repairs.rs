@@ -19,7 +19,7 @@ impl Queue {
         let all = plain.chain(keys::queues::group_prefixes(TOPIC, GROUP));
         self.run(|batch, _| {
             all.for_each(|prefix| batch.delete_range(KeyRange::prefix(&prefix)));
-            Ok(())
+            groups::forget_history(batch, &keys::topics::group(TOPIC, GROUP))
         });
     }
 

@@ -1,5 +1,7 @@
 //! Records the attempts of a queue in its history, and counts their times.
 
+use std::ops::Range;
+
 use storage::{Batch, Result, keys, purges};
 use types::history::{Delivery, DeliveryOutcome, StepTime};
 use types::ids::{Offset, WallTimeUs};
@@ -10,6 +12,9 @@ use super::index::Index;
 use crate::fetch;
 use crate::groups::history::Recorder;
 use crate::groups::record::{self, Group};
+
+/// Replaces an error that a consumer gave for the messages of several users.
+const SHARED_ERROR: &str = "the error is not kept, because it was for several users' messages";
 
 impl Index<'_> {
     /// Records that a consumer has just leased an item.
@@ -61,6 +66,29 @@ impl Index<'_> {
             delivery.ended_at = Some(ended_at.max(delivery.recorded_at()));
             error.clone_into(&mut delivery.error);
         })
+    }
+
+    /// Returns the text that the history keeps of one error for all these items. The error can quote
+    /// any of their messages, and a purge removes only the records of its own user.
+    pub fn error_to_record<'e>(&self, held: &[Range<Offset>], error: &'e str) -> Result<&'e str> {
+        let offsets = || held.iter().cloned().flatten();
+        if error.is_empty() || offsets().nth(1).is_none() || !self.options.keeps_history() {
+            return Ok(error);
+        }
+        let (topic, group, partition) = self.place;
+        let mut first = None;
+        for offset in offsets() {
+            // A message that retention has removed may have been another user's.
+            let Some(found) = fetch::fetch_one(self.batch, (topic, group), partition, offset)?
+            else {
+                return Ok(SHARED_ERROR);
+            };
+            let user = found.message()?.author()?;
+            if *first.get_or_insert_with(|| user.clone()) != user {
+                return Ok(SHARED_ERROR);
+            }
+        }
+        Ok(error)
     }
 
     /// Records the cancel of an item that no consumer has.

@@ -99,11 +99,13 @@ pub fn nack(
         lease.record.partition,
     );
     let mut index = Index::open(batch, at, place, options)?;
-    for offset in held_by(&index, lease, selection)?.into_iter().flatten() {
+    let held = held_by(&index, lease, selection)?;
+    let recorded_error = index.error_to_record(&held, &command.error)?;
+    for offset in held.into_iter().flatten() {
         index.let_go(offset, LetGo::Returned)?;
         let is_failure = command.rejects || !command.is_free;
         let outcome = if is_failure { Failed } else { Released };
-        index.end_attempt(offset, outcome, &command.error)?;
+        index.end_attempt(offset, outcome, recorded_error)?;
         let item = index.item(offset)?;
         if !command.error.is_empty() {
             item.error.clone_from(&command.error);

@@ -289,6 +289,22 @@ fn a_purge_removes_the_deliveries_of_its_user_and_no_new_one_is_recorded() {
 }
 
 #[test]
+fn an_error_is_kept_only_if_all_its_messages_belong_to_one_user() {
+    for (other, is_kept) in [("ann", true), ("bob", false)] {
+        let mut queue = with_message(&GroupOptions::default());
+        queue.append(0, other, "b");
+        let grant = queue.claim(2).unwrap();
+        queue.nack(failure(&grant, 0)).unwrap();
+        let deliveries = queue.deliveries();
+        assert_eq!(deliveries.len(), 2);
+        for Delivery { error, .. } in deliveries {
+            assert_eq!(error == "no model", is_kept, "{error}");
+            assert_eq!(error.contains("several users"), !is_kept, "{error}");
+        }
+    }
+}
+
+#[test]
 fn entries_of_older_versions_record_nothing() {
     let mut queue = with_message(&ordered());
     queue.world.apply_version = HISTORY_VERSION - 1;

@@ -74,6 +74,8 @@ use crate::steps::STEPS_VERSION;
 ///   It adds `Purge`, and groups skip the messages that it has erased.
 ///   It adds `UseBytes` and `CountBytes`, and `Write` counts the bytes of users if one has a limit.
 ///   Builds that support it can read tables with `durable = false`.
+///   They also know partial GIN indexes and JSONB in other indexes, and their jobs can change the
+///   type of a text column that foreign keys use.
 ///   It adds `StoreStep`, `Wait` and `Notify`, and the group option `user_signals`.
 pub const APPLY_VERSION: u32 = 12;
 

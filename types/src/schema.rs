@@ -16,7 +16,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use self::foreign_keys::{CheckTime, ForeignKey, ReferenceAction};
-pub use self::indexes::{GIN, INDEXED_EXPRESSION, Index, Indexed, KeyComments, KeyOrder};
+pub use self::indexes::{
+    GIN, INDEXED_EXPRESSION, Index, Indexed, JSONB_INDEX_VERSION, KeyComments, KeyOrder,
+};
 pub use self::policies::{POLICY_VERSION, Policy, Predicate, Subquery, column_mark, marked_column};
 pub use self::routes::{PayloadMode, Route, RowOp};
 use crate::enum_type::EnumType;
@@ -459,6 +461,10 @@ impl Table {
         }
         if self.row_security || !self.policies.is_empty() {
             return POLICY_VERSION;
+        }
+        let needs_jsonb = |index: &Index| index.needs_jsonb_version(&self.columns);
+        if self.indexes.iter().any(needs_jsonb) {
+            return JSONB_INDEX_VERSION;
         }
         if self.view.iter().any(|view| view.check_option.is_some()) {
             return CHECK_OPTION_VERSION;

@@ -47,6 +47,20 @@ async fn one_client_at_a_time_has_a_lock() {
 }
 
 #[tokio::test]
+async fn a_setting_of_the_same_statement_limits_the_wait() {
+    let cluster = Cluster::shared().await;
+    let (one, two) = (root(&cluster, 0).await, root(&cluster, 1).await);
+    let (held, free) = (4_160, 4_161);
+    let text = "WITH s AS (SELECT set_config('lock_timeout', '100', true)) \
+                SELECT pg_advisory_lock($1) FROM s";
+    lock(&one, held).await;
+    let error = two.execute(text, &[&held]).await.unwrap_err();
+    assert_eq!(error.code(), Some(&SqlState::LOCK_NOT_AVAILABLE));
+    two.execute(text, &[&free]).await.unwrap();
+    assert!(!ask(&one, "pg_try_advisory_lock", free).await);
+}
+
+#[tokio::test]
 async fn a_lock_ends_with_its_connection() {
     let cluster = Cluster::shared().await;
     let (one, two) = (root(&cluster, 2).await, root(&cluster, 1).await);

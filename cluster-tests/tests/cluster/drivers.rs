@@ -232,6 +232,16 @@ async fn mastra() {
 }
 
 #[tokio::test]
+async fn mastra_traces() {
+    run_node("migrations", "traces.js").await;
+}
+
+#[tokio::test]
+async fn kysely() {
+    run_node("migrations", "kysely.js").await;
+}
+
+#[tokio::test]
 async fn typeorm() {
     run_node("schema-tools", "typeorm.js").await;
 }

@@ -197,6 +197,12 @@ impl Session {
             Action::SetConfig(calls) => {
                 return Box::pin(self.set_config(state, calls, params)).await;
             }
+            Action::SetConfigAndLock(calls, locks) => {
+                // Outside of a transaction, a local setting must last until the statement ends.
+                state.begin_scope();
+                Box::pin(self.set_config(state, calls, Vec::new())).await?;
+                return Box::pin(self.execute_text(state, locks, params)).await;
+            }
             Action::Commit => return self.commit(state).await,
             Action::Rollback => return Ok(self.roll_back(state).await),
             Action::Chain { commits } => return self.chain(state, *commits).await,
@@ -280,6 +286,10 @@ impl Session {
         state.check(Some(&sent))?;
         match &sent.action {
             Action::Service => self.describe_in(&mut state, text, params).await.map_err(of),
+            Action::SetConfigAndLock(_, locks) => self
+                .describe_in(&mut state, locks, params)
+                .await
+                .map_err(of),
             Action::Session(statement) => self.describe_own(&mut state, statement, params).await,
             Action::SetConfig(calls) => {
                 let arguments = self.describe_in(&mut state, &calls.query, params).await;

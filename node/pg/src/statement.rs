@@ -41,6 +41,8 @@ pub enum Action {
     Use(String),
     Session(Box<SessionStatement>),
     SetConfig(SetConfig),
+    /// Calls of `set_config`, and the text of a query for advisory locks that runs after them.
+    SetConfigAndLock(SetConfig, String),
     /// The SQL service runs the statement.
     Service,
 }
@@ -91,6 +93,12 @@ impl<'a> Sent<'a> {
             Statement::Session(statement) => Action::Session(statement.clone()),
             Statement::Select(query) | Statement::LeaderSelect(query) => {
                 SetConfig::of(query).map_or(Action::Service, Action::SetConfig)
+            }
+            Statement::AdvisoryLocks(locks) => {
+                let action = locks.settings.as_ref().and_then(|(query, rest)| {
+                    SetConfig::of(query).map(|calls| Action::SetConfigAndLock(calls, rest.clone()))
+                });
+                action.unwrap_or(Action::Service)
             }
             _ => Action::Service,
         };

@@ -145,6 +145,10 @@ impl Planner {
                     .select(read, query, &context.session, context.params);
                 Ok(Plan::nothing(Answer::Rows(rows.await?)))
             }
+            Statement::AdvisoryLocks(locks) if locks.settings.is_some() => {
+                let message = sql_syntax::unsupported::of_name("set_config").unwrap_or_default();
+                Err(types::SqlState::Unsupported.invalid(message).into())
+            }
             Statement::AdvisoryLocks(locks) => {
                 let read = context.for_query();
                 let query = &locks.arguments;

@@ -214,14 +214,15 @@ impl Objects<'_> {
                 None => String::new(),
             };
             let (table, mut keys) = (&new.name, keys.join(", "));
-            let (method, condition) = match (index.method(), &index.condition) {
-                (Some((method, class)), _) => {
+            let method = match index.method() {
+                Some((method, class)) => {
                     keys = format!("{keys} {class}").trim_end().to_owned();
-                    (format!(" USING {method}"), String::new())
+                    format!(" USING {method}")
                 }
-                (None, Some(condition)) => (String::new(), format!(" WHERE ({condition})")),
-                (None, None) => (String::new(), String::new()),
+                None => String::new(),
             };
+            let condition = index.predicate();
+            let condition = condition.map_or_else(String::new, |text| format!(" WHERE ({text})"));
             let nulls = index.nulls_clause();
             format!("CREATE {unique}INDEX {name}ON {table}{method} ({keys}){nulls}{condition}")
         };

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Column;
 use crate::ids::{ColumnId, IndexId, JobId};
 use crate::opaque::{OpaqueType, vector};
 use crate::value::DataType;
@@ -30,8 +31,11 @@ pub const INDEXED_EXPRESSION: ColumnId = 0;
 
 /// The condition of indexes that were created with USING gin. It is never true, so such an index
 /// has no entries, and queries do not use it. An index of vectors has a condition such as
-/// `'hnsw vector_l2_ops' IS NULL`.
+/// `'hnsw vector_l2_ops' IS NULL`, and a partial one has `'gin' IS NULL AND (…)`.
 pub const GIN: &str = "'gin' IS NULL";
+
+/// The first version of apply whose builds know partial GIN indexes, and JSONB in other indexes.
+pub const JSONB_INDEX_VERSION: u32 = 12;
 
 /// A secondary index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -213,14 +217,32 @@ impl Index {
     /// Returns the access method and the operator class, which may be empty, of an index without
     /// entries; see [`GIN`].
     pub fn method(&self) -> Option<(&str, &str)> {
+        self.without_entries().map(|(method, _)| method)
+    }
+
+    /// Returns the WHERE condition that CREATE INDEX has declared.
+    pub fn predicate(&self) -> Option<&str> {
+        match self.without_entries() {
+            Some((_, predicate)) => predicate,
+            None => self.condition.as_deref(),
+        }
+    }
+
+    /// Splits the condition of an index without entries into its method and its predicate.
+    fn without_entries(&self) -> Option<((&str, &str), Option<&str>)> {
         let text = self.condition.as_deref()?.strip_prefix('\'')?;
-        let text = text.strip_suffix("' IS NULL")?;
-        match text.split_once(' ') {
-            None => (text == "gin").then_some((text, "")),
+        let (text, rest) = text.split_once("' IS NULL")?;
+        let predicate = match rest {
+            "" => None,
+            _ => Some(rest.strip_prefix(" AND (")?.strip_suffix(')')?),
+        };
+        let method = match text.split_once(' ') {
+            None => matches!(text, "gin" | "gist").then_some((text, "")),
             found => found.filter(|(method, class)| {
                 vector::METHODS.contains(method) && vector::CLASSES.contains(class)
             }),
-        }
+        };
+        Some((method?, predicate))
     }
 
     /// Returns false for an index with a [`Index::method`].
@@ -228,12 +250,31 @@ impl Index {
         self.method().is_none()
     }
 
-    /// Returns true if values of this type can be in the index.
+    /// Returns true if values of this type can be in the index. Keys cannot encode JSON, so entries
+    /// have NULL in its place, and their index cannot be unique.
     pub fn accepts(&self, data_type: DataType) -> bool {
+        let is_document = data_type.name().postgres == "tsvector";
         match self.method() {
-            None => data_type.is_indexable(),
-            Some((_, "")) => !data_type.is_indexable(),
+            None => data_type.is_indexable() || (data_type == DataType::Json && !self.unique),
+            Some(("gin", _)) => is_document || !data_type.is_indexable(),
+            Some(("gist", _)) => is_document,
             Some(_) => data_type == DataType::Opaque(OpaqueType::VECTOR),
+        }
+    }
+
+    /// Same as [`Index::accepts`], but also tells JSON from JSONB, as PostgreSQL does.
+    pub fn accepts_column(&self, column: &Column) -> bool {
+        let is_json = column.data_type == DataType::Json && !column.is_jsonb;
+        self.accepts(column.data_type) && !(is_json && self.has_entries())
+    }
+
+    /// Returns true if the index needs [`JSONB_INDEX_VERSION`]. `columns` are those of its table.
+    /// The types of expressions are not known here.
+    pub(super) fn needs_jsonb_version(&self, columns: &[Column]) -> bool {
+        let is_json = |of: &Column| of.data_type == DataType::Json && self.columns.contains(&of.id);
+        match self.without_entries() {
+            Some((_, predicate)) => predicate.is_some(),
+            None => columns.iter().any(is_json),
         }
     }
 

@@ -9,9 +9,10 @@ use super::rows::{Cell, Rows};
 use super::{oids, shown};
 
 /// The methods of indexes, with their object ids.
-const METHODS: [(&str, u32); 4] = [
+const METHODS: [(&str, u32); 5] = [
     ("btree", 403),
     ("gin", 2742),
+    ("gist", 783),
     ("hnsw", 14_010),
     ("ivfflat", 14_011),
 ];

@@ -260,8 +260,7 @@ pub fn method(table: &Table, at: Option<usize>) -> (&str, &str) {
 /// Returns the condition of a partial index. `at` is the same as for [`index_parts`].
 pub fn index_condition(table: &Table, at: Option<usize>) -> Option<&str> {
     let index = at.and_then(|at| table.indexes.get(at));
-    let index = index.filter(|index| index.has_entries());
-    index.and_then(|index| index.condition.as_deref())
+    index.and_then(Index::predicate)
 }
 
 /// Returns the positions of the indexes that PostgreSQL would have for a table. `None` stands for

@@ -154,9 +154,14 @@ fn index_keys(plan: PlanText<'_>, table: &Table, index: &Index) -> Result<Option
                 part.filter(|part| index.supports_expression(part.data_type))
             }
         };
-        let Some(part) = part else {
+        let Some(mut part) = part else {
             return Ok(None);
         };
+        if part.data_type == DataType::Json {
+            // The entries have NULL in place of JSON, so no filter and no order may match the part.
+            // No column has the empty name.
+            part.expr = Expr::Column(ColumnRef::new_unqualified(""));
+        }
         parts.push(part);
     }
     let mut condition = match &index.condition {

@@ -36,7 +36,7 @@ use types::value::{DataType, Value};
 use types::{Error, ErrorCode, row};
 
 use super::StepResult;
-use crate::plan::context::Context;
+use crate::plan::context::{Context, failed};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;
 use crate::plan::messages::conversions;
@@ -460,6 +460,7 @@ pub(in crate::plan) fn copy(
         changed: 0,
     };
     let sends = table.rewrite.is_none() && !conversions::routes_of_copies(table).is_empty();
+    let fixed = foreign_keys::retyped_texts(context, table, &rewrite.retyped)?;
     for (owner, rows) in owned {
         let as_owner = context.for_owner(owner.as_deref());
         let mut writer = match rewrite.changes_definition() {
@@ -472,7 +473,7 @@ pub(in crate::plan) fn copy(
         // A transaction copies all rows, and may have dropped a source whose messages wait.
         let keys = rows.iter().filter(|_| context.in_transaction);
         let keys: Vec<Vec<u8>> = keys.map(|row| row.key.clone()).collect();
-        let (changes, changed) = rewritten(&as_owner, &writer, table, rewrite, rows)?;
+        let (changes, changed) = rewritten(&as_owner, &writer, table, (rewrite, &fixed), rows)?;
         let written = writer.write(&changes);
         *is_full |= writer.is_full;
         written?;
@@ -487,11 +488,12 @@ pub(in crate::plan) fn copy(
 }
 
 /// Returns the rows that remain after the statement, and the number of rows that it affects.
+/// `fixed` is the result of [`foreign_keys::retyped_texts`].
 fn rewritten(
     context: &Context<'_>,
     writer: &RowWriter<'_>,
     table: &Table,
-    rewrite: &Rewrite,
+    (rewrite, fixed): (&Rewrite, &[(usize, String)]),
     mut rows: Vec<StoredRow>,
 ) -> Result<(Vec<RowChange>, u64)> {
     let engine = &context.planner.engine;
@@ -535,6 +537,20 @@ fn rewritten(
         let set: types::Result<Vec<Assignment>> = set.iter().map(assignment).collect();
         let assignments = Assignments::unchecked(table, &set?, compile)?;
         let updated = assignments.apply(writer, &affected)?;
+        for (at, key) in fixed {
+            if affected
+                .iter()
+                .zip(&updated)
+                .any(|(old, new)| old[*at] != new[*at])
+            {
+                let message = format!(
+                    "cannot alter type of column \"{}\", because a value would change and foreign \
+                     key \"{key}\" uses it; drop the foreign key first",
+                    table.columns[*at].name
+                );
+                return Err(failed(message).into());
+            }
+        }
         let only_copies = rewrite.changes_definition();
         let updated = updated.into_iter().zip(affected_times);
         kept.extend(updated.map(|(values, written_at)| match only_copies {

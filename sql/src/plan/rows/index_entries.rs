@@ -48,6 +48,8 @@ enum Source {
     Column(usize),
     /// The expression with this number.
     Expression(usize),
+    /// A value of JSON, which keys cannot encode. The entries have NULL in its place.
+    Json,
 }
 
 /// The results of an index's condition and expressions for some rows.
@@ -98,7 +100,10 @@ impl PreparedIndex {
                         continue;
                     };
                     prepared.names.push(table.columns[at].name.clone());
-                    Source::Column(at)
+                    match table.columns[at].data_type {
+                        DataType::Json => Source::Json,
+                        _ => Source::Column(at),
+                    }
                 }
                 Indexed::Expression(text) => {
                     let problem = "functions in index expression must be immutable";
@@ -108,8 +113,12 @@ impl PreparedIndex {
                         return Err(outdated(text, expression.data_type()));
                     }
                     prepared.names.push(text.to_owned());
+                    let source = match expression.data_type() {
+                        DataType::Json => Source::Json,
+                        _ => Source::Expression(prepared.expressions.len()),
+                    };
                     prepared.expressions.push(expression);
-                    Source::Expression(prepared.expressions.len() - 1)
+                    source
                 }
             };
             prepared.values.push((value, order));
@@ -167,6 +176,7 @@ impl PreparedIndex {
             let value = match value {
                 Source::Column(column) => &row[*column],
                 Source::Expression(number) => &computed.expressions[*number][place],
+                Source::Json => &Value::Null,
             };
             (value, *order)
         };
@@ -195,6 +205,12 @@ impl PreparedIndex {
     /// Returns true if `is_wanted` returns true for the type of an expression.
     pub fn has_type(&self, is_wanted: impl Fn(DataType) -> bool) -> bool {
         self.types().any(is_wanted)
+    }
+
+    /// Returns true if a column or an expression has the type JSON.
+    pub fn has_json(&self) -> bool {
+        let mut values = self.values.iter();
+        values.any(|(source, _)| matches!(source, Source::Json))
     }
 
     /// Returns the types of the expressions.

@@ -175,7 +175,7 @@ fn plan_part(context: &Context<'_>, alter: &AlterTable, progress: &mut Progress)
         draft: Draft::default(),
         large: progress.large,
         waits_for: None,
-        needs_index: false,
+        needs_index: None,
         rows: None,
         has_new_rows: false,
         adds_key: progress.adds_key,
@@ -187,8 +187,8 @@ fn plan_part(context: &Context<'_>, alter: &AlterTable, progress: &mut Progress)
     {
         progress.steps = rest;
         progress.is_done |= edit.apply(step)?;
-        if edit.needs_index {
-            return constraints::index_first(context, &found.record, alter);
+        if let Some(index) = &edit.needs_index {
+            return constraints::index_first(context, &found.record, alter, index);
         }
     }
     progress.replaces_key = edit.replaces_key;
@@ -395,8 +395,9 @@ struct Edit<'a> {
     /// The background job that the statement must wait for. It either makes the same change
     /// already, or must end before the change is possible.
     waits_for: Option<JobId>,
-    /// True if the table is large, and a new foreign key needs an index that does not exist.
-    needs_index: bool,
+    /// An index that a foreign key needs, and that a job must build first because the table is
+    /// large.
+    needs_index: Option<Index>,
     /// All rows, if the statement has computed new values for them. The statement writes the rows
     /// at its end.
     rows: Option<Vec<StoredRow>>,

@@ -306,6 +306,16 @@ fn index_of(
     if !all_owners && table.primary_key.starts_with(columns) {
         return Ok((None, false));
     }
+    secondary_index_of(context, table, constraint, (columns, all_owners))
+}
+
+/// Same as [`index_of`], but never chooses the primary key.
+fn secondary_index_of(
+    context: &Context<'_>,
+    table: &mut Table,
+    constraint: &str,
+    (columns, all_owners): (&[ColumnId], bool),
+) -> Result<(Option<IndexId>, bool)> {
     let fits = |index: &&Index| {
         let is_usable = index.is_complete() && index.is_plain();
         index.columns == columns && index.all_owners == all_owners && is_usable
@@ -424,6 +434,57 @@ pub(super) fn replace_index(
         key.index = id;
     }
     Ok(is_new)
+}
+
+/// Gives an index to the foreign keys that find their rows with the primary key, and cannot do so
+/// with `new_key`. Returns the indexes that it has added, without their entries.
+pub(super) fn replace_primary_key(
+    context: &Context<'_>,
+    table: &mut Table,
+    new_key: &[ColumnId],
+) -> Result<Vec<Index>> {
+    let known = table.indexes.len();
+    for (at, key) in table.foreign_keys.clone().iter().enumerate() {
+        if key.index.is_none() && !new_key.starts_with(&key.columns) {
+            let (id, _) = secondary_index_of(context, table, &key.name, (&key.columns, false))?;
+            table.foreign_keys[at].index = id;
+        }
+    }
+    Ok(table.indexes[known..].to_vec())
+}
+
+/// Returns the name of a foreign key that has a column of the table at one of its ends.
+pub(in crate::plan) fn key_of_column(
+    context: &Context<'_>,
+    table: &Table,
+    column: ColumnId,
+) -> Result<Option<String>> {
+    let references =
+        |key: &ForeignKey| key.parent == table.id && key.parent_columns.contains(&column);
+    let mut own = table.foreign_keys.iter();
+    let own = own.find(|key| key.columns.contains(&column) || references(key));
+    let children = referencing(context, table)?;
+    // The statement may have changed the table's own foreign keys.
+    let others = children.iter().filter(|child| child.record.id != table.id);
+    let mut others = others.flat_map(|child| &child.record.foreign_keys);
+    let found = own.or_else(|| others.find(|key| references(key)));
+    Ok(found.map(|key| key.name.clone()))
+}
+
+/// Returns the position of each text column that gets another type and that a foreign key uses,
+/// with the name of that key. The values of these columns must not change.
+pub(in crate::plan) fn retyped_texts(
+    context: &Context<'_>,
+    table: &Table,
+    retyped: &[(ColumnId, Column)],
+) -> Result<Vec<(usize, String)>> {
+    let mut found = Vec::new();
+    for (at, column) in table.columns.iter().enumerate() {
+        if column.data_type == DataType::Text && retyped.iter().any(|(id, _)| *id == column.id) {
+            found.extend(key_of_column(context, table, column.id)?.map(|key| (at, key)));
+        }
+    }
+    Ok(found)
 }
 
 /// Writes the entries of the index that [`replace_index`] has added. `rows` is `None` if the table

@@ -18,7 +18,9 @@ use types::command::Expectation;
 use types::ids::{ColumnId, IndexId, JobId, TableId};
 use types::job::JobWork;
 use types::limits::{INDEXES_MAX, ROWS_AT_ONCE_MAX};
-use types::schema::{ForeignKey, INDEXED_EXPRESSION, Index, Indexed, KeyOrder, Table};
+use types::schema::{
+    ForeignKey, INDEXED_EXPRESSION, Index, Indexed, JSONB_INDEX_VERSION, KeyOrder, Table,
+};
 use types::value::DataType;
 use types::{Error, ErrorCode, SqlState};
 
@@ -82,12 +84,8 @@ fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
     draft.put(found.key, json(&table));
     audit(context, &mut draft, "CREATE INDEX", (&table, &name));
     let mut answer = Answer::done(format!("Index {name} created"));
-    let method = table.indexes.last().and_then(Index::method);
-    if let Some((method, _)) = method.filter(|(_, class)| !class.is_empty()) {
-        answer = answer.with_notice(format!(
-            "vector search is exact and reads all rows that the other conditions leave; the \
-             {method} index is not used"
-        ));
+    if let Some(notice) = notice(context, &table)? {
+        answer = answer.with_notice(notice);
     }
     let mut plan = draft.into_plan(answer)?;
     if is_reused {
@@ -96,6 +94,22 @@ fn plan_create(context: &Context<'_>, create: &CreateIndex) -> Result<Plan> {
         plan.expectations.retain(|other| *other != is_free);
     }
     Ok(plan)
+}
+
+/// Returns the notice for the last index of a table, if queries use it less than in PostgreSQL.
+fn notice(context: &Context<'_>, table: &Table) -> Result<Option<String>> {
+    let number = table.indexes.len() - 1;
+    let Some((method, class)) = table.indexes[number].method() else {
+        let has_json = IndexBuilder::new(context, table, number)?.index.has_json();
+        let notice = "the index finds rows only by its columns before the JSONB value; index an \
+                      expression such as doc ->> 'key'";
+        return Ok(has_json.then(|| notice.to_owned()));
+    };
+    let kind = if class.is_empty() { "" } else { "vector " };
+    Ok(Some(format!(
+        "{kind}search is exact and reads all rows that the other conditions leave; the {method} \
+         index is not used"
+    )))
 }
 
 /// Renames the hidden index of a foreign key if it has this name. PostgreSQL has no such index, so
@@ -208,6 +222,9 @@ pub(super) fn add(
     if let Some(version) = opaque.map(DataType::apply_version).max() {
         // No column needs to have the type, so the definition of the table does not require this.
         draft.require_version(version);
+    }
+    if builder.index.has_json() && table.indexes[number].has_entries() {
+        draft.require_version(JSONB_INDEX_VERSION);
     }
     let rows = match rows {
         Some(rows) => Some(rows),
@@ -418,13 +435,18 @@ fn column(table: &Table, name: &str, index: &Index) -> types::Result<ColumnId> {
     let column = table.column_named(name).ok_or_else(|| {
         SqlState::UndefinedColumn.invalid(format!("column \"{name}\" does not exist"))
     })?;
-    if !index.accepts(column.data_type) {
+    if !index.accepts_column(column) {
         let type_name = match &column.enum_type {
             Some(of) => format!("{}{}", of.name, enums::brackets(column)),
             None => column.data_type.to_string(),
         };
+        let how = match index.method() {
+            Some((method, _)) => format!(" with {method}"),
+            None if index.unique => " as unique".to_owned(),
+            None => String::new(),
+        };
         return Err(SqlState::Unsupported.invalid(format!(
-            "not supported: column \"{name}\" has type {type_name}, which cannot be indexed"
+            "not supported: column \"{name}\" has type {type_name}, which cannot be indexed{how}"
         )));
     }
     if index.columns.contains(&column.id) {

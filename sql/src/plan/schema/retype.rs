@@ -18,7 +18,7 @@ use sql_syntax::statement::TypeChange;
 use sqlparser::ast::{DataType as SqlType, Expr, Ident};
 use storage::keys::catalog as keys;
 use types::ids::ColumnId;
-use types::job::{AddedKey, JobWork, RETYPED_KEY_VERSION, Rewrite};
+use types::job::{AddedKey, JobWork, RETYPED_KEY_VERSION, RETYPED_TEXT_KEY_VERSION, Rewrite};
 use types::limits::JOB_STATEMENT_MAX_BYTES;
 use types::schema::{Column, ENUM_VERSION, Index, Route, Table, TableRewrite, TextLength};
 use types::value::DataType;
@@ -185,6 +185,9 @@ impl Retyping {
         if is_used || self.definition(&table).foreign_keys != table.foreign_keys {
             draft.require_version(RETYPED_KEY_VERSION);
         }
+        if !foreign_keys::retyped_texts(context, &table, self.columns())?.is_empty() {
+            draft.require_version(RETYPED_TEXT_KEY_VERSION);
+        }
         let storage_id = draft.next_id(context.snapshot(), keys::COUNTER_TABLE)?;
         let changes = self.columns().iter();
         let changes = changes.map(|(_, column)| {
@@ -291,7 +294,8 @@ fn check(
     check_generated(table, column)?;
     check_references(context, table, (column, after), change)?;
     let to = after.data_type;
-    let refuses = |index: &Index| index.columns.contains(&column.id) && !index.accepts(to);
+    let refuses =
+        |index: &Index| index.columns.contains(&column.id) && !index.accepts_column(after);
     let is_key = table.primary_key.contains(&column.id);
     if (is_key && !to.is_indexable()) || table.indexes.iter().any(refuses) {
         let message = format!("column \"{name}\" has an index, but type {to} cannot be indexed");
@@ -357,7 +361,8 @@ fn check_generated(table: &Table, column: &Column) -> Result<()> {
 }
 
 /// Refuses to change the type of a column that a foreign key uses, unless its values still match
-/// those in the other table. Only a change from one integer type to another guarantees this.
+/// those in the other table. A change from one integer type to another guarantees this. Between
+/// text types, [`rewrite::copy`] compares each value with the old one.
 fn check_references(
     context: &Context<'_>,
     table: &Table,
@@ -372,22 +377,12 @@ fn check_references(
         }
         _ => false,
     };
-    if column.data_type.is_whole()
-        && after.data_type.is_whole()
-        && change.using.as_ref().is_none_or(is_itself)
-    {
+    let are_whole = column.data_type.is_whole() && after.data_type.is_whole();
+    let are_texts = column.data_type == DataType::Text && after.data_type == DataType::Text;
+    if are_texts || (are_whole && change.using.as_ref().is_none_or(is_itself)) {
         return Ok(());
     }
-    let mut own = table.foreign_keys.iter();
-    let own = own.find(|key| key.columns.contains(&column.id));
-    let mut user = own.map(|key| key.name.clone());
-    for child in foreign_keys::referencing(context, table)? {
-        let mut keys = child.record.foreign_keys.iter();
-        let key =
-            keys.find(|key| key.parent == table.id && key.parent_columns.contains(&column.id));
-        user = user.or_else(|| Some(key?.name.clone()));
-    }
-    let Some(user) = user else {
+    let Some(user) = foreign_keys::key_of_column(context, table, column.id)? else {
         return Ok(());
     };
     let message = format!(

@@ -43,7 +43,7 @@ pub(super) fn calls(query: &Query, at: Location) -> Result<Option<AdvisoryLocks>
 }
 
 /// Returns the calls of a SELECT that contains nothing else, or `None` for other queries.
-fn plain_calls(query: &Query) -> Option<AdvisoryLocks> {
+pub(super) fn plain_calls(query: &Query) -> Option<AdvisoryLocks> {
     let (mut calls, mut items, mut params) = (Vec::new(), Vec::new(), Vec::new());
     for (call, alias) in only_calls(query)? {
         let function = function_of(call)?;
@@ -85,6 +85,7 @@ fn plain_calls(query: &Query) -> Option<AdvisoryLocks> {
         calls,
         arguments: Box::new(arguments),
         params,
+        settings: None,
     })
 }
 

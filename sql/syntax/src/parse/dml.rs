@@ -16,7 +16,7 @@ use super::dialect::BoundedDialect;
 use super::indexes::conflict_target;
 use super::insert_targets::Targets;
 use super::tokens::{Tokens, invalid, unsupported};
-use super::{advisory, select_into};
+use super::{advisory, select_into, set_config};
 use crate::statement::{
     ConflictAction, Delete, Insert, InsertSource, InsertValue, OnConflict, Overriding, Statement,
     Update,
@@ -31,6 +31,9 @@ pub(super) fn select(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let query = checked(query, at)?;
     if let Some(into) = into {
         return select_into::statement(&into, without_locks(query, at)?, at);
+    }
+    if let Some(locks) = set_config::before_locks(&query) {
+        return Ok(Statement::AdvisoryLocks(Box::new(locks)));
     }
     if let Some(locks) = advisory::calls(&query, at)? {
         return Ok(Statement::AdvisoryLocks(Box::new(locks)));

@@ -1,6 +1,6 @@
 //! Parses CREATE INDEX, ALTER INDEX, DROP INDEX and the target of ON CONFLICT.
 
-use sqlparser::ast::{Expr, Value};
+use sqlparser::ast::{BinaryOperator, Expr, Value};
 use sqlparser::tokenizer::Token;
 use types::Result;
 use types::limits::INDEX_COLUMNS_MAX;
@@ -25,8 +25,9 @@ const BYTE_ORDER: [&str; 3] = [
     "bpchar_pattern_ops",
 ];
 
-/// PostgreSQL's operator classes for GIN indexes of JSON and arrays.
-const GIN_CLASSES: [&str; 3] = ["array_ops", "jsonb_ops", "jsonb_path_ops"];
+/// PostgreSQL's operator classes for GIN indexes of JSON, arrays and TSVECTOR. The last one also
+/// exists for GiST.
+const GIN_CLASSES: [&str; 4] = ["array_ops", "jsonb_ops", "jsonb_path_ops", "tsvector_ops"];
 
 pub(super) fn create_index(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let unique = tokens.take_words(&["UNIQUE"]);
@@ -44,6 +45,7 @@ pub(super) fn create_index(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let classes: &[&str] = match method {
         None => &[],
         Some("gin") => &GIN_CLASSES,
+        Some("gist") => &GIN_CLASSES[3..],
         Some(_) => &vector::CLASSES,
     };
     let mut class = classes.first();
@@ -84,7 +86,9 @@ fn method(tokens: &mut Tokens<'_>, unique: bool) -> Result<Option<&'static str>>
     if !tokens.take_words(&["USING"]) || tokens.take_words(&["BTREE"]) {
         return Ok(None);
     }
-    let mut methods = ["hash", "brin", "gin"].into_iter().chain(vector::METHODS);
+    let mut methods = ["hash", "brin", "gin", "gist"]
+        .into_iter()
+        .chain(vector::METHODS);
     match methods.find(|method| !unique && tokens.take_words(&[method])) {
         // These also create a BTREE index, which supports everything that they support.
         Some("hash" | "brin") => Ok(None),
@@ -98,19 +102,22 @@ fn method(tokens: &mut Tokens<'_>, unique: bool) -> Result<Option<&'static str>>
 fn index_condition(tokens: &mut Tokens<'_>, method: Option<(&str, &str)>) -> Result<Option<Expr>> {
     index_storage(tokens)?;
     tablespace(tokens)?;
-    let text = match method {
-        None => return condition(tokens),
-        Some(("gin", _)) if tokens.peek_words(&["WHERE"]) => {
-            return Err(tokens.unsupported("not supported: WHERE for a GIN index"));
-        }
-        Some(("gin", _)) => "gin".to_owned(),
-        Some((method, class)) => {
-            condition(tokens)?;
-            format!("{method} {class}")
-        }
+    let predicate = condition(tokens)?;
+    let (text, predicate) = match method {
+        None => return Ok(predicate),
+        Some((method @ ("gin" | "gist"), _)) => (method.to_owned(), predicate),
+        Some((method, class)) => (format!("{method} {class}"), None),
     };
     let text = Expr::Value(Value::SingleQuotedString(text).into());
-    Ok(Some(Expr::IsNull(Box::new(text))))
+    let never = Expr::IsNull(Box::new(text));
+    Ok(Some(match predicate {
+        None => never,
+        Some(predicate) => Expr::BinaryOp {
+            left: Box::new(never),
+            op: BinaryOperator::And,
+            right: Box::new(Expr::Nested(Box::new(predicate))),
+        },
+    }))
 }
 
 fn key(tokens: &mut Tokens<'_>) -> Result<IndexKey> {

@@ -5,11 +5,12 @@
 
 use std::ops::ControlFlow;
 
-use sqlparser::ast::{Expr, Function, Query};
+use sqlparser::ast::{Expr, Function, Query, SetExpr, TableFactor, Value};
 
-use super::advisory::{arguments, only_calls};
+use super::advisory::{arguments, only_calls, plain_calls};
 use super::expressions::expression_text;
 use crate::names::fold;
+use crate::statement::AdvisoryLocks;
 use crate::visitors::visit_expressions;
 
 const SET: &str = "set_config";
@@ -72,6 +73,50 @@ impl SetConfig {
     }
 }
 
+/// Recognises `WITH s AS (SELECT set_config(…)) SELECT pg_advisory_lock(…) FROM s`, with which
+/// Kysely limits its wait for a lock. The query of `s` cannot have parameters.
+pub(super) fn before_locks(query: &Query) -> Option<AdvisoryLocks> {
+    let ([first], SetExpr::Select(select)) = (&query.with.as_ref()?.cte_tables[..], &*query.body)
+    else {
+        return None;
+    };
+    let [from] = &select.from[..] else {
+        return None;
+    };
+    let TableFactor::Table {
+        name, args: None, ..
+    } = &from.relation
+    else {
+        return None;
+    };
+    let reads_it = name.0.len() == 1
+        && from.joins.is_empty()
+        && fold(name.0.first()?.as_ident()?) == fold(&first.alias.name);
+    if !reads_it || SetConfig::of(&first.query).is_none() || has_params(&first.query) {
+        return None;
+    }
+    let mut rest = query.clone();
+    rest.with = None;
+    if let SetExpr::Select(select) = &mut *rest.body {
+        select.from.clear();
+    }
+    let locks = plain_calls(&rest)?;
+    let text = expression_text(&Expr::Subquery(Box::new(rest))).ok()?;
+    let text = text.strip_prefix('(')?.strip_suffix(')')?;
+    Some(AdvisoryLocks {
+        settings: Some((first.query.clone(), text.to_owned())),
+        ..locks
+    })
+}
+
+fn has_params(query: &Query) -> bool {
+    let found = visit_expressions(query, |part| match part {
+        Expr::Value(of) if matches!(of.value, Value::Placeholder(_)) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
+}
+
 fn calls(call: &Function, name: &str) -> bool {
     let called = call.name.0.last().and_then(|part| part.as_ident());
     called.is_some_and(|called| called.value.eq_ignore_ascii_case(name))
@@ -122,6 +167,25 @@ mod tests {
             "set_configs('a', 'b', true)",
         ] {
             assert_eq!(parsed(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn locks_follow_only_settings_that_they_read_once() {
+        let rest = |value: &str, from: &str| {
+            let text = format!(
+                "WITH s AS (SELECT set_config('a', {value}, true)) \
+                 SELECT pg_advisory_lock($1) FROM {from}"
+            );
+            let locks = before_locks(&crate::parse::query(&text).expect(from))?;
+            locks.settings.map(|(_, rest)| rest)
+        };
+        assert!(
+            rest("'b'", "S").is_some_and(|rest| rest.starts_with("SELECT pg_advisory_lock($1)"))
+        );
+        assert_eq!(rest("$2", "s"), None);
+        for from in ["t", "x.s", "s, s AS b", "s CROSS JOIN t", "s WHERE false"] {
+            assert_eq!(rest("'b'", from), None, "{from}");
         }
     }
 }

@@ -14,6 +14,9 @@ pub struct AdvisoryLocks {
     pub arguments: Box<ast::Query>,
     /// The parameters that are arguments, such as `$1`, with their types.
     pub params: Vec<(String, DataType)>,
+    /// For `WITH s AS (SELECT set_config(…)) SELECT … FROM s`, the query of `s`, and the text of
+    /// the statement without `s`. A session runs them one after the other.
+    pub settings: Option<(Box<ast::Query>, String)>,
 }
 
 /// A call of a function for advisory locks.

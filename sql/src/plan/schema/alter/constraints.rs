@@ -28,18 +28,23 @@ use crate::plan::schema::expressions::{compile_stored_check, uses_row};
 use crate::plan::schema::foreign_keys::{add_foreign_key, check_unused, fill_index, replace_index};
 use crate::plan::schema::indexes::{self, IndexBuilder};
 
-/// Returns the plan that creates the index for a new foreign key of a large table. A background job
+/// Returns the plan that creates the index for a foreign key of a large table. A background job
 /// builds it. The statement has to be planned again after that.
 ///
 /// # Errors
-/// `INVALID_INPUT` if each user has their own rows in the table.
-pub fn index_first(context: &Context<'_>, table: &Table, alter: &AlterTable) -> Result<Plan> {
-    let key = match alter.changes.as_slice() {
-        [TableChange::AddConstraint(TableConstraint::ForeignKey(key))]
-            if !table.kind.has_owner() =>
-        {
-            key
+/// `INVALID_INPUT` if the foreign key is new, and each user has their own rows in the table.
+pub fn index_first(
+    context: &Context<'_>,
+    table: &Table,
+    alter: &AlterTable,
+    index: &Index,
+) -> Result<Plan> {
+    let name = match alter.changes.as_slice() {
+        [TableChange::AddConstraint(TableConstraint::ForeignKey(_))] if !table.kind.has_owner() => {
+            None
         }
+        // The index takes the place of the primary key. Its name hides it when the key uses it.
+        [TableChange::DropConstraint { .. }] => Some(index.name.clone()),
         _ => {
             let message = format!(
                 "the table has more than {ROWS_AT_ONCE_MAX} rows and no index of the foreign key's \
@@ -49,7 +54,7 @@ pub fn index_first(context: &Context<'_>, table: &Table, alter: &AlterTable) -> 
         }
     };
     let create = CreateIndex {
-        name: None,
+        name,
         if_not_exists: false,
         unique: false,
         nulls_not_distinct: false,
@@ -57,11 +62,12 @@ pub fn index_first(context: &Context<'_>, table: &Table, alter: &AlterTable) -> 
             namespace: Some(table.namespace.clone()),
             name: table.name.clone(),
         },
-        keys: key
+        keys: index
             .columns
             .iter()
-            .map(|name| IndexKey {
-                value: IndexedValue::Column(name.clone()),
+            .filter_map(|id| table.column(*id))
+            .map(|column| IndexKey {
+                value: IndexedValue::Column(column.name.clone()),
                 order: None,
             })
             .collect(),
@@ -180,7 +186,7 @@ impl Edit<'_> {
                 };
                 let mut indexes = self.table.indexes.iter().filter(is_alike);
                 self.waits_for = indexes.find_map(|other| other.built_by);
-                self.needs_index = self.waits_for.is_none();
+                self.needs_index = self.waits_for.is_none().then(|| index.clone());
                 return Ok(index.name);
             };
             indexes::put_name(&mut self.draft, &self.table, &index);

@@ -7,10 +7,11 @@ use types::schema::{ForeignKey, PayloadMode};
 use types::{Error, ErrorCode, SqlState};
 
 use super::Edit;
+use crate::plan::jobs::whole::Large;
 use crate::plan::schema::constraints::{check_included, key_name};
 use crate::plan::schema::retype::Retyping;
 use crate::plan::schema::tables::key_columns;
-use crate::plan::schema::{dependents, foreign_keys};
+use crate::plan::schema::{dependents, foreign_keys, indexes};
 
 impl Edit<'_> {
     /// Adds a primary key to a table that has none, or replaces the one that the statement drops.
@@ -38,8 +39,7 @@ impl Edit<'_> {
             self.waits_for = Some(job);
             return Ok(table.key_name());
         }
-        let retyping = Retyping::of_key(self.context, table, key)?;
-        self.copy_rows(retyping)?;
+        self.change_key(key)?;
         Ok(self.table.key_name())
     }
 
@@ -65,9 +65,24 @@ impl Edit<'_> {
             columns: Vec::new(),
             name: None,
         };
-        let retyping = Retyping::of_key(self.context, table, none)?;
-        self.copy_rows(retyping)?;
+        self.change_key(none)?;
         Ok(true)
+    }
+
+    /// Copies all rows to their new keys. The foreign keys that found their rows with the old key
+    /// get indexes, whose entries are written with the rows. A large table needs these indexes
+    /// before its job begins, so this then only sets [`Edit::needs_index`].
+    fn change_key(&mut self, key: AddedKey) -> Result<()> {
+        let added = foreign_keys::replace_primary_key(self.context, &mut self.table, &key.columns)?;
+        if !added.is_empty() && self.large == Large::Job && self.all_rows()?.is_none() {
+            self.needs_index = added.into_iter().next();
+            return Ok(());
+        }
+        for index in &added {
+            indexes::put_name(&mut self.draft, &self.table, index);
+        }
+        let retyping = Retyping::of_key(self.context, &self.table, key)?;
+        self.copy_rows(retyping)
     }
 
     /// Returns `SQL_EXECUTION_ERROR` if a foreign key, a view or a topic needs the primary key.
@@ -90,12 +105,6 @@ impl Edit<'_> {
             return refused(&format!(
                 "a foreign key of table {} needs it; drop the foreign key first",
                 user.name
-            ));
-        }
-        if let Some(key) = table.foreign_keys.iter().find(|key| key.index.is_none()) {
-            let name = &key.name;
-            return refused(&format!(
-                "foreign key {name} uses it to find rows; drop the foreign key first"
             ));
         }
         if let Some(view) = dependents::grouping_by_key(self.context, table.id)? {

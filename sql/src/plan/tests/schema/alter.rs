@@ -338,10 +338,6 @@ fn a_primary_key_stays_while_others_need_it() {
         ),
         ("ALTER TABLE p DROP id", "a foreign key of table c needs it"),
         (
-            "ALTER TABLE c DROP CONSTRAINT c_pkey",
-            "foreign key c_a_fkey uses it to find rows",
-        ),
-        (
             "ALTER TABLE s DROP CONSTRAINT s_pkey",
             "the messages of a topic contain it",
         ),

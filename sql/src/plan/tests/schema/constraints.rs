@@ -103,6 +103,20 @@ fn new_kinds_of_indexes_and_keys_require_that_all_members_know_them() {
 }
 
 #[test]
+fn indexes_of_jsonb_and_partial_gin_indexes_require_that_all_members_know_them() {
+    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 12 });
+    for sql in [
+        "CREATE INDEX ON t (id, doc)",
+        "CREATE INDEX ON t ((doc -> 'a'))",
+        "CREATE INDEX ON t USING gin (doc) WHERE id > 0",
+    ] {
+        let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, doc JSONB)"]);
+        database.ok("root", sql);
+        assert!(database.others().contains(&required), "{sql}");
+    }
+}
+
+#[test]
 fn jsonb_and_indexes_with_extract_require_that_all_members_compute_the_same_values() {
     let database = database(&["CREATE TABLE t (id INT PRIMARY KEY, day DATE)"]);
     let required = CommandKind::RequireVersion(RequireVersion { apply_version: 10 });

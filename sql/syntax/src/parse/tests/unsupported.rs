@@ -110,8 +110,9 @@ user-defined collations
   SELECT collation for (a) FROM t
 encoding conversions
   CREATE DEFAULT CONVERSION c FOR 'LATIN1' TO 'UTF8' FROM f
-GiST and SP-GiST indexes
-  CREATE INDEX i ON t USING gist (a)
+SP-GiST indexes
+  CREATE INDEX i ON t USING spgist (a)
+  CREATE UNIQUE INDEX i ON t USING gist (a)
 access methods
   CREATE ACCESS METHOD m TYPE INDEX HANDLER f
   CREATE TABLE t (a INT) USING columnar

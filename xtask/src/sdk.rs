@@ -71,7 +71,12 @@ fn npm(root: &Path, args: &[&str]) -> Command {
 
 /// Returns the arguments of ruff for the SDK, the tests of libraries for agents, and the benchmark.
 fn ruff<'a>(command: &[&'a str]) -> Vec<&'a str> {
-    let files = [".", "../cluster-tests/drivers/agents", "../bench/workers"];
+    let files = [
+        ".",
+        "../cluster-tests/drivers/agents",
+        "../cluster-tests/drivers/search",
+        "../bench/workers",
+    ];
     [command, &["--quiet", "--config", "ruff.toml"], &files].concat()
 }
 

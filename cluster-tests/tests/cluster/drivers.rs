@@ -227,6 +227,26 @@ async fn openai_agents() {
 }
 
 #[tokio::test]
+async fn search_of_mem0() {
+    run_python("search", &["mem0_memories.py"]).await;
+}
+
+#[tokio::test]
+async fn search_of_haystack() {
+    run_python("search", &["haystack_documents.py"]).await;
+}
+
+#[tokio::test]
+async fn search_of_llama_index() {
+    run_python("search", &["llama_index_nodes.py"]).await;
+}
+
+#[tokio::test]
+async fn search_of_agno() {
+    run_python("search", &["agno_knowledge.py"]).await;
+}
+
+#[tokio::test]
 async fn mastra() {
     run_node("schema-tools", "mastra.js").await;
 }

@@ -16,12 +16,45 @@ thread_local! {
     /// The initial value is a constant and there is no destructor, so threads can allocate while
     /// they start and end.
     static HELD: Cell<isize> = const { Cell::new(0) };
+    /// The value of `HELD` above which an allocation calls `EXIT`.
+    static CEILING: Cell<isize> = const { Cell::new(isize::MAX) };
+    static EXIT: Cell<Option<Exit>> = const { Cell::new(None) };
 }
+
+/// A function that ends the process. It is `extern "C"` because an allocator must not unwind. It
+/// may allocate.
+pub type Exit = extern "C" fn() -> !;
 
 /// Returns the number of bytes that this thread has allocated, minus those it has freed. The number
 /// is negative if the thread freed more than it allocated, because other threads passed it memory.
 pub fn held() -> isize {
     HELD.get()
+}
+
+/// Calls `run`, and calls `exit` in place of the first allocation with which this thread would hold
+/// over `bytes` more than it does now. This limits libraries that cannot be asked to stop. A node
+/// must not use it, because it ends the process.
+pub fn within<T>(bytes: usize, exit: Exit, run: impl FnOnce() -> T) -> T {
+    EXIT.set(Some(exit));
+    CEILING.set(held().saturating_add_unsigned(bytes));
+    let result = run();
+    CEILING.set(isize::MAX);
+    result
+}
+
+#[inline]
+fn admit(bytes: isize) {
+    if HELD.get().saturating_add(bytes) > CEILING.get() {
+        exceeded();
+    }
+}
+
+#[cold]
+fn exceeded() {
+    CEILING.set(isize::MAX);
+    if let Some(exit) = EXIT.get() {
+        exit();
+    }
 }
 
 #[inline]
@@ -40,10 +73,11 @@ fn size(layout: Layout) -> isize {
 pub struct Counting;
 
 // SAFETY: every method passes its arguments on to mimalloc and returns its result unchanged.
-// Counting neither allocates nor panics.
+// Counting neither allocates nor panics, and an `Exit` cannot unwind.
 unsafe impl GlobalAlloc for Counting {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        admit(size(layout));
         // SAFETY: the caller upholds the contract of this method, which is the same as that of
         // `MiMalloc`.
         let block = unsafe { MiMalloc.alloc(layout) };
@@ -55,6 +89,7 @@ unsafe impl GlobalAlloc for Counting {
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        admit(size(layout));
         // SAFETY: as in `alloc`.
         let block = unsafe { MiMalloc.alloc_zeroed(layout) };
         if !block.is_null() {
@@ -72,6 +107,7 @@ unsafe impl GlobalAlloc for Counting {
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        admit(new_size.cast_signed() - size(layout));
         // SAFETY: as in `alloc`.
         let moved = unsafe { MiMalloc.realloc(block, layout, new_size) };
         if !moved.is_null() {

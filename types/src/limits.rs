@@ -325,6 +325,21 @@ pub const ENUM_LABEL_MAX_BYTES: usize = 63;
 pub const ARRAY_ELEMENTS_MAX: usize = 100_000;
 /// Maximum number of dimensions of a VECTOR, as in pgvector. Beyond: 400 `TYPE_MISMATCH`.
 pub const VECTOR_DIMENSIONS_MAX: u32 = 16_000;
+/// Longest lexeme of a TSVECTOR or TSQUERY, as in PostgreSQL. Beyond: 400 `TYPE_MISMATCH`, but
+/// functions such as `to_tsvector` skip the word.
+pub const LEXEME_MAX_BYTES: usize = 2_046;
+/// Highest position of a lexeme, as in PostgreSQL. Later words get this position.
+pub const LEXEME_POSITION_MAX: u16 = 16_383;
+/// Maximum number of positions of one lexeme, as in PostgreSQL. Further ones are dropped.
+pub const LEXEME_POSITIONS_MAX: usize = 256;
+/// Largest distance in a phrase of a TSQUERY, as in PostgreSQL. Beyond: 400 `TYPE_MISMATCH`.
+pub const LEXEME_DISTANCE_MAX: u16 = 16_384;
+/// Largest size of the lexemes and positions of a TSVECTOR or TSQUERY, as in PostgreSQL. Beyond:
+/// 400 `TYPE_MISMATCH`.
+pub const SEARCH_VALUE_MAX_BYTES: usize = MIB - 1;
+/// Maximum number of lexemes and operators of a TSQUERY, and of the parentheses and operators that
+/// are open at one place in its text. Beyond: 400 `TYPE_MISMATCH`.
+pub const TSQUERY_NODES_MAX: usize = 32_767;
 /// Maximum number of dimensions of an array, as in PostgreSQL. Beyond: 400 `SQL_EXECUTION_ERROR`.
 pub const ARRAY_DIMENSIONS_MAX: usize = 6;
 /// Maximum number of characters in a column of type NAME. Beyond: the value is refused, while
@@ -397,8 +412,21 @@ pub const RESULT_VALUES_MAX_BYTES: usize = 16 * KIB;
 pub const RESULT_PART_BYTES: usize = 256 * KIB;
 /// Size of the row groups in exported Parquet files. `duet export` holds one of them in memory.
 pub const PARQUET_GROUP_BYTES: usize = 32 * MIB;
-/// Number of rows that `duet import` reads from a Parquet file at once.
-pub const PARQUET_READ_ROWS: usize = 100;
+/// Memory in which `duet import` reads a file, unless `--memory-max-bytes` gives another limit. It
+/// holds one row and, for Parquet, the footer and a page of each column. Beyond: the command fails
+/// and inserts nothing.
+pub const IMPORT_MEMORY_MAX_BYTES: usize = 512 * MIB;
+/// Maximum number of cells in a row of CSV or JSON. A spreadsheet has 16,384 columns. Beyond: `duet
+/// import` fails and inserts nothing.
+pub const IMPORT_CELLS_MAX: usize = 20_000;
+/// Number of owners for which `duet import` checks that they have an account. Beyond: further ones
+/// are imported without this check.
+pub const IMPORT_OWNERS_MAX: usize = 100_000;
+/// Size to which the command line decompresses any file. Beyond: [`UNPACKED_RATIO_MAX`] applies.
+pub const UNPACKED_SMALL_BYTES: usize = 256 * MIB;
+/// Largest ratio of a file's content to its compressed size. Beyond: the command fails, and
+/// suggests decompressing the file first.
+pub const UNPACKED_RATIO_MAX: u64 = 500;
 /// Largest row of a streamed result, in memory. Beyond: `SQL_EXECUTION_ERROR`.
 pub const RESULT_ROW_MAX_BYTES: usize = 2 * ROW_MAX_BYTES;
 /// Streamed results that one node sends at the same time. Beyond: they wait, and users take turns.

@@ -120,6 +120,186 @@ async fn an_ambiguous_file_is_refused_before_its_first_row() {
     }
 }
 
+/// Imports a file into a column `v` of this type. Returns its values, or else the error.
+async fn outcome(own: &Own, of: &str, content: &[u8], options: &str) -> String {
+    let options: Vec<&str> = options.split_whitespace().collect();
+    let columns = format!("id SERIAL PRIMARY KEY, v {of}");
+    let output = import(own, &columns, content, &options).await;
+    let values = values(own).await;
+    if output.status.success() {
+        let texts: Vec<&str> = values.iter().filter_map(Value::as_str).collect();
+        return texts.join("|");
+    }
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(values.is_empty(), "{values:?}");
+    said(&output)
+}
+
+/// The type of a column, a file, the options of the import, and its values or a part of its error.
+type Case = (
+    &'static str,
+    &'static str,
+    &'static str,
+    Result<&'static str, &'static str>,
+);
+
+async fn check(cases: &[Case]) {
+    let own = Own::new().await;
+    for (of, content, options, expected) in cases {
+        let found = outcome(&own, of, content.as_bytes(), options).await;
+        match expected {
+            Ok(values) => assert_eq!(found, *values, "{content}"),
+            Err(part) => assert!(found.contains(part), "{content}: {found}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_zone_has_the_sign_that_people_mean() {
+    check(&[
+        ("TIMESTAMPTZ", "v\n2024-04-02 3:00 PM GMT+1\n2024-04-02T09:00:00UTC-05:00\n2024-04-02 9:00 AM-05:00\n2024-04-02 19:30 utc +0530\nTue Apr 02 2024 16:00:00 GMT+0200 (Central European Summer Time)\n2024-04-02 13:00 Etc/GMT+1\n", "", Ok("2024-04-02 14:00:00+00|2024-04-02 14:00:00+00|2024-04-02 14:00:00+00|2024-04-02 14:00:00+00|2024-04-02 14:00:00+00|2024-04-02 14:00:00+00")),
+        ("TIMETZ", "v\n3:00 PM GMT+1\n", "", Ok("15:00:00+01")),
+        ("TIMESTAMP[]", "v\n{2024-04-02 15:00 GMT+1}\n", "", Ok(r#"{"2024-04-02 14:00:00"}"#)),
+        ("DATE", "v\n2024-04-02 0:30 GMT+1\nApril 2 2024 23:00 PST\n", "", Ok("2024-04-02|2024-04-02")),
+        ("TIMESTAMPTZ", "v\n2024-04-02 15:00 CET+1\n", "", Err("east or west")),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_number_is_not_taken_for_a_year_or_a_clock() {
+    let (seconds, millis) = ("--time-numbers seconds", "--time-numbers milliseconds");
+    let needs_unit = Err("--time-numbers");
+    check(&[
+        ("TIMESTAMP", "v\n1712100101\n", "", needs_unit),
+        ("TIMESTAMP", "v\n1712100101 UTC\n", "", needs_unit),
+        ("TIMESTAMP", "v\n45385.125\n", "", needs_unit),
+        ("DATE[]", r#"{"v": [1712100101]}"#, "", needs_unit),
+        ("TIME", "v\n1200\n", "", needs_unit),
+        ("INTERVAL", "v\n1200\n", "", needs_unit),
+        (
+            "TIMESTAMP",
+            "v\n1712100101.5\n",
+            seconds,
+            Ok("2024-04-02 23:21:41.5"),
+        ),
+        (
+            "TIMESTAMP",
+            "v\n1712100101000\n",
+            seconds,
+            Err("out of range"),
+        ),
+        ("DATE", r#"{"v": 1712100101000}"#, millis, Ok("2024-04-02")),
+        ("INTERVAL", "v\n1200\n", millis, Ok("00:00:01.2")),
+        ("TIME", "v\n1200\n", seconds, Ok("00:20:00")),
+        ("TIME", "v\n1200\n", "--time-numbers digits", Ok("12:00:00")),
+        ("DATE", "v\n20240402\n", "", Ok("2024-04-02")),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn an_integer_is_not_rounded() {
+    check(&[
+        (
+            "INT",
+            r#"{"v": 4} {"v": 4.5}"#,
+            "",
+            Err(r#"integer: "4.5""#),
+        ),
+        ("BIGINT", r#"{"v": 15e-1}"#, "", Err(r#"bigint: "1.5""#)),
+        ("INT", "v\n4.5\n", "", Err(r#"integer: "4.5""#)),
+        ("INT[]", r#"{"v": [4.5]}"#, "", Err(r#"integer: "4.5""#)),
+        ("BYTES", r#"{"v": [4.5]}"#, "", Err("whole numbers")),
+        ("INT", r#"{"v": 4.000} {"v": 1e3}"#, "", Ok("4|1000")),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_string_in_a_json_column_keeps_its_meaning() {
+    let (text, json) = ("--json-strings text", "--json-strings json");
+    check(&[
+        ("JSONB", r#"{"v": "42"}"#, "", Err("--json-strings")),
+        ("JSONB", r#"{"v": "42"}"#, json, Ok("42")),
+        ("JSONB", r#"{"v":"42"}"#, text, Ok(r#""42""#)),
+        ("JSONB", r#"{"v":"42"} {"v":7}"#, "", Ok(r#""42"|7"#)),
+        ("JSONB[]", r#"{"v":["42",7]}"#, "", Ok(r#"{"\"42\"",7}"#)),
+        (
+            "JSONB",
+            r#"{"v":"[1]"} {"v":"[1"}"#,
+            "",
+            Err("--json-strings"),
+        ),
+        ("JSONB", r#"{"v":"[1"}"#, json, Err("not valid JSON")),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn exported_json_comes_back() {
+    let own = Own::new().await;
+    for (of, literal) in [("JSONB", "42"), ("JSONB", r#""42""#), ("JSONB[]", "{42}")] {
+        let query = format!("SELECT '{literal}'::{of} AS v");
+        for format in ["csv", "ndjson", "parquet"] {
+            let export = ["export", "-c", &query, "--format", format];
+            let file = own.cluster.duet(&export).await.stdout;
+            assert_eq!(outcome(&own, of, &file, "").await, literal, "{format}");
+        }
+    }
+    // Every release exports the number 42 like this, and other programs may mean a string.
+    let output = import(&own, "id INT, v JSONB", b"{\"id\":1,\"v\":\"42\"}\n", &[]).await;
+    assert_eq!(values(&own).await, ["42"]);
+    assert!(said(&output).contains("--json-strings text"), "{output:?}");
+}
+
+#[tokio::test]
+async fn a_small_file_takes_little_memory() {
+    let own = Own::new().await;
+    let shared = include_bytes!("../../../sql/query/tests/parquet/shared.parquet");
+    let run = include_bytes!("../../../sql/query/tests/parquet/run.parquet");
+    let packed = |start: &str, byte: u8, mib: usize| {
+        let frame = |content: &[u8]| zstd::encode_all(content, 1).unwrap();
+        [
+            frame(start.as_bytes()),
+            frame(&vec![byte; 1 << 20]).repeat(mib),
+        ]
+        .concat()
+    };
+    let (small, exceeded) = (
+        "--memory-max-bytes 10000000",
+        "row 1 takes more than 10000000",
+    );
+    let cases: [(&str, &[u8], &str, &str); 6] = [
+        // The texts of all rows would not fit into the default limit.
+        ("TEXT", shared, "", "the text has 20000000 bytes"),
+        ("TEXT", shared, small, exceeded),
+        ("INT[]", run, small, exceeded),
+        (
+            "TEXT",
+            &packed("v\n", b'x', 100_000),
+            "",
+            "the row has more than 41943040 bytes",
+        ),
+        (
+            "TEXT",
+            &packed("v\n", b',', 100_000),
+            "",
+            "more than 20000 cells",
+        ),
+        (
+            "TEXT",
+            &packed("{\"v\": \"", b'x', 100_000),
+            small,
+            exceeded,
+        ),
+    ];
+    for (of, content, options, part) in cases {
+        let found = outcome(&own, of, content, options).await;
+        assert!(found.contains(part), "{part}: {found}");
+    }
+}
+
 #[tokio::test]
 async fn a_script_is_read_like_other_files() {
     let own = Own::new().await;

@@ -49,13 +49,26 @@ pub fn bytes_text(json: &str) -> Option<String> {
 }
 
 /// Returns the JSON of an array as a literal, such as `{1,2}`.
-pub fn array_text(json: &str, of: Elements) -> Option<String> {
-    sql::values::array_text::to_text(&elements(json, of, 1)?).ok()
+fn array_text(json: &str, of: Elements) -> Option<String> {
+    converted_array(json, of, &mut |element| cell_text(element.json(), None))
+}
+
+/// Returns the text of an element, or `None` for NULL.
+type Convert<'a> = dyn FnMut(&Param) -> Option<String> + 'a;
+
+/// Same as [`array_text`], with the texts that `convert` returns for the elements.
+pub fn converted_array(json: &str, of: Elements, convert: &mut Convert<'_>) -> Option<String> {
+    sql::values::array_text::to_text(&elements(json, of, 1, convert)?).ok()
 }
 
 /// Returns the elements of an array as texts, NULLs and arrays. `dimension` is 1 for the outermost
 /// array, 2 for its elements, and so on.
-fn elements(json: &str, of: Elements, dimension: usize) -> Option<Vec<Value>> {
+fn elements(
+    json: &str,
+    of: Elements,
+    dimension: usize,
+    convert: &mut Convert<'_>,
+) -> Option<Vec<Value>> {
     if dimension > ARRAY_DIMENSIONS_MAX {
         return None;
     }
@@ -67,8 +80,8 @@ fn elements(json: &str, of: Elements, dimension: usize) -> Option<Vec<Value>> {
             Elements::Other => true,
         });
         match is_array {
-            true => elements(json, of, dimension + 1).map(Value::Array),
-            false => Some(cell_text(json, None).map_or(Value::Null, Value::Text)),
+            true => elements(json, of, dimension + 1, convert).map(Value::Array),
+            false => Some(convert(element).map_or(Value::Null, Value::Text)),
         }
     });
     values.collect()

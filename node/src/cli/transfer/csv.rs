@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use csv_core::{ReadFieldResult, ReaderBuilder};
 use serde_json::Value as Json;
-use types::limits::SQL_BODY_MAX_BYTES;
+use types::limits::{IMPORT_CELLS_MAX, SQL_BODY_MAX_BYTES};
 
 use super::rows::{BadLine, Row};
 
@@ -220,6 +220,10 @@ impl Csv {
                 cells.push(cell);
                 if is_last {
                     break;
+                }
+                if cells.len() == IMPORT_CELLS_MAX {
+                    let message = format!("the row has more than {IMPORT_CELLS_MAX} cells");
+                    return Err(io::Error::other(message));
                 }
             },
         }

@@ -2,7 +2,6 @@
 //! is inserted from a file that is malformed or ambiguous.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 
@@ -12,20 +11,25 @@ use client::api::Param;
 use client::api::sql::DataType;
 use encoding_rs::Encoding;
 use sql::names::quoted;
+use types::limits::{IMPORT_MEMORY_MAX_BYTES, IMPORT_OWNERS_MAX};
 
 use super::columns::{Columns, Target};
 use super::csv::Layout;
 use super::inserts::{Cell, Inserts, NewRow};
+use super::json_strings::JsonStrings;
 use super::rows::{BadLine, Row, Rows};
 use super::spelling::{DateOrder, DecimalMark, Spelling};
-use super::{FileFormat, OWNER, Table, files, first_column, json, parse_table, warn};
+use super::times::TimeNumbers;
+use super::{FileFormat, OWNER, Table, files, first_column, json, memory, parse_table, warn};
 use crate::cli::connection::ConnectionArgs;
 use crate::cli::error::CliError;
-use crate::cli::text_file;
+use crate::cli::text_file::{self, Source};
 use crate::cli::topic::select;
 
 /// Number of bytes at the start of a file in which its format and its header are looked for.
 const START_BYTES: u64 = 1 << 20;
+/// Number of characters after which the reason in an error is cut off, because it may quote a cell.
+const REASON_CHARACTERS: usize = 10_000;
 
 /// Arguments of `duet import`.
 #[derive(Args, Debug)]
@@ -53,6 +57,12 @@ pub struct ImportArgs {
     /// Mark before the fraction of a number; allows separators of thousands
     #[arg(long, value_enum, value_name = "MARK")]
     decimal_mark: Option<DecimalMark>,
+    /// Meaning of a number in a column of dates, times or intervals
+    #[arg(long, value_enum, value_name = "UNIT")]
+    time_numbers: Option<TimeNumbers>,
+    /// Meaning of a string in a JSON column [default: detected]
+    #[arg(long, value_enum, value_name = "MEANING")]
+    json_strings: Option<JsonStrings>,
     /// Text that stands for NULL, such as NA
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
@@ -62,6 +72,9 @@ pub struct ImportArgs {
     /// Upload the files of FILE columns from this directory, as `duet export --files` wrote it
     #[arg(long, value_name = "DIRECTORY")]
     files: Option<PathBuf>,
+    /// Most memory for reading the file
+    #[arg(long, value_name = "N", default_value_t = IMPORT_MEMORY_MAX_BYTES)]
+    memory_max_bytes: usize,
     #[command(flatten)]
     pub(in crate::cli) connection: ConnectionArgs,
 }
@@ -95,14 +108,16 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
         },
         None => CliError::Terminal(source),
     };
-    let (file, format, start) = open(&args).map_err(unreadable)?;
+    let (source, format, start) = open(&args).map_err(unreadable)?;
     let unit = if format == FileFormat::Parquet {
         "row"
     } else {
         "line"
     };
     let refused = |BadLine { line, reason }| {
-        CliError::Transfer(format!("{unit} {line}: {reason}\nno rows were inserted"))
+        CliError::Transfer(format!(
+            "{unit} {line}: {reason:.REASON_CHARACTERS$}\nno rows were inserted"
+        ))
     };
     let mut import = Import::new(&args, format, &client, &table).await?;
     let mut layout = Layout::default();
@@ -112,11 +127,15 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
             Layout::find(&start, (args.separator, args.skip_lines), is_column).map_err(refused)?;
         import.spelling.may_have_decimal_comma = layout.separator == b';';
     }
-    let (rows, bar) = Rows::open(&file, format, layout).map_err(unreadable)?;
-    bar.set_message("checking");
-    let surveyed = import.survey(rows);
-    bar.finish_and_clear();
-    surveyed.map_err(refused)?;
+    import.spelling.json.is_like_export = json::is_like_export(&start);
+    // The second reading does the same work, so this limits its memory too.
+    memory::limited(args.memory_max_bytes, || {
+        let (rows, bar) = Rows::open(&source, format, layout).map_err(unreadable)?;
+        bar.set_message("checking");
+        let surveyed = import.survey(rows);
+        bar.finish_and_clear();
+        surveyed.map_err(refused)
+    })?;
     if layout.skipped_lines > args.skip_lines.unwrap_or(0) {
         warn(&format!(
             "left out {} line(s) before the header",
@@ -126,7 +145,7 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
     if let Err(error) = check_owners(&client, std::mem::take(&mut import.owners)).await {
         warn(&format!("cannot check the owners of the rows: {error}"));
     }
-    let (mut rows, bar) = Rows::open(&file, format, layout).map_err(unreadable)?;
+    let (mut rows, bar) = Rows::open(&source, format, layout).map_err(unreadable)?;
     let mut inserts = Inserts::new(&client, &table, unit);
     loop {
         let row = rows
@@ -149,21 +168,17 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
 }
 
 /// Opens the file. Also returns its format and, if it is a text, its start.
-fn open(args: &ImportArgs) -> io::Result<(File, FileFormat, Vec<u8>)> {
-    let mut file = text_file::open(args.from.as_deref())?;
+fn open(args: &ImportArgs) -> io::Result<(Source, FileFormat, Vec<u8>)> {
+    let source = Source::open(args.from.as_deref(), args.encoding)?;
     // A header that begins with PAR1 continues with a printable character.
-    let is_parquet = matches!(
-        *text_file::head(&mut file, 5)?,
-        [b'P', b'A', b'R', b'1', 0x15 | 0x19]
-    );
+    let is_parquet = matches!(*source.head(5)?, [b'P', b'A', b'R', b'1', 0x15 | 0x19]);
     if args
         .format
         .map_or(is_parquet, |format| format == FileFormat::Parquet)
     {
-        return Ok((file, FileFormat::Parquet, Vec::new()));
+        return Ok((source, FileFormat::Parquet, Vec::new()));
     }
-    let mut file = text_file::decoded(file, args.encoding)?;
-    let start = text_file::head(&mut file, START_BYTES)?;
+    let start = source.start(START_BYTES)?;
     let format = match (args.format, json::begins(&start)) {
         (Some(FileFormat::Csv), true) => {
             return Err(io::Error::other("the file is JSON; leave out --format"));
@@ -172,7 +187,7 @@ fn open(args: &ImportArgs) -> io::Result<(File, FileFormat, Vec<u8>)> {
         (None, true) => FileFormat::Ndjson,
         (None, false) => FileFormat::Csv,
     };
-    Ok((file, format, start))
+    Ok((source, format, start))
 }
 
 /// Converts the rows of a file to those of a table.
@@ -202,6 +217,8 @@ impl Import {
                         table_name = $2 AND NOT is_nullable";
         let mut spelling = Spelling::default();
         spelling.date_order = args.date_order;
+        spelling.time_numbers = args.time_numbers;
+        spelling.json.given = args.json_strings;
         spelling.null.clone_from(&args.null);
         spelling.has_strings = format != FileFormat::Csv;
         spelling.decimal_mark = match format {
@@ -222,40 +239,58 @@ impl Import {
 
     /// Checks all rows, and finds their spelling.
     fn survey(&mut self, mut rows: Rows) -> Result<(), BadLine> {
-        while let Some(row) = rows.next_row()? {
-            let line = row.line;
-            let bad = |reason| BadLine { line, reason };
-            let is_name = |(name, cell): (&String, &Param)| {
-                serde_json::from_str(cell.json()).is_ok_and(|text: String| text == *name)
-            };
-            if row.values.len() > 1
-                && !self.spelling.has_strings
-                && row.columns.iter().zip(&row.values).all(is_name)
-            {
-                return Err(bad(
-                    "it repeats the header; import each file on its own".to_owned()
-                ));
-            }
-            let targets = self.columns.targets(&row.columns).map_err(bad)?;
-            for (target, cell) in targets.iter().zip(&row.values) {
-                if let Target::Column(at) = target {
-                    let column = &self.columns.all[*at];
-                    let surveyed = self.spelling.survey(cell, column, line);
-                    surveyed
-                        .map_err(|reason| bad(format!("column {:?}: {reason}", column.name)))?;
-                }
-            }
-            let Some(converted) = self.converted(&row)? else {
-                continue;
-            };
-            self.owners.extend(converted.owner);
-            for cell in &converted.cells {
-                if let Cell::File(reference, path) = cell {
-                    files::check_content(reference, path).map_err(bad)?;
+        if let Rows::Parquet(parquet) = &rows {
+            self.spelling.json.is_like_export = parquet.reader.is_like_export();
+            for name in parquet.reader.json_columns() {
+                if let Some(Target::Column(at)) = self.columns.find(name)
+                    && self.columns.all[at].data_type == DataType::Json
+                {
+                    let name = self.columns.all[at].name.clone();
+                    self.spelling.json.declared.insert(name);
                 }
             }
         }
+        while let Some(row) = rows.next_row()? {
+            self.survey_row(&row)?;
+            memory::count_row();
+        }
         self.spelling.conclude()
+    }
+
+    fn survey_row(&mut self, row: &Row) -> Result<(), BadLine> {
+        let line = row.line;
+        let bad = |reason| BadLine { line, reason };
+        let is_name = |(name, cell): (&String, &Param)| {
+            serde_json::from_str(cell.json()).is_ok_and(|text: String| text == *name)
+        };
+        if row.values.len() > 1
+            && !self.spelling.has_strings
+            && row.columns.iter().zip(&row.values).all(is_name)
+        {
+            return Err(bad(
+                "it repeats the header; import each file on its own".to_owned()
+            ));
+        }
+        let targets = self.columns.targets(&row.columns).map_err(bad)?;
+        for (target, cell) in targets.iter().zip(&row.values) {
+            if let Target::Column(at) = target {
+                let column = &self.columns.all[*at];
+                let surveyed = self.spelling.survey(cell, column, line);
+                surveyed.map_err(|reason| bad(format!("column {:?}: {reason}", column.name)))?;
+            }
+        }
+        let Some(converted) = self.converted(row)? else {
+            return Ok(());
+        };
+        if self.owners.len() < IMPORT_OWNERS_MAX {
+            self.owners.extend(converted.owner);
+        }
+        for cell in &converted.cells {
+            if let Cell::File(reference, path) = cell {
+                files::check_content(reference, path).map_err(bad)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the row for the table, or `None` for an empty row of a spreadsheet, which the table
@@ -283,9 +318,9 @@ impl Import {
                 }
                 Target::Ignored | Target::Unnamed => continue,
             };
-            let is_null = self.spelling.is_null(cell, column);
-            is_empty &= is_null;
             let param = self.spelling.param(cell, column);
+            let is_null = param.json() == "null";
+            is_empty &= is_null;
             columns.push(column.name.clone());
             cells.push(match &self.files {
                 Some(directory) if column.data_type == DataType::File && !is_null => {

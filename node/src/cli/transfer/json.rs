@@ -7,7 +7,7 @@ use client::api::Param;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use types::limits::SQL_BODY_MAX_BYTES;
+use types::limits::{IMPORT_CELLS_MAX, SQL_BODY_MAX_BYTES};
 
 use super::rows::{BadLine, Row};
 
@@ -27,6 +27,10 @@ impl<'de> Deserialize<'de> for Cells {
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Cells, A::Error> {
                 let mut cells = Vec::new();
                 while let Some(cell) = map.next_entry()? {
+                    if cells.len() == IMPORT_CELLS_MAX {
+                        let message = format!("the row has more than {IMPORT_CELLS_MAX} cells");
+                        return Err(serde::de::Error::custom(message));
+                    }
                     cells.push(cell);
                 }
                 Ok(Cells(cells))
@@ -43,6 +47,18 @@ pub fn begins(text: &[u8]) -> bool {
         (marks.next(), marks.next()),
         (Some(b'{'), Some(b'"' | b'}')) | (Some(b'['), Some(b'{' | b']' | b'['))
     )
+}
+
+/// Returns true if a text begins as an export does: with an object that has no blanks around its
+/// first name.
+pub fn is_like_export(text: &[u8]) -> bool {
+    let [b'{', b'"', ..] = text else {
+        return false;
+    };
+    let mut names = serde_json::Deserializer::from_slice(&text[1..]).into_iter::<String>();
+    let has_name = names.next().is_some_and(|name| name.is_ok());
+    let rest = &text[1 + names.byte_offset()..];
+    has_name && matches!(rest, [b':', next, ..] if !next.is_ascii_whitespace())
 }
 
 /// The rows of a file.

@@ -11,10 +11,13 @@ mod files;
 pub(super) mod import;
 mod inserts;
 mod json;
+mod json_strings;
+mod memory;
 mod output;
 mod owners;
 mod rows;
 mod spelling;
+mod times;
 
 use client::Client;
 use client::api::sql::SchemaField;

@@ -1,7 +1,6 @@
 //! Reads rows from a file, one by one.
 
-use std::fs::File;
-use std::io::{self, BufReader, Seek};
+use std::io;
 use std::sync::Arc;
 
 use client::api::Param;
@@ -16,6 +15,7 @@ use super::csv::{Csv, Layout};
 use super::json::Objects;
 use crate::backup::progress;
 use crate::cli::output::hex;
+use crate::cli::text_file::Source;
 
 /// A row of a file.
 #[derive(Debug)]
@@ -46,26 +46,23 @@ impl Rows {
     /// Reads a file from its start. Also returns a bar that shows how much of it was read. Only CSV
     /// has a `layout`.
     pub fn open(
-        file: &File,
+        source: &Source,
         format: FileFormat,
         layout: Layout,
     ) -> io::Result<(Rows, ProgressBar)> {
-        let mut file = file.try_clone()?;
-        file.rewind()?;
         if format == FileFormat::Parquet {
-            let reader = ParquetReader::open(file)?;
+            let reader = ParquetReader::open(source.file()?)?;
             let bar = progress::bar(reader.rows());
             let parquet = Parquet {
                 columns: reader.columns().map(str::to_owned).collect(),
                 reader,
-                read: Vec::new().into_iter(),
                 row: 0,
                 bar: bar.clone(),
             };
             return Ok((Rows::Parquet(parquet), bar));
         }
-        let bar = progress::bar(file.metadata()?.len());
-        let input = Box::new(BufReader::new(bar.wrap_read(file)));
+        let bar = progress::bar(source.size);
+        let input = source.text(&bar)?;
         Ok(match format {
             FileFormat::Csv => (Rows::Csv(Box::new(Csv::new(input, layout))), bar),
             _ => (Rows::Json(Objects::new(input)), bar),
@@ -85,9 +82,7 @@ impl Rows {
 /// Rows of a Parquet file.
 pub struct Parquet {
     columns: Arc<[String]>,
-    reader: ParquetReader,
-    /// Rows that were read but not returned.
-    read: std::vec::IntoIter<Vec<Value>>,
+    pub reader: ParquetReader,
     /// Number of the row that was returned last.
     row: u64,
     bar: ProgressBar,
@@ -96,18 +91,12 @@ pub struct Parquet {
 impl Parquet {
     fn next_row(&mut self) -> Result<Option<Row>, BadLine> {
         let line = self.row + 1;
-        let values = loop {
-            if let Some(values) = self.read.next() {
-                break values;
-            }
-            match self.reader.next_rows() {
-                Ok(Some(rows)) => self.read = rows.into_iter(),
-                Ok(None) => return Ok(None),
-                Err(error) => {
-                    let reason = error.to_string();
-                    return Err(BadLine { line, reason });
-                }
-            }
+        let values = self.reader.next_row().map_err(|error| BadLine {
+            line,
+            reason: error.to_string(),
+        })?;
+        let Some(values) = values else {
+            return Ok(None);
         };
         self.row = line;
         self.bar.inc(1);

@@ -2,18 +2,22 @@
 //! several ways, and the spelling of a file may be known only at its end. So all cells are surveyed
 //! before any is converted.
 
-use std::collections::BTreeSet;
-
 use clap::ValueEnum;
 use client::api::Param;
 use client::api::sql::{DataType as ApiType, SchemaField};
-use serde::de::IgnoredAny;
+use pgwire::api::Type;
 use serde_json::Value as Json;
-use sql::values::cast;
+use sql::values::datetime::time_tz::TIMETZ;
+use sql::values::{array_text, cast};
+use types::cell::to_text;
+use types::limits::ROW_MAX_BYTES;
+use types::numeric::Numeric;
 use types::value::{DataType, Value};
 
-use super::cells::{Elements, array_text, bytes_text};
+use super::cells::{Elements, bytes_text, cell_text, converted_array};
+use super::json_strings::JsonColumns;
 use super::rows::BadLine;
+use super::times::{self, TimeNumbers, has_day, is_time};
 
 /// The order in dates such as 04/03/2024.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -40,6 +44,8 @@ pub enum DecimalMark {
 pub struct Spelling {
     pub date_order: Option<DateOrder>,
     pub decimal_mark: Option<DecimalMark>,
+    pub time_numbers: Option<TimeNumbers>,
+    pub json: JsonColumns,
     /// The text that stands for NULL.
     pub null: Option<String>,
     /// True if the file has types of its own, so that a string is meant as a string.
@@ -49,50 +55,89 @@ pub struct Spelling {
     /// The first dates that are valid only with the day first, only with the month first, and in
     /// several orders, with their lines.
     dates: [Option<(u64, String)>; 3],
-    /// The JSON columns whose strings are JSON strings. In the others, strings contain JSON, as in
-    /// an export.
-    plain_strings: BTreeSet<String>,
 }
 
 impl Spelling {
     /// Notes what a cell shows about the spelling of the file.
     ///
     /// # Errors
-    /// If it is an ambiguous or invalid number or boolean.
+    /// If it is ambiguous, too large, or an invalid number or boolean.
     pub fn survey(&mut self, cell: &Param, column: &SchemaField, line: u64) -> Result<(), String> {
-        let Some(Some(text)) = self.text(cell, column) else {
-            return Ok(());
-        };
-        match column.data_type.column_type() {
-            of if of.is_numeric() => return self.number(&text, of).map(drop),
-            DataType::Boolean => return check(text, DataType::Boolean),
-            DataType::Json
-                if self.has_strings && serde_json::from_str::<IgnoredAny>(&text).is_err() =>
-            {
-                self.plain_strings.insert(column.name.clone());
+        match (value_type(column), Elements::of(column)) {
+            (Some(of), None) => self.survey_value(cell, (column, of), line),
+            (Some(of), Some(elements)) if let Some(array) = self.array(cell, column) => {
+                let mut surveyed = Ok(());
+                converted_array(&array, elements, &mut |element| {
+                    if surveyed.is_ok() {
+                        surveyed = self.survey_value(element, (column, of), line);
+                    }
+                    None
+                });
+                surveyed
             }
-            of if has_day(of)
-                && let Some(([first, second, third], _)) = date_parts(&text) =>
-            {
-                let number = |digits: &str| digits.parse().unwrap_or(0_u32);
-                let kind = match (number(first), number(second)) {
-                    _ if third.len() == 2 => 2,
-                    (13.., _) => 0,
-                    (_, 13..) => 1,
-                    (first, second) if first == second => return Ok(()),
-                    _ => 2,
-                };
-                self.dates[kind].get_or_insert((line, text));
-            }
-            _ => {}
+            _ => Ok(()),
         }
-        Ok(())
+    }
+
+    /// Surveys a cell, or an element of an array.
+    fn survey_value(
+        &mut self,
+        cell: &Param,
+        (column, of): (&SchemaField, DataType),
+        line: u64,
+    ) -> Result<(), String> {
+        let text = match self.text(cell, self.keeps_blanks(column, of)) {
+            Some(None) => return Ok(()),
+            text => text.flatten(),
+        };
+        match (of, text) {
+            (DataType::Json, text) if self.is_typed(column) => {
+                self.json.survey(&column.name, text.as_deref(), line)
+            }
+            (of, text) if is_time(of) => {
+                let time = self.time(cell, text, of)?;
+                if has_day(of) {
+                    self.survey_date(time, line);
+                }
+                Ok(())
+            }
+            (of, Some(text)) if of.is_numeric() => self.number(&text, of).map(drop),
+            (of, None) if of.is_whole() => check_whole(cell.json(), of),
+            (DataType::Boolean, Some(text)) => check(text, DataType::Boolean),
+            (DataType::Text, Some(text)) if text.len() > ROW_MAX_BYTES => Err(format!(
+                "the text has {} bytes, but a row can have at most {ROW_MAX_BYTES}",
+                text.len()
+            )),
+            (DataType::Bytes, None)
+                if cell.json().starts_with('[') && bytes_text(cell.json()).is_none() =>
+            {
+                Err("an array of bytes must have whole numbers from 0 to 255".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Notes what a date shows about the order of day and month.
+    fn survey_date(&mut self, text: String, line: u64) {
+        let Some(([first, second, third], _)) = date_parts(&text) else {
+            return;
+        };
+        let number = |digits: &str| digits.parse().unwrap_or(0_u32);
+        let kind = match (number(first), number(second)) {
+            _ if third.len() == 2 => 2,
+            (13.., _) => 0,
+            (_, 13..) => 1,
+            (first, second) if first == second => return,
+            _ => 2,
+        };
+        self.dates[kind].get_or_insert((line, text));
     }
 
     /// Ends the survey.
     ///
     /// # Errors
-    /// If the order of day and month is unknown, or a date contradicts it.
+    /// If the order of day and month is unknown, a date contradicts it, or the meaning of the
+    /// strings in a JSON column is unknown.
     pub fn conclude(&mut self) -> Result<(), BadLine> {
         let bad = |(line, date): &(u64, String), problem: &str| {
             let reason = format!("the date {date:?} {problem}");
@@ -125,51 +170,105 @@ impl Spelling {
             }
             (given, _) => given,
         };
-        Ok(())
-    }
-
-    /// Returns true if the cell stands for NULL.
-    pub fn is_null(&self, cell: &Param, column: &SchemaField) -> bool {
-        self.text(cell, column) == Some(None)
+        self.json.conclude()
     }
 
     /// Returns the parameter for a cell.
     pub fn param(&self, cell: &Param, column: &SchemaField) -> Param {
-        let of = column.data_type.column_type();
-        let text = match self.text(cell, column) {
+        let of = value_type(column);
+        let Some(elements) = Elements::of(column) else {
+            return self.value(cell, (column, of.unwrap_or(DataType::Text)));
+        };
+        let literal = self.array(cell, column).map(|array| {
+            let literal = converted_array(&array, elements, &mut |element| match of {
+                Some(of) => cell_text(self.value(element, (column, of)).json(), None),
+                None => cell_text(element.json(), None),
+            });
+            literal.unwrap_or(array)
+        });
+        Json::from(literal).into()
+    }
+
+    /// Returns the parameter for a cell, or for an element of an array.
+    fn value(&self, cell: &Param, (column, of): (&SchemaField, DataType)) -> Param {
+        let json = || cell.json().to_owned();
+        let text = match self.text(cell, self.keeps_blanks(column, of)) {
             Some(None) => return Json::Null.into(),
-            Some(Some(_)) if self.plain_strings.contains(&column.name) => cell.json().to_owned(),
+            text if is_time(of) => {
+                let time = self
+                    .time(cell, text.flatten(), of)
+                    .unwrap_or_else(|_| json());
+                self.date(&time).filter(|_| has_day(of)).unwrap_or(time)
+            }
+            Some(_) if of == DataType::Json && self.has_plain_strings(column) => json(),
             Some(Some(text)) if of.is_numeric() => self.number(&text, of).unwrap_or(text),
-            Some(Some(text)) if has_day(of) => self.date(&text).unwrap_or(text),
-            // In Parquet files, arrays with several dimensions are texts that contain JSON.
-            Some(Some(text)) if text.starts_with('[') => {
-                nested(&text, column, false).unwrap_or(text)
-            }
             Some(Some(text)) => text,
-            None if cell.json().starts_with(['[', '{']) => {
-                nested(cell.json(), column, true).unwrap_or_else(|| cell.json().to_owned())
+            None if of == DataType::Bytes && cell.json().starts_with('[') => {
+                bytes_text(cell.json()).unwrap_or_else(json)
             }
+            None if cell.json().starts_with(['[', '{']) => json(),
             // As a parameter, -0.0 would be a decimal number, which has no negative zero.
-            None if matches!(of, DataType::Float | DataType::Double | DataType::Json) => {
-                cell.json().to_owned()
-            }
+            None if matches!(of, DataType::Float | DataType::Double | DataType::Json) => json(),
             None => return cell.clone(),
         };
         Json::from(text).into()
     }
 
-    /// Returns the text of a string, `Some(None)` for NULL, and `None` for other cells. Blanks
-    /// around a value belong to it only in texts and bytes.
-    fn text(&self, cell: &Param, column: &SchemaField) -> Option<Option<String>> {
+    /// Returns the cell of a column with arrays as JSON or as a literal, and `None` for NULL. In
+    /// Parquet files, arrays with several dimensions are texts that contain JSON.
+    fn array(&self, cell: &Param, column: &SchemaField) -> Option<String> {
+        let text = self.text(cell, false);
+        let text = text.unwrap_or_else(|| Some(cell.json().to_owned()))?;
+        // The times in a literal are spelled like those in cells.
+        if value_type(column).is_some_and(is_time)
+            && let Ok(elements) = array_text::parse_all(&text)
+        {
+            return Some(to_text(&Value::Array(elements)));
+        }
+        Some(text)
+    }
+
+    /// Returns true if the values of a column have JSON's types, as the elements of an array do in
+    /// any format.
+    fn is_typed(&self, column: &SchemaField) -> bool {
+        self.has_strings || column.data_type == ApiType::Array
+    }
+
+    fn has_plain_strings(&self, column: &SchemaField) -> bool {
+        self.is_typed(column) && self.json.has_plain_strings(&column.name)
+    }
+
+    /// Returns true if the blanks around a value belong to it.
+    fn keeps_blanks(&self, column: &SchemaField, of: DataType) -> bool {
+        matches!(of, DataType::Text | DataType::Bytes)
+            || (of == DataType::Json && self.is_typed(column))
+    }
+
+    /// Returns the text of a string, `Some(None)` for NULL, and `None` for other cells.
+    fn text(&self, cell: &Param, keeps_blanks: bool) -> Option<Option<String>> {
         let text: Option<String> = serde_json::from_str(cell.json()).ok()?;
         let text = text.filter(|text| Some(text) != self.null.as_ref());
-        Some(match column.data_type {
-            ApiType::Text | ApiType::Bytes => text,
-            ApiType::Json if self.has_strings => text,
-            _ => text
+        Some(match keeps_blanks {
+            true => text,
+            false => text
                 .map(|text| text.trim().to_owned())
                 .filter(|text| !text.is_empty()),
         })
+    }
+
+    /// Returns a date, a time or an interval as SQL spells it, except for the order of day and
+    /// month. `text` is that of the cell if it is a string.
+    fn time(&self, cell: &Param, text: Option<String>, of: DataType) -> Result<String, String> {
+        let is_string = text.is_some();
+        let text = text.unwrap_or_else(|| cell.json().to_owned());
+        if Numeric::parse(&text.replace(',', ".")).is_err() {
+            return times::of_text(&text, of);
+        }
+        let number = match is_string {
+            true => self.number(&text, DataType::Numeric(None))?,
+            false => text,
+        };
+        times::of_number(number, of, self.time_numbers)
     }
 
     /// Returns a number as SQL spells it.
@@ -236,11 +335,32 @@ fn check(text: String, of: DataType) -> Result<(), String> {
     checked.map_err(|error| error.message + if is_word { &advice } else { "" })
 }
 
-fn has_day(of: DataType) -> bool {
-    matches!(
-        of,
-        DataType::Date | DataType::Timestamp | DataType::DateTime
-    )
+/// Checks that a number of JSON is an integer of this type. The server would round it.
+fn check_whole(json: &str, of: DataType) -> Result<(), String> {
+    let number = Numeric::parse(json);
+    let text = number.as_ref().map_or(json, Numeric::as_str);
+    let whole = match text.split_once('.') {
+        Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
+        _ => text,
+    };
+    let checked = cast(Value::Text(whole.to_owned()), of);
+    checked.map(drop).map_err(|error| error.message)
+}
+
+/// Returns the type of a column or of its elements. Returns `None` for arrays whose elements have
+/// only one spelling.
+fn value_type(column: &SchemaField) -> Option<DataType> {
+    Some(match column.pg_type.and_then(Type::from_oid) {
+        Some(Type::TIMETZ | Type::TIMETZ_ARRAY) => TIMETZ,
+        Some(Type::TIME_ARRAY) => DataType::Time,
+        Some(Type::DATE_ARRAY) => DataType::Date,
+        Some(Type::TIMESTAMP_ARRAY) => DataType::Timestamp,
+        Some(Type::TIMESTAMPTZ_ARRAY) => DataType::DateTime,
+        Some(Type::INTERVAL_ARRAY) => DataType::Interval,
+        Some(Type::JSON_ARRAY | Type::JSONB_ARRAY) => DataType::Json,
+        _ if column.data_type == ApiType::Array => return None,
+        _ => column.data_type.column_type(),
+    })
 }
 
 /// Splits a date that does not begin with a whole year into its numbers, and the time after them.
@@ -256,16 +376,6 @@ fn date_parts(text: &str) -> Option<([&str; 3], &str)> {
     };
     (has_digits(parts[0], 2) && has_digits(parts[1], 2) && has_digits(parts[2], 4))
         .then_some((parts, time))
-}
-
-/// Returns the text of an array, or of bytes if `may_be_bytes`. The type of the column tells what
-/// `[1,2]` means.
-fn nested(json: &str, column: &SchemaField, may_be_bytes: bool) -> Option<String> {
-    match Elements::of(column) {
-        Some(of) => array_text(json, of),
-        None if may_be_bytes && column.data_type == ApiType::Bytes => bytes_text(json),
-        None => None,
-    }
 }
 
 #[cfg(test)]
@@ -315,7 +425,8 @@ mod tests {
                 r#"["2024-03-04","01/01/2024"]"#,
                 r#"["2024-03-04","01/01/2024"]"#,
             ),
-            ("Json", r#"["[1]",true]"#, r#"["[1]","true"]"#),
+            ("Json", r#"["[1]","true"]"#, r#"["[1]","true"]"#),
+            ("Json", r#"["1",true]"#, r#"["\"1\"","true"]"#),
             ("Json", r#"["1","hello"]"#, r#"["\"1\"","\"hello\""]"#),
         ] {
             let spelling = Spelling {

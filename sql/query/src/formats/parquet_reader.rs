@@ -16,13 +16,13 @@ use parquet::arrow::arrow_reader::{
     ParquetRecordBatchReaderBuilder,
 };
 use parquet::basic::{CompressionCodec, ConvertedType, Type as PhysicalType};
-use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
+use parquet::file::serialized_reader::SerializedPageReader;
 use sql_functions::values::convert;
 use types::interval::Interval;
-use types::limits::PARQUET_READ_ROWS;
 use types::value::{DataType, Value};
 
-use super::parquet_writer::{UUID, failed};
+use super::parquet_writer::{JSON, UUID, failed};
 use crate::corrections::failure::{Phase, refusal};
 
 /// The SQL type for unsigned integers with 64 bits, which do not fit in a BIGINT.
@@ -32,12 +32,17 @@ const UNSIGNED: DataType = DataType::Decimal {
 };
 
 /// Reads the rows of a Parquet file.
+///
+/// The library allocates as much memory as the file asks for, and a small file can ask for any
+/// amount. The caller must limit it.
 pub struct ParquetReader {
     columns: Fields,
     /// Number of rows in the file.
     rows: u64,
     /// Number of rows that were returned.
     returned: u64,
+    /// True if the library that `duet export` uses has written the file.
+    is_like_export: bool,
     batches: ParquetRecordBatchReader,
 }
 
@@ -54,15 +59,19 @@ impl ParquetReader {
             let metadata = ArrowReaderMetadata::load(&file, options).map_err(failed)?;
             check(&metadata)?;
             let metadata = with_exact_times(metadata)?;
-            let rows = metadata.metadata().file_metadata().num_rows();
+            let rows = count_rows(&file, metadata.metadata())?;
+            let writer = metadata.metadata().file_metadata().created_by();
+            let is_like_export = writer.is_some_and(|name| name.starts_with("parquet-rs"));
             let columns = metadata.schema().fields().clone();
+            // The rows of a batch would each get a copy of a value that they share in the file.
             let batches = ParquetRecordBatchReaderBuilder::new_with_metadata(file, metadata)
-                .with_batch_size(PARQUET_READ_ROWS)
+                .with_batch_size(1)
                 .build();
             Ok(ParquetReader {
                 columns,
-                rows: rows.try_into().unwrap_or(0),
+                rows,
                 returned: 0,
+                is_like_export,
                 batches: batches.map_err(failed)?,
             })
         })
@@ -73,17 +82,35 @@ impl ParquetReader {
         self.columns.iter().map(|column| column.name().as_str())
     }
 
+    /// Returns the names of the columns whose type says that the text of a value is JSON: those
+    /// with JSON, numbers, booleans or nested values.
+    pub fn json_columns(&self) -> impl Iterator<Item = &str> {
+        let columns = self.columns.iter().filter(|column| {
+            let of = column.data_type();
+            column.extension_type_name() == Some(JSON)
+                || of.is_numeric()
+                || *of == ArrowType::Boolean
+                || convert::is_nested(of)
+        });
+        columns.map(|column| column.name().as_str())
+    }
+
+    /// Returns true if `duet export` may have written the file.
+    pub fn is_like_export(&self) -> bool {
+        self.is_like_export
+    }
+
     /// Returns the number of rows in the file.
     pub fn rows(&self) -> u64 {
         self.rows
     }
 
-    /// Returns the next rows, or none after the last ones. Structs, maps and lists of lists become
+    /// Returns the next row, or none after the last one. Structs, maps and lists of lists become
     /// JSON.
     ///
     /// # Errors
     /// If the file is damaged, or contains a value that no SQL type has.
-    pub fn next_rows(&mut self) -> io::Result<Option<Vec<Vec<Value>>>> {
+    pub fn next_row(&mut self) -> io::Result<Option<Vec<Value>>> {
         let next = catch_panic(|| {
             let next = self.batches.next().transpose();
             next.map_err(|error| io::Error::other(format!("the file cannot be read: {error}")))
@@ -97,19 +124,54 @@ impl ParquetReader {
                 ))),
             };
         };
-        self.returned += batch.num_rows() as u64;
-        let mut rows = vec![Vec::new(); batch.num_rows()];
+        if self.returned == self.rows {
+            return Err(too_many_rows(self.rows));
+        }
+        self.returned += 1;
+        let mut row = Vec::with_capacity(self.columns.len());
         for (column, array) in self.columns.iter().zip(batch.columns()) {
-            let values = values(column, array).map_err(|error| {
+            row.extend(values(column, array).map_err(|error| {
                 let reason = refusal(error, Phase::Running).message;
                 io::Error::other(format!("column \"{}\": {reason}", column.name()))
-            })?;
-            for (row, value) in rows.iter_mut().zip(values) {
-                row.push(value);
+            })?);
+        }
+        Ok(Some(row))
+    }
+}
+
+/// Returns the number of rows that the footer counts.
+///
+/// # Errors
+/// If the row groups count another number, or if it is 0 and the file has values.
+fn count_rows(file: &File, metadata: &ParquetMetaData) -> io::Result<u64> {
+    let (counted, groups) = (metadata.file_metadata().num_rows(), metadata.row_groups());
+    let sum: i128 = groups
+        .iter()
+        .map(|group| i128::from(group.num_rows()))
+        .sum();
+    if counted < 0 || sum != i128::from(counted) {
+        return Err(io::Error::other(format!(
+            "the file is damaged: its footer counts {counted} rows, but its row groups count {sum}"
+        )));
+    }
+    // The library would not look at the pages of such a file.
+    if counted == 0 {
+        let file = Arc::new(file.try_clone()?);
+        for chunk in groups.iter().flat_map(RowGroupMetaData::columns) {
+            let pages = SerializedPageReader::new(Arc::clone(&file), chunk, 0, None);
+            let mut pages = pages.map_err(failed)?.map_while(Result::ok);
+            if pages.any(|page| page.is_data_page() && page.num_values() > 0) {
+                return Err(too_many_rows(0));
             }
         }
-        Ok(Some(rows))
     }
+    Ok(counted.unsigned_abs())
+}
+
+fn too_many_rows(counted: u64) -> io::Error {
+    io::Error::other(format!(
+        "the file is damaged: it has more rows than the {counted} that its footer counts"
+    ))
 }
 
 /// Runs code of the Parquet library, which panics on some damaged files.
@@ -356,8 +418,8 @@ mod tests {
 
     fn all(mut reader: ParquetReader) -> io::Result<Vec<Vec<Value>>> {
         let mut all = Vec::new();
-        while let Some(rows) = reader.next_rows()? {
-            all.extend(rows);
+        while let Some(row) = reader.next_row()? {
+            all.push(row);
         }
         Ok(all)
     }
@@ -465,6 +527,20 @@ mod tests {
             let error = foreign(name).map(|_| ()).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
+    }
+
+    #[test]
+    fn counts_of_rows_must_agree() {
+        for (name, reason) in [
+            ("footer-0", "counts 0 rows, but its row groups count 3"),
+            ("counts-0", "more rows than the 0"),
+            ("counts-2", "more rows than the 2"),
+            ("counts-4", "3 rows instead of 4"),
+        ] {
+            let error = foreign(name).and_then(all).unwrap_err().to_string();
+            assert!(error.contains(reason), "{error}");
+        }
+        assert!(foreign("empty").and_then(all).unwrap().is_empty());
     }
 
     #[test]

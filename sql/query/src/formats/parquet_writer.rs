@@ -35,7 +35,7 @@ const EXTENSION_PARAMETERS_KEY: &str = "ARROW:extension:metadata";
 /// Arrow's name for UUIDs, which are 16 bytes.
 pub const UUID: &str = "arrow.uuid";
 /// Arrow's name for JSON, which is text.
-const JSON: &str = "arrow.json";
+pub const JSON: &str = "arrow.json";
 /// Length of a UUID.
 const UUID_BYTES: i32 = 16;
 

@@ -1,10 +1,11 @@
-"""Writes the Parquet files of other programs that a test in sql/query/src/formats/parquet_reader.rs reads.
+"""Writes the Parquet files of other programs that the tests of the reader and of imports read.
 
 Run it with pyarrow and duckdb installed: `python make.py`.
 """
 
 from datetime import date, datetime, time, timezone
 from decimal import Decimal
+from pathlib import Path
 
 import duckdb
 import pyarrow as pa
@@ -40,6 +41,37 @@ OTHERS = {
 }
 pq.write_table(pa.table(OTHERS), "durations.parquet", compression="gzip")
 pq.write_table(pa.table({"n": [1]}), "brotli.parquet", compression="brotli")
+
+# Small files that expand: 100 rows that share a text of 20 MB, and a run of 20 million numbers.
+SHARED = pa.DictionaryArray.from_arrays(pa.array([0] * 100, pa.int32()), ["x" * 20_000_000])
+RUN = pa.ListArray.from_arrays([0, 20_000_000], pa.repeat(pa.scalar(1, pa.int32()), 20_000_000))
+for name, column in [("shared", SHARED), ("run", RUN)]:
+    pq.write_table(
+        pa.table({"v": column}),
+        f"{name}.parquet",
+        compression="zstd",
+        dictionary_pagesize_limit=1 << 30,
+        store_schema=False,
+        write_statistics=False,
+    )
+
+pq.write_table(pa.table({"v": pa.array([], pa.string())}), "empty.parquet")
+
+# Three rows, with other counts in the footer and in the row group. Thrift writes n as 2n.
+for name, footer, group in [
+    ("footer-0", 0, 3),
+    ("counts-0", 0, 0),
+    ("counts-2", 2, 2),
+    ("counts-4", 4, 4),
+]:
+    path = Path(f"{name}.parquet")
+    table = pa.table({"v": ["a", "b", "c"]})
+    pq.write_table(table, path, store_schema=False, use_dictionary=False, write_statistics=False)
+    content = path.read_bytes()
+    for place, count in [(b"\x16%c\x19\x1c\x19\x1c", footer), (b"\x16R\x16%c&", group)]:
+        assert content.count(place % 6) == 1
+        content = content.replace(place % 6, place % (2 * count))
+    path.write_bytes(content)
 
 duckdb.sql("CREATE TYPE mood AS ENUM ('sad', 'ok')")
 duckdb.sql(

@@ -75,5 +75,5 @@ macro_rules! bounded {
 }
 
 bounded!(
-    sql_parse, sql_plan, bodies, rpc, log, apply, keys, rows, messages, records
+    sql_parse, sql_plan, bodies, rpc, log, apply, keys, rows, search, messages, records
 );

@@ -33,7 +33,7 @@ pub use sql_catalog::{
 pub use sql_functions::postgres::forget_regexes;
 pub use sql_functions::time_zone::TimeZone;
 pub use sql_functions::values::numbers::number;
-pub use sql_functions::{settings, time_zone, values};
+pub use sql_functions::{search, settings, time_zone, values};
 pub use sql_query as query;
 pub use sql_query::{
     ArrowWriter, LiveKeys, LiveQuery, LiveRow, LiveSelect, Portion, QueryDisk, QueryEngine,

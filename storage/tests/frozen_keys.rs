@@ -229,6 +229,9 @@ fn values_in_keys_are_frozen() {
         (opaque(869, "10.1.2.3/8"), "1701040a00ff00ff00ff080a0102030001"),
         (opaque(829, "08:00:2b:01:02:03"), "17030800ff2b0102030001"),
         (opaque(14_000, "[1,-2]"), "1705bf8000ff00ff3fffffff0001"),
+        (opaque(3614, "a"), "170600ff00ff00ff0100ff00ff00ff01610001"),
+        (opaque(3615, "a"), "170700ff00ff00ff010100ff00ff6100ff0001"),
+        (opaque(3734, "simple"), "1708010001"),
         (opaque(1266, "12:30:00.5+02"), "170400ff00ff00ff1636501b2000ff00ffc4e00001"),
     ];
     for (value, frozen) in values {

@@ -73,7 +73,7 @@ use crate::steps::STEPS_VERSION;
 ///   It adds `CountMessages`.
 ///   It adds `Purge`, and groups skip the messages that it has erased.
 ///   It adds `UseBytes` and `CountBytes`, and `Write` counts the bytes of users if one has a limit.
-///   Builds that support it can read tables with `durable = false`.
+///   Builds that support it can read tables with `durable = false`, and the types of text search.
 ///   They also know partial GIN indexes and JSONB in other indexes, and their jobs can change the
 ///   type of a text column that foreign keys use.
 ///   It adds `StoreStep`, `Wait` and `Notify`, and the group option `user_signals`.

@@ -59,8 +59,10 @@ pub const SQL_WILDCARD_TABLES_MAX: usize = 512;
 /// Deepest nesting of constructs that double the work at each level: of subqueries, of parentheses
 /// in FROM and COALESCE, and of joins before their conditions. Beyond: 400 `INVALID_SQL`.
 pub const SQL_DOUBLING_DEPTH_MAX: usize = 10;
-/// Deepest nesting of blocks and IF statements in DO. Beyond: 400 `INVALID_SQL`.
+/// Deepest nesting of blocks and IF statements in DO and in functions. Beyond: 400 `INVALID_SQL`.
 pub const SQL_BLOCK_DEPTH_MAX: usize = 10;
+/// Longest message of RAISE. Beyond: it is cut off.
+pub const RAISE_MAX_BYTES: usize = 4 * KIB;
 /// Maximum number of parameters bound to one statement. Beyond: 400 `INVALID_PARAMETER`.
 pub const PARAMS_MAX: usize = 10_000;
 /// Total size of the parameters in a query or an expression. A parameter counts for each place in
@@ -378,6 +380,12 @@ pub const CHECKS_MAX: usize = 64;
 pub const GRANTS_MAX: usize = 10_000;
 /// Maximum number of policies of a table. Beyond: 400 `INVALID_INPUT`.
 pub const POLICIES_MAX: usize = 64;
+/// Maximum number of triggers of a table. Beyond: 400 `INVALID_INPUT`.
+pub const TRIGGERS_MAX: usize = 16;
+/// Longest body of a function. Beyond: 400 `INVALID_SQL`.
+pub const FUNCTION_MAX_BYTES: usize = 16 * KIB;
+/// Total size of the names and bodies of the functions in a namespace. Beyond: 400 `INVALID_INPUT`.
+pub const NAMESPACE_FUNCTIONS_MAX_BYTES: usize = 128 * KIB;
 /// Maximum number of tables in the subqueries of a policy's condition. Beyond: 400 `INVALID_INPUT`.
 pub const POLICY_TABLES_MAX: usize = 12;
 /// Maximum number of levels of AND, OR, NOT and subqueries around a part of a policy's condition.

@@ -9,6 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 mod network;
+pub mod search;
 mod time_tz;
 pub mod vector;
 
@@ -21,6 +22,9 @@ pub const TYPES: &[&Definition] = &[
     &network::MACADDR,
     &time_tz::TIMETZ,
     &vector::VECTOR,
+    &search::tsvector::TSVECTOR,
+    &search::tsquery::TSQUERY,
+    &search::REGCONFIG,
 ];
 
 /// Everything that the server knows about a type.
@@ -70,8 +74,8 @@ pub struct Definition {
 
 /// A function or an operator. Its result is NULL if an argument is NULL.
 pub struct Function {
-    /// The name in SQL. An operator must be arithmetic, `<<`, `>>`, `&&`, or one that only
-    /// PostgreSQL has, such as `<<=`.
+    /// The name in SQL. An operator must be arithmetic, `<<`, `>>`, `&&`, `||`, or one that
+    /// only PostgreSQL has, such as `<<=`.
     pub name: &'static str,
     /// The SQL name of the result's type.
     pub result: &'static str,
@@ -123,6 +127,12 @@ impl OpaqueType {
     pub const TIMETZ: OpaqueType = OpaqueType::of(&time_tz::TIMETZ);
     /// The type VECTOR.
     pub const VECTOR: OpaqueType = OpaqueType::of(&vector::VECTOR);
+    /// The type TSVECTOR.
+    pub const TSVECTOR: OpaqueType = OpaqueType::of(&search::tsvector::TSVECTOR);
+    /// The type TSQUERY.
+    pub const TSQUERY: OpaqueType = OpaqueType::of(&search::tsquery::TSQUERY);
+    /// The type REGCONFIG.
+    pub const REGCONFIG: OpaqueType = OpaqueType::of(&search::REGCONFIG);
 
     const fn of(definition: &Definition) -> OpaqueType {
         let mut index = 0;

@@ -76,6 +76,9 @@ fn values_in_rows_are_frozen() {
         (opaque(650, "::/0"), format!("16022206{}", "00".repeat(33))),
         (opaque(829, "08:00:2b:01:02:03"), "16030608002b010203".to_owned()),
         (opaque(14_000, "[1,-2]"), "160508bf8000003fffffff".to_owned()),
+        (opaque(3614, "a:1,2B bc"), "16061300000002000000010000280261000180026263".to_owned()),
+        (opaque(3615, "a:*A <2> !b"), "1607140000000402040002020101000062000108016100".to_owned()),
+        (opaque(3734, "english"), "16080102".to_owned()),
         (opaque(1266, "12:30:00.5+02"), "16040c0000001636501b200000c4e0".to_owned()),
     ];
     for (value, frozen) in values {

@@ -8,6 +8,7 @@ mod messages;
 mod records;
 mod rows;
 mod rpc;
+mod search;
 mod sql;
 
 use crate::Target;
@@ -60,6 +61,12 @@ pub const TARGETS: &[Target] = &[
         name: "rows",
         run: rows::run,
         seeds: rows::seeds,
+        tries: 20_000,
+    },
+    Target {
+        name: "search",
+        run: search::run,
+        seeds: search::seeds,
         tries: 20_000,
     },
     Target {

@@ -22,6 +22,7 @@ pub mod numbers;
 pub mod of_session;
 pub mod postgres;
 mod regexes;
+pub mod search;
 mod send;
 pub mod settings;
 mod texts;

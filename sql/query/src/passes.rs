@@ -17,7 +17,7 @@ use crate::corrections::rewrite::domains::Compile;
 use crate::corrections::rewrite::{
     self, expanded_rows, grouping_id, guard, implicit_times, inherited_order, json_groups,
     lateral_filters, lateral_functions, limited_rows, multisets, null_safe_joins, outer_aggregates,
-    outer_rows, records, row_counts, shared_rows, subquery_columns, volatile,
+    outer_rows, records, row_counts, shared_rows, subquery_columns, text_search, volatile,
 };
 use crate::corrections::syntax::unnest_aliases;
 use crate::corrections::syntax::{
@@ -136,6 +136,7 @@ pub const PLANNED: &[PlanPass<bool>] = &[
 #[rustfmt::skip]
 pub const LOGICAL: &[LogicalPass] = &[
     ("volatile subqueries", |plan, _| volatile::separate_subqueries(plan)),
+    ("text search queries in FROM", |plan, _| text_search::inline_queries(plan)),
     ("filters before LATERAL", |plan, _| lateral_filters::plan(plan)),
     ("set operations with ALL", |plan, _| multisets::plan(plan)),
     ("LATERAL functions", |plan, _| lateral_functions::plan(plan)),

@@ -193,8 +193,8 @@ mod tests {
     fn names_of_types_and_functions_explain_the_feature() {
         for (name, message) in [
             (
-                "to_tsvector",
-                "not supported: to_tsvector (full text search); use LIKE, ILIKE or ~",
+                "tsrange",
+                "not supported: tsrange (range types); use a column for each bound",
             ),
             ("xml", "not supported: XML; use TEXT"),
         ] {

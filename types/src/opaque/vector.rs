@@ -11,6 +11,8 @@ use crate::{Result, SqlState};
 
 /// The name of the type, and of its extension.
 pub const NAME: &str = "vector";
+/// KalamDB's name of the type. It needs dimensions, so it never hides a user's type.
+pub const OTHER_NAME: &str = "embedding";
 /// The release of pgvector that the catalog names. It is the last one without further types.
 pub const EXTENSION_VERSION: &str = "0.6.2";
 /// The access methods of pgvector's indexes.
@@ -86,6 +88,7 @@ pub const VECTOR: Definition = Definition {
             "DOUBLE",
             Call::Unary(|a| norm(a).to_string()),
         ),
+        of("||", "VECTOR", Call::Checked(concatenated)),
         of("l2_normalize", "VECTOR", Call::Unary(normalized)),
         of(
             "+",
@@ -120,7 +123,8 @@ fn number(stored: [u8; 4]) -> f32 {
     f32::from_bits(bits ^ (inverted.cast_unsigned() | SIGN))
 }
 
-pub(super) fn numbers(bytes: &[u8]) -> impl ExactSizeIterator<Item = f32> {
+/// Returns the numbers in the bytes of a vector.
+pub fn numbers(bytes: &[u8]) -> impl ExactSizeIterator<Item = f32> {
     bytes.as_chunks().0.iter().map(|stored| number(*stored))
 }
 
@@ -181,8 +185,11 @@ fn text(numbers: impl Iterator<Item = f32>) -> String {
     text + "]"
 }
 
-fn check_dimensions(a: &[u8], b: &[u8]) -> Result<()> {
-    let (a, b) = (numbers(a).len(), numbers(b).len());
+/// Checks that two vectors have the same number of dimensions.
+///
+/// # Errors
+/// `SQL_EXECUTION_ERROR` if they do not.
+pub fn check_dimensions(a: usize, b: usize) -> Result<()> {
     match a == b {
         true => Ok(()),
         false => {
@@ -220,7 +227,7 @@ fn sums<const N: usize>(
     b: &[u8],
     add_block: impl Fn(&mut [Lanes; N], &[Lanes], &[Lanes]),
 ) -> Result<[f64; N]> {
-    check_dimensions(a, b)?;
+    check_dimensions(numbers(a).len(), numbers(b).len())?;
     let (mut sums, mut left, mut right) = ([[0.0; LANES]; N], [0.0; BLOCK], [0.0; BLOCK]);
     for (a, b) in a.chunks(4 * BLOCK).zip(b.chunks(4 * BLOCK)) {
         add_block(&mut sums, decoded(a, &mut left), decoded(b, &mut right));
@@ -270,12 +277,24 @@ fn normalized(a: &[u8]) -> String {
 }
 
 fn combined(a: &[u8], b: &[u8], combine: fn(f32, f32) -> f32) -> Result<String> {
-    check_dimensions(a, b)?;
-    let results = || numbers(a).zip(numbers(b)).map(|(a, b)| combine(a, b));
-    match results().all(f32::is_finite) {
-        true => Ok(text(results())),
-        false => Err(SqlState::NumberOutOfRange.failed("value out of range: overflow")),
-    }
+    check_dimensions(numbers(a).len(), numbers(b).len())?;
+    let results = calculated(numbers(a).zip(numbers(b)).map(|(a, b)| combine(a, b)))?;
+    Ok(text(numbers(&results)))
+}
+
+/// Returns the bytes of a vector whose numbers were calculated from those of other vectors.
+///
+/// # Errors
+/// `SQL_EXECUTION_ERROR` if a number is not finite.
+pub fn calculated(numbers: impl Iterator<Item = f32>) -> Result<Vec<u8>> {
+    stored(numbers.map(Ok))
+        .map_err(|_| SqlState::NumberOutOfRange.failed("value out of range: overflow"))
+}
+
+fn concatenated(a: &[u8], b: &[u8]) -> Result<String> {
+    let both = stored(numbers(a).chain(numbers(b)).map(Ok));
+    let both = both.map_err(|problem| SqlState::LimitExceeded.failed(problem))?;
+    Ok(text(numbers(&both)))
 }
 
 #[cfg(test)]

@@ -22,12 +22,12 @@ use types::value::{DECIMAL_PRECISION_MAX, DataType};
 
 use super::intervals::INTERVAL;
 use super::moments::{Moving, Statistic};
-use super::totals;
+use super::{totals, vectors};
 use crate::function_named;
 use crate::numbers::arithmetic::out_of_range;
 use crate::postgres::quotient;
 use crate::values::interval::is_interval;
-use crate::values::{convert, numerics};
+use crate::values::{convert, enums, numerics};
 
 /// Precision of the sum, in decimal digits.
 const SUM_PRECISION: u8 = 76;
@@ -65,13 +65,14 @@ impl AggregateUDFImpl for Average {
             [number] if numerics::is_numeric(number) => Ok(given.to_vec()),
             [interval] if is_interval(interval) => Ok(vec![INTERVAL]),
             [whole] if whole.is_integer() => Ok(vec![WHOLE]),
+            [vector] if enums::is_enum(vector) => Ok(given.to_vec()),
             _ => crate::of_session::coerced(&self.inner, given),
         }
     }
 
     fn return_type(&self, types: &[ArrowType]) -> Result<ArrowType> {
         if let [of] = types
-            && totals::adds_up(of)
+            && (totals::adds_up(of) || enums::is_enum(of))
         {
             return Ok(of.clone());
         }
@@ -81,7 +82,14 @@ impl AggregateUDFImpl for Average {
         }
     }
 
+    fn return_field(&self, args: &[FieldRef]) -> Result<FieldRef> {
+        vectors::return_field(self, args)
+    }
+
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        if vectors::is_ours(args.expr_fields) {
+            return vectors::accumulator(&args, true);
+        }
         if let Some(total) = totals::accumulator(&args, true) {
             return Ok(total);
         }

@@ -9,3 +9,4 @@ pub mod percentile;
 pub mod sum;
 pub mod totals;
 pub mod variance;
+mod vectors;

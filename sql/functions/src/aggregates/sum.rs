@@ -18,13 +18,13 @@ use datafusion::logical_expr::{
 
 use super::intervals::INTERVAL;
 use super::moments::{Moving, Statistic};
-use super::totals;
+use super::{totals, vectors};
 use crate::function_named;
 use crate::numbers::arithmetic::out_of_range;
 use crate::postgres::type_name;
 use crate::refuse;
 use crate::values::interval::is_interval;
-use crate::values::numerics;
+use crate::values::{enums, numerics};
 
 /// The type in which integers are added up. It has more digits than any sum of BIGINTs.
 const WIDE: ArrowType = ArrowType::Decimal128(38, 0);
@@ -78,6 +78,7 @@ impl AggregateUDFImpl for CheckedSum {
             [float] if float.is_floating() => Float64,
             [number] if numerics::is_numeric(number) || number.is_decimal() => number.clone(),
             [interval] if is_interval(interval) => INTERVAL,
+            [vector] if enums::is_enum(vector) => vector.clone(),
             _ => {
                 let given: Vec<String> = given.iter().map(type_name).collect();
                 return refuse!(
@@ -94,12 +95,19 @@ impl AggregateUDFImpl for CheckedSum {
         match taken {
             [ArrowType::Int32] => Ok(ArrowType::Int64),
             [ArrowType::Int64] => Ok(WIDE),
-            [of] if totals::adds_up(of) => Ok(of.clone()),
+            [of] if totals::adds_up(of) || enums::is_enum(of) => Ok(of.clone()),
             _ => self.inner.return_type(taken),
         }
     }
 
+    fn return_field(&self, args: &[FieldRef]) -> Result<FieldRef> {
+        vectors::return_field(self, args)
+    }
+
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        if vectors::is_ours(args.expr_fields) {
+            return vectors::accumulator(&args, false);
+        }
         if let Some(total) = totals::accumulator(&args, false) {
             return Ok(total);
         }
@@ -151,6 +159,9 @@ impl AggregateUDFImpl for CheckedSum {
     ) -> Result<Box<dyn Accumulator>> {
         if args.is_distinct {
             return not_impl_err!("DISTINCT is not implemented for window functions");
+        }
+        if vectors::is_ours(args.expr_fields) {
+            return vectors::accumulator(&args, false);
         }
         if let Some(total) = totals::accumulator(&args, false) {
             return Ok(total);

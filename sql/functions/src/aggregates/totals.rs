@@ -1,5 +1,5 @@
 //! SUM and AVG of NUMERIC, with all digits. SUM and AVG of intervals begin here too, and continue
-//! in [`super::intervals`].
+//! in [`super::intervals`]. Those of vectors continue in [`super::vectors`].
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
 use types::numeric::Numeric;
 
 use super::intervals::{INTERVAL, IntervalTotal};
+use super::vectors;
 use crate::function_named;
 use crate::numbers::arithmetic::out_of_range;
 use crate::postgres::quotient;
@@ -27,7 +28,7 @@ pub fn adds_up(of: &ArrowType) -> bool {
 /// Returns true if this module adds up the arguments of an aggregate.
 pub fn is_ours(args: &AccumulatorArgs<'_>) -> bool {
     let field = args.expr_fields.first();
-    field.is_some_and(|field| adds_up(field.data_type()))
+    field.is_some_and(|field| adds_up(field.data_type())) || vectors::is_ours(args.expr_fields)
 }
 
 /// Returns the accumulator of SUM or AVG, or `None` if this module does not add up the arguments.
@@ -52,6 +53,9 @@ fn of_type(
 /// Returns the fields of the intermediate results, or `None` if this module does not add up the
 /// arguments.
 pub fn state_fields(args: &StateFieldsArgs<'_>) -> Option<Vec<FieldRef>> {
+    if vectors::is_ours(args.input_fields) {
+        return Some(vectors::state_fields(args));
+    }
     let of = args.input_fields.first()?.data_type();
     adds_up(of).then(|| states(args.name, of, args.is_distinct))
 }

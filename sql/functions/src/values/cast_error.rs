@@ -7,11 +7,10 @@ use types::SqlState::{
 };
 use types::limits::NUMERIC_DIGITS_MAX;
 use types::numeric::{Digits, Numeric, NumericError};
-use types::opaque::OpaqueValue;
+use types::opaque::{OpaqueType, OpaqueValue};
 use types::schema::TextLength;
 use types::value::{DataType, Value};
 
-use super::datetime::time_tz::TIMETZ;
 use super::datetime::{self, Invalid};
 use super::interval::{self, LastField};
 
@@ -49,10 +48,11 @@ pub fn invalid_text(text: &str, to: DataType) -> Error {
     if let DataType::Opaque(of) = to
         && let Err(problem) = OpaqueValue::parse(of, text)
     {
-        let state = if to == TIMETZ {
-            InvalidDatetimeFormat
-        } else {
-            InvalidText
+        let state = match of {
+            OpaqueType::TIMETZ => InvalidDatetimeFormat,
+            OpaqueType::TSVECTOR | OpaqueType::TSQUERY => SqlState::SyntaxError,
+            OpaqueType::REGCONFIG => Unsupported,
+            _ => InvalidText,
         };
         return state.mismatch(format!("{problem}: \"{quoted}\""));
     }
@@ -86,7 +86,7 @@ pub fn invalid_interval(text: &str, last: Option<LastField>) -> Error {
 }
 
 /// Returns the start of a text, for an error that quotes it.
-fn shortened(text: &str) -> String {
+pub(crate) fn shortened(text: &str) -> String {
     let mut quoted: String = text.chars().take(QUOTED_MAX_CHARS).collect();
     if quoted.len() < text.len() {
         quoted.push('…');

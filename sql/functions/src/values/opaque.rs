@@ -11,7 +11,12 @@ const START: u8 = 0xff;
 
 /// Encodes a value in its Arrow form.
 pub fn to_bytes(value: &OpaqueValue) -> Vec<u8> {
-    [&[START, value.of().into()][..], value.bytes()].concat()
+    with_type(value.of(), value.bytes())
+}
+
+/// Same as [`to_bytes`], for the valid bytes of a value.
+pub fn with_type(of: OpaqueType, bytes: &[u8]) -> Vec<u8> {
+    [&[START, of.into()][..], bytes].concat()
 }
 
 /// Decodes a value from its Arrow form. Returns `None` for other bytes, such as an enum value.

@@ -290,6 +290,8 @@ impl TypePlanner for TypeNames {
     fn plan_type_field(&self, sql_type: &Sql) -> Result<Option<FieldRef>> {
         let data_type = match sql_type {
             Sql::Uuid => DataType::Uuid,
+            Sql::TsVector => DataType::Opaque(OpaqueType::TSVECTOR),
+            Sql::TsQuery => DataType::Opaque(OpaqueType::TSQUERY),
             Sql::JSON => DataType::Json,
             Sql::JSONB => return Ok(Some(with_modifier(DataType::Json, JSONB))),
             Sql::Timestamp(Some(digits), TimezoneInfo::WithTimeZone | TimezoneInfo::Tz)
@@ -350,7 +352,7 @@ impl TypePlanner for TypeNames {
                     true,
                 ))));
             }
-            Sql::Custom(name, arguments) if last_part(name).as_deref() == Some(vector::NAME) => {
+            Sql::Custom(name, arguments) if is_vector(name, arguments) => {
                 return self.vector_type(name, arguments).map(Some);
             }
             Sql::Custom(name, arguments) if arguments.is_empty() => {
@@ -370,6 +372,13 @@ impl TypePlanner for TypeNames {
         };
         Ok(Some(Arc::new(convert::field("", data_type, true))))
     }
+}
+
+/// Returns true for `VECTOR`, `VECTOR(n)` and `EMBEDDING(n)`.
+fn is_vector(name: &ObjectName, arguments: &[String]) -> bool {
+    last_part(name).is_some_and(|name| {
+        name == vector::NAME || (name == vector::OTHER_NAME && !arguments.is_empty())
+    })
 }
 
 /// Returns the type with which a column was declared.

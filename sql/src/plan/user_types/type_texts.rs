@@ -21,7 +21,11 @@ const BUILT_IN: [&str; 8] = [
     "bpchar", "char", "decimal", "float", "jsonpath", "name", "oid", "xid",
 ];
 
-/// Returns true for the name of a type that no statement can create.
+/// Built-in types whose names users can give to their own types, as earlier releases allowed. Such
+/// a type must then be written with its namespace.
+pub(super) const NOT_RESERVED: [&str; 3] = ["regconfig", "tsquery", "tsvector"];
+
+/// Returns true for a name that means a built-in type if it has no namespace.
 pub(super) fn is_built_in(name: &str) -> bool {
     let is_known = DataType::by_name(&name.to_ascii_uppercase()).is_some();
     (is_known && name != vector::NAME) || BUILT_IN.contains(&name)
@@ -41,7 +45,13 @@ pub(in crate::plan) fn cast_type(expr: &Expr) -> Option<QualifiedName> {
         named = item;
     }
     match named {
-        SqlType::Custom(name, _) => QualifiedName::of(name).filter(|of| !is_built_in(&of.name)),
+        // Only built-in types have arguments, as in `EMBEDDING(3)`.
+        SqlType::Custom(name, arguments) if arguments.is_empty() => {
+            QualifiedName::of(name).filter(|of| {
+                let is_of_user = of.namespace.as_deref().is_some_and(|of| of != "pg_catalog");
+                !is_built_in(&of.name) || (is_of_user && NOT_RESERVED.contains(&of.name.as_str()))
+            })
+        }
         _ => None,
     }
 }
@@ -151,6 +161,10 @@ fn texts(table: &Table) -> Vec<(String, &str)> {
         let part = format!("policy {} on table {name}", policy.name);
         let own = policy.texts(table.id).into_iter();
         texts.extend(own.map(|(_, text)| (part.clone(), text)));
+    }
+    for trigger in &table.triggers {
+        let part = format!("trigger {} on table {name}", trigger.name);
+        texts.extend(trigger.condition.as_deref().map(|text| (part, text)));
     }
     texts
 }

@@ -24,7 +24,7 @@ use types::user_type::{TypeRecord, UserType};
 use types::value::DataType;
 use types::{Error, SqlState};
 
-use super::type_texts::{cast_type, is_built_in, named_types};
+use super::type_texts::{NOT_RESERVED, cast_type, is_built_in, named_types};
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, json, touch};
 
@@ -154,7 +154,8 @@ pub(super) fn check_new_type(
     let namespace = context.writable_namespace(context.session.namespace_of(name)?)?;
     let (catalog, read) = (context.catalog(), context.snapshot());
     let exists = || catalog.user_type(read, &namespace.record.name, &name.name);
-    if is_built_in(&name.name) || exists()?.is_some() {
+    let is_reserved = is_built_in(&name.name) && !NOT_RESERVED.contains(&name.name.as_str());
+    if is_reserved || exists()?.is_some() {
         return Err(SqlState::DuplicateObject
             .failed(format!("type \"{}\" already exists", name.name))
             .into());

@@ -243,7 +243,7 @@ fn user_type(tokens: &mut Tokens<'_>) -> Result<ColumnType> {
     let at = tokens.location();
     let type_name = tokens.qualified_name("a type")?;
     // User-defined types take no length, so a name with one means PostgreSQL's built-in type.
-    if tokens.at(&Token::LParen) && type_name.name == vector::NAME {
+    if tokens.at(&Token::LParen) && [vector::NAME, vector::OTHER_NAME].contains(&&*type_name.name) {
         return vector(tokens);
     }
     if tokens.at(&Token::LParen)

@@ -16,6 +16,7 @@ use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::SERIES;
 use sql_functions::values::{convert, lists};
 use sqlparser::ast::BinaryOperator;
+use types::opaque::OpaqueType;
 use types::value::DataType;
 
 use super::{arrays, operators, whole_literals};
@@ -85,6 +86,10 @@ fn of_operand(op: &BinaryOperator, other: &Expr, schema: &DFSchema) -> Option<Da
     match (op, type_of(other, schema)?) {
         (BinaryOperator::Plus, DateTime | Timestamp | Time) => Some(Interval),
         (BinaryOperator::StringConcat, Array(_) | Bytes | Json) => None,
+        (
+            BinaryOperator::StringConcat,
+            DataType::Opaque(OpaqueType::TSQUERY | OpaqueType::TSVECTOR | OpaqueType::VECTOR),
+        ) => None,
         (BinaryOperator::StringConcat, _) => Some(Text),
         (BinaryOperator::PGExp, of) => of_power(of),
         // The planner takes `ratio * 2` for a REAL, but it becomes a DOUBLE.

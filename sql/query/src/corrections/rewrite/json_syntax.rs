@@ -20,7 +20,6 @@ use sql_functions::expr_types::ExprTypes;
 use sql_functions::postgres::{self, type_name};
 use sql_functions::refuse;
 use sql_functions::values::{convert, wire_types};
-use sql_syntax::unsupported;
 use sqlparser::ast::BinaryOperator;
 use types::value::DataType;
 
@@ -29,7 +28,7 @@ use super::time_tz;
 use super::{
     arguments, array_calls, arrays, assigned_elements, chars, dimensions, enums, float_results,
     interval_keys, kept_types, missing_functions, numerics, opaque, operands, parameters, rows,
-    subscripts, table_rows,
+    subscripts, table_rows, text_search,
 };
 use crate::corrections::syntax::arrays::{WITH_ELEMENT, WITH_SLICE};
 use crate::corrections::syntax::case_columns::CASE_COLUMN;
@@ -76,15 +75,6 @@ impl Operand {
     }
 }
 
-/// Returns the error for the operator `@@` of texts.
-fn text_search<T>() -> Result<T> {
-    let message = unsupported::of_name("@@").unwrap_or_default();
-    refuse!(
-        Unsupported,
-        "{message}; for a JSON path, cast the left operand to JSON"
-    )
-}
-
 /// Returns true if the values of an expression are JSON.
 pub fn is_json(expr: &Expr, schema: &DFSchema) -> bool {
     match expr {
@@ -113,6 +103,9 @@ impl ExprPlanner for JsonSyntax {
     ) -> Result<PlannerResult<RawBinaryExpr>> {
         parameters::type_operands(&mut expr, schema);
         if let Some(planned) = time_tz::operator(&mut expr, schema) {
+            return Ok(PlannerResult::Planned(planned));
+        }
+        if let Some(planned) = text_search::operator(&expr.left, &expr.op, &expr.right, schema)? {
             return Ok(PlannerResult::Planned(planned));
         }
         if let Some(planned) = opaque::operator(&expr.left, &expr.op, &expr.right, schema)? {
@@ -179,8 +172,6 @@ impl ExprPlanner for JsonSyntax {
                 return refused("; use an array of texts, such as ARRAY['a', 'b'] or '{a,b}'");
             }
             (_, Operand::Json, _) => true,
-            ("@@", Operand::Literal, _) => return text_search(),
-            ("@@", Operand::Other(of), _) if of.is_string() => return text_search(),
             _ => return refused("; cast the left operand to JSON"),
         };
         if !is_of_json {
@@ -277,6 +268,9 @@ impl ExprPlanner for JsonSyntax {
             if let Some(array) = typed_array(&args, schema)? {
                 return Ok(PlannerResult::Planned(array));
             }
+        }
+        if let Some(planned) = text_search::plan_call(func.name(), &args, schema)? {
+            return Ok(PlannerResult::Planned(planned));
         }
         let call = ScalarFunction::new_udf(func, args);
         // Enclosing expressions must already know that the result of NULLIF is JSON.

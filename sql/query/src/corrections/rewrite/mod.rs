@@ -24,7 +24,7 @@
 //!   applies WHERE before them. [`lateral_subqueries`] finds the LATERALs that DataFusion misses.
 //! - [`enum_arrays`] keeps the order of enum values in arrays, and [`distinct_lists`] implements
 //!   `array_agg(DISTINCT …)` for values that are compared by keys.
-//! - [`time_tz`] plans the operators of TIME WITH TIME ZONE.
+//! - [`time_tz`] plans the operators of TIME WITH TIME ZONE, and [`text_search`] those of searches.
 //! - [`composites`] makes values of composite types with [`composite_values`], and
 //!   [`composite_syntax`] plans their fields.
 //! - [`set_operations`] converts the columns of UNION, INTERSECT and EXCEPT, and [`json_groups`]
@@ -113,6 +113,7 @@ pub mod shared_rows;
 pub mod subquery_columns;
 mod subscripts;
 mod table_rows;
+pub mod text_search;
 mod time_tz;
 pub mod view_texts;
 pub mod volatile;

@@ -19,15 +19,16 @@ use sql_functions::postgres::{each_row, external};
 use sql_functions::refuse;
 use sql_functions::values::{cast, convert, enums, opaque};
 use sqlparser::ast::BinaryOperator;
-use types::opaque::{Call, Function, OpaqueType};
+use types::opaque::{Call, Function, OpaqueType, OpaqueValue};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
 use super::comparable::{is_text_literal, name_of};
 use super::conversion::conversion;
+use super::kept_types;
 
 /// Returns `left op right`. Returns `None` if neither operand has such a type, and for comparisons
-/// and `||`, which are planned elsewhere.
+/// and `||` of texts, which are planned elsewhere.
 ///
 /// # Errors
 /// PostgreSQL's if the types do not have the operator: `operator does not exist: inet << macaddr`.
@@ -43,6 +44,8 @@ pub fn operator(
             | BinaryOperator::PGBitwiseShiftLeft
             | BinaryOperator::PGBitwiseShiftRight
             | BinaryOperator::PGOverlap
+            | BinaryOperator::AtAt
+            | BinaryOperator::StringConcat
             | BinaryOperator::Plus
             | BinaryOperator::Minus
             | BinaryOperator::Multiply
@@ -51,6 +54,9 @@ pub fn operator(
     );
     let is_opaque = |operand: &Expr| type_of(operand, schema).is_some();
     if !is_planned_here || (!is_opaque(left) && !is_opaque(right)) {
+        return Ok(None);
+    }
+    if *op == BinaryOperator::StringConcat && !joins_values(left, right, schema) {
         return Ok(None);
     }
     let planned = plan_call(&op.to_string(), &[left.clone(), right.clone()], schema)?;
@@ -63,6 +69,23 @@ pub fn operator(
         UndefinedFunction,
         "operator does not exist: {left} {op} {right}"
     )
+}
+
+/// Returns true if `left || right` has no operand that is a text or an array. A literal or a
+/// parameter beside a vector is a vector too, unless it cannot be one.
+fn joins_values(left: &Expr, right: &Expr, schema: &DFSchema) -> bool {
+    let vector = OpaqueType::VECTOR;
+    let is_vector = |operand: &Expr| match operand {
+        Expr::Literal(value, _) => match value.try_as_str() {
+            Some(Some(text)) => OpaqueValue::parse(vector, text).is_ok(),
+            _ => value.data_type().is_null(),
+        },
+        operand => accepts(vector, operand, schema),
+    };
+    let both = [left, right];
+    both.iter()
+        .all(|operand| type_of(operand, schema).is_some())
+        || both.into_iter().all(is_vector)
 }
 
 /// Returns the call of a function or operator. Returns `None` if no type has one with this name for
@@ -119,13 +142,19 @@ fn find(of: OpaqueType, name: &str, args: usize) -> Option<&'static Function> {
     })
 }
 
-fn type_of(expr: &Expr, schema: &DFSchema) -> Option<OpaqueType> {
+/// Returns the type of an expression, if it is one of [`types::opaque`].
+pub(super) fn type_of(expr: &Expr, schema: &DFSchema) -> Option<OpaqueType> {
     // Operators on these types are planned as function calls, so a binary expression never has such
     // a type. Returning early avoids visiting its operands.
     if matches!(expr, Expr::BinaryExpr(_)) {
         return None;
     }
     let field = expr.field(schema).ok()?;
+    if convert::data_type(&field) != DataType::Enum {
+        return convert::opaque_type(&field);
+    }
+    // CASE and functions such as `nullif` get the names of their types only later.
+    let field = kept_types::typed(expr.clone(), schema).field(schema).ok()?;
     convert::opaque_type(&field)
 }
 

@@ -217,12 +217,14 @@ pub fn examples(page: &str) -> String {
         let (label, code) = code.split_once('\n').unwrap_or((code, ""));
         let mut lines = code.lines().filter(|line| !line.is_empty()).peekable();
         while lines.peek().is_some() {
-            let mut statement = Vec::new();
+            let (mut statement, mut is_quoted) = (Vec::new(), false);
             for line in lines.by_ref() {
-                statement.push(line.trim_end_matches(';'));
-                if line.ends_with(';') {
+                is_quoted ^= line.matches("$$").count() % 2 == 1;
+                if let Some(last) = line.strip_suffix(';').filter(|_| !is_quoted) {
+                    statement.push(last);
                     break;
                 }
+                statement.push(line);
             }
             let mut rows = Vec::new();
             while let Some(row) = lines.next_if(|line| line.starts_with("--")) {

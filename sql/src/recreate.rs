@@ -4,10 +4,10 @@
 //! The new tables have the columns, constraints, indexes, sequences, types, policies and grants of
 //! the original ones. With a whole namespace, its views and topics are created too. The statements
 //! change no existing object. The new objects refer only to each other, except that views and
-//! policies can read existing tables.
+//! policies can read existing tables, and triggers can execute existing functions.
 //!
 //! `objects.rs` finds the objects and their new names. The other files create the statements:
-//! `schema.rs`, then `foreign_keys.rs`, then `policies.rs`, then `additions.rs`.
+//! `schema.rs`, then `foreign_keys.rs`, then `policies.rs`, `triggers.rs` and `additions.rs`.
 
 mod access;
 mod additions;
@@ -16,6 +16,7 @@ mod left_out;
 mod objects;
 mod policies;
 mod schema;
+mod triggers;
 
 use sql_catalog::catalog::Catalog;
 use sql_catalog::failure::Result;
@@ -54,7 +55,7 @@ pub fn recreate(read: &dyn Read, catalog: &Catalog, selection: &Selection) -> Re
         schema: objects.schema()?,
         foreign_keys: objects.foreign_keys(),
         policies: objects.policies()?,
-        additions: objects.additions()?,
+        additions: [objects.triggers()?, objects.additions()?].concat(),
         left_out: objects.left_out()?,
         tables: objects.tables,
     })

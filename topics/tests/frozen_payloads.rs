@@ -67,6 +67,7 @@ fn table(schema_version: u32, columns: Vec<Column>, primary_key: Vec<u32>) -> Ta
         key_comments: KeyComments::default(),
         row_security: false,
         policies: Vec::new(),
+        triggers: Vec::new(),
     }
 }
 

@@ -9,6 +9,7 @@ mod indexes;
 mod policies;
 mod relayed;
 mod routes;
+mod triggers;
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ pub use self::indexes::{
 };
 pub use self::policies::{POLICY_VERSION, Policy, Predicate, Subquery, column_mark, marked_column};
 pub use self::routes::{PayloadMode, Route, RowOp};
+pub use self::triggers::{TRIGGER_VERSION, Trigger, TriggerFunction};
 use crate::enum_type::EnumType;
 use crate::ids::{ColumnId, JobId, LogIndex, NamespaceId, TableId, TopicId, WallTimeUs};
 use crate::row;
@@ -46,6 +48,9 @@ pub struct Namespace {
     /// True if ALTER DEFAULT PRIVILEGES makes its new SHARED tables private.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_private_default: bool,
+    /// The functions for triggers, in the order of their names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub functions: Vec<TriggerFunction>,
     /// The text of COMMENT ON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
@@ -381,6 +386,9 @@ pub struct Table {
     /// The policies, in the order of their names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<Policy>,
+    /// The triggers, in the order of their names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<Trigger>,
 }
 
 /// The query of a view. It runs whenever a statement uses the view, with the permissions of the
@@ -458,6 +466,9 @@ impl Table {
         };
         if self.relayed {
             return RELAY_VERSION;
+        }
+        if !self.triggers.is_empty() {
+            return TRIGGER_VERSION;
         }
         if self.row_security || !self.policies.is_empty() {
             return POLICY_VERSION;

@@ -29,6 +29,15 @@ CREATE UNIQUE INDEX ON shop.customers (lower(name));
 CREATE VIEW shop.totals AS
   SELECT c.name, sum(o.net) AS total FROM shop.customers c JOIN shop.orders o ON o.customer = c.id
   GROUP BY c.name;
+CREATE FUNCTION shop.place() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+  NEW.placed := now();
+  RETURN NEW;
+END $$;
+CREATE TRIGGER place BEFORE INSERT OR UPDATE OF state ON shop.orders
+  FOR EACH ROW WHEN (NEW.state = 'open'::shop.state) EXECUTE FUNCTION shop.place();
+CREATE TRIGGER paused BEFORE UPDATE ON shop.orders FOR EACH ROW EXECUTE FUNCTION shop.place();
+ALTER TABLE shop.orders DISABLE TRIGGER paused;
 COMMENT ON TABLE shop.orders IS 'It''s an order';
 COMMENT ON COLUMN shop.orders.net IS 'Without tax';
 INSERT INTO shop.customers (name, tags, settings, photo)

@@ -58,7 +58,7 @@ async fn check_part(name: &str) {
 }
 
 /// The pages whose examples run, in this order. `sources.md` uses the tables of `topics.md`.
-const PAGES: [&str; 19] = [
+const PAGES: [&str; 20] = [
     "docs/agents.md",
     "docs/data-model.md",
     "docs/files.md",
@@ -73,6 +73,7 @@ const PAGES: [&str; 19] = [
     "docs/sql/text-search.md",
     "docs/sql/topic-statements.md",
     "docs/sql/transactions.md",
+    "docs/sql/triggers.md",
     "docs/sql/types.md",
     "docs/topics.md",
     "docs/sources.md",

@@ -112,6 +112,7 @@ async fn propose(
         created_at: now,
         session: None,
         has_private_default: false,
+        functions: Vec::new(),
         comment: None,
     };
     let cluster_key = keys::meta::cluster();

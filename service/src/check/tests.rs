@@ -166,6 +166,20 @@ fn rows_that_violate_their_definition_are_reported() {
 }
 
 #[test]
+fn a_trigger_whose_copy_differs_from_its_function_is_reported() {
+    let sound = rich_state();
+    let found = after(&sound, |batch| {
+        for (key, value) in records(&*sound, Kind::Table) {
+            let (version, json) = value.split_at(Version::LEN);
+            let json = str::from_utf8(json).unwrap().replace("BEGIN", "begin");
+            batch.put(key, [version, json.as_bytes()].concat());
+        }
+    });
+    let is_reported = |text: &String| text.contains("trigger kept");
+    assert!(found.iter().any(is_reported), "{found:#?}");
+}
+
+#[test]
 fn a_policy_that_names_missing_objects_is_reported() {
     let sound = rich_state();
     for (known, missing, violation) in [

@@ -445,6 +445,7 @@ mod tests {
             key_comments: KeyComments::default(),
             row_security: false,
             policies: Vec::new(),
+            triggers: Vec::new(),
         };
         let json = serde_json::to_vec(&table).expect("JSON");
         put(&engine, keys::table(TABLE), &json);

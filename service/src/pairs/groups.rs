@@ -61,6 +61,7 @@ groups! {
         Users: CreateUser, AlterUser, DropUsers;
         Grants: ChangeGrants, DefaultPrivileges;
         Policies: ChangePolicy;
+        Triggers: CreateFunction, DropFunction, CreateTrigger, DropTrigger;
         Settings: SetDefaultIsolation, SetUserMaxBytes;
         Topics: CreateTopic, DropTopic, SetRetention, SetMessageLimit;
         Sources: AddSource, DropSource;

@@ -36,6 +36,7 @@ pub use engine::QueryEngine;
 pub use formats::parquet_reader::ParquetReader;
 pub use formats::parquet_writer::ParquetWriter;
 pub use limits::disk::QueryDisk;
+pub use pg_catalog::column_names as pg_column_names;
 pub use pg_catalog::{
     action_name, has_table as has_pg_table, index_keys, is_internal_index,
     is_schema as is_pg_schema, is_table as is_pg_table,

@@ -32,13 +32,23 @@ pub(super) fn counter(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()
 
 pub(super) fn namespace(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let Namespace {
-        id, name, session, ..
+        id,
+        name,
+        session,
+        functions,
+        ..
     } = record(key, stored)?;
     ensure!(
         key == keys::namespace(&name),
         "it has the record of {name:?}"
     );
     state.namespace(id, &name)?;
+    let is_sorted = functions.is_sorted_by(|a, b| a.name < b.name);
+    ensure!(is_sorted, "the functions of {name} are not in order");
+    for function in &functions {
+        let is_valid = sql_syntax::parse::function_body(&function.body).is_ok();
+        ensure!(is_valid, "function {} has an invalid body", function.name);
+    }
     if session.is_none() {
         return state.assigned(keys::COUNTER_NAMESPACE, id);
     }

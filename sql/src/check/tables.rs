@@ -36,6 +36,7 @@ pub(super) fn table(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
         foreign_key(state, table, key)?;
     }
     policies(state, table)?;
+    triggers(state, table)?;
     other_objects(state, table)?;
     match table.view {
         Some(_) => Ok(()),
@@ -211,6 +212,25 @@ fn policies(state: &State<'_>, table: &Table) -> Result<()> {
                 ensure!(exists, "{what} names user {name}, who does not exist");
             }
         }
+    }
+    Ok(())
+}
+
+/// The triggers are in order, name existing columns, and have exact copies of their functions.
+fn triggers(state: &State<'_>, table: &Table) -> Result<()> {
+    let name = table.qualified_name();
+    let is_sorted = table.triggers.is_sorted_by(|a, b| a.name < b.name);
+    ensure!(is_sorted, "the triggers of {name} are not in order");
+    for trigger in &table.triggers {
+        has_columns(table, &trigger.columns)?;
+        let mut namespaces = state.namespaces.values();
+        let namespace = namespaces.find(|of| of.name == trigger.function_namespace);
+        let function = namespace.and_then(|of| of.function(&trigger.function.name));
+        ensure!(
+            function == Some(&trigger.function),
+            "the function of trigger {} of {name} is missing or differs from its copy",
+            trigger.name
+        );
     }
     Ok(())
 }

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use quick_cache::sync::Cache;
 use sql_catalog::catalog::{Found, PROVISIONAL_INDEX};
 use sql_query::CompiledExpr;
+use sql_syntax::parse;
+use sql_syntax::statement::{DoBlock, DoStep};
 use sqlparser::ast::Expr;
 use types::Error;
 use types::ids::{TableId, Version};
@@ -28,6 +30,8 @@ pub(super) struct Prepared {
     pub checks: Vec<PreparedCheck>,
     /// The positions of generated columns, and their expressions.
     pub generated: Vec<(usize, CompiledExpr)>,
+    /// The triggers that are enabled, in the order of their names.
+    pub triggers: Vec<PreparedTrigger>,
     /// The literal default of each column, which is NULL for columns without a default. `None` if
     /// the default is a function.
     pub literals: Vec<Option<Value>>,
@@ -37,6 +41,33 @@ pub(super) struct Prepared {
     pub indexes: Vec<PreparedIndex>,
     /// Positions of all columns in the order of their ids, which is the order of fields in a row.
     pub by_id: Vec<usize>,
+}
+
+/// The parsed texts of a trigger.
+pub(super) struct PreparedTrigger {
+    /// Position of the trigger in the table's record.
+    pub at: usize,
+    /// WHEN.
+    pub condition: Option<Expr>,
+    pub body: DoBlock,
+}
+
+impl PreparedTrigger {
+    /// Parses the enabled triggers of a table.
+    pub fn all(table: &Table) -> types::Result<Vec<PreparedTrigger>> {
+        let mut all = Vec::new();
+        for (at, trigger) in table.triggers.iter().enumerate() {
+            if trigger.is_enabled {
+                let condition = trigger.condition.as_deref().map(parse::expression);
+                all.push(PreparedTrigger {
+                    at,
+                    condition: condition.transpose()?,
+                    body: parse::function_body(&trigger.function.body)?,
+                });
+            }
+        }
+        Ok(all)
+    }
 }
 
 /// The compiled expressions of a route.
@@ -99,6 +130,27 @@ pub(super) fn first_violation(
 }
 
 impl Prepared {
+    fn update_triggers(&self) -> impl Iterator<Item = &PreparedTrigger> {
+        let triggers = self.triggers.iter();
+        triggers.filter(|trigger| self.table.triggers[trigger.at].on_update)
+    }
+
+    /// Returns true if a trigger may assign to the column at this position in an update.
+    pub fn trigger_assigns(&self, column: usize) -> bool {
+        let name = &self.table.columns[column].name;
+        let mut steps = self.update_triggers().flat_map(|of| of.body.all_steps());
+        steps.any(|step| matches!(step, DoStep::Assign(target, _) if target == name))
+    }
+
+    /// Returns true if a trigger may call one of these functions in an update.
+    pub fn trigger_calls(&self, functions: &[&str]) -> bool {
+        self.update_triggers().any(|trigger| {
+            let mut all = trigger.body.expressions();
+            all.extend(&trigger.condition);
+            all.into_iter().any(|expr| parse::calls(expr, functions))
+        })
+    }
+
     /// Returns the entries of each row in all indexes.
     pub fn entries(&self, rows: &[IndexedRow<'_>]) -> types::Result<Vec<Vec<IndexEntry>>> {
         let count = self.indexes.len();

@@ -14,6 +14,7 @@ pub(super) mod policies;
 pub(super) mod references;
 pub(super) mod relayed;
 pub(super) mod row_rules;
+pub(super) mod triggers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -22,7 +23,6 @@ use bytes::Bytes;
 use sql_catalog::catalog::{Found, PROVISIONAL_INDEX, unchanged, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::work;
-use sql_functions::time_zone::TimeZone;
 use sql_functions::values::assignment::assign;
 use sql_functions::values::datetime;
 use sql_query::{Clause, CompiledExpr, RowAccess, RowReader, StoredRow, SystemReason, owner};
@@ -68,6 +68,7 @@ pub(super) struct RowWriter<'a> {
     /// The DELIVER AT of the routes whose expressions depend on the time, by their positions. Each
     /// is compiled when it is first needed.
     pub times: Mutex<BTreeMap<usize, CompiledExpr>>,
+    pub triggers: triggers::TriggerState,
     /// The policies that bind the caller.
     policies: Option<WriteRules>,
     /// True if the rows have an owner with an account.
@@ -120,6 +121,7 @@ impl<'a> RowWriter<'a> {
         relayed::check_usage(&table.record, privileges, usage)?;
         let mut writer = RowWriter::open(context, table, access)?;
         writer.policies = policies;
+        writer.enable_triggers();
         // A copy of existing rows needs no privileges. A purge changes the account of an owner.
         let sends_as_writer = !table.record.routes.is_empty() && session.role < Role::Dba;
         match writer.owner {
@@ -131,7 +133,7 @@ impl<'a> RowWriter<'a> {
         Ok(writer)
     }
 
-    /// Does the same as [`RowWriter::new`] for the system, which needs no privileges.
+    /// Does the same as [`RowWriter::new`] for the system, without privileges and triggers.
     pub fn unchecked(
         context: &'a Context<'a>,
         table: &Found<Table>,
@@ -167,6 +169,7 @@ impl<'a> RowWriter<'a> {
                 false => access.reader(context.snapshot())?,
             },
             times: Mutex::default(),
+            triggers: triggers::TriggerState::default(),
             policies: None,
             has_account,
             bytes: 0,
@@ -328,18 +331,6 @@ impl<'a> RowWriter<'a> {
             Some(compiled) => assign(compiled.eval_row(&[])?, column),
             None => Ok(Value::Null),
         }
-    }
-
-    /// Computes the generated columns of new rows.
-    pub fn generate(&self, rows: &mut [Vec<Value>]) -> types::Result<()> {
-        let _utc = TimeZone::UTC.enter();
-        for (at, expr) in &self.prepared.generated {
-            let values = expr.eval(rows)?;
-            for (row, value) in rows.iter_mut().zip(values) {
-                row[*at] = self.assign(value, *at)?;
-            }
-        }
-        Ok(())
     }
 
     /// Returns `CHECK_VIOLATION` or `NOT_NULL_VIOLATION` if a row violates a CHECK constraint or a

@@ -22,6 +22,7 @@ mod session;
 mod steps;
 mod tables;
 mod transactions;
+mod triggers;
 mod views;
 mod with;
 
@@ -52,6 +53,7 @@ pub use self::session::*;
 pub use self::steps::*;
 pub use self::tables::*;
 pub use self::transactions::*;
+pub use self::triggers::*;
 pub use self::views::*;
 pub use self::with::*;
 use crate::names::QualifiedName;
@@ -210,6 +212,14 @@ pub enum Statement {
     NoEffect(NoEffect),
     /// CREATE, ALTER or DROP POLICY.
     ChangePolicy(Box<ChangePolicy>),
+    /// CREATE FUNCTION.
+    CreateFunction(Box<CreateFunction>),
+    /// DROP FUNCTION.
+    DropFunction(Box<DropFunction>),
+    /// CREATE TRIGGER.
+    CreateTrigger(Box<CreateTrigger>),
+    /// DROP TRIGGER.
+    DropTrigger(Box<DropTrigger>),
     /// SET CONSTRAINTS.
     SetConstraints(SetConstraints),
     /// ALTER SYSTEM SET default_transaction_isolation.
@@ -251,6 +261,8 @@ pub struct Insert {
     pub overriding: Option<Overriding>,
     /// True for WITHOUT MESSAGES: the sources of topics ignore the insertion of these rows.
     pub without_messages: bool,
+    /// True for WITHOUT MESSAGES OR TRIGGERS: triggers do not change these rows either.
+    pub without_triggers: bool,
     /// The rows to insert.
     pub source: InsertSource,
     /// The ON CONFLICT clause.

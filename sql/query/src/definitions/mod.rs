@@ -3,4 +3,5 @@
 pub mod names;
 pub mod policies;
 pub mod texts;
+pub mod triggers;
 pub mod views;

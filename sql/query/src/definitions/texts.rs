@@ -50,11 +50,18 @@ impl fmt::Display for Relation {
 /// # Errors
 /// `INVALID_SQL` if the text is not an expression.
 pub fn expression(text: &str, namespace: &str, types: &TypeNames) -> types::Result<String> {
-    let text = parse::unqualified(text)?;
-    let expr = parse::expression(&text)?;
+    with_types(&parse::unqualified(text)?, namespace, types)
+}
+
+/// Same as [`expression`], but keeps the names before columns.
+///
+/// # Errors
+/// `INVALID_SQL` if the text is not an expression.
+pub fn with_types(text: &str, namespace: &str, types: &TypeNames) -> types::Result<String> {
+    let expr = parse::expression(text)?;
     let mut names = Names::new(Some(namespace), types);
     let ControlFlow::Continue(()) = visit(&expr, &mut names);
-    Ok(parse::replace(&text, names.changes))
+    Ok(parse::replace(text, names.changes))
 }
 
 /// Returns the query of a view with new names, which all contain a namespace. `relations` contains

@@ -13,7 +13,7 @@ use super::full_names;
 use super::objects::{PgCatalog, Relation, RelationKind, identifiers, qualified};
 use super::signatures::{Call, CatalogFunction, Returns};
 use super::sizes::{self, Part};
-use super::{definitions, descriptions, oids, pg_types, privileges, shown, user_types};
+use super::{definitions, descriptions, oids, pg_types, privileges, shown, triggers, user_types};
 use crate::corrections::failure::storage_error;
 
 const fn text(
@@ -92,13 +92,21 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
         let column = args.get(1).and_then(number);
         comment(catalog, &args[0], &[oids::PG_CLASS], column)
     }),
-    // These functions return NULL, because there are no functions, triggers, rules, partitions,
+    text("pg_get_functiondef", 1, |catalog, args| {
+        triggers::describe(catalog, number(&args[0]), triggers::function_definition)
+    }),
+    text("pg_get_function_arguments", 1, function_arguments),
+    text("pg_get_function_identity_arguments", 1, function_arguments),
+    text("pg_get_function_result", 1, |catalog, args| {
+        triggers::describe(catalog, number(&args[0]), |_| "trigger".to_owned())
+    }),
+    text("pg_get_triggerdef", 2, |catalog, args| {
+        let is_pretty = matches!(args.get(1), Some(Value::Boolean(true)));
+        triggers::definition(catalog, number(&args[0]), is_pretty)
+    }),
+    // These functions return NULL, because there are no functions in SQL, rules, partitions,
     // tablespaces and comments on roles or databases that they could describe.
-    text("pg_get_functiondef", 1, none),
-    text("pg_get_function_arguments", 1, none),
-    text("pg_get_function_identity_arguments", 1, none),
-    text("pg_get_function_result", 1, none),
-    text("pg_get_triggerdef", 2, none),
+    text("pg_get_function_sqlbody", 1, none),
     text("pg_get_ruledef", 2, none),
     text("pg_get_partkeydef", 1, none),
     text("pg_get_statisticsobjdef_columns", 1, none),
@@ -131,7 +139,9 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
         let is_visible = user_type.is_none_or(|of| catalog.is_type_visible(objects, of));
         Ok(Value::Boolean(is_visible))
     }),
-    boolean("pg_function_is_visible", 1, always),
+    boolean("pg_function_is_visible", 1, |catalog, args| {
+        triggers::is_visible(catalog, number(&args[0]))
+    }),
     boolean("pg_collation_is_visible", 1, always),
     boolean("pg_opclass_is_visible", 1, always),
     boolean("pg_operator_is_visible", 1, always),
@@ -170,16 +180,8 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
     object_id(TYPE_OF, "regtype", |_, _| {
         internal_err!("{TYPE_OF} is replaced when a query is planned")
     }),
-    object_id("$regproc", "regproc", |_, args| match &args[0] {
-        Value::Text(name) if name.parse::<u32>().is_err() => {
-            let name = name.strip_prefix("pg_catalog.").unwrap_or(name);
-            match pg_types::function_oid(name) {
-                0 => missing("function", name),
-                oid => Ok(Value::BigInt(oid.into())),
-            }
-        }
-        oid => Ok(id(number(oid))),
-    }),
+    object_id("$regproc", "regproc", function_id),
+    object_id("$regprocedure", "regproc", function_id),
     object_id(
         "$regnamespace",
         "regnamespace",
@@ -239,9 +241,12 @@ pub const FUNCTIONS: &[CatalogFunction] = &[
             false => shown_number(&args[0]),
         }))
     }),
-    text("$name_of_regproc", 1, |_, args| {
-        let oid = number(&args[0]).unwrap_or_default();
-        Ok(Value::Text(pg_types::function_name(oid)))
+    text("$name_of_regproc", 1, |catalog, args| {
+        let (objects, oid) = (catalog.objects().map_err(storage_error)?, number(&args[0]));
+        Ok(Value::Text(match triggers::function(objects, oid) {
+            Some(function) => function.shown_name(catalog, objects),
+            None => pg_types::function_name(oid.unwrap_or_default()),
+        }))
     }),
     text("$name_of_regnamespace", 1, |catalog, args| {
         let objects = catalog.objects().map_err(storage_error)?;
@@ -397,6 +402,23 @@ fn type_named(catalog: &PgCatalog, name: &str) -> Result<Option<i64>> {
     }
 }
 
+/// Returns the object id for a cast of a name such as `f` or `app.f()`.
+fn function_id(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
+    let written = match &args[0] {
+        Value::Text(name) if name.parse::<u32>().is_err() => name,
+        oid => return Ok(id(number(oid))),
+    };
+    let name = written.strip_suffix("()").unwrap_or(written);
+    let oid = match pg_types::function_oid(name.strip_prefix("pg_catalog.").unwrap_or(name)) {
+        0 => triggers::function_named(catalog, name)?,
+        oid => Some(oid),
+    };
+    match oid {
+        Some(oid) => Ok(Value::BigInt(oid.into())),
+        None => missing("function", written),
+    }
+}
+
 fn schema(catalog: &PgCatalog, name: &str) -> Result<Option<i64>> {
     let objects = catalog.objects().map_err(storage_error)?;
     let name = identifiers(name).and_then(|mut parts| parts.pop());
@@ -493,6 +515,10 @@ fn index_definition(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
         text = format!("{before} public.{class})");
     }
     Ok(Value::Text(text))
+}
+
+fn function_arguments(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {
+    triggers::describe(catalog, number(&args[0]), |_| String::new())
 }
 
 fn view_definition(catalog: &PgCatalog, args: &[Value]) -> Result<Value> {

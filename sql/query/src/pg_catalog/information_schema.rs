@@ -12,7 +12,7 @@ use super::full_names;
 use super::objects::{self, Objects, PgCatalog, Relation, RelationKind};
 use super::rows::{Cell, Rows};
 use super::shown::{self, Constraint, ConstraintKind};
-use super::{pg_types, user_types};
+use super::{pg_types, triggers, user_types};
 
 /// Maximum size that PostgreSQL shows for a text without a length, in bytes.
 const TEXT_MAX_BYTES: i64 = 1 << 30;
@@ -36,6 +36,7 @@ const FILLED: &[(&str, Fill)] = &[
     ("sequences", sequences),
     ("table_constraints", table_constraints),
     ("tables", tables),
+    ("triggers", triggers::by_event),
     ("view_table_usage", view_tables),
     ("views", views),
 ];
@@ -585,6 +586,6 @@ mod tests {
                 "{name}"
             );
         }
-        assert!(is_always_empty("triggers") && !is_always_empty("columns"));
+        assert!(is_always_empty("routines") && !is_always_empty("columns"));
     }
 }

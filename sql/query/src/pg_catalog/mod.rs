@@ -7,8 +7,8 @@
 //! - [`tables`] and [`information_schema`] list the rows. [`attributes`] describes columns,
 //!   [`user_types`] user-defined types, and [`shown`] indexes and constraints.
 //!   [`descriptions`] collects the comments. [`access_methods`], [`dependencies`], [`extensions`]
-//!   and [`policies`] fill their tables, and [`full_names`] serves `pg_dump`. [`rows`] converts the
-//!   rows to Arrow.
+//!   and [`policies`] fill their tables, [`triggers`] describes triggers and their functions, and
+//!   [`full_names`] serves `pg_dump`. [`rows`] converts the rows to Arrow.
 //! - [`calls`] contains the functions, [`signatures`] the type that describes a function, and
 //!   [`functions`] adapts them to DataFusion. [`sizes`] estimates the sizes of tables, and
 //!   [`privileges`] tells what users may do.
@@ -37,6 +37,7 @@ mod shown_names;
 mod signatures;
 mod sizes;
 mod tables;
+mod triggers;
 mod user_types;
 
 use std::sync::{Arc, PoisonError};
@@ -61,6 +62,12 @@ pub fn is_table(name: &str) -> bool {
 /// Returns true if `pg_catalog` or `information_schema`, as `schema` says, has this table.
 pub fn has_table(schema: &str, name: &str) -> bool {
     definitions::find(schema, name).is_some()
+}
+
+/// Returns the names of the columns of such a table.
+pub fn column_names(schema: &str, name: &str) -> Option<Vec<String>> {
+    let columns = definitions::find(schema, name)?.columns.iter();
+    Some(columns.map(|column| column.name.to_owned()).collect())
 }
 
 /// Returns a table, or None if the schema does not have it.

@@ -105,6 +105,13 @@ pub fn of_policies(table: &Table) -> impl Iterator<Item = u32> {
     hashes.map(move |hash| first + free.take(hash))
 }
 
+/// Returns the object ids of a table's triggers, in their order. They are unique in `pg_trigger`.
+pub fn of_triggers(table: &Table) -> impl Iterator<Item = u32> {
+    let (first, mut free) = (first_part(table.id), Free::new(PARTS_OF_TABLE));
+    let hashes = table.triggers.iter().map(|trigger| hash(&trigger.name));
+    hashes.map(move |hash| first + free.take(hash))
+}
+
 fn first_part(table: TableId) -> u32 {
     PARTS + table % (PARTS / PARTS_OF_TABLE) * PARTS_OF_TABLE
 }
@@ -122,6 +129,11 @@ impl Named {
             first: SEQUENCES,
             free: Free::new(SEQUENCES),
         }
+    }
+
+    /// Gives object ids to functions. They are unique in `pg_proc`.
+    pub fn functions() -> Named {
+        Named::sequences()
     }
 
     /// Gives object ids to the constraints of domains. None is taken yet.

@@ -13,7 +13,7 @@ use super::rows::{Cell, Rows};
 use super::shown::{self, ConstraintKind};
 use super::{
     access_methods, attributes, dependencies, descriptions, extensions, full_names, oids, pg_types,
-    policies, user_types,
+    policies, triggers, user_types,
 };
 
 /// Adds the rows of one table.
@@ -36,6 +36,7 @@ const FILLED: &[(&str, Fill)] = &[
     ("pg_extension", extensions::installed),
     ("pg_index", indexes),
     ("pg_indexes", index_definitions),
+    ("pg_language", triggers::languages),
     ("pg_namespace", schemas),
     ("pg_opclass", access_methods::classes),
     ("pg_policies", policies::with_names),
@@ -53,6 +54,7 @@ const FILLED: &[(&str, Fill)] = &[
     ("pg_statio_user_tables", table_statistics),
     ("pg_tables", plain_tables),
     ("pg_tablespace", tablespaces),
+    ("pg_trigger", triggers::all),
     ("pg_type", all_types),
     ("pg_user", users),
     ("pg_views", views),
@@ -109,9 +111,7 @@ fn classes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result
             RelationKind::Table(table) => (
                 shown::visible_indexes(table).next().is_some(),
                 count(table.checks.len()),
-                // PostgreSQL checks foreign keys with triggers, and clients look for keys only in
-                // tables with triggers.
-                !table.foreign_keys.is_empty() || !table.referenced_by.is_empty(),
+                has_triggers(table),
             ),
             _ => (false, 0, false),
         };
@@ -122,6 +122,7 @@ fn classes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result
                 "relnamespace",
                 Cell::from(objects.schema_oid(&relation.schema)),
             ),
+            ("reltype", Cell::from(relation.row_type().unwrap_or(0))),
             ("relowner", Cell::from(oids::ROOT)),
             ("relam", Cell::from(method)),
             ("relfilenode", Cell::from(relation.oid)),
@@ -149,6 +150,12 @@ fn classes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result
         ]);
     }
     Ok(())
+}
+
+/// Returns true also for a table with foreign keys. PostgreSQL checks them with triggers, and
+/// clients look for keys only in tables with triggers.
+fn has_triggers(table: &types::schema::Table) -> bool {
+    !table.triggers.is_empty() || !table.foreign_keys.is_empty() || !table.referenced_by.is_empty()
 }
 
 fn column_count(relation: &Relation) -> i64 {
@@ -190,6 +197,7 @@ fn all_attributes(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage:
                 ("attstattarget", Cell::from(-1_i64)),
                 ("attlen", Cell::from(length)),
                 ("attnum", Cell::from(of.number)),
+                ("attndims", Cell::from(of.dimensions)),
                 ("attcacheoff", Cell::from(-1_i64)),
                 (
                     "atttypmod",
@@ -457,10 +465,7 @@ fn plain_tables(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::R
                     "hasindexes",
                     Cell::from(shown::visible_indexes(table).next().is_some()),
                 ),
-                (
-                    "hastriggers",
-                    Cell::from(!table.foreign_keys.is_empty() || !table.referenced_by.is_empty()),
-                ),
+                ("hastriggers", Cell::from(has_triggers(table))),
             ]);
         }
     }
@@ -687,7 +692,8 @@ fn all_settings(rows: &mut Rows, catalog: &PgCatalog, _: &Objects) -> storage::R
 
 /// Lists the input and output functions of types. Drivers recognise array types by the function
 /// `array_recv`.
-fn functions(rows: &mut Rows, _: &PgCatalog, _: &Objects) -> storage::Result<()> {
+fn functions(rows: &mut Rows, _: &PgCatalog, objects: &Objects) -> storage::Result<()> {
+    triggers::add_functions(rows, objects);
     for (oid, name) in pg_types::functions() {
         rows.add([
             ("oid", Cell::from(oid)),
@@ -750,6 +756,6 @@ mod tests {
         for (name, _) in FILLED {
             assert!(definitions::find(PG_CATALOG, name).is_some(), "{name}");
         }
-        assert!(is_always_empty("pg_trigger") && !is_always_empty("pg_class"));
+        assert!(is_always_empty("pg_event_trigger") && !is_always_empty("pg_class"));
     }
 }

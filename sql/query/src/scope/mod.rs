@@ -13,7 +13,7 @@ use sql_syntax::names::fold;
 use sqlparser::ast::{ObjectName, ObjectNamePart};
 
 pub use self::tables::{Column, Joined, Names, Table, Value, constraint, merges_columns};
-pub use self::walker::{Pass, TableColumns, columns_of, tables_of, walk, walk_expr};
+pub use self::walker::{Pass, TableColumns, columns_of, tables_of, walk, walk_expr, walk_part};
 
 /// Number of names of columns that take as long to compare or copy as one step of [`work::step`].
 const NAMES_PER_STEP: usize = 64;

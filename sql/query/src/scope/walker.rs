@@ -85,6 +85,17 @@ pub fn walk_expr(expr: &mut Expr, tables: &[Table], pass: &mut dyn Pass) -> Resu
     Walker::new(&|_| Ok(None), pass).within(&mut level, |this| this.expressions(expr))
 }
 
+/// Same as [`walk`], for any part of a statement whose expressions see these tables.
+pub fn walk_part(
+    part: &mut impl VisitMut,
+    tables: &[Table],
+    columns: TableColumns<'_>,
+    pass: &mut dyn Pass,
+) -> Result<()> {
+    let mut level = tables.iter().cloned().map(Joined::of).collect();
+    Walker::new(columns, pass).within(&mut level, |this| this.expressions(part))
+}
+
 /// Returns the columns of a query's result.
 pub fn columns_of(query: &Query, columns: TableColumns<'_>) -> Result<Names> {
     Walker::new(columns, &mut ()).query(&mut query.clone(), None)

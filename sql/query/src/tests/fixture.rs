@@ -132,6 +132,7 @@ impl Database {
                 created_at: NOW,
                 session: None,
                 has_private_default: false,
+                functions: Vec::new(),
                 comment: None,
             };
             let json = serde_json::to_vec(&namespace).expect("JSON");
@@ -200,6 +201,7 @@ impl Database {
             key_comments: KeyComments::default(),
             row_security: false,
             policies: Vec::new(),
+            triggers: Vec::new(),
         };
         self.define(&table);
         table

@@ -24,6 +24,7 @@ fn database() -> Database {
         created_at: NOW,
         session: None,
         has_private_default: false,
+        functions: Vec::new(),
         comment: None,
     };
     let json = serde_json::to_vec(&namespace).expect("JSON");

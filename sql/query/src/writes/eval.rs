@@ -118,6 +118,24 @@ impl CompiledExpr {
         }
     }
 
+    /// Returns an expression with a constant value.
+    pub(super) fn of_value(value: Value) -> CompiledExpr {
+        let data_type = value.data_type().unwrap_or(DataType::Text);
+        CompiledExpr {
+            is_condition: value.is_null() || data_type == DataType::Boolean,
+            code: Code::Literal(value),
+            ..CompiledExpr::stored_at(0).with_type(data_type)
+        }
+    }
+
+    /// Gives the result of [`CompiledExpr::stored_at`] a type.
+    #[must_use]
+    pub(super) fn with_type(mut self, data_type: DataType) -> CompiledExpr {
+        self.column.data_type = data_type;
+        self.is_condition = data_type == DataType::Boolean;
+        self
+    }
+
     /// Returns the type of the values.
     pub fn data_type(&self) -> DataType {
         self.column.data_type

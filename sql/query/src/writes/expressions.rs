@@ -185,6 +185,17 @@ impl Scope {
         Scope::new(table, fields)
     }
 
+    /// Returns a scope with the columns of a trigger's row `new`, followed by those of `old`. All
+    /// of them can be NULL, because triggers run before NOT NULL is checked.
+    pub fn trigger(table: &Table) -> Result<Scope> {
+        let fields = ["new", "old"].into_iter();
+        let fields = fields.flat_map(|row| table_fields(table, Some(row)));
+        let nullable = |(row, field): (Option<TableReference>, FieldRef)| {
+            (row, Arc::new(field.as_ref().clone().with_nullable(true)))
+        };
+        Scope::new(table, fields.map(nullable).collect())
+    }
+
     /// Returns a scope whose only column is a value of the domain.
     pub fn domain(domain: &Domain) -> Result<Scope> {
         let value = Arc::new(Shape::base_of(domain)?.field(&domain.value.name));

@@ -6,5 +6,6 @@ pub mod joined;
 pub mod over_rows;
 mod planned_keys;
 pub mod scan;
+mod triggers;
 mod view_calls;
 pub mod with_tables;

@@ -43,6 +43,7 @@ use crate::plan::messages::conversions;
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
 use crate::plan::rows::policies::Usage;
+use crate::plan::schema::expressions::prepared;
 use crate::plan::schema::{column_sequences, foreign_keys};
 use crate::plan::user_types::type_users::with_namespaces;
 use crate::plan::writes::assignments::Assignments;
@@ -62,23 +63,23 @@ pub(in crate::plan) fn update(
         InsertValue::Expr(expr) => has_subquery(expr),
         InsertValue::Default => false,
     });
-    let is_key = |set: &Assignment| {
-        let column = table.record.column_named(&set.column);
-        column.is_some_and(|column| table.record.primary_key.contains(&column.id))
-    };
-    let is_file = |set: &Assignment| {
-        let column = table.record.column_named(&set.column);
-        column.is_some_and(|column| column.data_type == DataType::File)
+    let (prepared, columns) = (prepared(context, table)?, &table.record.columns);
+    let is_set = |at: usize| {
+        let mut assignments = update.assignments.iter();
+        assignments.any(|set| set.column == columns[at].name) || prepared.trigger_assigns(at)
     };
     // If the primary key changes, the row sends the messages of a DELETE and an INSERT.
-    let sends_messages = match update.assignments.iter().any(is_key) {
+    let sends_messages = match prepared.primary_key.iter().any(|at| is_set(*at)) {
         true => !table.record.routes.is_empty(),
         false => has_route(&table.record, RowOp::Update),
     };
+    let sets_file = |at: usize| columns[at].data_type == DataType::File && is_set(at);
     let obstacle = if sends_messages || table.record.schedules_messages() {
         Some("the table has topic sources for this change")
-    } else if update.assignments.iter().any(is_file) {
+    } else if (0..columns.len()).any(sets_file) {
         Some("it sets a FILE column")
+    } else if prepared.trigger_calls(&["current_setting", "jwt"]) {
+        Some("a trigger calls current_setting or auth.jwt()")
     } else {
         None
     };

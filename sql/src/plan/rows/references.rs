@@ -34,6 +34,7 @@ pub use self::due::CheckedReferences;
 use super::RowWriter;
 use super::changes::{ChangedRows, RowChange, key_detail, too_many_rows};
 use super::hidden_rows::{may_read, without_values};
+use super::triggers::Event;
 use crate::plan::context::Context;
 use crate::plan::draft::{Plan, check_size};
 use crate::plan::jobs;
@@ -298,6 +299,7 @@ impl<'a> Enforcer<'a> {
         context.read = self.state();
         context.params = &[];
         let mut writer = RowWriter::unchecked(&context, child, SystemReason::ForeignKey)?;
+        writer.enable_triggers();
         let mut changes = Vec::with_capacity(rows.len());
         for (before, key) in rows {
             let action = reference.action(key);
@@ -306,6 +308,7 @@ impl<'a> Enforcer<'a> {
                 continue;
             }
             let mut values = vec![before.values.clone()];
+            let mut set = Vec::new();
             for (number, at) in reference.child_columns.iter().enumerate() {
                 if key.new.is_none() && !reference.deletes(number) {
                     continue;
@@ -315,12 +318,14 @@ impl<'a> Enforcer<'a> {
                     (ReferenceAction::SetDefault, _) => writer.default(*at)?,
                     _ => Value::Null,
                 };
-                values[0][*at] = writer.assign(value, *at)?;
+                values[0][*at] = writer.given(value, *at)?;
+                set.push(*at);
             }
-            writer.generate(&mut values)?;
+            let old = std::slice::from_ref(&before.values);
+            writer.complete(&mut values, Event::Update { old, columns: &set })?;
             let values = values.pop().unwrap_or_default();
-            // With SET DEFAULT, the new reference can be equal to the old one. The row then does
-            // not change, so check here whether its parent exists.
+            // After SET DEFAULT or a trigger, the new reference can be equal to the old one. It is
+            // then not checked as a new one, so check here whether its parent exists.
             if reference.has_same_key(&before.values, &values) {
                 let parent = reference.parent_key(owner.as_deref(), &key.old);
                 if self.state.get(&parent)?.is_none() {

@@ -1,6 +1,7 @@
 //! Plans ALTER TABLE. Most changes do not rewrite rows, because each row stores the version of the
 //! definition with which it was written, and the ids of columns are never reused.
 
+mod audit;
 mod cascade;
 mod constraints;
 mod generated;
@@ -47,6 +48,7 @@ use super::dependents::drop_readers_of_column;
 use super::expressions::compile_route_text;
 use super::{
     column_sequences, file_indexes, foreign_keys, indexes, policies, relayed, sequences, temporary,
+    triggers,
 };
 use crate::plan::context::{Context, failed, invalid, no_column};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
@@ -86,7 +88,8 @@ fn plan_alter(context: &Context<'_>, alter: &AlterTable) -> Result<Plan> {
         return Ok(plan);
     }
     let name = (found.record.namespace.as_str(), found.record.name.as_str());
-    if let Some(plan) = foreign_keys::wait_for_parents(context, name, new_references(alter))? {
+    let references = new_references(&alter.changes);
+    if let Some(plan) = foreign_keys::wait_for_parents(context, name, references)? {
         return Ok(plan);
     }
     plan_changes(context, alter, &found.record).map_err(whole::with_advice)
@@ -188,7 +191,7 @@ fn plan_part(context: &Context<'_>, alter: &AlterTable, progress: &mut Progress)
         progress.steps = rest;
         progress.is_done |= edit.apply(step)?;
         if let Some(index) = &edit.needs_index {
-            return constraints::index_first(context, &found.record, alter, index);
+            return indexes::build_first(context, found, index);
         }
     }
     progress.replaces_key = edit.replaces_key;
@@ -209,7 +212,7 @@ fn plan_part(context: &Context<'_>, alter: &AlterTable, progress: &mut Progress)
     type_users::register(context, &mut draft, &table)?;
     draft.put(found.key, json(&table));
     if progress.steps.is_empty() {
-        let details: Vec<String> = alter.changes.iter().map(details).collect();
+        let details: Vec<String> = alter.changes.iter().map(audit::details).collect();
         let entry = AuditEntry {
             action: match alter.kind {
                 RelationKind::View => "ALTER VIEW",
@@ -240,6 +243,7 @@ fn altered(context: &Context<'_>, alter: &AlterTable) -> Result<Found<Table>> {
                 | TableChange::RenameTable(_)
                 | TableChange::SetNamespace(_)
                 | TableChange::RowSecurity(false)
+                | TableChange::Triggers { name: None, .. }
                 | TableChange::NoEffect { part: None, .. }
         )
     };
@@ -293,68 +297,14 @@ fn pass(change: &TableChange) -> u8 {
         | TableChange::RenameConstraint { .. }
         | TableChange::RenameIndex { .. }
         | TableChange::RowSecurity(_)
+        | TableChange::Triggers { .. }
         | TableChange::NoEffect { .. } => 5,
     }
 }
 
-/// Returns the text of a change for the audit log.
-fn details(change: &TableChange) -> String {
-    match change {
-        TableChange::Add { column, .. } => format!("ADD COLUMN {}", column.name),
-        TableChange::AddConstraint(constraint) => {
-            let (name, kind) = match constraint {
-                TableConstraint::Check(check) => (&check.name, "CHECK"),
-                TableConstraint::ForeignKey(key) => (&key.name, "FOREIGN KEY"),
-                TableConstraint::Unique(unique) => (&unique.name, "UNIQUE"),
-                TableConstraint::UniqueIndex { name, .. } if is_key(constraint) => {
-                    (name, "PRIMARY KEY")
-                }
-                TableConstraint::UniqueIndex { name, .. } => (name, "UNIQUE"),
-                TableConstraint::PrimaryKey(key) => (&key.name, "PRIMARY KEY"),
-            };
-            format!("ADD CONSTRAINT {}", name.as_deref().unwrap_or(kind))
-        }
-        TableChange::Validate(name) => format!("VALIDATE CONSTRAINT {name}"),
-        TableChange::AlterConstraint { name, .. } => format!("ALTER CONSTRAINT {name}"),
-        TableChange::DropConstraint { name, .. } => format!("DROP CONSTRAINT {name}"),
-        TableChange::Drop { column, .. } => format!("DROP COLUMN {column}"),
-        TableChange::DropExpression { column, .. } => {
-            format!("ALTER COLUMN {column} DROP EXPRESSION")
-        }
-        TableChange::Rename { column, to } => format!("RENAME COLUMN {column} TO {to}"),
-        TableChange::RenameTable(to) => format!("RENAME TO {to}"),
-        TableChange::SetNamespace(to) => format!("SET SCHEMA {to}"),
-        TableChange::RenameConstraint { name, to } => format!("RENAME CONSTRAINT {name} TO {to}"),
-        TableChange::RenameIndex { name, to } => format!("RENAME INDEX {name} TO {to}"),
-        TableChange::RowSecurity(true) => "ENABLE ROW LEVEL SECURITY".to_owned(),
-        TableChange::RowSecurity(false) => "DISABLE ROW LEVEL SECURITY".to_owned(),
-        TableChange::NoEffect { what, .. } => (*what).to_owned(),
-        TableChange::Type(change) => {
-            let of = change.type_name.as_ref();
-            let of = of.map_or_else(|| change.data_type.to_string(), ToString::to_string);
-            format!("ALTER COLUMN {} TYPE {of}", change.column)
-        }
-        TableChange::Default { column, default } => format!(
-            "ALTER COLUMN {column} {} DEFAULT",
-            set_or_drop(default.is_some())
-        ),
-        TableChange::Identity { column, change } => {
-            let verb = match change {
-                IdentityChange::Add(_) => "ADD",
-                IdentityChange::Set { .. } => "SET",
-                IdentityChange::Drop { .. } => "DROP",
-            };
-            format!("ALTER COLUMN {column} {verb} IDENTITY")
-        }
-        TableChange::Nullable { column, nullable } => {
-            format!("ALTER COLUMN {column} {} NOT NULL", set_or_drop(!nullable))
-        }
-    }
-}
-
 /// Returns the foreign keys that the statement adds.
-fn new_references(alter: &AlterTable) -> impl Iterator<Item = &ForeignKeyConstraint> {
-    let constraints = alter.changes.iter().flat_map(|change| match change {
+fn new_references(changes: &[TableChange]) -> impl Iterator<Item = &ForeignKeyConstraint> {
+    let constraints = changes.iter().flat_map(|change| match change {
         TableChange::Add { constraints, .. } => constraints.as_slice(),
         TableChange::AddConstraint(constraint) => std::slice::from_ref(constraint),
         _ => &[],
@@ -378,10 +328,6 @@ fn is_key(constraint: &TableConstraint) -> bool {
                 ..
             }
     )
-}
-
-fn set_or_drop(is_set: bool) -> &'static str {
-    if is_set { "SET" } else { "DROP" }
 }
 
 /// The new definition of the table. Each method returns false if there is nothing to change.
@@ -448,6 +394,9 @@ impl Edit<'_> {
             TableChange::RenameConstraint { name, to } => self.rename_constraint(name, to),
             TableChange::RenameIndex { name, to } => self.rename_index(name, to),
             TableChange::RowSecurity(is_on) => self.set_row_security(*is_on),
+            TableChange::Triggers { name, is_enabled } => {
+                triggers::set_enabled(&mut self.table, name.as_deref(), *is_enabled)
+            }
             TableChange::NoEffect { part, .. } => {
                 part.as_ref().map_or(Ok(()), |part| self.check_part(part))?;
                 Ok(false)
@@ -610,6 +559,7 @@ impl Edit<'_> {
         let (context, draft) = (self.context, &mut self.draft);
         drop_readers_of_column(context, draft, &self.table, column, cascade)?;
         policies::drop_users_of_column(context, &mut self.table, id, cascade)?;
+        triggers::drop_users_of_column(&mut self.table, id, cascade)?;
         self.drop_generated_from(id, cascade)?;
         self.drop_constraints_of(id)?;
         for index in std::mem::take(&mut self.table.indexes) {
@@ -656,7 +606,9 @@ impl Edit<'_> {
         let columns = self.table.columns.iter_mut();
         let generated = columns.filter_map(|column| column.generated.as_mut());
         let indexed = self.table.indexes.iter_mut().flat_map(Index::texts_mut);
-        for expr in generated.chain(indexed) {
+        let triggers = self.table.triggers.iter_mut();
+        let conditions = triggers.filter_map(|trigger| trigger.condition.as_mut());
+        for expr in generated.chain(indexed).chain(conditions) {
             *expr = renamed(expr, name, to)?;
         }
         self.next_version();

@@ -23,7 +23,7 @@ use types::{Error, ErrorCode, SqlState};
 
 use super::columns::literal_default;
 use crate::plan::context::{Context, invalid};
-use crate::plan::prepared::{Condition, Prepared, PreparedCheck, PreparedRoute};
+use crate::plan::prepared::{Condition, Prepared, PreparedCheck, PreparedRoute, PreparedTrigger};
 use crate::plan::rows::index_entries::PreparedIndex;
 use crate::plan::user_types::type_users::with_namespaces;
 
@@ -328,6 +328,7 @@ fn prepare(context: &Context<'_>, table: &Arc<Table>) -> types::Result<Prepared>
         routes: routes?,
         checks: prepare_checks(context, table)?,
         generated: generated?,
+        triggers: PreparedTrigger::all(table)?,
         literals: literals?,
         primary_key: positions(&table.primary_key),
         indexes: indexes?,

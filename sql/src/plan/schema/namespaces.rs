@@ -12,13 +12,15 @@ use storage::Snapshot;
 use storage::keys::catalog as keys;
 use types::SqlState;
 use types::grant::GrantObject;
-use types::schema::{Namespace, PUBLIC_NAMESPACE, Role, Table};
+use types::schema::{Namespace, PUBLIC_NAMESPACE, Role, Table, Trigger};
 
 use super::dependents::drop_with_dependents;
 use super::edits::Edits;
+use super::functions;
 use super::temporary::remove_namespace;
 use crate::plan::context::{Context, invalid, no_namespace, refuse_system};
 use crate::plan::draft::{Draft, Plan, json, within_plan};
+use crate::plan::jobs;
 use crate::plan::rows::references::Enforcer;
 use crate::plan::user_types::enum_types;
 
@@ -96,6 +98,7 @@ fn create_empty(context: &Context<'_>, create: &CreateNamespace) -> Result<Plan>
         created_at: context.session.now,
         session: None,
         has_private_default: false,
+        functions: Vec::new(),
         comment: None,
     };
     draft.put_new(keys::namespace(&create.name), json(&namespace));
@@ -147,8 +150,28 @@ pub(in crate::plan) fn drop(context: &Context<'_>, drop: &DropNamespace) -> Resu
         );
         return Err(SqlState::DependentObjects.failed(message).into());
     }
+    if let Some(function) = namespace.record.functions.first().filter(|_| !drop.cascade) {
+        let message = format!(
+            "cannot drop namespace {} because it contains function {}(); add CASCADE to drop it \
+             too",
+            drop.name, function.name
+        );
+        return Err(SqlState::DependentObjects.failed(message).into());
+    }
     let mut draft = Draft::default();
     let mut edits = Edits::default();
+    let is_dropped = |trigger: &Trigger| trigger.function_namespace == drop.name;
+    for user in functions::tables_with(context, is_dropped)? {
+        if user.record.namespace_id == namespace.record.id {
+            continue;
+        }
+        if let Some(plan) = jobs::wait_for_rewrite(&user.record) {
+            return Ok(plan);
+        }
+        if let Some(table) = edits.table(context, user.record.id)? {
+            table.triggers.retain(|trigger| !is_dropped(trigger));
+        }
+    }
     edits.drop_grants(context, GrantObject::Namespace(namespace.record.id))?;
     for sequence in sequences {
         edits.drop_sequence(sequence);

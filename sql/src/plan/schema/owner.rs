@@ -7,9 +7,10 @@ use sql_syntax::statement::{ChangeOwner, OwnedKind};
 use types::schema::Role;
 use types::{Error, SqlState};
 
-use super::column_sequences;
+use super::{column_sequences, functions};
 use crate::plan::accounts::users::no_user;
 use crate::plan::context::{Context, no_namespace, not_found};
+use crate::plan::draft::Draft;
 use crate::plan::user_types::type_users::{self, no_type};
 
 /// Checks that the object exists, and that the new owner has the rights of an owner.
@@ -57,6 +58,10 @@ fn missing(context: &Context<'_>, kind: OwnedKind, name: &QualifiedName) -> Resu
             (exists, not_found("relation", name))
         }
         OwnedKind::Type => (type_users::find(context, name)?.is_some(), no_type(name)),
+        OwnedKind::Function => {
+            let found = functions::find(context, &mut Draft::default(), name)?;
+            (found.is_some(), functions::no_function(name, ""))
+        }
     };
     Ok((!exists).then_some(missing))
 }

@@ -48,6 +48,7 @@ pub(super) fn check_change(table: &Table, change: &TableChange) -> types::Result
         | TableChange::SetNamespace(_)
         | TableChange::RenameConstraint { .. }
         | TableChange::RenameIndex { .. }
+        | TableChange::Triggers { .. }
         | TableChange::RowSecurity(_) => true,
         TableChange::AddConstraint(_)
         | TableChange::Validate(_)

@@ -291,6 +291,7 @@ fn check(
         );
         return Err(SqlState::Unsupported.failed(message).into());
     }
+    super::triggers::check_retyped(table, column.id)?;
     check_generated(table, column)?;
     check_references(context, table, (column, after), change)?;
     let to = after.data_type;

@@ -142,9 +142,11 @@ pub(super) fn alter_as_relation(context: &Context<'_>, alter: &AlterTable) -> Re
         _ if alter.kind == RelationKind::View => return Ok(None),
         [TableChange::RenameTable(to)] => (Some(to), None),
         [TableChange::SetNamespace(to)] => (None, Some(to)),
-        [TableChange::NoEffect { part: None, .. } | TableChange::RowSecurity(false)] => {
-            (None, None)
-        }
+        [
+            TableChange::NoEffect { part: None, .. }
+            | TableChange::RowSecurity(false)
+            | TableChange::Triggers { name: None, .. },
+        ] => (None, None),
         _ => return Ok(None),
     };
     let found = find(context, &alter.table)?;

@@ -171,6 +171,7 @@ pub(super) fn new_table(
         key_comments: KeyComments::default(),
         row_security: false,
         policies: Vec::new(),
+        triggers: Vec::new(),
     }
 }
 

@@ -65,6 +65,21 @@ fn stored(database: &Database) -> usize {
 }
 
 #[test]
+fn the_job_of_an_update_runs_triggers_for_the_rows_that_it_changes() {
+    let database = large();
+    let triggers = "CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql
+            AS $$ BEGIN NEW.n := OLD.n + 100; RETURN NEW; END $$;
+        CREATE TRIGGER g BEFORE INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION f()";
+    database.ok("root", triggers);
+    let job = start(&database, "UPDATE t SET n = NULL WHERE id > 0");
+    let waiting = database.plan("root", "DROP FUNCTION f CASCADE").unwrap();
+    assert_eq!((waiting.job, waiting.writes), (Some(job), false));
+    database.end_job(job).unwrap();
+    let first = database.texts("root", "SELECT n FROM t WHERE id < 3 ORDER BY id");
+    assert_eq!(first, ["0", "101", "102"]);
+}
+
+#[test]
 fn readers_see_all_of_a_large_update_or_nothing() {
     let database = large();
     let job = start(

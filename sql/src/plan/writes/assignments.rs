@@ -12,6 +12,7 @@ use types::{Error, ErrorCode, SqlState};
 
 use crate::plan::context::failed;
 use crate::plan::rows::RowWriter;
+use crate::plan::rows::triggers::Event;
 use crate::plan::schema::columns::{column_position, is_always_identity};
 
 /// The compiled assignments of SET.
@@ -108,7 +109,17 @@ impl Assignments {
         } else if !rows.is_empty() {
             self.assign(writer, rows, &mut updated)?;
         }
-        writer.generate(&mut updated)?;
+        let set: Vec<usize> = match writer.triggers.is_on {
+            true => self.sets.iter().map(|(at, _)| *at).collect(),
+            false => Vec::new(),
+        };
+        writer.complete(
+            &mut updated,
+            Event::Update {
+                old: rows,
+                columns: &set,
+            },
+        )?;
         Ok(updated)
     }
 
@@ -128,7 +139,7 @@ impl Assignments {
                 }
             };
             for (row, value) in updated.iter_mut().zip(values) {
-                row[*at] = writer.assign(value, *at)?;
+                row[*at] = writer.given(value, *at)?;
             }
         }
         Ok(())

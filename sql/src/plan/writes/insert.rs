@@ -30,6 +30,7 @@ use crate::plan::draft::{AuditEntry, Plan};
 use crate::plan::jobs;
 use crate::plan::rows::changes::{RowChange, too_many_rows};
 use crate::plan::rows::policies::{Reads, Usage};
+use crate::plan::rows::triggers::Event;
 use crate::plan::rows::{RowWriter, references};
 use crate::plan::schema::columns::{column_position, is_always_identity};
 
@@ -66,6 +67,7 @@ async fn plan_for(
     if insert.without_messages {
         context.require(Role::Dba, WITHOUT_MESSAGES)?;
         writer.without_messages = true;
+        writer.triggers.is_on &= !insert.without_triggers;
     }
     let is_relayed = table.record.is_relayed();
     if is_relayed {
@@ -77,7 +79,7 @@ async fn plan_for(
     params::check_count(highest_param(insert)?, context.params)?;
     let returning = InsertReturning::new(context, &table.record, insert)?;
     let mut rows = source_rows(context, &writer, &table.record, insert, is_implied).await?;
-    writer.generate(&mut rows)?;
+    writer.complete(&mut rows, Event::Insert)?;
     let inserted = |values: Vec<Value>| RowChange::Insert { values };
     let changes = match &insert.on_conflict {
         None => rows.into_iter().map(inserted).collect(),
@@ -487,6 +489,10 @@ fn completed(
         None => writer.converted(other(at)?, at),
     });
     let values: Vec<Value> = values.collect::<types::Result<_>>()?;
+    if writer.triggers.is_on {
+        // A trigger may still replace a NULL.
+        return Ok(values);
+    }
     for (at, value) in values.iter().enumerate() {
         if all[at].generated.is_none() {
             writer.check_null(value, at)?;

@@ -22,6 +22,7 @@ use super::returning::Returning;
 use crate::plan::context::Context;
 use crate::plan::draft::Plan;
 use crate::plan::rows::changes::RowChange;
+use crate::plan::rows::triggers::Event;
 use crate::plan::rows::{RowWriter, references};
 use crate::plan::schema::columns::column_position;
 
@@ -93,6 +94,7 @@ pub(super) async fn update(
     }
     let mut changes = Vec::with_capacity(rows.len());
     let mut shown = Vec::new();
+    let set: Vec<usize> = sets.iter().map(|(at, _)| *at).collect();
     for (before, joined) in rows {
         let mut new = [before.values.clone()];
         for (at, value) in &sets {
@@ -100,9 +102,10 @@ pub(super) async fn update(
                 Some(value) => joined.values[*value].clone(),
                 None => writer.default(*at)?,
             };
-            new[0][*at] = writer.assign(value, *at)?;
+            new[0][*at] = writer.given(value, *at)?;
         }
-        writer.generate(&mut new)?;
+        let old = std::slice::from_ref(&before.values);
+        writer.complete(&mut new, Event::Update { old, columns: &set })?;
         let [new] = new;
         if returning.is_some() {
             let others = joined.columns.into_iter().skip(new.len());

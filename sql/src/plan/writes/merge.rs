@@ -24,6 +24,7 @@ use crate::plan::draft::Plan;
 use crate::plan::jobs;
 use crate::plan::rows::changes::RowChange;
 use crate::plan::rows::policies::Usage;
+use crate::plan::rows::triggers::Event;
 use crate::plan::rows::{RowWriter, references};
 use crate::plan::schema::columns::column_position;
 
@@ -338,7 +339,7 @@ impl Clause {
                 let rows = given.into_iter();
                 let rows = rows.map(|given| full_row(writer, &positions, given));
                 let mut rows = rows.collect::<Result<Vec<_>>>()?;
-                writer.generate(&mut rows)?;
+                writer.complete(&mut rows, Event::Insert)?;
                 let inserts = chosen.into_iter().zip(rows);
                 changes
                     .extend(inserts.map(|(pair, values)| (pair.at, RowChange::Insert { values })));

@@ -121,9 +121,10 @@ pub(super) fn finish(
 /// compute the same key, and nothing else may refer to a row by its key.
 fn may_leave(writer: &RowWriter<'_>, assignments: &Assignments) -> bool {
     let (prepared, table) = (&writer.prepared, &writer.prepared.table);
+    let may_differ = |at: usize| assignments.is_volatile(at) || prepared.trigger_assigns(at);
     let is_volatile = |at: &usize| match table.columns[*at].generated {
-        Some(_) => (0..table.columns.len()).any(|at| assignments.is_volatile(at)),
-        None => assignments.is_volatile(*at),
+        Some(_) => (0..table.columns.len()).any(may_differ),
+        None => may_differ(*at),
     };
     let follows_rows = |route: &Route| route.deliver_at.is_some() || route.backfilled_by.is_some();
     table.has_primary_key()

@@ -106,6 +106,13 @@ fn change(tokens: &mut Tokens<'_>) -> Result<TableChange> {
         if tokens.take_words(&[word, "ROW", "LEVEL", "SECURITY"]) {
             return Ok(TableChange::RowSecurity(is_on));
         }
+        if tokens.take_words(&[word, "TRIGGER"]) {
+            let is_all = tokens.take_words(&["ALL"]) || tokens.take_words(&["USER"]);
+            return Ok(TableChange::Triggers {
+                name: (!is_all).then(|| tokens.name("a trigger")).transpose()?,
+                is_enabled: is_on,
+            });
+        }
     }
     if let Some(change) = no_effect::table_change(tokens)? {
         return Ok(change);

@@ -99,7 +99,7 @@ pub(super) fn drop_each(tokens: &Tokens<'_>, mut drops: Vec<Statement>) -> Resul
     let steps = drops.into_iter().map(|drop| DoStep::Run(Box::new(drop)));
     Ok(Statement::Do(DoBlock {
         steps: steps.collect(),
-        ignored: Vec::new(),
+        handlers: Vec::new(),
         drops: tag,
     }))
 }

@@ -132,6 +132,7 @@ pub(super) fn insert(tokens: &mut Tokens<'_>) -> Result<Statement> {
     let targets = Targets::parse(tokens)?;
     let overriding = overriding(tokens)?;
     let without_messages = tokens.take_words(&["WITHOUT", "MESSAGES"]);
+    let without_triggers = without_messages && tokens.take_words(&["OR", "TRIGGERS"]);
     let at = tokens.location();
     let mut source = insert_source(tokens)?;
     if let InsertSource::Values(rows) = &source {
@@ -152,6 +153,7 @@ pub(super) fn insert(tokens: &mut Tokens<'_>) -> Result<Statement> {
         columns,
         overriding,
         without_messages,
+        without_triggers,
         source,
         on_conflict,
         returning,

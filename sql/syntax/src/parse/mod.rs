@@ -7,6 +7,7 @@
 mod advisory;
 mod alter;
 mod assignments;
+mod blocks;
 mod cache;
 mod clauses;
 mod column_sequences;
@@ -35,10 +36,12 @@ mod expressions;
 mod fetch;
 mod files;
 mod frames;
+mod functions;
 mod grants;
 mod group_by;
 mod indexes;
 mod insert_targets;
+mod into_clauses;
 mod json;
 mod lexical;
 mod likes;
@@ -71,6 +74,7 @@ mod tokens;
 mod topics;
 mod trace_comment;
 mod transactions;
+mod triggers;
 mod truncate;
 mod tuning;
 mod unicode;
@@ -81,6 +85,7 @@ mod with;
 #[cfg(test)]
 mod tests;
 
+pub use blocks::function_body;
 pub use cache::{Parsed, ParsedText, StatementCache};
 pub use column_sequences::{calls, count_calls};
 pub use declared_types::{declared_params, with_casts};
@@ -301,6 +306,10 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
         enum_types::create(tokens)
     } else if tokens.take_words(&["DOMAIN"]) {
         domains::create(tokens)
+    } else if let Some(or_replace) = replaceable(tokens, "FUNCTION") {
+        functions::create(tokens, or_replace)
+    } else if let Some(or_replace) = replaceable(tokens, "TRIGGER") {
+        triggers::create(tokens, or_replace)
     } else if tokens.take_words(&["POLICY"]) {
         policies::create(tokens)
     } else if tokens.take_words(&["EXTENSION"]) {
@@ -313,6 +322,12 @@ fn create(tokens: &mut Tokens<'_>) -> Result<Statement> {
              TYPE, DOMAIN, TOPIC, SCHEDULE, CONSUMER GROUP or USER",
         ))
     }
+}
+
+/// Takes `[OR REPLACE] kind`, if it is next. Returns true for OR REPLACE.
+fn replaceable(tokens: &mut Tokens<'_>, kind: &str) -> Option<bool> {
+    let or_replace = tokens.take_words(&["OR", "REPLACE", kind]);
+    (or_replace || tokens.take_words(&[kind])).then_some(or_replace)
 }
 
 fn drop_object(tokens: &mut Tokens<'_>) -> Result<Statement> {
@@ -343,6 +358,10 @@ fn drop_object(tokens: &mut Tokens<'_>) -> Result<Statement> {
         enum_types::drop(tokens)
     } else if tokens.take_words(&["DOMAIN"]) {
         domains::drop(tokens)
+    } else if tokens.take_words(&["FUNCTION"]) {
+        functions::drop(tokens)
+    } else if tokens.take_words(&["TRIGGER"]) {
+        triggers::drop(tokens)
     } else if tokens.take_words(&["POLICY"]) {
         policies::drop(tokens)
     } else if tokens.take_words(&["STATISTICS"]) {
@@ -371,6 +390,8 @@ fn alter(tokens: &mut Tokens<'_>) -> Result<Statement> {
         enum_types::alter(tokens)
     } else if tokens.take_words(&["DOMAIN"]) {
         domains::alter(tokens)
+    } else if tokens.take_words(&["FUNCTION"]) {
+        functions::alter(tokens)
     } else if tokens.take_words(&["POLICY"]) {
         policies::alter(tokens)
     } else if tokens.take_words(&["DEFAULT", "PRIVILEGES"]) {

@@ -164,16 +164,12 @@ pub(super) fn view_options(tokens: &mut Tokens<'_>) -> Result<Option<TableChange
 
 /// Parses a change of ALTER TABLE that has no effect, if it is next.
 pub(super) fn table_change(tokens: &mut Tokens<'_>) -> Result<Option<TableChange>> {
-    const PLAIN: [&str; 9] = [
+    const PLAIN: [&str; 5] = [
         "SET LOGGED",
         "SET UNLOGGED",
         "SET WITHOUT OIDS",
         "SET WITHOUT CLUSTER",
         "NO FORCE ROW LEVEL SECURITY",
-        "DISABLE TRIGGER ALL",
-        "DISABLE TRIGGER USER",
-        "ENABLE TRIGGER ALL",
-        "ENABLE TRIGGER USER",
     ];
     let mut part = None;
     let plain = PLAIN.into_iter().find(|change| {

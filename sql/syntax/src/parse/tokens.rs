@@ -1,7 +1,7 @@
 //! The tokens of an SQL text. They come from sqlparser. This type adds keywords that sqlparser does
 //! not know, and errors with positions.
 
-use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, VisitMut};
+use sqlparser::ast::{DataType, Expr, Query, SelectItem, TableWithJoins, VisitMut};
 use sqlparser::dialect::{Dialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -38,13 +38,23 @@ pub(super) struct Tokens<'a> {
 
 impl<'a> Tokens<'a> {
     pub(super) fn new(text: &'a str, dialect: &'a BoundedDialect) -> Result<Self> {
+        Tokens::edited(text, dialect, &mut |_| {})
+    }
+
+    /// Same as [`Tokens::new`], but `edit` can change the tokens before they are corrected.
+    pub(super) fn edited(
+        text: &'a str,
+        dialect: &'a BoundedDialect,
+        edit: &mut dyn FnMut(&mut [TokenWithSpan]),
+    ) -> Result<Self> {
         if text.len() > SQL_MAX_BYTES {
             let message = format!("the SQL text is longer than {SQL_MAX_BYTES} bytes");
             return Err(Error::new(ErrorCode::InvalidSql, message));
         }
-        let tokens = Tokenizer::new(dialect, text)
+        let mut tokens = Tokenizer::new(dialect, text)
             .tokenize_with_location()
             .map_err(of_tokenizer)?;
+        edit(&mut tokens);
         let tokens = files::with_plain_names(plain_user_functions(empty_lists::filled(tokens)));
         let tokens = fetch::as_limit(json::operators(unicode::unescaped(lexical::corrected(
             tokens,
@@ -479,6 +489,12 @@ impl<'a> Tokens<'a> {
     /// Parses a relation in FROM, with its joins.
     pub(super) fn table_with_joins(&mut self) -> Result<TableWithJoins> {
         let parsed = self.parser.parse_table_and_joins();
+        self.parsed(parsed)
+    }
+
+    /// Parses a type as in a cast.
+    pub(super) fn data_type(&mut self) -> Result<DataType> {
+        let parsed = self.parser.parse_data_type();
         self.parsed(parsed)
     }
 

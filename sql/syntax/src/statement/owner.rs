@@ -26,4 +26,6 @@ pub enum OwnedKind {
     Relation,
     /// An enum type.
     Type,
+    /// A function.
+    Function,
 }

@@ -312,6 +312,13 @@ pub enum TableChange {
     SetNamespace(String),
     /// ENABLE ROW LEVEL SECURITY, or DISABLE with false.
     RowSecurity(bool),
+    /// ENABLE TRIGGER or DISABLE TRIGGER.
+    Triggers {
+        /// The trigger. `None` for ALL and USER.
+        name: Option<String>,
+        /// True for ENABLE.
+        is_enabled: bool,
+    },
     /// RENAME CONSTRAINT.
     RenameConstraint {
         /// The constraint to rename.

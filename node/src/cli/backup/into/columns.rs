@@ -117,7 +117,7 @@ impl<'a> Mapping<'a> {
     /// list of values in parentheses.
     pub fn insert(&self, owner: Option<&str>, rows: &[String]) -> String {
         let insert = format!(
-            "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE WITHOUT MESSAGES VALUES {} \
+            "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE WITHOUT MESSAGES OR TRIGGERS VALUES {} \
              ON CONFLICT ({}) DO NOTHING",
             self.table.name,
             names(&self.inserted),

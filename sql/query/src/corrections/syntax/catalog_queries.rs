@@ -392,9 +392,16 @@ fn object_id_type(data_type: &DataType) -> Option<&'static str> {
         DataType::Custom(name, _) => custom_name(name)?,
         _ => return None,
     };
-    ["regclass", "regnamespace", "regproc", "regrole", "regtype"]
-        .into_iter()
-        .find(|known| *known == name)
+    [
+        "regclass",
+        "regnamespace",
+        "regproc",
+        "regprocedure",
+        "regrole",
+        "regtype",
+    ]
+    .into_iter()
+    .find(|known| *known == name)
 }
 
 /// Rewrites `'t'::regclass::int` as `'t'::regclass::oid::int`. Otherwise the integer would still be

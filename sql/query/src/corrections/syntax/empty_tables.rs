@@ -1,4 +1,4 @@
-//! Simplifies queries of tables that never have rows, such as `pg_trigger`.
+//! Simplifies queries of tables that never have rows, such as `pg_inherits`.
 //!
 //! Clients ask for kinds of objects that Duet does not have. Their queries contain expressions that
 //! the planner does not support. These expressions are removed, because the result has no rows
@@ -140,7 +140,7 @@ fn is_empty_table(factor: &TableFactor) -> bool {
     };
     table_name(name).is_some_and(|(schema, name)| match args {
         None => is_always_empty(&schema, &name),
-        Some(_) => name == OPTIONS,
+        Some(_) => name == OPTIONS || name == ANCESTORS,
     })
 }
 

@@ -12,4 +12,5 @@ mod recreate;
 mod row_ids;
 mod sequences;
 mod temporary;
+mod triggers;
 mod views;

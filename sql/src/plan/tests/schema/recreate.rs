@@ -95,6 +95,31 @@ fn a_table_in_memory_is_created_again_in_memory() {
 }
 
 #[test]
+fn a_restored_namespace_has_its_own_functions_and_a_table_uses_the_existing_ones() {
+    let function = |number: u32| {
+        format!(
+            "CREATE OR REPLACE FUNCTION demo.f() RETURNS trigger LANGUAGE plpgsql
+             AS $$ BEGIN NEW.n := NEW.n + {number}; RETURN NEW; END $$"
+        )
+    };
+    let database = Database::with(&[
+        "CREATE NAMESPACE demo",
+        "CREATE TABLE t (id INT PRIMARY KEY, n INT)",
+        &function(1),
+        "CREATE TRIGGER g BEFORE INSERT ON t FOR EACH ROW WHEN (NEW.id > 1) EXECUTE FUNCTION f()",
+        "CREATE TRIGGER h BEFORE INSERT OR UPDATE OF n ON t FOR EACH ROW EXECUTE FUNCTION f()",
+        "ALTER TABLE t DISABLE TRIGGER h",
+    ]);
+    create(&database, &namespace("demo", "copied"));
+    create(&database, &table("t", "again"));
+    database.ok("root", &function(2));
+    for (name, expected) in [("copied.t", ["0", "1"]), ("again", ["0", "2"])] {
+        let insert = format!("INSERT INTO {name} VALUES (1, 0), (2, 0) RETURNING n");
+        assert_eq!(database.texts("root", &insert), expected);
+    }
+}
+
+#[test]
 fn a_namespace_is_created_again_with_all_its_properties() {
     let database = database();
     let new = create(&database, &namespace("demo", "Copy"));

@@ -55,9 +55,9 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
         "at or near \"SELEC\"",
     ),
     (
-        "DO LANGUAGE plpgsql $x$ DECLARE a INT; BEGIN END $x$",
-        (1, 25),
-        "variables in DO",
+        "DO LANGUAGE plpgsql $x$ DECLARE a RECORD; BEGIN END $x$",
+        (1, 33),
+        "name the type of each variable",
     ),
     ("DO $$ BEGIN DO 'BEGIN END'; END $$", (1, 13), "DO in DO"),
     (

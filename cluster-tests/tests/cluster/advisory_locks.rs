@@ -58,6 +58,9 @@ async fn a_setting_of_the_same_statement_limits_the_wait() {
     assert_eq!(error.code(), Some(&SqlState::LOCK_NOT_AVAILABLE));
     two.execute(text, &[&free]).await.unwrap();
     assert!(!ask(&one, "pg_try_advisory_lock", free).await);
+    // The local setting has ended with its statement.
+    let shown = two.query_one("SHOW lock_timeout", &[]).await.unwrap();
+    assert_eq!(shown.get::<_, &str>(0), "0");
 }
 
 #[tokio::test]

@@ -60,10 +60,15 @@ pub struct Index {
     /// True if NULL counts as equal to NULL in a unique index.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nulls_not_distinct: bool,
-    /// True for an index that CREATE UNIQUE INDEX has created. PostgreSQL does not list it as a
-    /// constraint. Indexes that are older than this field are listed.
+    /// True for an index that CREATE INDEX has created. It belongs to no UNIQUE constraint and no
+    /// foreign key. Apply versions below 12 set this only for unique indexes, and unique indexes
+    /// that are older than this field are listed as constraints.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standalone: bool,
+    /// True for an index that was created for a foreign key, if its name no longer shows this
+    /// because that key was renamed or dropped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_hidden: bool,
     /// True for a UNIQUE constraint that is DEFERRABLE. It is checked after each statement like all
     /// others, but as in PostgreSQL, no foreign key and no ON CONFLICT can use it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -143,6 +148,7 @@ impl Index {
             unique: false,
             nulls_not_distinct: false,
             standalone: false,
+            is_hidden: false,
             deferrable: false,
             all_owners: false,
             has_numeric: false,
@@ -253,7 +259,7 @@ impl Index {
     /// Returns true if values of this type can be in the index. Keys cannot encode JSON, so entries
     /// have NULL in its place, and their index cannot be unique.
     pub fn accepts(&self, data_type: DataType) -> bool {
-        let is_document = data_type.name().postgres == "tsvector";
+        let is_document = data_type == DataType::Opaque(OpaqueType::TSVECTOR);
         match self.method() {
             None => data_type.is_indexable() || (data_type == DataType::Json && !self.unique),
             Some(("gin", _)) => is_document || !data_type.is_indexable(),

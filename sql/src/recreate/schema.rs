@@ -6,7 +6,7 @@ use sql_catalog::catalog::sequence_position;
 use sql_catalog::failure::Result;
 use sql_functions::values::cast::column_type;
 use sql_query::definitions::names::{FullName, identifier, identifiers, literal, missing};
-use sql_query::{access_level, column_default, index_keys};
+use sql_query::{access_level, column_default, index_keys, is_internal_index};
 use sql_syntax::parse::rename_sequences;
 use types::ids::{ColumnId, TypeId};
 use types::schema::{Column, DefaultExpr, Index, Table, Topic};
@@ -191,12 +191,11 @@ impl Objects<'_> {
 
     fn create_indexes(&self, new: &NewTable) -> Vec<String> {
         let table = &new.original;
-        // Leave out indexes over the rows of all owners, because they are created together with a
-        // foreign key.
-        let indexes =
-            table.indexes.iter().enumerate().filter(|(_, index)| {
-                index.is_complete() && !index.all_owners && !is_declared(index)
-            });
+        // Foreign keys create their own indexes, and only they have indexes over all owners.
+        let indexes = table.indexes.iter().enumerate().filter(|(_, index)| {
+            let is_of_key = index.all_owners || is_internal_index(table, index);
+            index.is_complete() && !is_of_key && !is_declared(index)
+        });
         let create = |(at, index): (usize, &Index)| {
             let keys = index_keys(table, Some(at)).into_iter();
             let keys = keys.map(|(key, order)| match index.order.is_empty() {

@@ -34,6 +34,7 @@ use crate::plan::rows::references;
 use crate::plan::schema::constraints;
 use crate::plan::schema::edits::remove_storage;
 use crate::plan::schema::expressions::compile_stored_check;
+use crate::plan::schema::hidden_indexes::release_indexes;
 use crate::plan::schema::indexes::{self, IndexBuilder};
 use crate::plan::schema::sequences::with_changes;
 use crate::plan::transaction::loads;
@@ -442,11 +443,13 @@ fn finish(draft: &mut Draft, table: &mut Table, job: &Job) {
         JobWork::CheckConstraint => {
             let is_marked = |checked_by: Option<JobId>| checked_by == Some(job.id);
             if !is_done {
+                let before = table.clone();
                 // Keep a constraint that was NOT VALID before.
                 let is_kept = |not_valid, checked_by| not_valid || !is_marked(checked_by);
                 let (checks, keys) = (&mut table.checks, &mut table.foreign_keys);
                 checks.retain(|check| is_kept(check.not_valid, check.checked_by));
                 keys.retain(|key| is_kept(key.not_valid, key.checked_by));
+                release_indexes(draft, &before, table, None);
             }
             let checks = table.checks.iter_mut();
             let checks = checks.map(|check| (&mut check.checked_by, &mut check.not_valid));

@@ -19,6 +19,7 @@ use types::schema::{Column, Table, Topic};
 use types::sequence::Sequence;
 
 use super::column_sequences;
+use super::hidden_indexes::release_indexes;
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, json};
 use crate::plan::jobs;
@@ -236,7 +237,8 @@ impl Edits {
             let routes = edit.after.as_ref().map(|table| table.routes.as_slice());
             schedules::forget(draft, &edit.found.record, routes.unwrap_or_default());
             match edit.after {
-                Some(table) => {
+                Some(mut table) => {
+                    release_indexes(draft, &edit.found.record, &mut table, None);
                     let is_over = |job: &JobId| table.jobs().all(|other| other != *job);
                     for job in edit.found.record.jobs().filter(is_over) {
                         jobs::cancel(draft, job);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use sql_catalog::answer::Answer;
-use sql_catalog::catalog::versioned;
+use sql_catalog::catalog::{Found, versioned};
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
@@ -112,6 +112,29 @@ fn notice(context: &Context<'_>, table: &Table) -> Result<Option<String>> {
     )))
 }
 
+/// Returns the plan that starts the job which builds the index for a foreign key of a large table.
+/// The statement has to be planned again after the job.
+pub(super) fn build_first(
+    context: &Context<'_>,
+    found: Found<Table>,
+    index: &Index,
+) -> Result<Plan> {
+    let (mut table, mut draft) = (Table::clone(&found.record), Draft::default());
+    let statement = statement_text(&table, index);
+    let job = jobs::start(context, &mut draft, &table, statement, JobWork::BuildIndex)?;
+    put_name(&mut draft, &table, index);
+    table.indexes.push(Index {
+        built_by: Some(job),
+        ..index.clone()
+    });
+    draft.require_support(&table);
+    draft.put(found.key, json(&table));
+    Ok(Plan {
+        continues: true,
+        ..draft.into_plan(Answer::done(""))?
+    })
+}
+
 /// Renames the hidden index of a foreign key if it has this name. PostgreSQL has no such index, so
 /// CREATE INDEX may use the name. Returns true if it renamed one. The caller must then overwrite
 /// the catalog key that reserves the name.
@@ -189,7 +212,7 @@ fn add_standalone(
         Large::of(context),
     )?;
     if let Some(index) = table.indexes.last_mut() {
-        index.standalone = create.unique;
+        index.standalone = true;
     }
     Ok(())
 }
@@ -506,6 +529,7 @@ pub(in crate::plan) fn drop(context: &Context<'_>, drop: &DropObject) -> Result<
     if let Some(hidden) = hidden_name(context, &table, &table.indexes[at])? {
         draft.delete(name_key);
         table.indexes[at].name = hidden;
+        table.indexes[at].standalone = false;
         put_name(&mut draft, &table, &table.indexes[at]);
         draft.put(found.key, json(&table));
         audit(context, &mut draft, "DROP INDEX", (&table, name));

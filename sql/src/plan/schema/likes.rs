@@ -120,7 +120,8 @@ fn copy_index_comments(source: &Table, table: &mut Table) {
     let described = |table: &Table| -> Vec<_> {
         let indexes = table.indexes.iter().enumerate();
         let describe = |(at, index): (usize, &Index)| {
-            let kind = (index.unique, index.standalone, index.condition.is_some());
+            let is_standalone = index.unique && index.standalone;
+            let kind = (index.unique, is_standalone, index.condition.is_some());
             (index_keys(table, Some(at)), kind)
         };
         indexes.map(describe).collect()

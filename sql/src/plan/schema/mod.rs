@@ -12,6 +12,7 @@ pub(super) mod expressions;
 mod file_indexes;
 pub(super) mod foreign_keys;
 pub(super) mod functions;
+pub(super) mod hidden_indexes;
 pub(super) mod indexes;
 mod likes;
 pub(super) mod namespaces;

@@ -5,19 +5,18 @@ use sql_catalog::work;
 use sql_syntax::names::{QualifiedName, check_new};
 use sql_syntax::parse::columns_in;
 use sql_syntax::statement::{
-    AlterTable, CheckConstraint, CreateIndex, ForeignKeyConstraint, IndexKey, IndexedValue,
-    TableChange, TableConstraint, UniqueConstraint,
+    CheckConstraint, CreateIndex, ForeignKeyConstraint, IndexKey, IndexedValue, TableConstraint,
+    UniqueConstraint,
 };
 use types::SqlState;
 use types::ids::{ColumnId, JobId};
 use types::job::JobWork;
 use types::limits::ROWS_AT_ONCE_MAX;
-use types::schema::{Check, CheckTime, Index, Table};
+use types::schema::{Check, CheckTime, ForeignKey, Index, Table};
 use types::value::Value;
 
-use super::Edit;
-use crate::plan::context::{Context, failed, invalid};
-use crate::plan::draft::Plan;
+use super::{Edit, new_references};
+use crate::plan::context::{failed, invalid};
 use crate::plan::jobs;
 use crate::plan::jobs::whole::Large;
 use crate::plan::prepared::first_violation;
@@ -26,59 +25,8 @@ use crate::plan::schema::constraints::{add_check, has_constraint, index_name, vi
 use crate::plan::schema::edits::Edits;
 use crate::plan::schema::expressions::{compile_stored_check, uses_row};
 use crate::plan::schema::foreign_keys::{add_foreign_key, check_unused, fill_index, replace_index};
+use crate::plan::schema::hidden_indexes::release_indexes;
 use crate::plan::schema::indexes::{self, IndexBuilder};
-
-/// Returns the plan that creates the index for a foreign key of a large table. A background job
-/// builds it. The statement has to be planned again after that.
-///
-/// # Errors
-/// `INVALID_INPUT` if the foreign key is new, and each user has their own rows in the table.
-pub fn index_first(
-    context: &Context<'_>,
-    table: &Table,
-    alter: &AlterTable,
-    index: &Index,
-) -> Result<Plan> {
-    let name = match alter.changes.as_slice() {
-        [TableChange::AddConstraint(TableConstraint::ForeignKey(_))] if !table.kind.has_owner() => {
-            None
-        }
-        // The index takes the place of the primary key. Its name hides it when the key uses it.
-        [TableChange::DropConstraint { .. }] => Some(index.name.clone()),
-        _ => {
-            let message = format!(
-                "the table has more than {ROWS_AT_ONCE_MAX} rows and no index of the foreign key's \
-                 columns; run CREATE INDEX on them first"
-            );
-            return Err(invalid(message).into());
-        }
-    };
-    let create = CreateIndex {
-        name,
-        if_not_exists: false,
-        unique: false,
-        nulls_not_distinct: false,
-        table: QualifiedName {
-            namespace: Some(table.namespace.clone()),
-            name: table.name.clone(),
-        },
-        keys: index
-            .columns
-            .iter()
-            .filter_map(|id| table.column(*id))
-            .map(|column| IndexKey {
-                value: IndexedValue::Column(column.name.clone()),
-                order: None,
-            })
-            .collect(),
-        included: Vec::new(),
-        condition: None,
-    };
-    Ok(Plan {
-        continues: true,
-        ..indexes::create(context, &create)?
-    })
-}
 
 impl Edit<'_> {
     pub fn add_constraint(&mut self, constraint: &TableConstraint) -> Result<String> {
@@ -182,7 +130,9 @@ impl Edit<'_> {
             let rows = self.all_rows()?;
             let Some(rows) = rows else {
                 let is_alike = |other: &&Index| {
-                    other.columns == index.columns && other.is_plain() && !other.all_owners
+                    other.columns == index.columns
+                        && other.is_plain()
+                        && other.all_owners == index.all_owners
                 };
                 let mut indexes = self.table.indexes.iter().filter(is_alike);
                 self.waits_for = indexes.find_map(|other| other.built_by);
@@ -403,10 +353,17 @@ impl Edit<'_> {
             return Ok(true);
         }
         if let Some(at) = table.foreign_keys.iter().position(|key| key.name == name) {
+            let before = Table::clone(table);
             let key = table.foreign_keys.remove(at);
             if let Some(job) = key.checked_by {
                 jobs::cancel(&mut self.draft, job);
             }
+            // A large table could not get the index again within this statement.
+            let mut added = new_references(self.changes);
+            let kept = key
+                .index
+                .filter(|_| added.any(|new| has_columns(table, &key, new)));
+            release_indexes(&mut self.draft, &before, table, kept);
             return Ok(true);
         }
         let is_unique = |index: &Index| index.is_constraint() && index.name == name;
@@ -452,4 +409,10 @@ impl Edit<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns true if a new foreign key has the same referencing columns as `key`.
+fn has_columns(table: &Table, key: &ForeignKey, new: &ForeignKeyConstraint) -> bool {
+    let columns = key.columns.iter().filter_map(|id| table.column(*id));
+    columns.map(|column| &column.name).eq(&new.columns)
 }

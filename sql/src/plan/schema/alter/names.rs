@@ -13,6 +13,7 @@ use super::Edit;
 use crate::plan::context::{Context, failed, not_found};
 use crate::plan::draft::{Plan, touch};
 use crate::plan::schema::constraints::{has_constraint, is_index_name_taken};
+use crate::plan::schema::hidden_indexes::release_indexes;
 use crate::plan::schema::{column_sequences, indexes, temporary};
 use crate::plan::user_types::type_texts::names_type_of_namespace;
 
@@ -166,11 +167,13 @@ impl Edit<'_> {
             self.table.key_name = Some(to.to_owned());
             return Ok(true);
         }
+        let before = self.table.clone();
         let checks = self.table.checks.iter_mut().map(|check| &mut check.name);
         let keys_of_others = self.table.foreign_keys.iter_mut().map(|key| &mut key.name);
         let mut names = checks.chain(keys_of_others);
         if let Some(found) = names.find(|other| *other == name) {
             to.clone_into(found);
+            release_indexes(&mut self.draft, &before, &mut self.table, None);
             return Ok(true);
         }
         let mut indexes = self.table.indexes.iter();

@@ -178,6 +178,51 @@ async fn a_binary_copy_with_enum_keys_and_json_arrays_can_be_read_again() {
     );
 }
 
+#[tokio::test]
+async fn only_jsonb_has_a_version_in_a_binary_copy() {
+    let cluster = Cluster::shared().await;
+    let client = root(&cluster, 1).await;
+    let create = "CREATE NAMESPACE pg_copy_json; SET search_path TO pg_copy_json;
+        CREATE TABLE t (id INT PRIMARY KEY, a JSON, b JSONB, list JSON[]);
+        CREATE VIEW v AS SELECT * FROM t";
+    client.batch_execute(create).await.unwrap();
+    // One dimension, no NULL, the type `json`, one element from position 1, and its length.
+    let list = [1_i32, 0, 114, 1, 1, 1].map(i32::to_be_bytes).concat();
+    let list = [list, b"7".to_vec()].concat();
+    let mut data = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\0\x04".to_vec();
+    for value in [&1_i32.to_be_bytes()[..], b"[1,2]", b"\x01[3]", &list] {
+        data.extend(i32::try_from(value.len()).unwrap().to_be_bytes());
+        data.extend(value);
+    }
+    data.extend([0xff, 0xff]);
+    let mut sink = pin!(client.copy_in("COPY t FROM STDIN BINARY").await.unwrap());
+    sink.send(Bytes::from(data.clone())).await.unwrap();
+    assert_eq!(sink.finish().await.unwrap(), 1);
+    let queries = [
+        "SELECT * FROM t WHERE id = 1",
+        "SELECT * FROM v ORDER BY id",
+    ];
+    for source in ["t".to_owned()]
+        .into_iter()
+        .chain(queries.map(|query| format!("({query})")))
+    {
+        let copy = format!("COPY {source} TO STDOUT BINARY");
+        let parts = client.copy_out(&copy).await.unwrap();
+        let parts: Vec<Bytes> = parts.try_collect().await.unwrap();
+        assert_eq!(parts.concat(), data, "{source}");
+    }
+    // Some clients decode a copy with the types of its prepared query.
+    for query in queries {
+        let prepared = client.prepare(query).await.unwrap();
+        let types: Vec<&str> = prepared
+            .columns()
+            .iter()
+            .map(|of| of.type_().name())
+            .collect();
+        assert_eq!(types, ["int4", "json", "jsonb", "_json"], "{query}");
+    }
+}
+
 /// Returns the number of rows that a client sees, and the lowest id.
 async fn seen(client: &Client) -> (i64, Option<i32>) {
     let query = "SELECT count(*), min(id) FROM pg_frozen.t";

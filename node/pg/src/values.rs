@@ -372,8 +372,9 @@ pub fn from_binary(bytes: &[u8], of: &Type) -> Option<Value> {
             let hex = to_text(&Value::Bytes(bytes.to_vec()));
             Value::Text(format!("\\x{hex}"))
         }
-        // The first byte is the version of the format.
-        Type::JSONB => utf8(bytes.strip_prefix(&[1])?)?,
+        // The first byte is the version of the format. COPY also reads `json` here, which has none,
+        // and whose text cannot begin with this byte.
+        Type::JSONB => utf8(bytes.strip_prefix(&[1]).unwrap_or(bytes))?,
         Type::TEXT
         | Type::VARCHAR
         | Type::BPCHAR

@@ -49,8 +49,10 @@ pub const PASSED_RECORD: &str = "passed record";
 /// Value of [`TYPE_KEY`] for CHAR(n). The length follows in parentheses.
 const CHAR: &str = "Char";
 /// Metadata key for the flags of a table's column. Its value lists them as [`flags`] returns them,
-/// separated by commas.
+/// and [`JSON_FLAG`], separated by commas.
 const FLAGS_KEY: &str = "duet.flags";
+/// The flag of a column that was declared as JSON instead of JSONB, or as an array of it.
+const JSON_FLAG: &str = "json";
 /// The time zone in the Arrow type of TIMESTAMP.
 const PLAIN_ZONE: &str = "+00:00";
 /// The time zone in the Arrow type of DATETIME. DataFusion treats it as equal to [`PLAIN_ZONE`].
@@ -196,6 +198,35 @@ pub fn column_field(column: &Column, in_key: bool) -> Field {
     metadata.insert(FLAGS_KEY.to_owned(), flags.to_owned());
     field.set_metadata(metadata);
     field
+}
+
+/// Returns the field with which queries read a table's column. Unlike [`column_field`], it also
+/// tells JSON from JSONB.
+pub fn stored_field(column: &Column, in_key: bool) -> Field {
+    let field = column_field(column, in_key);
+    if !column.has_own_name || !is_json(column.data_type) {
+        return field;
+    }
+    let mut metadata = field.metadata().clone();
+    let flags = metadata.entry(FLAGS_KEY.to_owned()).or_default();
+    flags.push(',');
+    flags.push_str(JSON_FLAG);
+    field.with_metadata(metadata)
+}
+
+/// Returns true for JSON and for its arrays.
+pub fn is_json(data_type: DataType) -> bool {
+    match data_type {
+        DataType::Array(element) => element.innermost() == DataType::Json,
+        other => other == DataType::Json,
+    }
+}
+
+/// Returns true if the values of a field come unchanged from a column that was declared as JSON, or
+/// as an array of it.
+pub fn is_declared_json(field: &Field) -> bool {
+    let flags = field.metadata().get(FLAGS_KEY);
+    flags.is_some_and(|flags| flags.ends_with(JSON_FLAG)) && is_json(lists::data_type(field))
 }
 
 /// Returns the Arrow field for the values of a result column.

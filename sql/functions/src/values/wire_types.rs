@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, FieldRef};
+use sql_catalog::answer::ResultColumn;
 use types::schema::Column;
 use types::value::{DataType, ElementType};
 
@@ -25,6 +26,10 @@ const NAME: u32 = 19;
 const OID: u32 = 26;
 /// The object id of REAL. The HTTP API calls both REAL and FLOAT `Float`.
 const REAL: u32 = 700;
+/// The object id of `json`. Values that do not come from a column of this type are `jsonb`.
+const JSON: u32 = 114;
+/// The object id of `json[]`.
+const JSON_ARRAY: u32 = 199;
 
 /// Types that the metadata of a field can name, with their object ids.
 const TAGS: [(&str, u32); 15] = [
@@ -71,7 +76,15 @@ pub fn of_column(column: &Column) -> Option<u32> {
     // Clients see an array of an enum type as an array of texts, which all drivers can read.
     let of_enum = enums::id_of(column).filter(|_| !column.is_enum_array());
     let of_enum = of_enum.map(enums::oid);
-    of_enum.or_else(|| of_type(column.data_type))
+    of_enum.or_else(|| match column.has_own_name {
+        true => of(&convert::stored_field(column, false)),
+        false => of_type(column.data_type),
+    })
+}
+
+/// Returns true if clients see a result column as `json` or `json[]`, and not as `jsonb`.
+pub fn is_plain_json(column: &ResultColumn) -> bool {
+    convert::is_json(column.data_type) && matches!(column.pg_type, Some(JSON | JSON_ARRAY))
 }
 
 /// Returns the object id of a type. None if its name in the HTTP API determines it.
@@ -87,6 +100,10 @@ pub fn of(field: &Field) -> Option<u32> {
     if let Some(of) = convert::opaque_type(field) {
         return Some(of.definition().oid);
     }
+    if convert::is_declared_json(field) {
+        let is_array = matches!(field.data_type(), ArrowType::List(_));
+        return Some(if is_array { JSON_ARRAY } else { JSON });
+    }
     let tag = field.metadata().get(TYPE_KEY);
     let tagged = TAGS
         .iter()
@@ -99,7 +116,7 @@ pub fn of(field: &Field) -> Option<u32> {
             let item = lists::innermost(field).0.data_type();
             match lists::element_of(field).map(ElementType::innermost) {
                 // Arrays of rows are `json[]`. Those of JSON values become `jsonb[]` below.
-                Some(DataType::Json) if !item.is_string() => Some(199),
+                Some(DataType::Json) if !item.is_string() => Some(JSON_ARRAY),
                 Some(DataType::Opaque(_)) => Some(lists::data_type(field).name().oid),
                 // For example, Arrow has the same type for arrays of UUIDs and arrays of texts.
                 Some(element) if element != DataType::Text && item.is_string() => {

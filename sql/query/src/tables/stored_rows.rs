@@ -48,7 +48,7 @@ fn with_keys(table: &Table, name: &str, id: ColumnId) -> Table {
 /// Returns the Arrow schema of a table.
 pub fn schema_of(table: &Table) -> Schema {
     let field =
-        |column: &Column| convert::column_field(column, table.primary_key.contains(&column.id));
+        |column: &Column| convert::stored_field(column, table.primary_key.contains(&column.id));
     Schema::new(table.columns.iter().map(field).collect::<Vec<_>>())
 }
 

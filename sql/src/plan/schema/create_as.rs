@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::answer::{Answer, ResultColumn, Rows};
 use sql_catalog::failure::Result;
+use sql_functions::values::wire_types::is_plain_json;
 use sql_query::Declared;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{ColumnDefinition, CreateTable, CreateTableAs};
@@ -116,6 +117,7 @@ fn definitions(
     }
     let mut columns: Vec<ColumnDefinition> = Vec::with_capacity(result.len());
     for (at, column) in result.into_iter().enumerate() {
+        let has_own_name = is_plain_json(&column);
         let name = names.get(at).cloned().unwrap_or(column.name);
         if columns.iter().any(|other| other.name == name) {
             let message = format!("column \"{name}\" specified more than once");
@@ -126,7 +128,7 @@ fn definitions(
             data_type: column.data_type,
             is_float: column.is_float,
             is_jsonb: declared[at].is_jsonb,
-            has_own_name: false,
+            has_own_name,
             length: declared[at].length,
             second_digits: declared[at].second_digits,
             type_name: column.enum_type.map(|of| QualifiedName {

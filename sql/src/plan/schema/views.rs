@@ -15,6 +15,7 @@ use sql_catalog::temporary::search_path;
 use sql_functions::time_zone;
 use sql_functions::values::composites::column_of;
 use sql_functions::values::enums;
+use sql_functions::values::wire_types::is_plain_json;
 use sql_query::definitions::names::FullName;
 use sql_query::definitions::texts;
 use sql_query::definitions::texts::Relation;
@@ -172,6 +173,7 @@ fn columns(
     }
     let mut columns: Vec<Column> = Vec::with_capacity(result.len());
     for (at, ((result, declared), id)) in result.into_iter().zip(1..).enumerate() {
+        let has_own_name = is_plain_json(&result);
         let name = create.columns.get(at).cloned().unwrap_or(result.name);
         check_new("column name", &name)?;
         if columns.iter().any(|column| column.name == name) {
@@ -182,6 +184,7 @@ fn columns(
             id,
             name,
             is_float: result.is_float,
+            has_own_name,
             length: declared.length,
             second_digits: declared.second_digits,
             enum_type: result.enum_type,

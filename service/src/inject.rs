@@ -25,6 +25,8 @@ use crate::sql::{Inspection, Inspector};
 pub struct Ids {
     node_id: NodeId,
     ulids: Mutex<ulid::Generator>,
+    /// The last UUID of version 7, without the bits of its version and its variant.
+    uuid_v7: Mutex<u128>,
     snowflake: Mutex<(i64, u16)>,
 }
 
@@ -33,6 +35,13 @@ const SNOWFLAKE_EPOCH_MS: i64 = 1_704_067_200_000;
 /// Bits of a snowflake id for the counter within a millisecond.
 const SNOWFLAKE_COUNT_BITS: u32 = 12;
 const SNOWFLAKE_NODE_BITS: u32 = 10;
+/// Bits of a UUID of version 7 that follow its time, except for its version and its variant.
+const UUID_RANDOM_BITS: u32 = 74;
+/// Number of these bits that follow the variant.
+const UUID_LOW_BITS: u32 = 62;
+/// Bits of the random distance between two UUIDs of one millisecond, which keeps the second from
+/// being guessed.
+const UUID_STEP_BITS: u32 = 48;
 
 impl Ids {
     /// Returns the generator of a node.
@@ -40,6 +49,7 @@ impl Ids {
         Ids {
             node_id,
             ulids: Mutex::new(ulid::Generator::new()),
+            uuid_v7: Mutex::new(0),
             snowflake: Mutex::new((0, 0)),
         }
     }
@@ -59,11 +69,18 @@ impl Entropy for Ids {
     }
 
     fn uuid_v7(&self, now: WallTimeUs) -> [u8; 16] {
-        let millis = u64::try_from(now.div_euclid(1_000)).unwrap_or(0);
-        let random: [u8; 10] = rand::rng().random();
-        uuid::Builder::from_unix_timestamp_millis(millis, &random)
-            .into_uuid()
-            .into_bytes()
+        let millis = u128::try_from(now.div_euclid(1_000)).unwrap_or(0);
+        let random = |bits: u32| rand::rng().random::<u128>() >> (u128::BITS - bits);
+        let mut last = self.uuid_v7.lock();
+        *last = match millis > (*last >> UUID_RANDOM_BITS) {
+            true => (millis << UUID_RANDOM_BITS) | random(UUID_RANDOM_BITS),
+            // An overflow moves the id to the next millisecond.
+            false => *last + 1 + random(UUID_STEP_BITS),
+        };
+        let (high, low) = (*last >> UUID_LOW_BITS, *last % (1 << UUID_LOW_BITS));
+        // The time, the version 7, 12 more bits, the variant 2, and the other bits.
+        let time = high >> 12;
+        ((time << 80) | (7 << 76) | ((high & 0xfff) << 64) | (2 << 62) | low).to_be_bytes()
     }
 
     fn uuid_v4(&self) -> [u8; 16] {
@@ -247,8 +264,21 @@ mod tests {
             flakes.is_sorted_by(|a, b| a < b),
             "ids within one millisecond must ascend"
         );
-        assert_ne!(ids.uuid_v7(NOW), ids.uuid_v7(NOW));
         assert_ne!(ids.uuid_v4(), ids.uuid_v4());
+    }
+
+    #[test]
+    fn uuids_of_version_7_have_their_time_and_ascend() {
+        let ids = Ids::new(1);
+        let times = [NOW, NOW + 1_000, NOW - 5_000_000].into_iter();
+        let times = times.flat_map(|now| std::iter::repeat_n(now, 1_000));
+        let uuids: Vec<_> = times.map(|now| ids.uuid_v7(now)).collect();
+        assert!(uuids.is_sorted_by(|a, b| a < b));
+        assert_eq!(uuids[0][..6], (NOW / 1_000).to_be_bytes()[2..]);
+        for uuid in uuids.into_iter().map(uuid::Uuid::from_bytes) {
+            assert_eq!(uuid.get_version_num(), 7);
+            assert_eq!(uuid.get_variant(), uuid::Variant::RFC4122);
+        }
     }
 
     #[test]

@@ -164,7 +164,7 @@ pub trait Entropy: Send + Sync {
     /// Returns a ULID of 26 characters. Each id is greater than the ones before it, even within one
     /// millisecond.
     fn ulid(&self, now: WallTimeUs) -> String;
-    /// Returns a UUID version 7.
+    /// Returns a UUID version 7. Like ULIDs, these ids ascend.
     fn uuid_v7(&self, now: WallTimeUs) -> [u8; 16];
     /// Returns a UUID version 4, which is random.
     fn uuid_v4(&self) -> [u8; 16];

@@ -62,7 +62,7 @@ pub fn no_type(name: &str) -> Error {
 pub const NO_COLUMNS: &str = "no columns\u{2}";
 
 /// Volatile functions: they return a different value each time.
-pub const CHANGING_FUNCTIONS: [&str; 9] = [
+pub const CHANGING_FUNCTIONS: [&str; 10] = [
     "clock_timestamp",
     "gen_random_uuid",
     "nextval",
@@ -72,6 +72,7 @@ pub const CHANGING_FUNCTIONS: [&str; 9] = [
     "uuid",
     "uuid_generate_v4",
     "uuid_v7",
+    "uuidv7",
 ];
 
 /// Functions that return one of their arguments. All arguments must therefore have a common type.

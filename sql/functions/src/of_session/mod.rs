@@ -138,7 +138,7 @@ fn session_constant(name: &str, session: &Session<'_>) -> Option<(DataType, Valu
 fn id_generator(name: &str) -> Option<NewId> {
     match name {
         "ulid" => Some(NewId::Ulid),
-        "uuid_v7" => Some(NewId::UuidV7),
+        "uuid_v7" | "uuidv7" => Some(NewId::UuidV7),
         "gen_random_uuid" | "uuid_generate_v4" => Some(NewId::UuidV4),
         "snowflake_id" => Some(NewId::SnowflakeId),
         _ => None,

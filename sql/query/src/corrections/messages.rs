@@ -2,13 +2,17 @@
 //!
 //! DataFusion has no codes for these errors, so this module recognises their texts. No other file
 //! may do that. A text that it does not know stays as it is.
+//!
+//! Only the beginning of a message decides what kind of error it is. The rest can contain names and
+//! values, in which a user can write anything.
 
 use datafusion::common::{DataFusionError, SchemaError};
 use sql_syntax::{names, unsupported};
 use types::SqlState::{
     self, CardinalityViolation, DatetimeOverflow, DivisionByZero, GroupingError,
     InvalidColumnReference, InvalidText, NumberOutOfRange, SyntaxError, TypeMismatch,
-    UndefinedFunction, UndefinedTable, Unsupported, WindowingError, WrongObjectType,
+    UndefinedFunction, UndefinedObject, UndefinedTable, Unsupported, WindowingError,
+    WrongObjectType,
 };
 use types::{Error, ErrorCode};
 
@@ -151,11 +155,50 @@ const OPERATORS: [&str; 16] = [
     "AND",
 ];
 
-/// Parts of DataFusion's other messages, which keep their text, with their states.
-const PARTS: [(&str, SqlState); 3] = [
-    ("not supported", Unsupported),
-    ("out of range", NumberOutOfRange),
-    ("invalid input syntax", InvalidText),
+/// Beginnings of DataFusion's other messages, which keep their text, by their states.
+const KEPT: [(SqlState, &[&str]); 2] = [
+    (
+        Unsupported,
+        &[
+            "AVG(DISTINCT) for ",
+            "Casting from ",
+            "Data type ",
+            "Date part '",
+            "Fractional calendar units ",
+            "HAVING and QUALIFY expressions that reference aliases ",
+            "Negative scale ",
+            "Not yet implemented: ",
+            "Qualified wildcard with expression ",
+            "RANGE window frames ",
+            "RANGE with offset PRECEDING/FOLLOWING is not supported",
+            "Sort not supported ",
+            "Tuple expressions ",
+        ],
+    ),
+    (
+        NumberOutOfRange,
+        &[
+            "DATE_BIN month ",
+            "DATE_BIN result timestamp ",
+            "DATE_BIN timestamp ",
+            "Day value '",
+            "Hour value '",
+            "Minute value '",
+            "Month value '",
+            "Second value '",
+            "Timestamp ",
+            "value of ",
+        ],
+    ),
+];
+
+/// Beginnings of the messages about arguments that do not fit a function.
+const OF_ARGUMENTS: [&str; 5] = [
+    "Failed to coerce arguments ",
+    "For function '",
+    "Function '",
+    "The function '",
+    "function '",
 ];
 
 /// Returns the error for a message of DataFusion or Arrow.
@@ -165,8 +208,8 @@ pub fn error(code: ErrorCode, message: &str) -> Error {
         known.code = code;
         return known;
     }
-    let part = PARTS.iter().find(|(part, _)| message.contains(part));
-    let state = part.map_or(SqlState::of(code), |(_, state)| *state);
+    let kept = KEPT.iter().find(|(_, starts)| has_start(&message, starts));
+    let state = kept.map_or(SqlState::of(code), |(state, _)| *state);
     state.error(code, message)
 }
 
@@ -179,7 +222,9 @@ pub fn unsupported(message: &str) -> Error {
 /// Returns true if the error reports that two result columns have the same name, which SQL allows.
 pub fn is_duplicate_name(error: &DataFusionError) -> bool {
     match error.find_root() {
-        DataFusionError::Plan(message) => message.contains("require unique expression names"),
+        DataFusionError::Plan(message) => {
+            word_before(message, " require unique expression names").is_some()
+        }
         DataFusionError::SchemaError(error, _) => matches!(
             **error,
             SchemaError::DuplicateQualifiedField { .. }
@@ -286,7 +331,26 @@ fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
     rest.split_once(after).map(|(found, _)| found)
 }
 
+/// Returns the part of `text` between `start`, with which it must begin, and `after`.
+fn following<'a>(text: &'a str, start: &str, after: &str) -> Option<&'a str> {
+    let rest = text.strip_prefix(start)?;
+    rest.split_once(after).map(|(found, _)| found)
+}
+
+fn has_start(text: &str, starts: &[&str]) -> bool {
+    starts.iter().any(|start| text.starts_with(start))
+}
+
+/// Returns the first word of `text` if `rest` follows it.
+fn word_before<'a>(text: &'a str, rest: &str) -> Option<&'a str> {
+    let (word, others) = text.split_at(text.find(' ')?);
+    others.starts_with(rest).then_some(word)
+}
+
 fn missing_function(message: &str) -> Option<Error> {
+    if !has_start(message, &OF_ARGUMENTS) && word_before(message, " does not support ").is_none() {
+        return None;
+    }
     let call = between(message, "given name and argument types '", "'. You might")?;
     // The message contains an error of this crate, which already has PostgreSQL's text.
     if let Some(call) = between(message, "INVALID_SQL: function ", " does not exist") {
@@ -328,12 +392,10 @@ fn missing_type(message: &str) -> Option<Error> {
 
 /// Translates the errors for columns that GROUP BY does not contain.
 fn ungrouped(message: &str) -> Option<Error> {
-    let column = between(
-        message,
-        "column \"",
-        "\" must appear in the GROUP BY clause",
-    )
-    .or_else(|| between(message, "HAVING clause references: ", " must appear in"))?;
+    let column = match message.strip_prefix("Column in ") {
+        Some(rest) => between(rest, "column \"", "\" must appear in the GROUP BY clause")?,
+        None => following(message, "HAVING clause references: ", " must appear in")?,
+    };
     // PostgreSQL does not name the namespace.
     let parts: Vec<&str> = column.split('.').collect();
     let column = match parts.as_slice() {
@@ -347,7 +409,7 @@ fn ungrouped(message: &str) -> Option<Error> {
 
 /// Translates the errors for columns with different types, or different numbers of columns.
 fn unmatched(message: &str) -> Option<Error> {
-    if let Some((operation, _)) = message.split_once(" queries have different number of columns") {
+    if let Some(operation) = word_before(message, " queries have different number of columns") {
         let text = format!("each {operation} query must have the same number of columns");
         return Some(SyntaxError.invalid(text));
     }
@@ -411,7 +473,7 @@ fn misplaced(message: &str) -> Option<Error> {
         }
     }
     // Unknown functions are reported elsewhere, so this one is a window function without OVER.
-    if let Some(name) = between(message, "Invalid function '", "'") {
+    if let Some(name) = following(message, "Invalid function '", "'") {
         return Some(
             WrongObjectType.invalid(format!("window function {name} requires an OVER clause")),
         );
@@ -428,16 +490,21 @@ fn misplaced(message: &str) -> Option<Error> {
             "column notation applied to type {of}, which is not a composite type"
         )));
     }
-    if let Some(name) = between(message, "The window ", " is defined multiple times") {
+    if let Some(rest) = message.strip_prefix("The window ") {
+        if let Some(name) = rest.strip_suffix(" is not defined!") {
+            let name = name.trim_matches('"');
+            return Some(UndefinedObject.invalid(format!("window \"{name}\" does not exist")));
+        }
+        let name = rest.strip_suffix(" is defined multiple times!")?;
+        let name = name.trim_matches('"');
         return Some(WindowingError.invalid(format!("window \"{name}\" is already defined")));
     }
-    let operator =
-        between(message, "Operator ", " is not yet supported").or_else(|| {
-            match between(message, "Binary operator '", "' is not supported")? {
-                "AtAt" => Some("@@"),
-                other => Some(other),
-            }
-        })?;
+    let operator = following(message, "Operator ", " is not yet supported").or_else(|| {
+        match following(message, "Binary operator '", "' is not supported")? {
+            "AtAt" => Some("@@"),
+            other => Some(other),
+        }
+    })?;
     Some(Unsupported.invalid(format!("operator {operator} is not supported")))
 }
 
@@ -597,5 +664,25 @@ mod tests {
             assert_eq!(postgres(message).unwrap().message, expected);
         }
         assert_eq!(postgres("division by zero"), None);
+    }
+
+    #[test]
+    fn a_name_in_a_message_does_not_choose_its_state() {
+        let kept = KEPT.iter().flat_map(|(_, starts)| starts.iter().copied());
+        let starts = STARTS.iter().map(|(start, ..)| *start).chain(kept);
+        for name in starts.chain([
+            "out of range",
+            "not supported",
+            "Invalid function 'f'",
+            "Operator + is not yet supported",
+            "Function 'f'. given name and argument types 'f()'. You might",
+            "Column in SELECT column \"a\" must appear in the GROUP BY clause",
+            "The window w is not defined!",
+            "UNION queries have different number of columns",
+        ]) {
+            let message = format!("Invalid qualifier {}", name.trim_end());
+            let error = error(ErrorCode::InvalidSql, &message);
+            assert_eq!(error, Error::new(ErrorCode::InvalidSql, message));
+        }
     }
 }

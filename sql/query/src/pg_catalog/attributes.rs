@@ -3,6 +3,7 @@
 use types::enum_type::EnumType;
 use types::schema::{Column, DefaultExpr};
 use types::user_type::Domain;
+use types::value::DataType;
 
 use super::objects::{Relation, RelationKind};
 use super::{pg_types, shown};
@@ -17,6 +18,8 @@ pub struct Attribute<'a> {
     pub type_oid: u32,
     /// Length or precision of the type, as PostgreSQL encodes it, or -1.
     pub modifier: i64,
+    /// Number of dimensions of an array. 0 for other types, and for a domain.
+    pub dimensions: i64,
     /// True if the column is never NULL.
     pub not_null: bool,
     /// The column's default, or the expression of a generated column.
@@ -75,6 +78,7 @@ fn plain(number: i64, name: &str, type_oid: u32) -> Attribute<'_> {
         number,
         type_oid,
         modifier: -1,
+        dimensions: 0,
         not_null: false,
         default: None,
         identity: "",
@@ -84,11 +88,23 @@ fn plain(number: i64, name: &str, type_oid: u32) -> Attribute<'_> {
     }
 }
 
+/// Returns the number of dimensions of an array type, and 0 for other types.
+pub fn dimensions(of: DataType) -> i64 {
+    match of {
+        DataType::Array(element) => i64::try_from(element.dimensions()).unwrap_or(i64::MAX),
+        _ => 0,
+    }
+}
+
 /// Returns a column of a table.
 pub fn of_column(number: i64, column: &Column, not_null: bool) -> Attribute<'_> {
     let (type_oid, modifier) = pg_types::of_column(column);
     Attribute {
         modifier,
+        dimensions: match column.domain {
+            Some(_) => 0,
+            None => dimensions(column.data_type),
+        },
         not_null,
         default: shown::default(column),
         identity: match &column.default {

@@ -13,7 +13,7 @@ use sql_functions::values::enums;
 use sql_syntax::names::SYSTEM_NAMESPACE;
 use storage::Snapshot;
 use types::ids::{ColumnId, TableId, WallTimeUs};
-use types::schema::{Column, DefaultExpr, Index, Namespace, Role, Table, User};
+use types::schema::{Column, DefaultExpr, ForeignKey, Index, Namespace, Role, Table, User};
 use types::sequence::Sequence;
 use types::user_type::{Domain, TypeRecord, UserType};
 
@@ -80,6 +80,18 @@ pub struct Relation {
     pub name: String,
     /// Kind of the relation, with its definition.
     pub kind: RelationKind,
+}
+
+impl Relation {
+    /// Returns the object id of the type of its rows in `pg_type`, which is that of the relation.
+    /// Indexes and sequences have no such type.
+    pub fn row_type(&self) -> Option<u32> {
+        let has_rows = !matches!(
+            self.kind,
+            RelationKind::Index(..) | RelationKind::Sequence(_)
+        );
+        has_rows.then_some(self.oid)
+    }
 }
 
 /// The kinds of relations.
@@ -232,9 +244,16 @@ impl PgCatalog {
         }
     }
 
-    /// Returns the name of a user-defined type or of its array type, such as `mood[]`.
+    /// Returns the name of a user-defined type or of its array type, such as `mood[]`, or that of
+    /// the row type of a table.
     pub fn user_type_name(&self, oid: i64) -> storage::Result<Option<String>> {
         let objects = self.objects()?;
+        let relation = u32::try_from(oid)
+            .ok()
+            .and_then(|oid| objects.relation(oid));
+        if let Some(of) = relation.filter(|of| of.row_type().is_some()) {
+            return Ok(Some(self.shown_name(objects, &of.schema, &of.name)));
+        }
         let name = |of: &UserType| match () {
             () if i64::from(enums::oid(of.id())) == oid => Some(self.type_name(objects, of)),
             () if i64::from(enums::array_oid(of.id())) == oid => {
@@ -458,9 +477,15 @@ fn add_table(relations: &mut Vec<Relation>, table: &Arc<Table>) {
 /// Returns true for an index that was created together with a foreign key. Such indexes are hidden,
 /// because PostgreSQL does not create them, and tools that compare schemas would drop them.
 pub fn is_internal(table: &Table, index: &Index) -> bool {
+    // The index has the name of the key, with a number if that name was taken.
+    let has_name = |key: &ForeignKey| {
+        let number = index.name.strip_prefix(key.name.as_str());
+        number.is_some_and(|number| number.bytes().all(|byte| byte.is_ascii_digit()))
+    };
     let mut keys = table.foreign_keys.iter();
     !index.unique
-        && keys.any(|key| key.index == Some(index.id) && index.name.starts_with(&key.name))
+        && !index.standalone
+        && keys.any(|key| key.index == Some(index.id) && (index.is_hidden || has_name(key)))
 }
 
 fn add_server_tables(relations: &mut Vec<Relation>, session: &Session<'_>) {

@@ -1,12 +1,12 @@
-//! Lists the user-defined types in `pg_type` and `pg_enum`. Composite types also have rows in
-//! `pg_class` and `pg_attribute`.
+//! Lists the user-defined types in `pg_type` and `pg_enum`, and the row types of tables in
+//! `pg_type`. Composite types also have rows in `pg_class` and `pg_attribute`.
 
 use sql_functions::values::enums;
 use types::enum_type::EnumType;
 use types::schema::Check;
 use types::user_type::{Composite, Domain, UserType};
-use types::value::DataType;
 
+use super::attributes::dimensions;
 use super::objects::{Objects, PgCatalog};
 use super::rows::{Cell, Rows};
 use super::{oids, pg_types, shown};
@@ -16,73 +16,103 @@ const LABELS_OF_TYPE: i64 = 1 << 10;
 /// Object id of the type `CHAR(n)[]`.
 const CHAR_ARRAY: u32 = 1014;
 
-/// Adds the enum types, domains and composite types to `pg_type`.
+/// Cells of a row in `pg_type`.
+type Cells = Vec<(&'static str, Cell)>;
+
+/// Adds the enum types, domains, composite types and row types to `pg_type`.
 pub fn types(rows: &mut Rows, objects: &Objects) {
-    for of in objects.user_types() {
-        if !matches!(of, UserType::Domain(_)) {
-            add_array(rows, of, objects);
-        }
+    let mut add = |oid: u32, schema: &str, name: &str, cells: Cells| {
         let shared = [
-            ("oid", Cell::from(enums::oid(of.id()))),
-            ("typname", Cell::from(of.name())),
-            (
-                "typnamespace",
-                Cell::from(objects.schema_oid(of.namespace())),
-            ),
+            ("oid", Cell::from(oid)),
+            ("typname", Cell::from(name)),
+            ("typnamespace", Cell::from(objects.schema_oid(schema))),
             ("typowner", Cell::from(oids::ROOT)),
             ("typisdefined", Cell::from(true)),
             ("typdelim", Cell::from(",")),
+            ("typtypmod", Cell::from(-1_i64)),
         ];
-        match of {
-            UserType::Enum(_) => rows.add(shared.into_iter().chain([
-                ("typlen", Cell::from(4_i64)),
-                ("typbyval", Cell::from(true)),
-                ("typtype", Cell::from("e")),
-                ("typarray", Cell::from(enums::array_oid(of.id()))),
-                ("typcategory", Cell::from("E")),
-                ("typalign", Cell::from("i")),
-                ("typstorage", Cell::from("p")),
-                ("typtypmod", Cell::from(-1_i64)),
-            ])),
-            UserType::Composite(_) => rows.add(shared.into_iter().chain([
-                ("typlen", Cell::from(-1_i64)),
-                ("typtype", Cell::from("c")),
-                ("typrelid", Cell::from(enums::oid(of.id()))),
-                ("typarray", Cell::from(enums::array_oid(of.id()))),
-                ("typcategory", Cell::from("C")),
-                ("typalign", Cell::from("d")),
-                ("typstorage", Cell::from("x")),
-                ("typtypmod", Cell::from(-1_i64)),
-            ])),
-            UserType::Domain(domain) => rows.add(shared.into_iter().chain(base(domain))),
+        rows.add(shared.into_iter().chain(cells));
+    };
+    for of in objects.user_types() {
+        let (oid, array_oid) = (enums::oid(of.id()), enums::array_oid(of.id()));
+        let mut cells = match of {
+            UserType::Enum(_) => of_enum(),
+            UserType::Composite(_) => of_row(oid),
+            UserType::Domain(domain) => of_domain(domain),
+        };
+        if !matches!(of, UserType::Domain(_)) {
+            let name = format!("_{}", of.name());
+            add(array_oid, of.namespace(), &name, of_array(oid));
+            cells.push(("typarray", Cell::from(array_oid)));
+        }
+        add(oid, of.namespace(), of.name(), cells);
+    }
+    for relation in &objects.relations {
+        if let Some(oid) = relation.row_type() {
+            add(oid, &relation.schema, &relation.name, of_row(relation.oid));
         }
     }
 }
 
-/// Adds the type of the arrays of an enum type or composite type.
-fn add_array(rows: &mut Rows, of: &UserType, objects: &Objects) {
-    rows.add([
-        ("oid", Cell::from(enums::array_oid(of.id()))),
-        ("typname", Cell::from(format!("_{}", of.name()))),
-        (
-            "typnamespace",
-            Cell::from(objects.schema_oid(of.namespace())),
-        ),
-        ("typowner", Cell::from(oids::ROOT)),
-        ("typisdefined", Cell::from(true)),
-        ("typdelim", Cell::from(",")),
+/// Returns the cells with the functions that read and write the values of a kind of types, such as
+/// `enum`. Drivers choose their decoder by these functions.
+fn functions(kind: &str) -> Cells {
+    let columns = [
+        ("typinput", "in"),
+        ("typoutput", "out"),
+        ("typreceive", "recv"),
+        ("typsend", "send"),
+    ];
+    let cells = columns.map(|(column, suffix)| {
+        let oid = pg_types::function_oid(&format!("{kind}_{suffix}"));
+        (column, Cell::from(oid))
+    });
+    cells.into()
+}
+
+fn of_enum() -> Cells {
+    let mut cells = functions("enum");
+    cells.extend([
+        ("typlen", Cell::from(4_i64)),
+        ("typbyval", Cell::from(true)),
+        ("typtype", Cell::from("e")),
+        ("typcategory", Cell::from("E")),
+        ("typalign", Cell::from("i")),
+        ("typstorage", Cell::from("p")),
+    ]);
+    cells
+}
+
+/// Describes the type of the rows of a relation or composite type in `pg_class`.
+fn of_row(relation: u32) -> Cells {
+    let mut cells = functions("record");
+    cells.extend([
+        ("typlen", Cell::from(-1_i64)),
+        ("typtype", Cell::from("c")),
+        ("typrelid", Cell::from(relation)),
+        ("typcategory", Cell::from("C")),
+        ("typalign", Cell::from("d")),
+        ("typstorage", Cell::from("x")),
+    ]);
+    cells
+}
+
+/// Describes the type of the arrays of an enum type or composite type.
+fn of_array(element: u32) -> Cells {
+    let mut cells = functions("array");
+    cells.extend([
         ("typlen", Cell::from(-1_i64)),
         ("typtype", Cell::from("b")),
         ("typcategory", Cell::from("A")),
-        ("typelem", Cell::from(enums::oid(of.id()))),
+        ("typelem", Cell::from(element)),
         ("typalign", Cell::from("i")),
         ("typstorage", Cell::from("x")),
-        ("typtypmod", Cell::from(-1_i64)),
     ]);
+    cells
 }
 
-/// Returns the cells in `pg_type` that describe the base type of a domain.
-fn base(of: &Domain) -> impl Iterator<Item = (&'static str, Cell)> {
+/// Describes a domain and its base type.
+fn of_domain(of: &Domain) -> Cells {
     let (oid, modifier) = match &of.composite {
         Some(base) => (enums::oid(base.id), -1),
         None => pg_types::of_column(&of.value),
@@ -100,19 +130,28 @@ fn base(of: &Domain) -> impl Iterator<Item = (&'static str, Cell)> {
             ("typcollation", Cell::from(base.collation)),
         ]
     });
-    let dimensions = match of.value.data_type {
-        DataType::Array(element) => i64::try_from(element.dimensions()).unwrap_or(i64::MAX),
-        _ => 0,
+    // A domain has the output functions of its base type, and its own input functions.
+    let mut cells = match (&of.composite, &of.value.enum_type) {
+        (Some(_), _) => functions("record"),
+        (None, Some(_)) if of.value.is_enum_array() => functions("array"),
+        (None, Some(_)) => functions("enum"),
+        (None, None) => Vec::new(),
     };
     let own = [
+        ("typinput", Cell::from(pg_types::function_oid("domain_in"))),
+        (
+            "typreceive",
+            Cell::from(pg_types::function_oid("domain_recv")),
+        ),
         ("typtype", Cell::from("d")),
-        ("typndims", Cell::from(dimensions)),
+        ("typndims", Cell::from(dimensions(of.value.data_type))),
         ("typnotnull", Cell::from(!of.nullable)),
         ("typbasetype", Cell::from(oid)),
         ("typtypmod", Cell::from(modifier)),
         ("typdefault", Cell::from(shown::default(&of.value))),
     ];
-    base.into_iter().flatten().chain(own)
+    cells.extend(base.into_iter().flatten().chain(own));
+    cells
 }
 
 fn composites(objects: &Objects) -> impl Iterator<Item = &Composite> {
@@ -156,12 +195,17 @@ pub fn attributes(rows: &mut Rows, objects: &Objects) {
                 (None, false) => pg_types::of_column(&attribute.column),
             };
             let base = pg_types::by_oid(oid);
+            let dimensions = dimensions(attribute.column.data_type);
             rows.add([
                 ("attrelid", Cell::from(enums::oid(of.id))),
                 ("attname", Cell::from(attribute.column.name.as_str())),
                 ("atttypid", Cell::from(oid)),
                 ("attlen", Cell::from(base.map_or(-1, |of| of.length))),
                 ("attnum", Cell::from(number)),
+                (
+                    "attndims",
+                    Cell::from(dimensions.max(attribute.is_array.into())),
+                ),
                 ("atttypmod", Cell::from(modifier)),
                 ("attalign", Cell::from(base.map_or("i", |of| of.align))),
                 ("attstorage", Cell::from(base.map_or("x", |of| of.storage))),

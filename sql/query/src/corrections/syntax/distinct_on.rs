@@ -1,5 +1,6 @@
 //! Rewrites DISTINCT ON for DataFusion, which treats the number of a result column as a constant,
-//! and requires ORDER BY to begin with all the expressions in the same order.
+//! requires ORDER BY to begin with all the expressions in the same order, and does not sort the
+//! rows of a query without ORDER BY.
 
 use std::ops::ControlFlow;
 
@@ -7,8 +8,8 @@ use sql_catalog::work;
 use sql_syntax::names::fold;
 use sql_syntax::visitors::visit_mut;
 use sqlparser::ast::{
-    Distinct, Expr, OrderByExpr, OrderByKind, OrderByOptions, Query, Select, SelectItem, SetExpr,
-    Value, VisitorMut,
+    Distinct, Expr, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Query, Select, SelectItem,
+    SetExpr, Value, VisitorMut,
 };
 use types::{Error, Result, SqlState};
 
@@ -71,14 +72,21 @@ impl Translator {
     }
 
     /// Gives the expressions the order that they have in ORDER BY, and adds the remaining ones to
-    /// an ORDER BY that has no other keys. The planner still checks that both clauses match.
+    /// an ORDER BY that is missing or has no other keys. The planner still checks that both clauses
+    /// match.
     fn align(&mut self, query: &mut Query) -> Result<()> {
-        let (SetExpr::Select(select), Some(order)) = (&mut *query.body, &mut query.order_by) else {
+        let SetExpr::Select(select) = &mut *query.body else {
             return Ok(());
         };
-        let (Some(Distinct::On(exprs)), OrderByKind::Expressions(keys)) =
-            (&mut select.distinct, &mut order.kind)
-        else {
+        let Some(Distinct::On(exprs)) = &mut select.distinct else {
+            return Ok(());
+        };
+        // PostgreSQL always sorts for DISTINCT ON, and tools such as drizzle-kit rely on that.
+        let order = query.order_by.get_or_insert_with(|| OrderBy {
+            kind: OrderByKind::Expressions(Vec::new()),
+            interpolate: None,
+        });
+        let OrderByKind::Expressions(keys) = &mut order.kind else {
             return Ok(());
         };
         let items = &select.projection;

@@ -24,9 +24,16 @@ export const posts = pg.pgTable(
     author: pg.uuid().references(() => authors.id, { onDelete: 'cascade' }),
     title: pg.text().default('untitled'),
     tags: pg.text().array(),
+    grid: pg.integer().array().array(),
     price: pg.numeric({ precision: 8, scale: 2 }),
   },
-  (post) => [pg.index().on(post.title), pg.check('is_priced', sql`${post.price} >= 0`)],
+  (post) => [
+    pg.index().on(post.title),
+    // The columns of these indexes are not in the order of the table.
+    pg.index('by_price').on(post.price.desc(), post.title, post.author),
+    pg.uniqueIndex('one_title').on(post.title, post.author),
+    pg.check('is_priced', sql`${post.price} >= 0`),
+  ],
 );
 
 export const likes = pg.pgTable(

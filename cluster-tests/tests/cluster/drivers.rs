@@ -272,6 +272,11 @@ async fn drizzle_kit() {
 }
 
 #[tokio::test]
+async fn prisma() {
+    run_node("prisma", "push.js").await;
+}
+
+#[tokio::test]
 async fn pg_dump() {
     let postgres = Postgres::start().await;
     let mut program = Command::new("sh");

@@ -203,15 +203,16 @@ pub fn column_field(column: &Column, in_key: bool) -> Field {
 /// Returns the field with which queries read a table's column. Unlike [`column_field`], it also
 /// tells JSON from JSONB.
 pub fn stored_field(column: &Column, in_key: bool) -> Field {
-    let field = column_field(column, in_key);
+    let mut field = column_field(column, in_key);
     if !column.has_own_name || !is_json(column.data_type) {
         return field;
     }
     let mut metadata = field.metadata().clone();
-    let flags = metadata.entry(FLAGS_KEY.to_owned()).or_default();
-    flags.push(',');
-    flags.push_str(JSON_FLAG);
-    field.with_metadata(metadata)
+    let flags = metadata.get(FLAGS_KEY).map_or("", String::as_str);
+    let flags = format!("{flags},{JSON_FLAG}");
+    metadata.insert(FLAGS_KEY.to_owned(), flags);
+    field.set_metadata(metadata);
+    field
 }
 
 /// Returns true for JSON and for its arrays.

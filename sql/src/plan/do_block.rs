@@ -17,7 +17,7 @@ use sqlparser::ast::Expr;
 use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
-use self::values::{converted, first_row, is_true, message, query, takes_numbers};
+use self::values::{assigned, converted, first_row, is_true, message, query, takes_numbers};
 use self::variables::Variables;
 use super::context::{Context, failed};
 use super::draft::Plan;
@@ -235,7 +235,10 @@ async fn run(context: &Context<'_>, step: &DoStep, progress: &mut Progress) -> R
         DoStep::Into(statement, targets) => run_into(context, statement, targets, progress).await,
         DoStep::Declare(variable) => {
             let (plan, value) = match &variable.default {
-                Some(default) => evaluate(context, default, progress).await?,
+                Some(default) => {
+                    let default = assigned(default, &variable.data_type);
+                    evaluate(context, &default, progress).await?
+                }
                 None => (nothing(), Value::Null),
             };
             let value = converted(context, value, &variable.data_type).await?;
@@ -243,7 +246,11 @@ async fn run(context: &Context<'_>, step: &DoStep, progress: &mut Progress) -> R
             Ok(plan)
         }
         DoStep::Assign(name, value) => {
-            let (plan, value) = evaluate(context, value, progress).await?;
+            let value = match progress.variables.find(name) {
+                Some(variable) => assigned(value, &variable.data_type),
+                None => Expr::clone(value),
+            };
+            let (plan, value) = evaluate(context, &value, progress).await?;
             store(context, name, value, progress).await?;
             Ok(plan)
         }

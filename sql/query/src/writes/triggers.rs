@@ -66,7 +66,13 @@ impl QueryEngine {
         if let ControlFlow::Break(error) = visited {
             return Err(error);
         }
-        self.compile_with_rows(&Scope::trigger(table)?, None, &expr, session, &[])
+        let compiled = self.compile_with_rows(&Scope::trigger(table)?, None, &expr, session, &[]);
+        compiled.map_err(|mut error| {
+            if error.state == SqlState::AmbiguousColumn {
+                error.message.push_str("; write NEW. or OLD. before it");
+            }
+            error
+        })
     }
 
     /// Returns the value of a literal, of a function such as `now()`, or of `TG_OP = '…'`.

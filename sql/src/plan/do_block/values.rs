@@ -54,9 +54,23 @@ pub(super) fn is_true(value: Option<&Value>) -> types::Result<bool> {
 
 /// Returns the parameter with this number, as a value of a type.
 pub(super) fn typed_param(number: usize, data_type: &DataType) -> Expr {
+    let param = Literal::Placeholder(format!("${number}"));
+    typed(Expr::value(param), data_type)
+}
+
+/// Returns the expression whose value is assigned to a variable of a type. An object id is
+/// converted in the query, because a result has only the name of a `regclass`.
+pub(super) fn assigned(expr: &Expr, to: &DataType) -> Expr {
+    match to.to_string().eq_ignore_ascii_case("oid") {
+        true => typed(expr.clone(), to),
+        false => expr.clone(),
+    }
+}
+
+fn typed(expr: Expr, data_type: &DataType) -> Expr {
     Expr::Nested(Box::new(Expr::Cast {
         kind: CastKind::Cast,
-        expr: Box::new(Expr::value(Literal::Placeholder(format!("${number}")))),
+        expr: Box::new(expr),
         data_type: data_type.clone(),
         format: None,
     }))
@@ -101,6 +115,7 @@ fn shown(value: Value) -> String {
     match value {
         Value::Null => "<NULL>".to_owned(),
         Value::Boolean(is_true) => String::from(if is_true { "t" } else { "f" }),
+        bytes @ Value::Bytes(_) => format!("\\x{}", to_text(&bytes)),
         value => to_text(&cast(value.clone(), CellType::Text).unwrap_or(value)),
     }
 }

@@ -131,11 +131,9 @@ fn of_domain(of: &Domain) -> Cells {
         ]
     });
     // A domain has the output functions of its base type, and its own input functions.
-    let mut cells = match (&of.composite, &of.value.enum_type) {
-        (Some(_), _) => functions("record"),
-        (None, Some(_)) if of.value.is_enum_array() => functions("array"),
-        (None, Some(_)) => functions("enum"),
-        (None, None) => Vec::new(),
+    let mut cells = match of.composite {
+        Some(_) => functions("record"),
+        None => Vec::new(),
     };
     let own = [
         ("typinput", Cell::from(pg_types::function_oid("domain_in"))),

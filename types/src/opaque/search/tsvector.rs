@@ -247,25 +247,43 @@ pub fn with_weight(document: Document<'_>, letter: char) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
+/// Returns a number that sorts like a lexeme, if that has 1 to 16 bytes of ASCII other than 0.
+/// `data` starts with the lexeme, and must have 16 bytes. Unlike a loop over the bytes, this has no
+/// branch that depends on the length.
+fn short_key(data: &[u8], length: usize) -> Option<u128> {
+    const ONES: u128 = u128::MAX / 0xff;
+    let unused = 16_usize.checked_sub(length).filter(|bytes| *bytes < 16)?;
+    let used = u128::MAX << (8 * unused);
+    let key = u128::from_be_bytes(*data.first_chunk()?) & used;
+    // The subtraction sets the highest bit of a byte that is 0.
+    let high_bits = (key | key.wrapping_sub(ONES & used)) & (ONES << 7);
+    (high_bits == 0).then_some(key)
+}
+
+/// A scan calls this for every row, so it takes more time than the search itself.
 fn is_valid(bytes: &[u8]) -> bool {
     let Some(document) = Document::read(bytes) else {
         return false;
     };
-    let (mut previous, mut length): (&[u8], usize) = (&[], 0);
+    let (mut previous, mut previous_key, mut length): (&[u8], _, _) = (&[], None, 0);
     for at in 0..document.count() {
-        let Some(lexeme) = document.get(at) else {
+        let (Some(lexeme), Some(data)) = (document.get(at), document.data.get(length..)) else {
             return false;
         };
+        let key = short_key(data, lexeme.text.len());
+        let is_next = match (previous_key, key) {
+            (Some(previous), Some(key)) => previous < key,
+            _ => previous < lexeme.text && lexemes::is_valid(lexeme.text),
+        };
         let ascends = |last: u16, at: Position| (at.word() > last).then_some(at.word());
-        let is_valid = previous.iter().lt(lexeme.text)
-            && lexemes::is_valid(lexeme.text)
+        let is_valid = is_next
             && lexeme.positions.len().is_multiple_of(2)
             && lexeme.positions.len() <= 2 * LEXEME_POSITIONS_MAX
             && lexeme.positions().try_fold(0, ascends).is_some();
         if !is_valid {
             return false;
         }
-        previous = lexeme.text;
+        (previous, previous_key) = (lexeme.text, key);
         length += lexeme.text.len() + lexeme.positions.len();
     }
     length == document.data.len() && length <= SEARCH_VALUE_MAX_BYTES
@@ -344,4 +362,23 @@ fn write_binary(bytes: &[u8]) -> Vec<u8> {
         binary.extend_from_slice(lexeme.positions);
     }
     binary
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_bytes_are_valid_only_as_the_form_of_another_value() {
+        let bytes = parse("a:1,2 ab abc:3A b sixteen_letters_ seventeen_letters é:4 ü").unwrap();
+        assert!(is_valid(&bytes));
+        for at in 0..bytes.len() {
+            for byte in 0..=u8::MAX {
+                let mut changed = bytes.clone();
+                changed[at] = byte;
+                let is_a_form = parse(&text(&changed)).as_ref() == Ok(&changed);
+                assert_eq!(is_valid(&changed), is_a_form, "{byte} at {at}");
+            }
+        }
+    }
 }

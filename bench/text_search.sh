@@ -20,7 +20,8 @@ vocabulary='
   function word(rank,  text) {
     if (rank <= stops) return stop[rank]
     for (text = "n"; rank > 0; rank = int(rank / 60))
-      text = substr("bdfgklmprtvz", rank % 12 + 1, 1) substr("aeiou", int(rank / 12) % 5 + 1, 1) text
+      text = substr("bdfgklmprtvz", rank % 12 + 1, 1) \
+        substr("aeiou", int(rank / 12) % 5 + 1, 1) text
     return "s" text "d"
   }
   BEGIN {
@@ -53,11 +54,13 @@ load() {
     --command '\timing off' --command "VACUUM ANALYZE $table" <"$work/rows" >"$work/load"
   milliseconds "$work/load"
 }
-# search NAME SERVER TABLE writes the results for $wanted to NAME.found, and adds the time to NAME.ms.
+# search NAME SERVER TABLE writes the results for $wanted to NAME.found and the time to NAME.ms.
 search() {
-  query="SELECT id, ts_rank(words, $wanted) AS rank FROM $3 WHERE words @@ $wanted ORDER BY rank DESC, id"
+  query="SELECT id, ts_rank(words, $wanted) AS rank FROM $3
+    WHERE words @@ $wanted ORDER BY rank DESC, id"
   # The first statement of a connection also loads the dictionary and the table's definition.
-  sql "$2" --command "$query LIMIT 0" --command '\timing on' --command "$query LIMIT 10" >"$work/output"
+  sql "$2" --command "$query LIMIT 0" \
+    --command '\timing on' --command "$query LIMIT 10" >"$work/output"
   sed '/^Time/d' "$work/output" >"$work/$1.found"
   [ "$round" -le "$warm_up" ] || milliseconds "$work/output" >>"$work/$1.ms"
 }
@@ -67,7 +70,8 @@ report() {
 
 duet_ms=$(load "$duet" bench_texts)
 scan_ms=$(load "$postgres" bench_texts)
-gin_ms=$(load "$postgres" bench_texts_gin --command 'CREATE INDEX ON bench_texts_gin USING gin (words)')
+gin_ms=$(load "$postgres" bench_texts_gin \
+  --command 'CREATE INDEX ON bench_texts_gin USING gin (words)')
 report load "$duet_ms" "$scan_ms" "$gin_ms" "$rows"
 
 status=0
@@ -84,15 +88,17 @@ for kind in 'rare word' 'common word' phrase; do
     search duet "$duet" bench_texts
     search scan "$postgres" bench_texts
     search gin "$postgres" bench_texts_gin
-    if ! cmp -s "$work/duet.found" "$work/scan.found" || ! cmp -s "$work/gin.found" "$work/scan.found"; then
+    if ! cmp -s "$work/duet.found" "$work/scan.found" ||
+      ! cmp -s "$work/gin.found" "$work/scan.found"; then
       echo "the servers found different documents or ranks for $words" >&2
       status=1
     fi
     [ "$round" -le "$warm_up" ] ||
-      sql "$postgres" --command "SELECT count(*) FROM bench_texts_gin WHERE words @@ $wanted" >>"$work/matches"
+      sql "$postgres" --command "SELECT count(*) FROM bench_texts_gin WHERE words @@ $wanted" \
+        >>"$work/matches"
   done
-  report "$kind" "$(median "$work/duet.ms")" "$(median "$work/scan.ms")" "$(median "$work/gin.ms")" \
-    "$(median "$work/matches")"
+  report "$kind" "$(median "$work/duet.ms")" "$(median "$work/scan.ms")" \
+    "$(median "$work/gin.ms")" "$(median "$work/matches")"
 done
 sql "$duet" --command 'DROP TABLE bench_texts'
 sql "$postgres" --command 'DROP TABLE bench_texts, bench_texts_gin'

@@ -44,7 +44,7 @@ awk -v rows="$rows" "$vocabulary"'
     }
   }' >"$work/rows"
 
-# load SERVER TABLE [OPTIONS OF PSQL] prints the time for COPY and for the statements in the options.
+# load SERVER TABLE [OPTIONS OF PSQL] prints the time for COPY and the statements in the options.
 load() {
   server=$1 table=$2
   shift 2

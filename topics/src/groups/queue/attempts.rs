@@ -68,8 +68,8 @@ impl Index<'_> {
         })
     }
 
-    /// Returns the text that the history keeps of one error for all these items. The error can quote
-    /// any of their messages, and a purge removes only the records of its own user.
+    /// Returns the text that the history keeps of one error for all these items. The error can
+    /// quote any of their messages, and a purge removes only the records of its own user.
     pub fn error_to_record<'e>(&self, held: &[Range<Offset>], error: &'e str) -> Result<&'e str> {
         let offsets = || held.iter().cloned().flatten();
         if error.is_empty() || offsets().nth(1).is_none() || !self.options.keeps_history() {

@@ -219,7 +219,13 @@ async fn only_jsonb_has_a_version_in_a_binary_copy() {
             .iter()
             .map(|of| of.type_().name())
             .collect();
-        assert_eq!(types, ["int4", "json", "jsonb", "_json"], "{query}");
+        assert_eq!(types, ["int4", "jsonb", "jsonb", "_json"], "{query}");
+        let copy = format!("COPY ({query}) TO STDOUT BINARY");
+        let parts = client.copy_out(&copy).await.unwrap();
+        let parts: Vec<Bytes> = parts.try_collect().await.unwrap();
+        let copied = parts.concat();
+        let has_version = copied.windows(6).any(|part| part == b"\x01[1,2]");
+        assert!(has_version, "{query}");
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::sql::SchemaField;
 use bytes::BytesMut;
 use futures::stream;
+use pgwire::api::Type;
 use pgwire::api::portal::Format;
 use pgwire::api::results::{FieldFormat, FieldInfo, QueryResponse, Tag};
 use pgwire::error::PgWireResult;
@@ -67,6 +68,14 @@ struct Column {
     /// Object id and modifier of PostgreSQL's type, if they do not follow from `data_type`.
     pg_type: Option<u32>,
     pg_modifier: Option<i32>,
+    /// True if the values come from a column that was declared as JSON.
+    is_json: bool,
+}
+
+/// Returns the object id that clients see. They see a JSON column as `jsonb`, because programs for
+/// earlier releases may decode only this type.
+fn seen(pg_type: Option<u32>) -> Option<u32> {
+    pg_type.filter(|oid| *oid != Type::JSON.oid())
 }
 
 impl From<SchemaField> for Column {
@@ -74,8 +83,9 @@ impl From<SchemaField> for Column {
         Column {
             name: column.name,
             data_type: column.data_type.column_type(),
-            pg_type: column.pg_type,
+            pg_type: seen(column.pg_type),
             pg_modifier: column.pg_modifier,
+            is_json: column.pg_type == Some(Type::JSON.oid()),
         }
     }
 }
@@ -84,8 +94,9 @@ impl From<ResultColumn> for Column {
     fn from(column: ResultColumn) -> Column {
         Column {
             data_type: column.data_type,
-            pg_type: column.pg_type,
+            pg_type: seen(column.pg_type),
             pg_modifier: column.pg_modifier(),
+            is_json: column.pg_type == Some(Type::JSON.oid()),
             name: column.name,
         }
     }
@@ -243,6 +254,13 @@ impl ResultRows {
         }
     }
 
+    /// Gives JSON columns the type `json`, which the catalog has for them.
+    pub fn use_catalog_types(&mut self) {
+        for column in self.schema.iter_mut().filter(|column| column.is_json) {
+            column.pg_type = Some(Type::JSON.oid());
+        }
+    }
+
     /// Leaves out all columns except the first `count`.
     pub fn keep_columns(&mut self, count: usize) {
         self.schema.truncate(count);
@@ -353,7 +371,7 @@ pub fn shape(described: &Described) -> Shape {
 fn column_types(described: &Described) -> Option<Vec<ColumnType>> {
     let columns = described.columns.as_ref()?.iter().enumerate();
     let types = columns.map(|(at, (_, data_type))| {
-        let pg_type = described.pg_types.get(at).copied().flatten();
+        let pg_type = seen(described.pg_types.get(at).copied().flatten());
         let modifier = described.pg_modifiers.get(at).copied().flatten();
         ColumnType::new(*data_type, pg_type).with_modifier(modifier)
     });

@@ -1,6 +1,7 @@
 //! The session of one connection. It runs the client's statements through the same operations as
 //! the HTTP edge, and keeps the state between them (`session_state.rs`).
 
+mod described;
 mod events;
 mod fetch;
 mod own;
@@ -63,6 +64,8 @@ pub struct Session {
     pub portals: Sizes,
     /// The socket of the connection, once the login is complete.
     pub socket: OnceLock<SocketWatch>,
+    /// The statement whose types the client has asked for last.
+    pub last_described: described::LastDescribed,
     /// The topics that the client listens to.
     listeners: Listeners,
     state: Mutex<SessionState>,
@@ -91,6 +94,7 @@ impl Session {
             portals: Sizes::new(memory.clone()),
             memory,
             socket: OnceLock::new(),
+            last_described: described::LastDescribed::default(),
             listeners: Listeners::default(),
             state: Mutex::new(SessionState::new(settings, seen)?),
         })
@@ -285,7 +289,10 @@ impl Session {
         let mut state = self.state.lock().await;
         state.check(Some(&sent))?;
         match &sent.action {
-            Action::Service => self.describe_in(&mut state, text, params).await.map_err(of),
+            Action::Service => {
+                self.last_described.set(text);
+                self.describe_in(&mut state, text, params).await.map_err(of)
+            }
             Action::SetConfigAndLock(_, locks) => self
                 .describe_in(&mut state, locks, params)
                 .await

@@ -215,7 +215,14 @@ impl Source {
             },
         };
         match outcome {
-            Outcome::Rows(result, _) => result.encoded("COPY", format, None),
+            Outcome::Rows(mut result, _) => {
+                // A copy does not name its types. Clients take them from the description of the
+                // query if they have asked for it, and otherwise from the catalog.
+                if !matches!(&*self, Source::Query(text) if session.last_described.is(text)) {
+                    result.use_catalog_types();
+                }
+                result.encoded("COPY", format, None)
+            }
             Outcome::Done(_) | Outcome::Noticed(..) | Outcome::Deallocated(..) => {
                 let message = "the query of COPY returns no rows";
                 Err(errors::of(&Error::new(ErrorCode::InvalidSql, message)))

@@ -43,12 +43,8 @@ pub(super) async fn plan(context: &Context<'_>, block: &DoBlock) -> Result<Plan>
         has_returned: false,
     };
     let plan = run_block(context, block, &mut progress).await?;
-    let answer = Answer::Done {
-        message: "Block executed".to_owned(),
-        row_count: 0,
-        returning: None,
-        notices: progress.notices,
-    };
+    let notices = progress.notices.into_iter();
+    let answer = notices.fold(Answer::done("Block executed"), Answer::with_notice);
     Ok(Plan { answer, ..plan })
 }
 

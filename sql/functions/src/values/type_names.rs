@@ -362,6 +362,10 @@ impl TypePlanner for TypeNames {
                         return Ok(Some(with_modifier(DataType::Text, of)));
                     }
                     of @ ("oid" | "xid") => return Ok(Some(Arc::new(wire_types::whole(of)))),
+                    // Stored checks and views of earlier releases name a user's type like this.
+                    "regconfig" if let Some(of_user) = self.user_type(name)? => {
+                        return Ok(Some(of_user));
+                    }
                     other => match DataType::by_name(&other.to_ascii_uppercase()) {
                         Some(data_type) => data_type,
                         None => return self.user_type(name),

@@ -5,9 +5,11 @@
 
 use std::ops::ControlFlow;
 
+use sql_catalog::sequences::split_name;
 use sql_catalog::session::Session;
 use sql_functions::of_session::session_value;
-use sql_syntax::names::fold;
+use sql_syntax::names::{fold, full_name};
+use sql_syntax::parse::called_sequence;
 use sql_syntax::visitors::visit_expressions_mut;
 use sqlparser::ast::{AccessExpr, BinaryOperator, CastKind, DataType, Expr, Value as Literal};
 use types::schema::Table;
@@ -50,6 +52,13 @@ impl QueryEngine {
                     data_type: DataType::Text,
                     format: None,
                 };
+            }
+            // The name must not mean a temporary sequence, or one that the statement has used.
+            if let Some(text) = called_sequence(part)
+                && let Some((None, name)) = split_name(text)
+                && let Some(namespace) = session.namespace
+            {
+                *text = full_name(namespace, &name);
             }
             let column = match part {
                 Expr::CompoundFieldAccess { root, access_chain } => {

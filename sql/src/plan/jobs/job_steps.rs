@@ -134,7 +134,8 @@ impl Planner {
         let sequences: Arc<SequenceSession> = Arc::default();
         // The defaults of a temporary table can use temporary sequences, which are in the same
         // namespace.
-        let namespace = table.as_ref().map(|table| table.record.namespace.as_str());
+        let temporary = table.as_ref().filter(|table| table.record.is_temporary());
+        let namespace = temporary.map(|table| table.record.namespace.as_str());
         sequences.begin(read, &self.sequences, true, namespace);
         let ahead = ahead.zip(table.as_ref());
         let ahead = ahead.filter(|(ahead, table)| ahead.fits(id, table, next, is_idle));

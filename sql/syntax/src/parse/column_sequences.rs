@@ -272,6 +272,36 @@ pub fn count_calls(tree: &impl Visit, names: &[&str]) -> usize {
     count
 }
 
+/// Returns the name in a call such as `nextval('s')` or `setval('s'::regclass, 1)`, if it is a
+/// literal.
+pub fn called_sequence(expr: &mut Expr) -> Option<&mut String> {
+    let Expr::Function(function) = expr else {
+        return None;
+    };
+    if !is_named(function, &["currval", "nextval", "setval"]) {
+        return None;
+    }
+    let FunctionArguments::List(list) = &mut function.args else {
+        return None;
+    };
+    let FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) = list.args.first_mut()? else {
+        return None;
+    };
+    literal_text(argument)
+}
+
+/// Returns the text of a literal, which can have casts.
+fn literal_text(expr: &mut Expr) -> Option<&mut String> {
+    match expr {
+        Expr::Cast { expr: inner, .. } | Expr::Nested(inner) => literal_text(inner),
+        Expr::Value(literal) => match &mut literal.value {
+            Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => Some(text),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
 pub(super) fn is_named(function: &Function, names: &[&str]) -> bool {
     let name = function.name.0.last().and_then(|part| part.as_ident());
     name.is_some_and(|name| names.contains(&fold(name).as_str()))

@@ -24,7 +24,7 @@ pub(super) struct Variable {
     name: String,
     pub data_type: DataType,
     pub value: Value,
-    /// False for FOUND, SQLERRM and SQLSTATE. A column with such a name hides the variable.
+    /// False for FOUND, SQLERRM and SQLSTATE. A column or table with such a name hides it.
     is_declared: bool,
 }
 
@@ -237,6 +237,9 @@ impl Pass for Binder<'_> {
             return Ok(());
         };
         let variable = &self.variables[at];
+        if !variable.is_declared && scope.table(std::slice::from_ref(&name)).is_some() {
+            return Ok(());
+        }
         match scope.column(&name)? {
             Lookup::Missing { is_certain } if is_certain || variable.is_declared => {}
             _ if !variable.is_declared => return Ok(()),

@@ -51,7 +51,7 @@ const CHAR: &str = "Char";
 /// Metadata key for the flags of a table's column. Its value lists them as [`flags`] returns them,
 /// and [`JSON_FLAG`], separated by commas.
 const FLAGS_KEY: &str = "duet.flags";
-/// The flag of a column that was declared as JSON instead of JSONB, or as an array of it.
+/// The flag of a column that was declared as JSON instead of JSONB.
 const JSON_FLAG: &str = "json";
 /// The time zone in the Arrow type of TIMESTAMP.
 const PLAIN_ZONE: &str = "+00:00";
@@ -204,7 +204,7 @@ pub fn column_field(column: &Column, in_key: bool) -> Field {
 /// tells JSON from JSONB.
 pub fn stored_field(column: &Column, in_key: bool) -> Field {
     let mut field = column_field(column, in_key);
-    if !column.has_own_name || !is_json(column.data_type) {
+    if !column.has_own_name || column.data_type != DataType::Json {
         return field;
     }
     let mut metadata = field.metadata().clone();
@@ -215,19 +215,11 @@ pub fn stored_field(column: &Column, in_key: bool) -> Field {
     field
 }
 
-/// Returns true for JSON and for its arrays.
-pub fn is_json(data_type: DataType) -> bool {
-    match data_type {
-        DataType::Array(element) => element.innermost() == DataType::Json,
-        other => other == DataType::Json,
-    }
-}
-
-/// Returns true if the values of a field come unchanged from a column that was declared as JSON, or
-/// as an array of it.
+/// Returns true if the values of a field come unchanged from a column that was declared as JSON.
 pub fn is_declared_json(field: &Field) -> bool {
     let flags = field.metadata().get(FLAGS_KEY);
-    flags.is_some_and(|flags| flags.ends_with(JSON_FLAG)) && is_json(lists::data_type(field))
+    flags.is_some_and(|flags| flags.ends_with(JSON_FLAG))
+        && lists::data_type(field) == DataType::Json
 }
 
 /// Returns the Arrow field for the values of a result column.

@@ -82,9 +82,9 @@ pub fn of_column(column: &Column) -> Option<u32> {
     })
 }
 
-/// Returns true if clients see a result column as `json` or `json[]`, and not as `jsonb`.
+/// Returns true if a result column has the type `json`, and not `jsonb`.
 pub fn is_plain_json(column: &ResultColumn) -> bool {
-    convert::is_json(column.data_type) && matches!(column.pg_type, Some(JSON | JSON_ARRAY))
+    column.pg_type == Some(JSON)
 }
 
 /// Returns the object id of a type. None if its name in the HTTP API determines it.
@@ -101,8 +101,7 @@ pub fn of(field: &Field) -> Option<u32> {
         return Some(of.definition().oid);
     }
     if convert::is_declared_json(field) {
-        let is_array = matches!(field.data_type(), ArrowType::List(_));
-        return Some(if is_array { JSON_ARRAY } else { JSON });
+        return Some(JSON);
     }
     let tag = field.metadata().get(TYPE_KEY);
     let tagged = TAGS

@@ -161,8 +161,8 @@ struct Running {
     writes: bool,
     /// The namespace with the temporary sequences of the client's session.
     temporary: Option<String>,
-    /// The index of each sequence in `used`, by its name in the statement.
-    names: BTreeMap<String, usize>,
+    /// For each name in the statement, the path of its last search, and its index in `used`.
+    names: BTreeMap<String, (Vec<String>, usize)>,
     used: Vec<Used>,
     /// True if `lastval` has been called.
     is_latest_read: bool,
@@ -408,7 +408,8 @@ impl std::fmt::Debug for SequenceSession {
 impl Running {
     /// Returns the index of a sequence in `used`.
     fn find(&mut self, name: &str, path: &[String]) -> Result<usize, Failure> {
-        if let Some(at) = self.names.get(name) {
+        // A trigger has another path than its statement.
+        if let Some((_, at)) = self.names.get(name).filter(|(of, _)| of == path) {
             return Ok(*at);
         }
         let found = self.look_up(name, path)?;
@@ -433,7 +434,7 @@ impl Running {
                 self.used.len() - 1
             }
         };
-        self.names.insert(name.to_owned(), at);
+        self.names.insert(name.to_owned(), (path.to_vec(), at));
         Ok(at)
     }
 

@@ -247,7 +247,7 @@ const BAD: &[(&str, (u64, u64), &str)] = &[
         "expected INSERT or DO NOTHING",
     ),
     ("CREATE NAMESPACE IF EXISTS n", (1, 21), "expected NOT"),
-    ("DROP FUNCTION f()", (1, 6), "user-defined functions"),
+    ("DROP PROCEDURE f()", (1, 6), "user-defined functions"),
     ("DROP TABEL f", (1, 6), "expected NAMESPACE"),
     (
         "LOCK t IN ROW SHARE MODE",

@@ -248,7 +248,11 @@ mod tests {
             let text = match of {
                 DataType::Opaque(of) => {
                     let element = of.definition().sample;
-                    let quote = if element.contains([',', ' ']) { "\"" } else { "" };
+                    let quote = if element.contains([',', ' ']) {
+                        "\""
+                    } else {
+                        ""
+                    };
                     sample = format!("{{{quote}{element}{quote},NULL}}");
                     sample.as_str()
                 }

@@ -71,7 +71,7 @@ impl Arg {
     }
 }
 
-/// What a function does with its arguments.
+/// The operation that a function or an operator of text search performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Action {
     ToDocument,

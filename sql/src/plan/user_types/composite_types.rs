@@ -107,6 +107,11 @@ fn attribute(
     definition: &AttributeDefinition,
 ) -> Result<Attribute> {
     let declared = &definition.column;
+    // A build that does not know the type of a field cannot read the record.
+    let apply_version = declared.data_type.apply_version();
+    if apply_version > COMPOSITE_VERSION {
+        draft.require_version(apply_version);
+    }
     let mut user_type = None;
     if let Some(name) = &declared.type_name {
         let found = type_users::of_column(context, name)?;

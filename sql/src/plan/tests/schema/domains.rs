@@ -36,6 +36,22 @@ fn domains_require_that_all_members_can_read_them() {
 }
 
 #[test]
+fn composite_types_require_that_all_members_can_read_their_fields() {
+    let database = database();
+    let required = CommandKind::RequireVersion(RequireVersion { apply_version: 12 });
+    database.ok("root", "CREATE TYPE older AS (n INT)");
+    assert!(!database.others().contains(&required));
+    for sql in [
+        "CREATE TYPE newer AS (words TSVECTOR)",
+        "ALTER TYPE older ADD ATTRIBUTE queries TSQUERY[]",
+        "ALTER TYPE older ALTER ATTRIBUTE n TYPE REGCONFIG",
+    ] {
+        database.ok("root", sql);
+        assert!(database.others().contains(&required), "{sql}");
+    }
+}
+
+#[test]
 fn domains_require_that_all_members_can_read_their_base_types() {
     let database = database();
     let required = CommandKind::RequireVersion(RequireVersion { apply_version: 10 });

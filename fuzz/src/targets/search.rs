@@ -27,8 +27,7 @@ pub fn run(data: &[u8]) {
     }
     for value in values {
         let (of, text) = (value.of(), value.to_string());
-        // Compare the texts, because that of a query does not show how it groups `a & b & c`.
-        assert_eq!(OpaqueValue::parse(of, &text).unwrap().to_string(), text);
+        assert_eq!(OpaqueValue::parse(of, &text).unwrap(), value);
         let binary = OpaqueValue::from_binary(of, &value.to_binary());
         assert_eq!(binary.as_ref(), Some(&value));
         assert_eq!(
@@ -41,6 +40,7 @@ pub fn run(data: &[u8]) {
 pub fn seeds() -> Vec<Vec<u8>> {
     let texts = [
         "\"the fat cats\" or -well-known café's",
+        "a & (b & (c | (d | e)) & f) | (g <-> (h <-> i) | !(j & (k & l)))",
         "<a href=\"x\">-1.5e3</a> &amp; v1.2.3 me@example.com http://example.com:80/a ../b/c.txt",
     ];
     let samples = TYPES.into_iter().flat_map(|of| {

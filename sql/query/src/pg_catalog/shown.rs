@@ -4,6 +4,7 @@ use sql_functions::postgres::quote_ident;
 use sql_functions::values::cast;
 use sql_syntax::parse;
 use sqlparser::ast::Expr;
+use types::enum_type::EnumType;
 use types::schema::{
     Check, CheckTime, Column, DefaultExpr, ForeignKey, Index, Indexed, KeyOrder, ReferenceAction,
     Table,
@@ -291,8 +292,8 @@ pub fn default(column: &Column) -> Option<String> {
             if sql == "NULL" || (sql.starts_with('\'') && sql.ends_with('\'')) =>
         {
             match &column.enum_type {
-                Some(of) if column.is_enum_array() => format!("{sql}::{}[]", quote_ident(&of.name)),
-                Some(of) => format!("{sql}::{}", quote_ident(&of.name)),
+                Some(of) if column.is_enum_array() => format!("{sql}::{}[]", enum_name(of)),
+                Some(of) => format!("{sql}::{}", enum_name(of)),
                 None => typed_literal(sql, column),
             }
         }
@@ -310,6 +311,15 @@ pub fn default(column: &Column) -> Option<String> {
         DefaultExpr::NextVal(sequence) => next_value(sequence),
         DefaultExpr::Identity { .. } => return None,
     })
+}
+
+/// Returns the name of an enum, with its namespace if a built-in type would hide it.
+fn enum_name(of: &EnumType) -> String {
+    let name = quote_ident(&of.name);
+    match DataType::by_name(&of.name.to_ascii_uppercase()) {
+        Some(DataType::Opaque(_)) => format!("{}.{name}", quote_ident(&of.namespace)),
+        _ => name,
+    }
 }
 
 /// Returns the default of a column that takes its values from a sequence.

@@ -43,12 +43,12 @@ pub const TSQUERY: Definition = Definition {
             .map(|query| query.to_bytes())
             .map_err(Invalid::message)
     },
-    is_valid: |bytes| Query::read(bytes).is_some(),
+    is_valid: |bytes| Query::read(bytes).is_some_and(|query| query.to_bytes() == bytes),
     show: text,
     cast_to_text: text,
     cast_from: |_, _| None,
     implicit_from: &[],
-    read_binary: |binary| Query::read(binary).map(|_| binary.to_vec()),
+    read_binary: |binary| Query::read(binary).map(|query| query.to_bytes()),
     write_binary: <[u8]>::to_vec,
     functions: &[],
 };
@@ -144,22 +144,32 @@ impl Query {
         (missing == 0 && rest.is_empty()).then_some(query)
     }
 
-    /// Returns the bytes of the value.
+    /// Returns the bytes of the value. They group `a & (b & c)` as `(a & b) & c`, and the same for
+    /// `|`. Both have the same text, and a value must not change when it is restored from its text.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = (self.nodes.len() as u32).to_be_bytes().to_vec();
-        for node in self.nodes.iter().rev() {
-            match node {
-                Node::Term(term) => {
-                    bytes.extend([TERM, term.weights, term.is_prefix.into()]);
-                    bytes.extend(term.text.bytes().chain([0]));
-                }
-                Node::Operator(Operator::Not) => bytes.extend([OPERATOR, 1]),
-                Node::Operator(Operator::And) => bytes.extend([OPERATOR, 2]),
-                Node::Operator(Operator::Or) => bytes.extend([OPERATOR, 3]),
-                Node::Operator(Operator::Phrase(distance)) => {
-                    bytes.extend([OPERATOR, 4].into_iter().chain(distance.to_be_bytes()));
-                }
+        let starts = self.starts();
+        // Each node is paired with the `&` or `|` that joins it to what stands on its left.
+        let root = self.nodes.len().checked_sub(1);
+        let mut stack = Vec::from_iter(root.map(|root| (root, None)));
+        while let Some((at, mut joined_by)) = stack.pop() {
+            let node = &self.nodes[at];
+            let left = || starts[at - 1] - 1;
+            if let Some(operator) = joined_by.take_if(|by| *node != Node::Operator(*by)) {
+                put_node(&mut bytes, &Node::Operator(operator));
             }
+            match node {
+                Node::Operator(operator @ (Operator::And | Operator::Or)) => {
+                    stack.extend([(left(), joined_by), (at - 1, Some(*operator))]);
+                    continue;
+                }
+                Node::Operator(Operator::Phrase(_)) => {
+                    stack.extend([(left(), None), (at - 1, None)]);
+                }
+                Node::Operator(Operator::Not) => stack.push((at - 1, None)),
+                Node::Term(_) => {}
+            }
+            put_node(&mut bytes, node);
         }
         bytes
     }
@@ -209,6 +219,21 @@ impl Query {
         match self.nodes.len() <= TSQUERY_NODES_MAX && bytes <= SEARCH_VALUE_MAX_BYTES {
             true => Ok(self),
             false => Err(TOO_LARGE),
+        }
+    }
+}
+
+fn put_node(bytes: &mut Vec<u8>, node: &Node) {
+    match node {
+        Node::Term(term) => {
+            bytes.extend([TERM, term.weights, term.is_prefix.into()]);
+            bytes.extend(term.text.bytes().chain([0]));
+        }
+        Node::Operator(Operator::Not) => bytes.extend([OPERATOR, 1]),
+        Node::Operator(Operator::And) => bytes.extend([OPERATOR, 2]),
+        Node::Operator(Operator::Or) => bytes.extend([OPERATOR, 3]),
+        Node::Operator(Operator::Phrase(distance)) => {
+            bytes.extend([OPERATOR, 4].into_iter().chain(distance.to_be_bytes()));
         }
     }
 }

@@ -13,8 +13,9 @@ use std::time::Duration;
 use rustix::process::{Resource, getrlimit};
 use service::reserve::{ReservedConnection, limit_for};
 use tokio::net::{TcpListener, TcpStream};
-use types::limits::{ACCEPT_PAUSE_MS, FILES_ADVISED, FILES_RESERVED};
 use types::schema::Role;
+
+use crate::limits::{ACCEPT_PAUSE_MS, FILES_ADVISED, FILES_RESERVED};
 
 /// Pause after a failed `accept`.
 const PAUSE: Duration = Duration::from_millis(ACCEPT_PAUSE_MS);

@@ -13,13 +13,14 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::Deserialize;
-use types::limits;
+use types::limits::{DEADLINE_MAX_MS, NODE_ID_MAX, PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
 
 use self::files::FileLimits;
 use self::tls::{HttpFiles, RpcFiles};
 use crate::backup::schedule::Schedule;
 use crate::data_dir;
 use crate::http::{Origins, TrustedProxies};
+use crate::limits;
 use crate::tls::HttpTls;
 
 /// The options as they are given, by flags and environment variables or by the configuration file.
@@ -333,8 +334,8 @@ fn origins(given: Option<Vec<String>>, http: SocketAddr) -> Result<Origins, Conf
 /// Returns the longest time that a consume request may wait, in milliseconds.
 fn long_poll_ms(seconds: Option<u64>) -> Result<u64, ConfigError> {
     let ms = seconds.unwrap_or(5).saturating_mul(1000);
-    if ms > limits::DEADLINE_MAX_MS {
-        let most = limits::DEADLINE_MAX_MS / 1000;
+    if ms > DEADLINE_MAX_MS {
+        let most = DEADLINE_MAX_MS / 1000;
         return Err(bad(format!(
             "--long-poll-max-seconds must be at most {most}"
         )));
@@ -361,8 +362,8 @@ impl Config {
             _ => Some(address("pg", pg, "127.0.0.1:5433")?),
         };
         let node_id = args.node_id.or(file.node_id);
-        if node_id.is_some_and(|id| id == 0 || id > limits::NODE_ID_MAX) {
-            let most = limits::NODE_ID_MAX;
+        if node_id.is_some_and(|id| id == 0 || id > NODE_ID_MAX) {
+            let most = NODE_ID_MAX;
             return Err(bad(format!("--node-id must be between 1 and {most}")));
         }
         let http_files = HttpFiles::given(
@@ -456,7 +457,7 @@ impl Config {
                 "--cache-bytes is {given}, but must be at least {least}"
             )));
         }
-        let (least, most) = (limits::PASSWORD_MIN_BYTES, limits::PASSWORD_MAX_BYTES);
+        let (least, most) = (PASSWORD_MIN_BYTES, PASSWORD_MAX_BYTES);
         let fits = |password: &String| (least..=most).contains(&password.len());
         if !self.root_password.as_ref().is_none_or(fits) {
             return Err(bad(format!(

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use raft::Disk;
 use tokio::sync::watch;
-use types::limits::{
+use types::limits::WATCH_INTERVAL_MS;
+
+use crate::limits::{
     DISK_RECOVERY_PERCENT, DISK_RESERVE_MAX_BYTES, DISK_RESERVE_MIN_BYTES, DISK_RESERVE_PERCENT,
-    DISK_RESERVE_SMALL_PERCENT, WATCH_INTERVAL_MS,
+    DISK_RESERVE_SMALL_PERCENT,
 };
 
 /// Size and free space of a file system.

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use service::auth::documents::Documents;
-use types::limits::{PROVIDER_DOCUMENT_MAX_BYTES, PROVIDER_REQUEST_MAX_MS};
 use url::{Host, Url};
+
+use crate::limits::{PROVIDER_DOCUMENT_MAX_BYTES, PROVIDER_REQUEST_MAX_MS};
 
 /// Gets documents with TLS, or from this machine. It follows no redirects.
 pub struct OverHttp;

@@ -14,6 +14,7 @@ mod data_dir;
 mod disk;
 mod documents;
 mod http;
+mod limits;
 mod logging;
 mod metrics;
 mod pg_listener;

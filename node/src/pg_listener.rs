@@ -10,8 +10,8 @@ use service::reserve;
 use service::share::{self, Shares};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use types::limits;
 
+use crate::limits;
 use crate::tls::Acceptor;
 use crate::{accept, http};
 

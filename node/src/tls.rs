@@ -30,9 +30,9 @@ use rustls::{RootCertStore, ServerConfig};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_rustls::TlsAcceptor;
-use types::limits::{TLS_HANDSHAKE_MAX_MS, TLS_HANDSHAKES_MAX};
 
 use crate::accept;
+use crate::limits::{TLS_HANDSHAKE_MAX_MS, TLS_HANDSHAKES_MAX};
 
 /// A connection with TLS.
 pub type TlsStream = tokio_rustls::server::TlsStream<TcpStream>;

@@ -10,7 +10,8 @@ use storage::keys::{Kind, meta};
 use storage::{Batch, Durability, Engine, Error, parts};
 use types::command::{Change, CommandKind, CompareDigest, Entry};
 use types::ids::{LogIndex, WallTimeUs};
-use types::limits::APPLY_RUN_MAX_BYTES;
+
+use crate::limits::APPLY_RUN_MAX_BYTES;
 
 pub(crate) use self::needs::ArchiverNeeds;
 use crate::applied::AppliedState;

@@ -26,16 +26,16 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch}
 use tokio::time::Instant;
 use types::command::{Claim, Entry, Envelope};
 use types::ids::{LogIndex, NodeId};
-use types::limits::{
-    BATCHER_QUEUE_MAX, BATCHER_QUEUE_MAX_BYTES, ENTRIES_IN_FLIGHT_MAX, ENTRY_ENVELOPES_MAX,
-    ENTRY_MAX_BYTES,
-};
+use types::limits::ENTRY_ENVELOPES_MAX;
 use types::outcome::Outcome;
 
 use crate::clock::{Clock, Stamps};
 use crate::consensus::{Core, common_apply_version};
 use crate::error::{ProposeError, Stopped};
 use crate::leadership::Leadership;
+use crate::limits::{
+    BATCHER_QUEUE_MAX, BATCHER_QUEUE_MAX_BYTES, ENTRIES_IN_FLIGHT_MAX, ENTRY_MAX_BYTES,
+};
 use crate::state_machine::StateStore;
 use crate::type_config::{LeaderId, OnComplete, Proposal, TypeConfig};
 use crate::waiting_claims::{Place, WaitingClaims};

@@ -17,7 +17,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::watch;
 use types::ids::{LeaseTimeMs, LogIndex, Term, WallTimeUs};
-use types::limits::{CLOCK_APART_MAX_MS, CLOCK_JUMP_MAX_MS};
+
+use crate::limits::{CLOCK_APART_MAX_MS, CLOCK_JUMP_MAX_MS};
 
 /// [`CLOCK_APART_MAX_MS`] in µs.
 const APART_MAX_US: i64 = CLOCK_APART_MAX_MS * 1_000;

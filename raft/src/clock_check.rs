@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use types::ids::{NodeId, WallTimeUs};
-use types::limits::{
-    CLOCK_COMPARE_INTERVAL_MS, CLOCK_COMPARE_PATIENCE_MS, CLOCK_COMPARE_RETRY_MS,
-    CLOCK_ROUND_TRIP_MAX_MS,
-};
 
 use crate::clock::{Clock, Reading};
 use crate::consensus::{Core, Metrics, read_metrics, wait_for};
+use crate::limits::{
+    CLOCK_COMPARE_INTERVAL_MS, CLOCK_COMPARE_PATIENCE_MS, CLOCK_COMPARE_RETRY_MS,
+    CLOCK_ROUND_TRIP_MAX_MS,
+};
 use crate::network::peers::Peers;
 use crate::own_status::OwnStatus;
 use crate::rpc::messages::StatusRequest;

@@ -8,12 +8,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use types::ids::LogIndex;
-use types::limits::{ARCHIVER_LOG_MAX_BYTES, SNAPSHOT_MAX_AGE_MS};
 
 use crate::archive::ArchiverNeeds;
 use crate::consensus::{Core, read_metrics, wait_for};
 use crate::disk::Disk;
 use crate::error::Stopped;
+use crate::limits::{ARCHIVER_LOG_MAX_BYTES, SNAPSHOT_MAX_AGE_MS};
 use crate::log_store::LogHandle;
 use crate::options::Retention;
 

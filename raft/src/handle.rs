@@ -370,7 +370,7 @@ impl Raft {
     }
 
     /// Waits until no transfer of the leadership is running. The next planned one waits for the
-    /// returned value to be dropped, for at most [`types::limits::TRANSFER_DELAY_MAX_MS`].
+    /// returned value to be dropped, for at most [`crate::limits::TRANSFER_DELAY_MAX_MS`].
     pub async fn delay_transfers(&self) -> TransferDelay {
         self.replica.transfers.delays().take().await
     }
@@ -458,7 +458,7 @@ impl Raft {
     }
 
     /// The digest of the state after the entry `index`. Known for the last applied entry, and for
-    /// recent multiples of [`types::limits::DIGEST_MARK_ENTRIES`] that were applied since the
+    /// recent multiples of [`crate::limits::DIGEST_MARK_ENTRIES`] that were applied since the
     /// start.
     pub fn digest_at(&self, index: LogIndex) -> Option<u64> {
         self.replica.store.digest_at(index)

@@ -74,6 +74,7 @@ mod waiting_claims;
 
 #[cfg(test)]
 mod cluster_tests;
+pub mod limits;
 #[cfg(test)]
 mod simulation;
 

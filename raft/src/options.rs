@@ -8,12 +8,12 @@ use std::time::Duration;
 use openraft::{SnapshotPolicy, StepDownPolicy};
 use tokio::sync::watch;
 use types::ids::{LogIndex, NodeId};
-use types::limits;
 
 use crate::clock::{SystemTimeSource, TimeSource};
 use crate::disk::Disk;
 use crate::engines::Engines;
 use crate::error::StartError;
+use crate::limits;
 use crate::report::Report;
 use crate::tls::{Certificates, SharedTls, Tls};
 use crate::type_config::Member;

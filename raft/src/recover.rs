@@ -12,12 +12,12 @@ use std::sync::Arc;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use storage::Engine;
 use types::ids::{LogIndex, NodeId, WallTimeUs};
-use types::limits::APPLY_RUN_MAX_BYTES;
 
 use crate::archive::Replay;
 use crate::data_dir;
 use crate::engines::Engines;
 use crate::error::StartError;
+use crate::limits::APPLY_RUN_MAX_BYTES;
 use crate::log_store::{LogHandle, LogStore};
 use crate::new_cluster::{self, NewCluster, core};
 use crate::state_machine::StateStore;

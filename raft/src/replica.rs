@@ -10,7 +10,6 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use types::command::Envelope;
 use types::ids::{LogIndex, NodeId};
-use types::limits::APPLY_LAG_MAX_ENTRIES;
 
 use crate::archive::ArchiverNeeds;
 use crate::batcher::Batcher;
@@ -25,6 +24,7 @@ use crate::error::{Fatal, ProposeError, StartError, Stopped};
 use crate::events::EventCounters;
 use crate::growth::grows;
 use crate::leadership::{self, Leadership};
+use crate::limits::APPLY_LAG_MAX_ENTRIES;
 use crate::log_store::{LogHandle, LogStore};
 use crate::members::Members;
 use crate::membership::MembershipChanges;

@@ -1,7 +1,8 @@
 //! Problems that other parts of a node report to operators, as a part of the cluster's status.
 
 use prost::Message;
-use types::limits::STATUS_ERROR_MAX_CHARS;
+
+use crate::limits::STATUS_ERROR_MAX_CHARS;
 
 /// The state of a node's files and scheduled backups.
 #[derive(Clone, PartialEq, Eq, Message)]

@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard};
 use types::ids::{LogIndex, NodeId};
-use types::limits::TRANSFER_DELAY_MAX_MS;
+
+use crate::limits::TRANSFER_DELAY_MAX_MS;
 
 pub use self::delays::{TransferDelay, TransferDelays};
 use crate::batcher::Batcher;

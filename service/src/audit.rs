@@ -15,12 +15,11 @@ use types::command::{
     AuditSection, Change, Command, CommandKind, DeleteRange, Envelope, Expectation, Write,
 };
 use types::ids::{LogIndex, WallTimeUs};
-use types::limits::{
-    AUDIT_INTERVAL_MS, AUDIT_KEEP_MS, AUDIT_PART_LINES, AUDIT_SCAN_MAX, RETENTION_PAUSE_MS,
-};
+use types::limits::{AUDIT_KEEP_MS, AUDIT_PART_LINES};
 
 use super::call::CallFailure;
 use super::consensus::{Consensus, stopping};
+use crate::limits::{AUDIT_INTERVAL_MS, AUDIT_SCAN_MAX, RETENTION_PAUSE_MS};
 
 /// Timeout of a proposal. The next round repeats one that failed.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use types::command::Envelope;
 use types::file::{ChunkName, FileId, hex};
 use types::ids::{LogIndex, Term};
-use types::limits::{BACKUP_BYTES_PER_SECOND, BACKUP_STALL_MAX_MS, DEADLINE_DEFAULT_MS};
+use types::limits::{BACKUP_STALL_MAX_MS, DEADLINE_DEFAULT_MS};
 use types::outcome::Outcome;
 use types::planted::{self, Bug};
 use types::schema::{BackupRecord, Role};
@@ -36,6 +36,7 @@ use super::fatal::{self, Fatal};
 use super::files::{FileService, NODE, needed_chunks};
 use super::handler::{CallContext, Handler, HandlerResult, Json, OpensStream};
 use super::operation::{Access, Operation, Retry, Route, ServedBy};
+use crate::limits::BACKUP_BYTES_PER_SECOND;
 
 const ADMIN: Access = Access::Role(Role::Dba, "back up the cluster");
 

@@ -11,9 +11,10 @@ use bytes::Bytes;
 use raft::RequestId;
 use sql::Rows;
 use types::ids::{LogIndex, Term};
+use types::limits::DEADLINE_DEFAULT_MS;
 use types::sequence::TakenNumber;
 use types::trace::TraceParent;
-use types::{Error, ErrorCode, limits};
+use types::{Error, ErrorCode};
 
 use super::operation::{ErrorShape, Operation, Retry};
 use super::sql::BoundStatement;
@@ -41,7 +42,7 @@ pub struct Caller {
 }
 
 /// The verified claims of an identity provider's token, as JSON. They are shorter than
-/// [`limits::PROVIDER_TOKEN_MAX_BYTES`]. `Debug` hides them, because they describe a person.
+/// `PROVIDER_TOKEN_MAX_BYTES`. `Debug` hides them, because they describe a person.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ProviderClaims(Arc<str>);
 
@@ -129,7 +130,7 @@ impl Call {
             caller: None,
             client: None,
             forwarded: false,
-            deadline: Instant::now() + Duration::from_millis(limits::DEADLINE_DEFAULT_MS),
+            deadline: Instant::now() + Duration::from_millis(DEADLINE_DEFAULT_MS),
             timeout_given: false,
             wait_until: None,
             consistency: Consistency::Linearizable,

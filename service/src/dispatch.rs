@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use types::command::STAGES;
 use types::ids::{LogIndex, NodeId, Term};
-use types::limits::{BODY_MAX_BYTES, DEADLINE_DEFAULT_MS, PG_QUORUM_WAIT_MS};
+use types::limits::{BODY_MAX_BYTES, DEADLINE_DEFAULT_MS};
 use types::{Error, ErrorCode};
 
 use super::access::Accounts;
@@ -26,6 +26,7 @@ use super::sql::Sql;
 use super::topics::LeaseReturn;
 use crate::delivery::OnUndelivered;
 use crate::forward::{ForwardError, Forwarder};
+use crate::limits::PG_QUORUM_WAIT_MS;
 use crate::sql::SqlService;
 
 /// Maximum time to wait for another term after a response was lost. It is longer than followers

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use types::limits::STREAM_PAUSE_MS;
+
+use crate::limits::STREAM_PAUSE_MS;
 
 /// Waits for `changed`, but at least for [`STREAM_PAUSE_MS`]. After a longer wait, the task wakes
 /// only once.

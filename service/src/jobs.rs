@@ -22,9 +22,11 @@ use tokio::sync::Notify;
 use types::command::{Envelope, Idempotency};
 use types::ids::{JobId, LogIndex};
 use types::job::{Job, JobRequest, JobState, JobWork};
-use types::limits::{JOB_LOOK_INTERVAL_MS, JOB_TURN_MS, JOB_WAIT_INTERVAL_MS, RESULT_MAX_BYTES};
+use types::limits::RESULT_MAX_BYTES;
 use types::outcome::{Outcome, Rejection};
 use types::{Error, ErrorCode, Result};
+
+use crate::limits::{JOB_LOOK_INTERVAL_MS, JOB_TURN_MS, JOB_WAIT_INTERVAL_MS};
 
 pub use self::schedules::{Overdue, overdue};
 use super::call::CallFailure;

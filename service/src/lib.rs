@@ -53,6 +53,7 @@ mod history_tests;
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod instructions;
+mod limits;
 #[cfg(test)]
 mod pairs;
 

@@ -7,12 +7,13 @@
 
 use std::net::IpAddr;
 
-use types::limits::{
-    ANONYMOUS_REQUESTS_MAX, BODIES_MAX_BYTES, BODY_SMALL_BYTES, FILES_IN_FLIGHT_MAX_BYTES,
-    REQUESTS_IN_FLIGHT_MAX, SOCKETS_STARTING_MAX, SUBSCRIPTIONS_MAX,
-};
+use types::limits::BODY_SMALL_BYTES;
 use types::{Error, ErrorCode, Result};
 
+use crate::limits::{
+    ANONYMOUS_REQUESTS_MAX, BODIES_MAX_BYTES, FILES_IN_FLIGHT_MAX_BYTES, REQUESTS_IN_FLIGHT_MAX,
+    SOCKETS_STARTING_MAX, SUBSCRIPTIONS_MAX,
+};
 use crate::reserve::Roles;
 use crate::share::{self, NoShare, Share, Shares};
 

@@ -9,6 +9,7 @@
 //! works on a snapshot for one caller, and knows nothing about the cluster, its leader or the log.
 
 pub mod check;
+mod limits;
 pub mod plan;
 pub mod recreate;
 

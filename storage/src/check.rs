@@ -6,12 +6,13 @@
 
 use types::file::hex;
 use types::ids::Version;
-use types::limits::{CHECK_KEY_MAX_BYTES, CHECK_VIOLATIONS_MAX};
+use types::limits::CHECK_VIOLATIONS_MAX;
 
 use crate::engine::{Direction, KeyRange, Read, Scan};
 use crate::error::{Error, Result};
 use crate::keys::Kind;
 use crate::keys::encoding::{MalformedKey, take_fixed, take_name, take_u32, take_u64};
+use crate::limits::CHECK_KEY_MAX_BYTES;
 
 /// Ends a rule with a violation unless a condition holds. The other arguments are those of
 /// `format!`.

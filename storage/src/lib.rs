@@ -12,6 +12,7 @@ pub mod error;
 mod files;
 pub mod keys;
 pub mod layer;
+mod limits;
 pub mod marker;
 pub mod memory;
 mod pairs;

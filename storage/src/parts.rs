@@ -10,12 +10,11 @@
 //! the pairs in it, so all nodes produce the same parts. Where the data has not changed, a later
 //! backup has the same parts, which are stored only once.
 
-use types::limits::BACKUP_PART_BYTES;
-
 use crate::chain;
 use crate::engine::{Direction, KeyRange, Op, Read};
 use crate::error::{Error, Result};
 use crate::keys::{Kind, meta};
+use crate::limits::BACKUP_PART_BYTES;
 use crate::pairs;
 
 /// Some pairs of the state, all with the same key kind, or some chunks of files with their names.

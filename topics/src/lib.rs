@@ -36,6 +36,7 @@ pub mod fetch;
 pub mod groups;
 pub mod limits;
 pub mod message;
+pub mod message_limits;
 mod owners;
 pub mod purge;
 pub mod render;

@@ -1,222 +1,95 @@
-//! Limits on the messages that each user creates in a topic. ADR 0053 has the reasons.
-//!
-//! A user's count is a list of slots, oldest first. Each has the lease time of its last message
-//! and its number of messages (u64 each). All messages of a slot count until `per_seconds` after
-//! that time.
+//! The limits that only this crate uses. [`types::limits`] has the shared ones, and says how to
+//! read their comments.
 
-use std::collections::BTreeMap;
+use types::limits::{KIB, MIB};
 
-use storage::check::{versioned, violation};
-use storage::keys::message_limits as keys;
-use storage::{Batch, Direction, KeyRange, Read, Result, ensure};
-use types::Error;
-use types::command::{Command, CommandKind};
-use types::ids::{LeaseTimeMs, TopicId};
-use types::limits::{MESSAGE_COUNT_SLOTS, MESSAGE_COUNTS_SWEPT};
-use types::message_limit::{CountMessages, MessageLimit};
-use types::outcome::Rejection;
+// ---- Rows, tables and transactions -----------------------------------------------------------
 
-use crate::check::state::State;
+/// Maximum number of erased messages that a claim skips in a partition. The next claim goes on.
+pub const CLAIM_ERASED_MAX: u64 = 10_000;
 
-const MS_PER_SECOND: u64 = 1_000;
+// ---- Topics and groups -----------------------------------------------------------------------
 
-/// Messages that a user has created at about the same time.
-#[derive(Clone, Copy)]
-struct Slot {
-    last: LeaseTimeMs,
-    messages: u64,
-}
+/// Maximum number of records of fully acknowledged leases that one claim removes. A claim adds
+/// fewer, so the number of records stays limited.
+pub const LEASE_DONE_SWEEP_MAX: usize = 4;
+/// Time without use after which a group is removed with its positions, by the log's wall time. It
+/// is longer than common retention times, so a consumer that returns later has missed messages
+/// anyway.
+pub const GROUP_IDLE_MAX_MS: u64 = 30 * 24 * 3_600_000;
+/// Interval at which the use of a group is recorded in the log, because consumers that find no
+/// messages write nothing else there.
+pub const GROUP_USED_STEP_MS: u64 = 24 * 3_600_000;
+/// Maximum number of segments that one claim scans in a group's partition. A segment is a run of
+/// offsets with the same state. The next claim continues after them.
+pub const CLAIM_SCAN_MAX: usize = 1_000;
+/// Maximum number of leased messages of a group's partition. Beyond: claims grant only messages
+/// whose lease has expired, and in a group without options also those that were released.
+pub const GROUP_IN_FLIGHT_MAX: u64 = 50_000;
+/// Maximum number of released messages in a partition of a group without options, such as those
+/// with a delay. Further ones count towards [`GROUP_IN_FLIGHT_MAX`]. There is at most one segment
+/// of acknowledged messages between two others, so these two limits bound the number of segments.
+pub const GROUP_RELEASED_MAX: u64 = 450_000;
 
-/// The messages that the commands of one envelope count.
-#[derive(Default)]
-pub struct Demand {
-    /// For each topic and user, the number of the last command, and the sum of the messages.
-    sums: BTreeMap<(TopicId, String), (usize, u64)>,
-    commands: usize,
-}
+// ---- Groups with options, and schedules -------------------------------------------------------
 
-impl Demand {
-    /// Adds the next commands of the envelope.
-    pub fn add(&mut self, commands: &[Command]) {
-        for (number, command) in (self.commands..).zip(commands) {
-            if let Some(CommandKind::CountMessages(count)) = &command.kind {
-                let of = (count.topic_id, count.user.clone());
-                let sum = self.sums.entry(of).or_default();
-                *sum = (number, sum.1.saturating_add(count.messages));
-            }
-        }
-        self.commands += commands.len();
-    }
+/// Precision with which `max_per_second` remembers the times of deliveries. They are rounded up.
+pub const RATE_STEP_MS: u64 = 25;
+/// Maximum number of messages that one log entry tends in a group's partition, for each kind of
+/// work. The next entry continues.
+pub const TEND_MAX: usize = 1_000;
+/// Size of the messages after which a log entry reads no more of them for a group's partition.
+pub const TEND_MAX_BYTES: usize = 8 * MIB;
+/// Maximum number of messages that a change of a group's order or fairness puts into the new index
+/// at once: those that are not acknowledged, up to the last one that was delivered. Beyond: 400
+/// `INVALID_INPUT`.
+pub const ARRANGE_MAX: usize = 50_000;
 
-    /// Returns the rejection of the envelope if it exceeds a limit at the lease time `now`.
-    ///
-    /// # Errors
-    /// If the state cannot be read.
-    pub fn rejection(&self, read: &dyn Read, now: LeaseTimeMs) -> Result<Option<Rejection>> {
-        for ((topic, user), &(command, messages)) in &self.sums {
-            if let Some(limit) = limit_of(read, *topic, user)? {
-                let stored = read.get(&keys::count(*topic, user))?;
-                let slots = recent(stored.as_deref(), limit, now)?;
-                if let Some(error) = refusal(&slots, limit, messages, now) {
-                    return Ok(Some(Rejection::Refused { command, error }));
-                }
-            }
-        }
-        Ok(None)
-    }
-}
+// ---- Steps, signals and cancels ---------------------------------------------------------------
 
-/// Returns the error for `messages` further messages, or `None` if they fit. It does not name the
-/// topic, which the user may not be allowed to know.
-fn refusal(slots: &[Slot], limit: MessageLimit, messages: u64, now: LeaseTimeMs) -> Option<Error> {
-    let (allowed, seconds) = (u64::from(limit.messages), limit.per_seconds);
-    let rule = format!("the limit of {allowed} message(s) per {seconds} s for this user");
-    let Some(mut room) = allowed.checked_sub(messages) else {
-        let message = format!(
-            "the write creates {messages} message(s), which is more than {rule}; it cannot \
-             succeed even after a wait"
-        );
-        return Some(Error::over_quota(message, seconds));
-    };
-    // The newest slot that does not fit has to expire first.
-    for slot in slots.iter().rev() {
-        if slot.messages > room {
-            let wait = (end(slot, limit) - now).div_ceil(MS_PER_SECOND);
-            let wait = u32::try_from(wait).unwrap_or(u32::MAX);
-            let message = format!("the write exceeds {rule}; try again in {wait} s");
-            return Some(Error::over_quota(message, wait));
-        }
-        room -= slot.messages;
-    }
-    None
-}
+/// Maximum number of steps and waits of a message. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const STEPS_MAX: usize = 1_000;
+/// Size of their results together. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const STEPS_MAX_BYTES: usize = 8 * MIB;
+/// Size of the steps that one nack can move to dead letters. Beyond: 400 `INVALID_INPUT`.
+pub const NACK_STEPS_MAX_BYTES: usize = 64 * MIB;
+/// Maximum number of a message's signals that no wait has used. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const SIGNALS_MAX: usize = 100;
+/// Size of their values together. Beyond: 400 `VALUE_TOO_LARGE`.
+pub const SIGNALS_MAX_BYTES: usize = 256 * KIB;
+/// Maximum number of messages of a key that a signal or a cancel reads in a group. Beyond: a cancel
+/// ends only those that it has read, and either gets 400 `VALUE_TOO_LARGE` if it has found none.
+pub const NOTIFY_READ_MAX: usize = 10_000;
+/// Size of the messages after which it reads no more of them. Beyond: as for [`NOTIFY_READ_MAX`].
+pub const NOTIFY_READ_MAX_BYTES: usize = 16 * MIB;
+/// Same as [`NOTIFY_READ_MAX`], for the messages of others that the role user passes. These stay,
+/// so a user could make apply read them again and again.
+pub const NOTIFY_PASSED_MAX: usize = 200;
+/// Same as [`NOTIFY_READ_MAX_BYTES`], for these messages.
+pub const NOTIFY_PASSED_MAX_BYTES: usize = MIB;
+/// Time for which a lease lasts after its last message was cancelled.
+pub const CANCEL_GRACE_MS: u64 = 10_000;
 
-/// Adds messages to a user's count, if the user has a limit. [`Demand`] has checked that they fit.
-///
-/// # Errors
-/// If the state cannot be read.
-pub fn count(batch: &mut Batch, now: LeaseTimeMs, count: &CountMessages) -> Result<()> {
-    let Some(limit) = limit_of(batch, count.topic_id, &count.user)? else {
-        return Ok(());
-    };
-    let key = keys::count(count.topic_id, &count.user);
-    let stored = batch.get(&key)?;
-    if stored.is_none() {
-        sweep(batch, count.topic_id, now)?;
-    }
-    let mut slots = recent(stored.as_deref(), limit, now)?;
-    let width = span_ms(limit).div_ceil(MESSAGE_COUNT_SLOTS as u64).max(1);
-    let shared = slots.pop_if(|slot| slot.last / width >= now / width);
-    slots.push(Slot {
-        last: shared.map_or(now, |slot| slot.last.max(now)),
-        messages: (shared.map_or(0, |slot| slot.messages)).saturating_add(count.messages),
-    });
-    // This happens only after `per_seconds` was raised.
-    if slots.len() > MESSAGE_COUNT_SLOTS + 1 {
-        let oldest = slots.remove(0);
-        slots[0].messages = slots[0].messages.saturating_add(oldest.messages);
-    }
-    let numbers = slots.iter().flat_map(|slot| [slot.last, slot.messages]);
-    batch.put(key, numbers.flat_map(u64::to_be_bytes).collect::<Vec<_>>());
-    Ok(())
-}
+// ---- The history of deliveries ----------------------------------------------------------------
 
-/// Examines the next few counts of a topic, and removes those without recent messages. Each new
-/// count does this, so outdated ones are removed faster than they are created.
-fn sweep(batch: &mut Batch, topic: TopicId, now: LeaseTimeMs) -> Result<()> {
-    let prefix = keys::counts(topic);
-    let place = batch.get(&prefix)?;
-    let range = KeyRange {
-        start: (place.clone()).unwrap_or_else(|| [&prefix[..], &[0]].concat()),
-        ..KeyRange::prefix(&prefix)
-    };
-    let next = batch.scan(&range, Direction::Forward);
-    let next = next.take(MESSAGE_COUNTS_SWEPT + 1);
-    let mut next = next.collect::<Result<Vec<_>>>()?.into_iter();
-    for (key, stored) in next.by_ref().take(MESSAGE_COUNTS_SWEPT) {
-        let user = split(&key)?.1.unwrap_or_default();
-        let is_outdated = match limit_of(batch, topic, &user)? {
-            Some(limit) => recent(Some(&stored), limit, now)?.is_empty(),
-            None => true,
-        };
-        if is_outdated {
-            batch.delete(key);
-        }
-    }
-    match next.next() {
-        Some((key, _)) => batch.put(prefix, key),
-        None if place.is_some() => batch.delete(prefix),
-        None => {}
-    }
-    Ok(())
-}
+/// Maximum number of the steps and waits that a delivery lists. Beyond: it only counts them.
+pub const HISTORY_STEPS_MAX: usize = 100;
+/// Maximum number of deliveries that one command removes from a history that is already beyond a
+/// limit. The next command of the group continues.
+pub const HISTORY_TRIM_MAX: usize = 1_000;
 
-fn limit_of(read: &dyn Read, topic: TopicId, user: &str) -> Result<Option<MessageLimit>> {
-    for user in [Some(user), None] {
-        if let Some(stored) = read.get(&keys::limit(topic, user))? {
-            return decode_limit(&stored).map(Some);
-        }
-    }
-    Ok(None)
-}
+// ---- Live rows -------------------------------------------------------------------------------
 
-fn decode_limit(stored: &[u8]) -> Result<MessageLimit> {
-    let limit = serde_json::from_slice(versioned(stored)?.1);
-    limit.map_err(|_| violation("the limit of messages is damaged"))
-}
+/// Time for which the change log of a table keeps a change. Beyond: a subscriber that has missed it
+/// gets `reset`.
+pub const CHANGES_KEPT_MS: u64 = 3_600_000;
+/// Size of a table's change log, with the rows before and after each change. Beyond: the oldest
+/// changes are removed.
+pub const CHANGES_KEPT_MAX_BYTES: u64 = 256 * MIB as u64;
+/// Time without a subscriber after which a table's change log is stopped.
+pub const CHANGES_UNUSED_MS: u64 = 24 * 3_600_000;
 
-/// Returns the slots of a stored count that still count.
-fn recent(stored: Option<&[u8]>, limit: MessageLimit, now: LeaseTimeMs) -> Result<Vec<Slot>> {
-    let mut slots = decode_slots(stored.unwrap_or_default())?;
-    slots.retain(|slot| end(slot, limit) > now);
-    Ok(slots)
-}
+// ---- Identity providers and API keys ---------------------------------------------------------
 
-fn decode_slots(stored: &[u8]) -> Result<Vec<Slot>> {
-    let (numbers, rest) = stored.as_chunks::<8>();
-    let (pairs, single) = numbers.as_chunks::<2>();
-    let is_whole = rest.is_empty() && single.is_empty();
-    ensure!(is_whole, "the count of messages is damaged");
-    let slot = |[last, messages]: &[[u8; 8]; 2]| Slot {
-        last: u64::from_be_bytes(*last),
-        messages: u64::from_be_bytes(*messages),
-    };
-    Ok(pairs.iter().map(slot).collect())
-}
-
-/// Returns the lease time from which the messages of a slot do not count.
-fn end(slot: &Slot, limit: MessageLimit) -> LeaseTimeMs {
-    slot.last.saturating_add(span_ms(limit))
-}
-
-fn span_ms(limit: MessageLimit) -> u64 {
-    u64::from(limit.per_seconds) * MS_PER_SECOND
-}
-
-fn split(key: &[u8]) -> Result<(TopicId, Option<String>)> {
-    keys::split(key).map_err(|error| violation(error.to_string()))
-}
-
-/// The checker's rule for a limit.
-pub(crate) fn check_limit(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
-    state.has_user_limits(split(key)?.0)?;
-    ensure!(decode_limit(stored)?.per_seconds > 0, "the span is empty");
-    Ok(())
-}
-
-/// The checker's rule for a count, and for the place of the sweep.
-pub(crate) fn check_count(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
-    let (topic, user) = split(key)?;
-    state.has_user_limits(topic)?;
-    if user.is_none() {
-        let is_count = stored.starts_with(key) && split(stored)?.1.is_some();
-        ensure!(is_count, "the sweep is not at a count of the topic");
-        return Ok(());
-    }
-    let slots = decode_slots(stored)?;
-    let is_bounded = (1..=MESSAGE_COUNT_SLOTS + 1).contains(&slots.len());
-    ensure!(is_bounded, "the count has {} slots", slots.len());
-    let ascends = slots.is_sorted_by_key(|slot| slot.last);
-    ensure!(ascends, "the slots are not in order");
-    Ok(())
-}
+/// Counts of other users that each new count examines, and removes if they are outdated.
+pub const MESSAGE_COUNTS_SWEPT: usize = 4;

@@ -5,10 +5,11 @@
 use storage::memory::MemoryEngine;
 use storage::{Batch, Durability, Engine};
 use topics::groups::{self, Demand};
+use topics::limits;
 use topics::{ApplyContext, append};
 use types::command::{Ack, Claim, Position, RouteTarget, RowEvent};
 use types::ids::Version;
-use types::limits;
+use types::limits::CONSUME_LIMIT_MAX;
 use types::outcome::{CommandResult, Grant};
 use types::schema::{PayloadMode, RowOp};
 
@@ -128,7 +129,7 @@ fn granted(grant: &Grant) -> u64 {
 
 #[test]
 fn the_number_of_messages_in_flight_is_limited() {
-    let limit = limits::CONSUME_LIMIT_MAX;
+    let limit = CONSUME_LIMIT_MAX;
     let mut world = World::with_messages(limits::GROUP_IN_FLIGHT_MAX + 10);
     for _ in 0..limits::GROUP_IN_FLIGHT_MAX / u64::from(limit) {
         assert_eq!(granted(&world.claim(limit).unwrap()), u64::from(limit));
@@ -147,7 +148,7 @@ fn the_number_of_messages_in_flight_is_limited() {
 
 #[test]
 fn a_claim_scans_a_limited_number_of_segments() {
-    let limit = limits::CONSUME_LIMIT_MAX;
+    let limit = CONSUME_LIMIT_MAX;
     let mut world = World::with_messages(u64::from(limit));
     let grant = world.claim(limit).unwrap();
     let odd = (0..u64::from(limit))

@@ -17,7 +17,7 @@ use pgwire::tokio::server::{MaybeTls, PgWireMessageServerCodec};
 use service::share::Share;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio_util::codec::{Framed, FramedParts};
-use types::limits::{self, BODY_SMALL_BYTES};
+use types::limits::{AUTH_BODY_MAX_BYTES, BODY_SMALL_BYTES};
 use types::{Error, ErrorCode, Result};
 
 use super::errors;
@@ -155,8 +155,8 @@ impl Bounded {
     /// logged in.
     fn check(&mut self) -> Result<()> {
         let most = match self.held {
-            Some(_) => limits::PG_MESSAGE_MAX_BYTES,
-            None => limits::AUTH_BODY_MAX_BYTES,
+            Some(_) => crate::limits::PG_MESSAGE_MAX_BYTES,
+            None => AUTH_BODY_MAX_BYTES,
         };
         if self.arrived >= most {
             let message = format!("a message has more than {most} bytes");

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use sql::statement::Movement;
-use types::limits::PG_PREPARED_MAX;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::memory::{Held, Memory};
 use super::results::ResultRows;
+use crate::limits::PG_PREPARED_MAX;
 
 /// The cursors of a connection, by name.
 #[derive(Default)]
@@ -204,9 +204,9 @@ fn missing(name: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use service::share::Shares;
-    use types::limits::PG_CONNECTION_BYTES;
 
     use super::*;
+    use crate::limits::PG_CONNECTION_BYTES;
 
     fn rows() -> ResultRows {
         let json = r#"{"rows":[["a"],["b"],["c"]],"row_count":3}"#;

@@ -42,7 +42,7 @@ use service::share::Shares;
 use sql::parse::split_traced;
 use sql::statement::SessionStatement;
 use tokio::sync::OnceCell;
-use types::limits::{BODY_SMALL_BYTES, PG_MEMORY_MAX_BYTES};
+use types::limits::BODY_SMALL_BYTES;
 use types::trace::TraceParent;
 
 use super::calls::create_public;
@@ -53,6 +53,7 @@ use super::results::{Outcome, ResultRows, described_fields};
 use super::session::{Session, session};
 use super::session_state::SessionState;
 use super::{copy, errors, long_texts, startup};
+use crate::limits::PG_MEMORY_MAX_BYTES;
 
 /// Longest time that a login waits for the namespace `public`. It exists after the first login,
 /// unless the cluster has no leader.

@@ -16,6 +16,7 @@ mod copy;
 mod cursors;
 mod errors;
 mod handler;
+mod limits;
 mod listen;
 mod locks;
 mod login;

@@ -14,8 +14,9 @@ use pgwire::messages::response::{NoticeResponse, NotificationResponse};
 use service::topics::Arrivals;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use types::limits::PG_LISTEN_MAX;
 use types::{Error, ErrorCode, Result};
+
+use crate::limits::PG_LISTEN_MAX;
 
 /// Number of events that can wait until the connection is idle. While this queue is full, the tasks
 /// that watch the topics wait.

@@ -7,12 +7,12 @@ use service::sql::{HoldSession, HoldSessionRequest, SessionHeld, SessionStep, lo
 use sql::statement::AdvisoryAction;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
-use types::limits::LOCK_SESSION_INTERVAL_MS;
 use types::{Error, Result};
 
 use super::calls::Client;
 use super::errors::is_lost;
 use super::statement::Sent;
+use crate::limits::LOCK_SESSION_INTERVAL_MS;
 
 /// The advisory locks of a client. The client has a session at the leader only while it may hold
 /// such locks, because clients with a session lose their connection when the leader changes.

@@ -5,7 +5,9 @@
 
 use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
-use types::limits::{PG_LONG_TEXTS_MAX, SQL_INLINE_MAX_BYTES};
+use types::limits::SQL_INLINE_MAX_BYTES;
+
+use crate::limits::PG_LONG_TEXTS_MAX;
 
 static TURNS: Semaphore = Semaphore::const_new(PG_LONG_TEXTS_MAX);
 

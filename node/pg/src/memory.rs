@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use service::share::{NoShare, Share, Shares};
-use types::limits::PG_CONNECTION_BYTES;
 use types::{Error, ErrorCode, Result, SqlState};
+
+use crate::limits::PG_CONNECTION_BYTES;
 
 /// The memory of one connection. Clones share one count.
 #[derive(Clone)]

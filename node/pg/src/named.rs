@@ -10,13 +10,13 @@ use sql::parse::declared_params;
 use sql::statement::PrepareStatement;
 use sql::values::datetime::depends_on_time_zone;
 use sql::{Param, TimeZone};
-use types::limits::PG_PREPARED_MAX;
 use types::value::Value;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::memory::{Held, Memory};
 use super::statement::ChosenTypes;
 use super::{long_texts, parameters, values};
+use crate::limits::PG_PREPARED_MAX;
 
 /// The statements of one connection, by name.
 #[derive(Default)]

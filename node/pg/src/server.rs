@@ -23,7 +23,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Sleep;
-use types::limits;
+use types::limits::FIRST_REQUEST_MAX_MS;
 
 use super::connection::{Connection, begin_next, limited, next_message};
 use super::copy::Receiver;
@@ -32,6 +32,7 @@ use super::handler::Handler;
 use super::listen::{self, TopicEvent};
 use super::memory::too_many_clients;
 use super::session::Session;
+use crate::limits;
 
 /// Number of bytes to read from a client that is refused. A startup message is shorter.
 const REFUSED_READ_BYTES: u64 = 4 * 1024;
@@ -93,7 +94,7 @@ impl Server {
         let interval = Duration::from_millis(limits::PG_KEEP_ALIVE_INTERVAL_MS);
         let probes = TcpKeepalive::new().with_time(interval);
         SockRef::from(&stream).set_tcp_keepalive(&probes)?;
-        let first_request_max = Duration::from_millis(limits::FIRST_REQUEST_MAX_MS);
+        let first_request_max = Duration::from_millis(FIRST_REQUEST_MAX_MS);
         let mut startup = pin!(tokio::time::sleep(first_request_max));
         let (tls, scram) = tls.unzip();
         // Box large futures. Otherwise the task of every idle connection would reserve memory for

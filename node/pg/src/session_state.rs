@@ -693,7 +693,7 @@ mod tests {
     fn settings_that_a_rollback_restores_count_towards_the_limit() {
         let mut state = SessionState::new(BTreeMap::new(), 0).unwrap();
         state.begin("id".to_owned(), false);
-        for number in 0..types::limits::PG_SETTINGS_MAX {
+        for number in 0..crate::limits::PG_SETTINGS_MAX {
             let name = format!("app.{number}");
             state.set_custom(&name, None, false).unwrap();
             assert!(state.reset_all().is_ok());

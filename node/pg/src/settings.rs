@@ -7,8 +7,10 @@ use sql::settings::{DEFAULT_ISOLATION, DEFAULT_SETTINGS as DEFAULTS, SETTINGS as
 use sql::statement::Isolation;
 use sql::temporary::PG_TEMP;
 use types::interval::IntervalStyle;
-use types::limits::{PG_SETTING_MAX_BYTES, PG_SETTINGS_MAX};
+use types::limits::PG_SETTING_MAX_BYTES;
 use types::{Error, ErrorCode, Result, SqlState};
+
+use crate::limits::PG_SETTINGS_MAX;
 
 /// The namespace of a session that has not chosen another one.
 pub const PUBLIC: &str = types::schema::PUBLIC_NAMESPACE;

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
-use types::limits::PG_PREPARED_MAX;
 use types::{Error, ErrorCode, Result};
 
 use super::memory::{Held, Memory};
+use crate::limits::PG_PREPARED_MAX;
 
 /// The memory of the items of one kind, by name.
 pub struct Sizes {
@@ -55,9 +55,9 @@ impl Sizes {
 #[cfg(test)]
 mod tests {
     use service::share::Shares;
-    use types::limits::PG_CONNECTION_BYTES;
 
     use super::*;
+    use crate::limits::PG_CONNECTION_BYTES;
 
     #[test]
     fn removed_items_make_room_for_others() {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use types::limits::PG_APPLICATION_NAME_MAX_BYTES;
+use crate::limits::PG_APPLICATION_NAME_MAX_BYTES;
 
 /// Parameters of a startup message that are not settings.
 const OTHER_PARAMETERS: [&str; 4] = ["database", "options", "replication", "user"];

@@ -7,7 +7,8 @@ use std::path::Path;
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use flate2::read::MultiGzDecoder;
 use indicatif::ProgressBar;
-use types::limits::{UNPACKED_RATIO_MAX, UNPACKED_SMALL_BYTES};
+
+use crate::limits::{UNPACKED_RATIO_MAX, UNPACKED_SMALL_BYTES};
 
 /// Number of bytes that are converted at once.
 const BUFFER_BYTES: usize = 64 * 1024;

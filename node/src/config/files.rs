@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use types::limits;
+use types::limits::{FILE_MAX_BYTES, FILE_SWEEP_INTERVAL_MS};
 
 use super::{ConfigError, ServeArgs, bad};
+use crate::limits;
 
 /// The limits of files.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +20,7 @@ impl FileLimits {
     /// Returns the options that are set by flags and the environment, or by the file.
     pub fn given(args: &ServeArgs, file: &ServeArgs) -> Result<FileLimits, ConfigError> {
         let max_bytes = args.file_max_bytes.or(file.file_max_bytes);
-        let max_bytes = max_bytes.unwrap_or(limits::FILE_MAX_BYTES);
+        let max_bytes = max_bytes.unwrap_or(FILE_MAX_BYTES);
         if max_bytes > limits::FILE_MAX_BYTES_MAX {
             let most = limits::FILE_MAX_BYTES_MAX;
             return Err(bad(format!("--file-max-bytes must be at most {most}")));
@@ -28,7 +29,7 @@ impl FileLimits {
         if seconds == Some(0) {
             return Err(bad("--file-sweep-seconds must be at least 1"));
         }
-        let usual = Duration::from_millis(limits::FILE_SWEEP_INTERVAL_MS);
+        let usual = Duration::from_millis(FILE_SWEEP_INTERVAL_MS);
         Ok(FileLimits {
             max_bytes,
             sweep_interval: seconds.map_or(usual, Duration::from_secs),

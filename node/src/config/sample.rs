@@ -138,7 +138,7 @@ mod tests {
             }
         }
         let args = toml::from_str::<ServeArgs>(&text).unwrap_or_else(|e| panic!("{e}\n{text}"));
-        assert!(args.cache_bytes >= Some(types::limits::CACHE_MIN_BYTES));
+        assert!(args.cache_bytes >= Some(crate::limits::CACHE_MIN_BYTES));
         assert_eq!(
             keys,
             file_keys(),

@@ -191,7 +191,7 @@ fn errors_for_invalid_values_name_the_option() {
         ..Default::default()
     };
     assert!(resolve(args).err().expect("refused").contains("--http"));
-    for node_id in [0, limits::NODE_ID_MAX + 1, u64::MAX] {
+    for node_id in [0, NODE_ID_MAX + 1, u64::MAX] {
         let args = ServeArgs {
             node_id: Some(node_id),
             ..Default::default()

@@ -14,10 +14,15 @@ use service::operation::{ErrorShape, Operation};
 use service::session::ClientSession;
 use service::slots::Slot;
 use service::sql::Sql;
+use types::limits::{
+    AUTH_BODY_MAX_BYTES, BODY_MAX_BYTES, DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS,
+    IDEMPOTENCY_KEY_MAX_BYTES, SQL_BODY_MAX_BYTES,
+};
 use types::trace::TraceParent;
-use types::{Error, ErrorCode, Result, limits};
+use types::{Error, ErrorCode, Result};
 
 use super::delivery::watch;
+use crate::limits;
 
 /// The parts of an HTTP request that are needed to create a [`Call`].
 pub struct Incoming {
@@ -57,8 +62,8 @@ impl Incoming {
     pub fn deadline(&self) -> Result<Instant> {
         let timeout_ms = self.number(headers::TIMEOUT_MS)?;
         let timeout_ms = timeout_ms
-            .unwrap_or(limits::DEADLINE_DEFAULT_MS)
-            .min(limits::DEADLINE_MAX_MS);
+            .unwrap_or(DEADLINE_DEFAULT_MS)
+            .min(DEADLINE_MAX_MS);
         Ok(Instant::now() + Duration::from_millis(timeout_ms))
     }
 
@@ -102,9 +107,9 @@ impl Incoming {
         let consistency = self.consistency()?;
         let idempotency_key = self.text(headers::IDEMPOTENCY_KEY)?.map(str::to_owned);
         if let Some(key) = &idempotency_key
-            && !(1..=limits::IDEMPOTENCY_KEY_MAX_BYTES).contains(&key.len())
+            && !(1..=IDEMPOTENCY_KEY_MAX_BYTES).contains(&key.len())
         {
-            let most = limits::IDEMPOTENCY_KEY_MAX_BYTES;
+            let most = IDEMPOTENCY_KEY_MAX_BYTES;
             return Err(input(
                 headers::IDEMPOTENCY_KEY,
                 format!("must have 1 to {most} bytes"),
@@ -184,10 +189,10 @@ fn input(header: &str, reason: impl std::fmt::Display) -> Error {
     )
 }
 
-/// Returns BODY_TOO_LARGE if a JSON text exceeds [`limits::BODY_MAX_BYTES`] when each string and
+/// Returns BODY_TOO_LARGE if a JSON text exceeds [`BODY_MAX_BYTES`] when each string and
 /// each number counts as one byte. Many small values take much more memory than a few long ones.
 fn check_structure(json: &[u8]) -> Result<()> {
-    let most = limits::BODY_MAX_BYTES;
+    let most = BODY_MAX_BYTES;
     if json.len() <= most {
         return Ok(());
     }
@@ -228,9 +233,9 @@ pub async fn read_body(
     deadline: Instant,
 ) -> Result<Bytes> {
     let (most, read_max_ms) = match incoming.operation.error_shape() {
-        ErrorShape::Auth => (limits::AUTH_BODY_MAX_BYTES, limits::AUTH_BODY_READ_MAX_MS),
-        ErrorShape::Sql => (limits::SQL_BODY_MAX_BYTES, limits::BODY_READ_MAX_MS),
-        ErrorShape::Plain => (limits::BODY_MAX_BYTES, limits::BODY_READ_MAX_MS),
+        ErrorShape::Auth => (AUTH_BODY_MAX_BYTES, limits::AUTH_BODY_READ_MAX_MS),
+        ErrorShape::Sql => (SQL_BODY_MAX_BYTES, limits::BODY_READ_MAX_MS),
+        ErrorShape::Plain => (BODY_MAX_BYTES, limits::BODY_READ_MAX_MS),
     };
     let too_large = || {
         Error::new(
@@ -388,7 +393,7 @@ mod tests {
 
     #[tokio::test]
     async fn requests_without_a_token_have_a_smaller_body_limit() {
-        let body = || Body::from(vec![b' '; limits::AUTH_BODY_MAX_BYTES + 1]);
+        let body = || Body::from(vec![b' '; AUTH_BODY_MAX_BYTES + 1]);
         let late = Instant::now() + Duration::from_secs(60);
         let login = code(Login::OPERATION, body(), late).await;
         assert_eq!(login, Some(ErrorCode::BodyTooLarge));
@@ -398,7 +403,7 @@ mod tests {
     #[test]
     fn a_large_body_can_have_long_numbers_but_not_many() {
         let list = |number: &str| {
-            let numbers = number.repeat(limits::BODY_MAX_BYTES / number.len() + 1);
+            let numbers = number.repeat(BODY_MAX_BYTES / number.len() + 1);
             check_structure(format!("[{numbers}0]").as_bytes()).map_err(|error| error.code)
         };
         assert_eq!(list("-1.2345678e-5, "), Ok(()));

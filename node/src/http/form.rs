@@ -21,9 +21,11 @@ use service::consensus::{stopping, too_late};
 use service::dispatch::Dispatcher;
 use service::files::Upload;
 use service::slots::Slot;
-use types::{Error, ErrorCode, Result, limits};
+use types::limits::{BODY_MAX_BYTES, FILE_CHUNK_BYTES, FILE_UPLOAD_MAX_MS};
+use types::{Error, ErrorCode, Result};
 
 use super::call::Incoming;
+use crate::limits;
 
 /// The part with this prefix and a name is the file `FILE('name')`.
 const FILE_PREFIX: &str = "file:";
@@ -61,7 +63,7 @@ pub async fn receive(
     } = incoming.call(Bytes::new(), incoming.deadline()?)?;
     let until = match timeout_given {
         true => deadline,
-        false => Instant::now() + Duration::from_millis(limits::FILE_UPLOAD_MAX_MS),
+        false => Instant::now() + Duration::from_millis(FILE_UPLOAD_MAX_MS),
     };
     let receive = read(incoming, boundary, body, slot, dispatcher);
     let received = tokio::time::timeout_at(until.into(), receive).await;
@@ -101,7 +103,7 @@ async fn read(
             let mut files = match upload.take() {
                 Some(files) => files,
                 None => {
-                    let most = limits::FILE_UPLOAD_CHUNKS * limits::FILE_CHUNK_BYTES;
+                    let most = limits::FILE_UPLOAD_CHUNKS * FILE_CHUNK_BYTES;
                     slot.hold_file(incoming.content_length().unwrap_or(most).min(most))?;
                     let deadline = incoming.deadline()?;
                     dispatcher.receive_files(slot.user(), deadline).await?
@@ -126,8 +128,8 @@ async fn read(
         let mut text = Vec::new();
         while let Some(bytes) = chunk(ahead, &mut part).await? {
             text_bytes += bytes.len();
-            if text_bytes > limits::BODY_MAX_BYTES {
-                let most = limits::BODY_MAX_BYTES;
+            if text_bytes > BODY_MAX_BYTES {
+                let most = BODY_MAX_BYTES;
                 let message =
                     format!("the request is too large: the limit without files is {most} bytes");
                 return Err(Error::new(ErrorCode::BodyTooLarge, message));

@@ -7,7 +7,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
-use types::limits::PROXY_HOPS_MAX;
+
+use crate::limits::PROXY_HOPS_MAX;
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
 

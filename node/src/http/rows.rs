@@ -17,11 +17,12 @@ use service::handler::Handler;
 use service::operation::ErrorShape;
 use service::sql::{ResultPart, ResultStream, RowsRequest, Sql};
 use tokio::sync::{mpsc, oneshot};
-use types::limits::{RESULT_STALL_MAX_MS, RESULT_STOPPING_MS};
+use types::limits::RESULT_STALL_MAX_MS;
 use types::{Error, ErrorCode};
 
 use super::call::Incoming;
 use super::front::{Content, Edge, Front};
+use crate::limits::RESULT_STOPPING_MS;
 
 /// Returns the format in which the client wants rows. None if it wants the usual JSON response.
 pub fn format(incoming: &Incoming) -> Option<RowFormat> {

@@ -30,10 +30,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Sleep;
-use types::limits;
+use types::limits::FIRST_REQUEST_MAX_MS;
 
 use super::proxies::TrustedProxies;
 use crate::accept;
+use crate::limits;
 use crate::tls::{Acceptor, TlsStream};
 
 /// A bound listener.
@@ -106,7 +107,7 @@ struct ClientLimits {
 impl Default for ClientLimits {
     fn default() -> ClientLimits {
         ClientLimits {
-            first_request: Duration::from_millis(limits::FIRST_REQUEST_MAX_MS),
+            first_request: Duration::from_millis(FIRST_REQUEST_MAX_MS),
             next_request: Duration::from_millis(limits::NEXT_REQUEST_MAX_MS),
             handshakes: limits::TLS_HANDSHAKES_MAX,
         }

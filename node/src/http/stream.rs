@@ -15,11 +15,12 @@ use axum::response::{IntoResponse, Response, Sse};
 use futures::Stream;
 use service::readiness::Readiness;
 use service::topics::{MessageStream, STREAM, stream_query};
-use types::{Error, ErrorCode, limits};
+use types::{Error, ErrorCode};
 
 use super::call::Incoming;
 use super::front::{Edge, Front};
 use super::routes::{Named, Parameters, topic_query};
+use crate::limits;
 
 /// Handles `GET …/stream`.
 pub async fn stream(

@@ -22,13 +22,14 @@ use service::readiness::Readiness;
 use tokio::sync::{Mutex, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use types::ids::LogIndex;
-use types::limits::{LIVE_KEEP_ALIVE_MS, LIVE_STALL_MAX_MS};
+use types::limits::LIVE_STALL_MAX_MS;
 use types::{Error, ErrorCode, Result};
 
 use super::call::Incoming;
 use super::front::{Content, Edge, Front};
 use super::routes::{Named, Parameters, topic_query};
 use super::table_events::{encoded, error_event};
+use crate::limits::LIVE_KEEP_ALIVE_MS;
 
 const KEEP_ALIVE: Duration = Duration::from_millis(LIVE_KEEP_ALIVE_MS);
 const STALL_MAX: Duration = Duration::from_millis(LIVE_STALL_MAX_MS);

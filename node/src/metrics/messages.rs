@@ -10,9 +10,9 @@ use storage::{Read, Result};
 use topics::{fetch, groups};
 use types::history::Timings;
 use types::ids::{TopicId, WallTimeUs};
-use types::limits::{METRICS_GROUPS_MAX, METRICS_SCAN_MAX, METRICS_TOPICS_MAX};
 
 use super::text::{Family, Text, Unit};
+use crate::limits::{METRICS_GROUPS_MAX, METRICS_SCAN_MAX, METRICS_TOPICS_MAX};
 
 const APPENDED: Family = Family::counter(
     "duet_topic_messages_appended_total",

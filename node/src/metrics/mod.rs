@@ -27,13 +27,13 @@ use service::readiness::Readiness;
 use service::slots::Slots;
 use sql::Catalog;
 use tokio::sync::{Mutex, watch};
-use types::limits::METRICS_KEEP_MS;
 use types::{Error, ErrorCode};
 
 use self::requests::InFlight;
 use self::schedules::Schedules;
 use self::text::Text;
 use crate::backup::schedule::Scheduled;
+use crate::limits::METRICS_KEEP_MS;
 
 pub use self::text::CONTENT_TYPE;
 

@@ -6,9 +6,9 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use service::jobs::Overdue;
 use types::Result;
-use types::limits::METRICS_SCHEDULES_MAX;
 
 use super::text::{Family, Text};
+use crate::limits::METRICS_SCHEDULES_MAX;
 
 const OVERDUE: Family = Family::gauge(
     "duet_topic_schedule_overdue_seconds",

@@ -1,7 +1,9 @@
 //! The size of the state's block cache.
 
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
-use types::limits::{MEMORY_PER_CACHE_BYTE, STATE_BLOCK_CACHE_BYTES};
+use types::limits::STATE_BLOCK_CACHE_BYTES;
+
+use crate::limits::MEMORY_PER_CACHE_BYTE;
 
 /// Returns the size of the cache for the memory of this machine, container or service.
 pub(super) fn default_bytes() -> usize {

@@ -15,12 +15,12 @@ use std::time::Duration;
 use raft::{Certificate, Certificates, Member, Raft, Tls};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
-use types::limits::TLS_FILES_LOOK_INTERVAL_MS;
 
 use super::fitness::{self, Purpose};
 use super::rotation::{self, Addresses};
 use super::{Acceptor, HttpTls, TlsError};
 use crate::config::{Config, ConfigError};
+use crate::limits::TLS_FILES_LOOK_INTERVAL_MS;
 
 /// The TLS configuration of both listeners, and the task that updates it.
 pub struct Listeners {

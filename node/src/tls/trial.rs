@@ -8,9 +8,9 @@ use std::time::Duration;
 use raft::Tls;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use types::ids::NodeId;
-use types::limits::TLS_TRIAL_STEP_MAX_MS;
 
 use super::{TlsError, certificates, fitness, private_key, provider, roots};
+use crate::limits::TLS_TRIAL_STEP_MAX_MS;
 
 const STEP_MAX: Duration = Duration::from_millis(TLS_TRIAL_STEP_MAX_MS);
 

@@ -16,11 +16,12 @@ use storage::keys::{Kind, meta, topics as keys};
 use storage::{Batch, Direction, Error, KeyRange, Read};
 use types::command::Idempotency;
 use types::ids::{LeaseTimeMs, LogIndex, WallTimeUs};
-use types::limits::{IDEMPOTENCY_KEEP_MS, IDEMPOTENCY_SWEEP_MAX};
+use types::limits::IDEMPOTENCY_KEEP_MS;
 use types::outcome::{AppendedRange, CommandResult, Outcome, Rejection, Replayed};
 
 use super::context::EntryContext;
 use crate::clock::Stamps;
+use crate::limits::IDEMPOTENCY_SWEEP_MAX;
 
 /// The stored response of a request.
 #[derive(Clone, PartialEq, Message)]

@@ -41,7 +41,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use storage::{Batch, Direction, KeyRange, Read};
-use topics::limits::{self, Demand};
+use topics::message_limits::{self, Demand};
 use types::command::{
     APPLY_VERSION, Command, CommandKind, Entry, Envelope, Expectation, ExpectationKind,
 };
@@ -369,7 +369,7 @@ fn run(
         TendGroup(tend) => Ok(groups::tend(batch, context.next(), tend)?),
         Redrive(redrive) => Ok(groups::redrive(batch, context.next(), redrive)?),
         CountMessages(count) => {
-            limits::count(batch, context.lease_time, count)?;
+            message_limits::count(batch, context.lease_time, count)?;
             Ok(CommandResult::Done)
         }
         Purge(command) => Ok(purge::run(batch, context.next(), command)?),

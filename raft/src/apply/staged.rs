@@ -10,15 +10,15 @@ use bytes::Bytes;
 use prost::Message;
 use storage::keys::{Kind, staged as keys};
 use storage::{Batch, Direction, KeyRange, Read};
-use topics::limits::Demand;
+use topics::message_limits::Demand;
 use types::command::{Command, Envelope, Staged};
 use types::ids::{NodeId, Version};
-use types::limits::APPLY_MEMORY_MAX_BYTES;
 use types::outcome::{AppendedRange, CommandResult, Rejection};
 
 use super::context::EntryContext;
 use super::user_bytes::Growth;
 use super::{ApplyFailure, Results, WriteEarly, first_unmet, run_all};
+use crate::limits::APPLY_MEMORY_MAX_BYTES;
 
 /// Checks the expectations of the parts, and runs their commands and then those of the envelope.
 /// The only result has the messages of all commands.

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use storage::keys::meta;
 use types::ids::{LogIndex, Version};
-use types::limits::ARCHIVER_SILENCE_MAX_MS;
 use types::schema::BackupRecord;
 
 use crate::clock::Clock;
+use crate::limits::ARCHIVER_SILENCE_MAX_MS;
 use crate::state_machine::StateStore;
 
 const SILENCE_MAX: Duration = Duration::from_millis(ARCHIVER_SILENCE_MAX_MS);

@@ -11,11 +11,11 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use storage::keys::catalog;
 use types::command::Expectation;
-use types::limits::{BATCHER_QUEUE_MAX, BATCHER_QUEUE_MAX_BYTES};
 use types::outcome::{Outcome, Rejection};
 
 use super::harness::{Node, TEST_TIMEOUT, in_time, is_applied, put, three};
 use crate::ProposeError;
+use crate::limits::{BATCHER_QUEUE_MAX, BATCHER_QUEUE_MAX_BYTES};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_is_applied_on_all_nodes() {

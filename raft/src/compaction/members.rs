@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use types::ids::{LogIndex, NodeId};
-use types::limits::MEMBER_SILENCE_MAX_MS;
 
 use crate::disk::Disk;
+use crate::limits::MEMBER_SILENCE_MAX_MS;
 use crate::members::Members;
 use crate::network::peers::Peers;
 use crate::rpc::messages::StatusRequest;

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use storage::marker::{Durable, LogMarker};
 use types::ids::{LogIndex, Term};
-use types::limits::LOG_MARKER_INTERVAL_MS;
 use types::planted::{self, Bug};
 
 use super::shared::Shared;
+use crate::limits::LOG_MARKER_INTERVAL_MS;
 use crate::type_config::LogId;
 
 /// The marker file and the thread that writes it. When this is dropped, the thread writes the

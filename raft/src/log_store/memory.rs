@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use types::ids::LogIndex;
-use types::limits::{LOG_BYTES_STEP, LOG_TAIL_MAX_BYTES, LOG_TAIL_MAX_ENTRIES};
 
 use crate::codec;
+use crate::limits::{LOG_BYTES_STEP, LOG_TAIL_MAX_BYTES, LOG_TAIL_MAX_ENTRIES};
 use crate::type_config::{LogEntry, LogId, Vote};
 
 /// Appending these entries would leave a gap in the log.

@@ -36,8 +36,9 @@ use std::thread::JoinHandle;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use storage::Engine;
 use tokio::sync::{mpsc, oneshot, watch};
-use types::limits::LOG_WRITER_QUEUE_MAX;
 use types::planted::{self, CrashPoint};
+
+use crate::limits::LOG_WRITER_QUEUE_MAX;
 
 pub use self::handle::LogHandle;
 pub use self::reader::LogReader;

@@ -11,10 +11,10 @@ use openraft::storage::RaftLogReader;
 use storage::keys::log as keys;
 use storage::{Direction, Read, Snapshot};
 use types::ids::LogIndex;
-use types::limits::{APPLY_RUN_MAX_BYTES, REPLICATION_READ_MAX_BYTES};
 
 use super::recovery::checked_entry;
 use super::shared::Shared;
+use crate::limits::{APPLY_RUN_MAX_BYTES, REPLICATION_READ_MAX_BYTES};
 use crate::type_config::{LogEntry, TypeConfig, Vote};
 
 /// Reads the log. Cheap to clone; it may outlive the store.

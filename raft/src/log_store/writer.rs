@@ -13,13 +13,13 @@ use storage::keys::log as keys;
 use storage::{Durability, Op};
 use tokio::sync::{mpsc, oneshot, watch};
 use types::ids::{LogIndex, Term};
-use types::limits::LOG_WRITE_GROUP_MAX_BYTES;
 use types::planted::{self, Bug, CrashPoint};
 
 use super::marker::MarkerKeeper;
 use super::records;
 use super::shared::Shared;
 use crate::codec;
+use crate::limits::LOG_WRITE_GROUP_MAX_BYTES;
 use crate::type_config::{LogEntry, LogId, TypeConfig, Vote};
 
 /// A change of the log or the vote.

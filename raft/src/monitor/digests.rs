@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 
 use types::command::{CommandKind, CompareDigest, Envelope};
 use types::ids::{LogIndex, NodeId, Term};
-use types::limits::DIGEST_COMPARE_INTERVAL_MS;
 
 use super::findings::Findings;
 use super::survey::Survey;
 use crate::batcher::Batcher;
 use crate::error::ProposeError;
+use crate::limits::DIGEST_COMPARE_INTERVAL_MS;
 use crate::state_machine::StateStore;
 
 /// Pause between two comparisons, and the longest time that a comparison waits for missing digests.

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use types::ids::NodeId;
-use types::limits::LOG_STALL_MAX_MS;
 
 use super::survey::Survey;
+use crate::limits::LOG_STALL_MAX_MS;
 use crate::rpc::messages::StatusResponse;
 use crate::transfer::LeaderTransfers;
 

@@ -119,7 +119,7 @@ mod tests {
     fn the_text_of_another_node_is_one_short_line() {
         let text = "\u{1b}[2J\n".repeat(1_000);
         let message = Failures::default().record(2, &text, false).message;
-        assert_eq!(message.len(), types::limits::STATUS_ERROR_MAX_CHARS);
+        assert_eq!(message.len(), crate::limits::STATUS_ERROR_MAX_CHARS);
         assert!(!message.contains(char::is_control), "{message:?}");
     }
 }

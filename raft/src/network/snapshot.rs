@@ -9,9 +9,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
-use types::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_INSTALL_MAX_MS, SNAPSHOT_STALL_MAX_MS};
 
 use super::peers::Peer;
+use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_INSTALL_MAX_MS, SNAPSHOT_STALL_MAX_MS};
 use crate::rpc::messages::{
     SnapshotChunk, SnapshotHead, SnapshotOffer, SnapshotOfferResponse, SnapshotPart,
     SnapshotRequest, SnapshotResponse, VoteRecord,

@@ -6,9 +6,9 @@ use futures::StreamExt;
 use openraft::raft::AppendEntriesRequest;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Status, Streaming};
-use types::limits::APPLY_BACKLOG_MAX_BYTES;
 
 use crate::backlog;
+use crate::limits::APPLY_BACKLOG_MAX_BYTES;
 use crate::replica::Replica;
 use crate::rpc::messages::{AppendRequest, AppendResponse};
 use crate::type_config::TypeConfig;

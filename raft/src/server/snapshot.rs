@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
-use types::limits::SNAPSHOT_STALL_MAX_MS;
 
 use crate::consensus::Core;
+use crate::limits::SNAPSHOT_STALL_MAX_MS;
 use crate::rpc::messages::{
     SnapshotChunk, SnapshotOffer, SnapshotOfferResponse, SnapshotPart, SnapshotRequest,
     SnapshotResponse, VoteRecord,

@@ -7,10 +7,10 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use prost::Message;
-use types::limits::SNAPSHOT_CHUNK_BYTES;
 
 use super::{Result, SnapshotError};
 use crate::codec::{LogIdRecord, StoredMembershipRecord};
+use crate::limits::SNAPSHOT_CHUNK_BYTES;
 use crate::type_config::{LogId, SnapshotMeta};
 
 /// Name of the manifest in a snapshot's directory.

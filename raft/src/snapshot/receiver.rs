@@ -4,11 +4,10 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use types::limits::SNAPSHOT_SYNC_BYTES;
-
 use super::manifest::Manifest;
 use super::partial::{Partial, PartialSlot, remove};
 use super::{Result, SnapshotDir, SnapshotError, SnapshotStore, sync_dir};
+use crate::limits::SNAPSHOT_SYNC_BYTES;
 
 /// Writes the files of a snapshot as they arrive: in the order of the manifest, each from start to
 /// end. If the receiver is dropped before the end, the complete files are kept for the next

@@ -5,7 +5,9 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
 use types::ids::LogIndex;
-use types::limits::{DIGEST_MARK_ENTRIES, DIGEST_MARKS_MAX};
+use types::limits::DIGEST_MARK_ENTRIES;
+
+use crate::limits::DIGEST_MARKS_MAX;
 
 /// The index of an entry, and the digest of the state after it was applied.
 pub type DigestMark = (LogIndex, u64);

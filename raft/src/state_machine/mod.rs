@@ -33,7 +33,8 @@ use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use tokio::sync::{mpsc, oneshot, watch};
 use types::ids::LogIndex;
-use types::limits::{APPLY_RUN_MAX_BYTES, APPLY_RUN_MAX_ENTRIES};
+
+use crate::limits::{APPLY_RUN_MAX_BYTES, APPLY_RUN_MAX_ENTRIES};
 
 pub use self::counters::ApplyCounters;
 pub use self::digests::{DigestMark, Digests};

@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
 use types::ids::LogIndex;
-use types::limits::RECENT_REQUESTS_MAX;
+
+use crate::limits::RECENT_REQUESTS_MAX;
 
 /// Identifies a request: the 16 bytes of its ULID.
 pub type RequestId = [u8; 16];

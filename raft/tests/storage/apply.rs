@@ -16,6 +16,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use raft::Stamps;
 use raft::apply::{ApplyFailure, apply_entry, idempotency};
+use raft::limits::IDEMPOTENCY_SWEEP_MAX;
 use storage::keys::{Kind, catalog, meta};
 use storage::memory::MemoryEngine;
 use storage::{Batch, Durability, Engine};
@@ -26,7 +27,7 @@ use types::command::{
     RouteTarget, RowEvent, Write,
 };
 use types::ids::Version;
-use types::limits::{IDEMPOTENCY_KEEP_MS, IDEMPOTENCY_SWEEP_MAX, NODE_ID_MAX};
+use types::limits::{IDEMPOTENCY_KEEP_MS, NODE_ID_MAX};
 use types::outcome::{Applied, CommandResult, Outcome, Rejection};
 use types::schema::{PayloadMode, RowOp};
 

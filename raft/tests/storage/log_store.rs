@@ -10,13 +10,13 @@ use crate::support::{append, blank, entry, log_id, proposal, put, row_key, rows}
 use futures::TryStreamExt;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
+use raft::limits::{LOG_TAIL_MAX_BYTES, LOG_WRITE_GROUP_MAX_BYTES, REPLICATION_READ_MAX_BYTES};
 use raft::log_store::LogStore;
 use raft::type_config::{LogEntry, TypeConfig, Vote};
 use storage::keys::log as keys;
 use storage::memory::MemoryEngine;
 use storage::rocks::RocksEngine;
 use storage::{Direction, Durability, Engine, KeyRange, Op, Read, Scan, Snapshot};
-use types::limits::{LOG_TAIL_MAX_BYTES, LOG_WRITE_GROUP_MAX_BYTES, REPLICATION_READ_MAX_BYTES};
 
 fn open(engine: &Arc<MemoryEngine>, dir: &Path) -> storage::Result<LogStore> {
     LogStore::open(Arc::clone(engine) as Arc<dyn Engine>, &dir.join("marker"))

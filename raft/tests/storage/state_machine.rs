@@ -10,6 +10,7 @@ use crate::support::{
 use openraft::storage::{
     RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine, StorageHelper,
 };
+use raft::limits::APPLY_RUN_MAX_ENTRIES;
 use raft::snapshot::{SnapshotDir, SnapshotError, SnapshotReceiver};
 use raft::state_machine::{StateMachine, StateStore};
 use raft::type_config::{
@@ -17,7 +18,6 @@ use raft::type_config::{
 };
 use storage::Read;
 use tokio::sync::watch;
-use types::limits::APPLY_RUN_MAX_ENTRIES;
 
 fn membership(index: u64) -> LogEntry {
     let nodes = [1, 2].map(|id| {

@@ -8,7 +8,6 @@ use types::api_key::{API_KEYS_VERSION, ApiKey};
 use types::cell::timestamp_text;
 use types::command::{Audit, AuditSection, CommandKind, Envelope, Expectation, RequireVersion};
 use types::ids::{LogIndex, Term};
-use types::limits::API_KEYS_MAX;
 use types::outcome::Outcome;
 use types::schema::{AuditRecord, Role, User};
 use types::{Error, ErrorCode, Result};
@@ -18,6 +17,7 @@ use super::{AuthService, change, write};
 use crate::call::{Call, CallFailure, Reply};
 use crate::consensus::View;
 use crate::handler::{CallContext, ClientRequest, Handler, HandlerResult, Json, NoBody, Request};
+use crate::limits::API_KEYS_MAX;
 use crate::operation::{Access, BodyFrom, Operation, Retry, Route, ServedBy};
 
 const MANAGE: Access = Access::Role(Role::Dba, "manage API keys");

@@ -12,14 +12,12 @@ use std::time::{Duration, Instant};
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
-use types::limits::{
-    PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES, PASSWORDS_AT_ONCE, PASSWORDS_WAITING_MAX,
-    WRONG_PROOF_MS,
-};
+use types::limits::{PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
 use types::schema::ScramVerifier;
 use types::{Error, ErrorCode, Result};
 
 use super::scram;
+use crate::limits::{PASSWORDS_AT_ONCE, PASSWORDS_WAITING_MAX, WRONG_PROOF_MS};
 use crate::share::{self, Share, Shares, Turns};
 
 /// The hashes of a password in a user's record.

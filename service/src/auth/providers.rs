@@ -12,9 +12,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde::Deserialize;
-use types::limits::{
-    PROVIDER_KEYS_FRESH_MS, PROVIDER_KEYS_STALE_MS, PROVIDER_PAUSE_MS, PROVIDER_TOKEN_MAX_BYTES,
-};
 use types::{Error, ErrorCode, Result};
 
 use self::key_set::KeySet;
@@ -24,6 +21,9 @@ use self::refusals::Refusals;
 use super::documents::Documents;
 use super::tokens::{ISSUER, invalid};
 use crate::call::Caller;
+use crate::limits::{
+    PROVIDER_KEYS_FRESH_MS, PROVIDER_KEYS_STALE_MS, PROVIDER_PAUSE_MS, PROVIDER_TOKEN_MAX_BYTES,
+};
 
 const FRESH: Duration = Duration::from_millis(PROVIDER_KEYS_FRESH_MS);
 const STALE: Duration = Duration::from_millis(PROVIDER_KEYS_STALE_MS);

@@ -14,11 +14,11 @@ use types::command::{
     Change, Command, CommandKind, DeleteRange, Envelope, RequireVersion, STAGES, Staged, Write,
 };
 use types::ids::Term;
-use types::limits::{ENVELOPE_MAX_BYTES, LARGE_REMOVAL_SPACE_FACTOR, STAGED_PIECE_BYTES};
 use types::{Error, ErrorCode};
 
 use super::{Consensus, disk_full};
 use crate::call::CallFailure;
+use crate::limits::{ENVELOPE_MAX_BYTES, LARGE_REMOVAL_SPACE_FACTOR, STAGED_PIECE_BYTES};
 
 /// Pause before the removal of parts is proposed again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -13,12 +13,13 @@ use tokio::time::Instant;
 use tonic::Status;
 use types::file::ChunkName;
 use types::ids::NodeId;
-use types::{Error, ErrorCode, Result, limits};
+use types::{Error, ErrorCode, Result};
 
 use super::FileService;
 use super::repair::remove_failed;
 use super::wire::{DiscardRequest, Done, GetRequest, GetResponse, PutRequest};
 use crate::consensus::{disk_full, stopping};
+use crate::limits;
 
 /// gRPC paths of the calls that store, return and remove chunks.
 const PUT: &str = "/duet.node.v1.Files/Put";

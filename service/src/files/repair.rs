@@ -15,12 +15,12 @@ use storage::{Direction, KeyRange, Read};
 use types::Result;
 use types::file::{ChunkName, FileId, FileRecord};
 use types::ids::{NodeId, TableId, Version};
-use types::limits;
 
 use super::FileService;
 use super::copies::Fetched;
 use super::threads::NODE;
 use crate::consensus::stopping;
+use crate::limits;
 
 /// The result of comparing the chunks on the disk with the state.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -8,12 +8,13 @@ use storage::chunks::ChunkStore;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 use types::file::ChunkName;
-use types::limits;
+use types::limits::RPC_MESSAGE_MAX_BYTES;
 
 use super::FileService;
 use super::repair::remove_failed;
 use super::wire::{DiscardRequest, Done, GetRequest, GetResponse, PutRequest};
 use crate::forward::Forwarded;
+use crate::limits;
 
 /// The generated gRPC server.
 #[expect(
@@ -39,8 +40,8 @@ pub fn service(forwarded: Forwarded, authenticator: Authenticator) -> FileServer
         authenticator,
         turns: Arc::new(Semaphore::new(limits::FILE_CHUNKS_SERVED_MAX)),
     })
-    .max_decoding_message_size(limits::RPC_MESSAGE_MAX_BYTES)
-    .max_encoding_message_size(limits::RPC_MESSAGE_MAX_BYTES)
+    .max_decoding_message_size(RPC_MESSAGE_MAX_BYTES)
+    .max_encoding_message_size(RPC_MESSAGE_MAX_BYTES)
 }
 
 /// Implements the generated service.

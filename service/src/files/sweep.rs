@@ -20,7 +20,6 @@ use topics::message;
 use types::command::{Change, Command, CommandKind, Envelope, Expectation, Write};
 use types::file::{FileId, FileRecord, id_in};
 use types::ids::{ColumnId, LogIndex, TableId, Term, Version};
-use types::limits::{FILE_REPAIR_PAUSE_FACTOR, FILE_SWEEP_RECORDS, FILE_SWEEP_STEP_BYTES};
 use types::outcome::Outcome;
 use types::row::{self, MalformedRow};
 use types::value::{DataType, Value};
@@ -29,6 +28,7 @@ use super::FileService;
 use super::repair::record;
 use crate::call::CallFailure;
 use crate::consensus::stopping;
+use crate::limits::{FILE_REPAIR_PAUSE_FACTOR, FILE_SWEEP_RECORDS, FILE_SWEEP_STEP_BYTES};
 
 /// Timeout of a proposal. The next search repeats one that failed.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,9 +7,10 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use types::{Error, ErrorCode, Result, limits};
+use types::{Error, ErrorCode, Result};
 
 use crate::consensus::stopping;
+use crate::limits;
 use crate::share::Turns;
 
 /// Timeout for reading or writing one chunk.

@@ -19,13 +19,14 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use types::file::{ChunkName, FileId, FileRecord, UploadPeriod};
 use types::ids::NodeId;
-use types::limits::{FILE_CHUNK_BYTES, FILE_LATE_CHUNKS, USER_FILES_FACTOR};
+use types::limits::{FILE_CHUNK_BYTES, FILE_LATE_CHUNKS};
 use types::{Error, ErrorCode, Result};
 
 use super::FileService;
 use super::wire::{UploadedFile, UploadedFiles, voters};
 use crate::access::locked_out;
 use crate::consensus::stopping;
+use crate::limits::USER_FILES_FACTOR;
 
 /// The files of one request while they arrive. If this value is dropped, their chunks are removed
 /// again.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use prost::{Message, Oneof};
-use types::limits::FORWARD_PART_BYTES;
 use types::sequence::TakenNumber;
 
+use crate::limits::FORWARD_PART_BYTES;
 use crate::topics::ReleaseRequest;
 
 /// A message to the leader, from the node that the client is connected to.

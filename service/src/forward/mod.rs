@@ -16,11 +16,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raft::network::peers::{Lane, Peers};
 use types::ids::NodeId;
-use types::limits::{FORWARD_MARGIN_MAX_MS, FORWARD_MARGIN_PERCENT};
 
 use self::frames::{ForwardedCall, Response};
 use self::stream::{IfOrphaned, Stream};
 use crate::call::{Call, Reply};
+use crate::limits::{FORWARD_MARGIN_MAX_MS, FORWARD_MARGIN_PERCENT};
 use crate::operations;
 
 pub use self::server::{Forwarded, service};

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
-use types::limits;
+use types::limits::{DEADLINE_MAX_MS, RPC_MESSAGE_MAX_BYTES};
 use types::trace::TraceParent;
 
 use super::frames::{ForwardedCall, Request, RequestKind, Response};
@@ -22,6 +22,7 @@ use super::wire::forward_server::{Forward, ForwardServer};
 use crate::call::{Call, CallFailure, Caller, Reply};
 use crate::delivery::OnUndelivered;
 use crate::dispatch::Dispatcher;
+use crate::limits;
 use crate::operations;
 use crate::session::ClientSession;
 
@@ -52,8 +53,8 @@ pub fn service(forwarded: Forwarded, authenticator: Authenticator) -> ForwardSer
         forwarded,
         authenticator,
     })
-    .max_decoding_message_size(limits::RPC_MESSAGE_MAX_BYTES)
-    .max_encoding_message_size(limits::RPC_MESSAGE_MAX_BYTES)
+    .max_decoding_message_size(RPC_MESSAGE_MAX_BYTES)
+    .max_encoding_message_size(RPC_MESSAGE_MAX_BYTES)
 }
 
 /// Implements the generated service.
@@ -238,7 +239,7 @@ fn call_of(forwarded: ForwardedCall) -> Option<Call> {
         ip,
         claims: forwarded.claims.map(Into::into),
     });
-    let remaining = forwarded.remaining_ms.min(limits::DEADLINE_MAX_MS);
+    let remaining = forwarded.remaining_ms.min(DEADLINE_MAX_MS);
     Some(Call {
         operation,
         caller,
@@ -246,9 +247,9 @@ fn call_of(forwarded: ForwardedCall) -> Option<Call> {
         forwarded: true,
         deadline: Instant::now() + Duration::from_millis(remaining),
         timeout_given: true,
-        wait_until: forwarded.wait_ms.map(|wait_ms| {
-            Instant::now() + Duration::from_millis(wait_ms.min(limits::DEADLINE_MAX_MS))
-        }),
+        wait_until: forwarded
+            .wait_ms
+            .map(|wait_ms| Instant::now() + Duration::from_millis(wait_ms.min(DEADLINE_MAX_MS))),
         consistency: Consistency::Linearizable,
         min_index: forwarded.min_index,
         idempotency_key: Some(forwarded.idempotency_key).filter(|key| !key.is_empty()),

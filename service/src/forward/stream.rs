@@ -12,10 +12,10 @@ use raft::network::peers::Peer;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
-use types::limits;
 
 use super::ForwardError;
 use super::frames::{ForwardedCall, Parts, Request, RequestKind, Response};
+use crate::limits;
 
 /// gRPC path of the stream.
 const EXCHANGE: &str = "/duet.node.v1.Forward/Exchange";

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use sql::{ExpirySearch, Found, NextExpiry};
 use types::command::Envelope;
 use types::ids::{TableId, Term};
-use types::limits::{EXPIRY_INTERVAL_MS, EXPIRY_PAUSE_MS, EXPIRY_RESTART_MS, RETENTION_PAUSE_MS};
 use types::outcome::Outcome;
 use types::schema::Table;
 
 use super::{JobService, PROPOSE_TIMEOUT};
 use crate::call::CallFailure;
 use crate::consensus::stopping;
+use crate::limits::{EXPIRY_INTERVAL_MS, EXPIRY_PAUSE_MS, EXPIRY_RESTART_MS, RETENTION_PAUSE_MS};
 
 /// See [`EXPIRY_INTERVAL_MS`].
 const INTERVAL: Duration = Duration::from_millis(EXPIRY_INTERVAL_MS);

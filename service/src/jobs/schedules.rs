@@ -11,12 +11,12 @@ use storage::keys::schedules::ScheduleKeys;
 use storage::{Direction, KeyRange, Read};
 use types::command::Envelope;
 use types::ids::{TableId, TopicId, WallTimeUs};
-use types::limits::DUE_INTERVAL_MS;
 use types::outcome::Outcome;
 use types::schema::{Table, Topic};
 
 use super::{JobService, PROPOSE_TIMEOUT};
 use crate::call::CallFailure;
+use crate::limits::DUE_INTERVAL_MS;
 
 /// See [`DUE_INTERVAL_MS`].
 const INTERVAL: Duration = Duration::from_millis(DUE_INTERVAL_MS);

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use storage::user_bytes::{ALL_COUNTED, cursor};
 use types::command::{CommandKind, CountBytes, Envelope};
-use types::limits::JOB_LOOK_INTERVAL_MS;
 
 use super::{JobService, PROPOSE_TIMEOUT};
 use crate::call::CallFailure;
+use crate::limits::JOB_LOOK_INTERVAL_MS;
 
 impl JobService {
     /// Counts old bytes for as long as the node runs. Does nothing on a follower.

@@ -7,12 +7,12 @@ use sql::{LiveKeys, LiveQuery};
 use storage::{KeyRange, Snapshot};
 use topics::changes::ChangeLog;
 use types::ids::Version;
-use types::limits::{LIVE_LAST_MAX, LIVE_SORTED_MAX};
 use types::{Error, ErrorCode, Result};
 
 use super::position::{EventId, EventIds};
 use super::read::TOO_OLD;
 use crate::consensus::View;
+use crate::limits::{LIVE_LAST_MAX, LIVE_SORTED_MAX};
 
 /// Reasons of a reset.
 pub(super) const REDEFINED: &str =

@@ -16,10 +16,10 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use topics::changes::{self, ChangeLog};
 use types::ids::{TableId, Version};
-use types::limits::{LIVE_READ_MAX, LIVE_READ_MAX_BYTES, STREAM_PAUSE_MS};
 use types::schema::Table;
 
 use crate::consensus::{Consensus, View};
+use crate::limits::{LIVE_READ_MAX, LIVE_READ_MAX_BYTES, STREAM_PAUSE_MS};
 
 /// Number of spans that are kept for a subscriber. Further matches lengthen the last one.
 const SPANS_MAX: usize = 4;

@@ -11,13 +11,14 @@ use types::ErrorCode;
 use types::command::Envelope;
 use types::grant::Privilege;
 use types::ids::{TableId, WallTimeUs};
-use types::limits::{CHANGES_INTERVAL_MS, DEADLINE_DEFAULT_MS};
+use types::limits::DEADLINE_DEFAULT_MS;
 use types::outcome::Outcome;
 
 use super::service::LiveService;
 use crate::call::{Call, CallFailure, Caller, Reply};
 use crate::consensus::{View, stopping};
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::limits::CHANGES_INTERVAL_MS;
 use crate::operation::{Access, Operation, Retry, ServedBy};
 
 /// Starts or renews the change log of a table that the caller may read.

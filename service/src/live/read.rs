@@ -8,11 +8,11 @@ use sql::query::RowReader;
 use storage::{KeyRange, Read};
 use topics::changes::{self, ChangeLog, Changes, RowChange};
 use types::ids::Version;
-use types::limits::{LIVE_MEMORY_MAX_BYTES, LIVE_READ_MAX, LIVE_READ_MAX_BYTES};
 use types::{Error, ErrorCode};
 
 use super::events::{Column, Event, Row};
 use crate::consensus::View;
+use crate::limits::{LIVE_MEMORY_MAX_BYTES, LIVE_READ_MAX, LIVE_READ_MAX_BYTES};
 use crate::relay::Unread;
 use crate::share::Share;
 

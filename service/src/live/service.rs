@@ -7,14 +7,13 @@ use futures::FutureExt;
 use sql::Catalog;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use types::limits::{
-    LIVE_MEMORY_MAX_BYTES, LIVE_READS_PER_USER_MAX, STATEMENT_INLINE_STEPS, SUBSCRIPTIONS_MAX,
-};
+use types::limits::STATEMENT_INLINE_STEPS;
 use types::{Error, ErrorCode, Result};
 
 use super::fan_out::FanOut;
 use crate::access::Accounts;
 use crate::consensus::Consensus;
+use crate::limits::{LIVE_MEMORY_MAX_BYTES, LIVE_READS_PER_USER_MAX, SUBSCRIPTIONS_MAX};
 use crate::readiness::Readiness;
 use crate::relay::Relay;
 use crate::share::{Shares, Turns};

@@ -6,10 +6,10 @@
 use sql::LiveQuery;
 use topics::changes::{self, ChangeLog};
 use types::ids::Version;
-use types::limits::LIVE_READ_MAX;
 
 use super::read::TOO_OLD;
 use crate::consensus::View;
+use crate::limits::LIVE_READ_MAX;
 
 /// Reason of a reset.
 pub(super) const OTHER_ROWS: &str = "the policies of the table may now admit other rows";

@@ -5,7 +5,6 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use sql::LiveSelect;
 use types::ids::LogIndex;
-use types::limits::LIVE_STREAM_SUBSCRIPTIONS_MAX;
 use types::{Error, ErrorCode, Result};
 use utoipa::ToSchema;
 
@@ -15,6 +14,7 @@ use super::service::LiveService;
 use super::subscriber::Subscriber;
 use super::subscription::{SubscribeRequest, Subscription};
 use crate::handler::{CallContext, OpensStream};
+use crate::limits::LIVE_STREAM_SUBSCRIPTIONS_MAX;
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 
 /// Follows the rows of several tables, see [`TablesStreamRequest`].

@@ -8,7 +8,7 @@ use storage::KeyRange;
 use storage::keys::meta;
 use topics::changes::{self, ChangeLog, upkeep};
 use types::ids::{LogIndex, TableId, Version};
-use types::limits::{DEADLINE_DEFAULT_MS, LIVE_FIRST_ROWS_MAX_MS, LIVE_QUERY_FREE_BYTES};
+use types::limits::{DEADLINE_DEFAULT_MS, LIVE_FIRST_ROWS_MAX_MS};
 use types::{Error, ErrorCode, Result};
 
 use super::begin::{REDEFINED, Start};
@@ -23,6 +23,7 @@ use crate::auth::founding;
 use crate::call::{Call, Caller};
 use crate::consensus::View;
 use crate::handler::{CallContext, Calls, Handler};
+use crate::limits::LIVE_QUERY_FREE_BYTES;
 use crate::share::{NoShare, Share};
 use crate::sql::RequestState;
 

@@ -6,10 +6,10 @@ use sql::{DueSearch, NextExpiry, Plan, StepInput};
 use topics::changes::upkeep;
 use types::command::{Change, CommandKind, Envelope, Expectation, Release, Write};
 use types::ids::JobId;
-use types::limits::GROUPS_REMOVED_MAX;
 
 use super::database::Database;
 use super::script::Step;
+use crate::limits::GROUPS_REMOVED_MAX;
 
 impl Step {
     /// Returns the first write that the step would propose, if it has work.

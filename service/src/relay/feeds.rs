@@ -12,9 +12,9 @@ use storage::keys::rows;
 use tokio::sync::Notify;
 use topics::changes::RowChange;
 use types::ids::{LogIndex, TableId, Version};
-use types::limits::{LIVE_READ_MAX, LIVE_READ_MAX_BYTES, RELAY_CHANGES_MAX};
 
 use super::held::Row;
+use crate::limits::{LIVE_READ_MAX, LIVE_READ_MAX_BYTES, RELAY_CHANGES_MAX};
 
 /// The rows that a subscription may need.
 #[derive(Clone, Debug, PartialEq, Eq)]

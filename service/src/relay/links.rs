@@ -11,11 +11,11 @@ use raft::network::peers::{Lane, Peer};
 use tokio::task::{AbortHandle, JoinSet};
 use tonic::{Status, Streaming};
 use types::ids::NodeId;
-use types::limits::{RELAY_KEEP_ALIVE_MS, RELAY_SILENCE_MAX_MS};
 
 use super::held::Epoch;
 use super::memory::Relay;
 use super::wire::{Frame, Pull};
+use crate::limits::{RELAY_KEEP_ALIVE_MS, RELAY_SILENCE_MAX_MS};
 
 /// gRPC path of the stream.
 const PULL: &str = "/duet.node.v1.Relay/Pull";

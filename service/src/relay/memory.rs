@@ -11,7 +11,6 @@ use storage::Snapshot;
 use tokio::sync::{Notify, watch};
 use types::command::RelayedRow;
 use types::ids::{LogIndex, NodeId, Version};
-use types::limits::RELAY_MEMORY_MAX_BYTES;
 
 use super::feeds::{Address, Inbox, ReadValue, Unread};
 use super::held::{Epoch, last_drop};
@@ -19,6 +18,7 @@ use super::overlay::Overlay;
 use super::store::{STEP_ROWS, Store, Usage};
 use super::wire::Arrival;
 use crate::consensus::{Consensus, View};
+use crate::limits::RELAY_MEMORY_MAX_BYTES;
 
 /// Maximum number of rows that a task adds without letting the other tasks of its thread run.
 const INLINE_ROWS_MAX: usize = 4 * STEP_ROWS;

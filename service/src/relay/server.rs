@@ -7,12 +7,12 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use types::limits::RELAY_KEEP_ALIVE_MS;
 
 use super::memory::Relay;
 use super::wire::{Arrival, Frame, Pull};
 use crate::forward::Forwarded;
 use crate::gather::gathered;
+use crate::limits::RELAY_KEEP_ALIVE_MS;
 
 /// The generated gRPC server.
 #[expect(

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use storage::keys::rows;
 use storage::{Direction, KeyRange};
 use types::command::RelayedRow;
-use types::limits::RELAY_CHANGES_MAX;
 use types::value::Value;
 
 use super::feeds::{Address, Inbox};
 use super::store::Store;
 use super::wire::{Arrival, Pull};
+use crate::limits::RELAY_CHANGES_MAX;
 
 const TABLE: u32 = 7;
 

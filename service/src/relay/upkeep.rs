@@ -7,11 +7,12 @@ use futures::FutureExt;
 use sql::Catalog;
 use storage::keys::Kind;
 use types::Result;
-use types::limits::{LIVE_STALL_MAX_MS, RELAY_EXPIRY_INTERVAL_MS};
+use types::limits::LIVE_STALL_MAX_MS;
 
 use super::held::last_drop;
 use super::memory::{Relay, unlock};
 use super::store::Store;
+use crate::limits::RELAY_EXPIRY_INTERVAL_MS;
 
 impl Relay {
     /// Removes rows for as long as the node runs.

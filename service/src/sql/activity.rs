@@ -12,14 +12,14 @@ use parking_lot::Mutex;
 use sql::query::{ActivityRow, ActivityScope};
 use sql::{Parsed, Statement};
 use types::ids::{NodeId, WallTimeUs};
-use types::limits::{
-    ACTIVITY_ROWS_MAX, ACTIVITY_TEXT_MAX_BYTES, SLOW_STATEMENT_MS, SLOW_STATEMENTS_MAX,
-};
 use types::{Error, Result, SqlState};
 
 use super::BoundStatement;
 use crate::access::locked_out;
 use crate::call::Call;
+use crate::limits::{
+    ACTIVITY_ROWS_MAX, ACTIVITY_TEXT_MAX_BYTES, SLOW_STATEMENT_MS, SLOW_STATEMENTS_MAX,
+};
 
 /// PostgreSQL's text for a cancelled statement.
 const CANCELLED: &str = "canceling statement due to user request";

@@ -12,8 +12,7 @@ use storage::keys::Kind;
 use storage::{Direction, KeyRange, Read, Scan, Snapshot, Visitor};
 use types::command::{Command, CommandKind, Fence};
 use types::limits::{
-    APPEND_ROWS_MAX, APPEND_WRITES_MAX, COLUMNS_MAX, PARAMS_MAX, RELAYED_TRANSACTION_MAX_BYTES,
-    RESULT_MAX_BYTES, SQL_BODY_MAX_BYTES,
+    COLUMNS_MAX, PARAMS_MAX, RELAYED_TRANSACTION_MAX_BYTES, RESULT_MAX_BYTES, SQL_BODY_MAX_BYTES,
 };
 use types::value::Value;
 use types::{Error, ErrorCode, Result};
@@ -26,6 +25,7 @@ use super::{BoundStatement, SqlService};
 use crate::call::{Call, Reply};
 use crate::consensus::{View, too_late};
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::limits::{APPEND_ROWS_MAX, APPEND_WRITES_MAX};
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 
 /// Maximum number of rows in one INSERT. It limits the number of texts in the cache of statements.

@@ -13,10 +13,7 @@ use topics::fetch::{self, Fetched};
 use types::cell::push_json_string;
 use types::command::{Position, Undeliverable};
 use types::ids::{Offset, PartitionId};
-use types::limits::{
-    CONSUME_LIMIT_MAX, CONSUME_MAX_BYTES, RESULT_MAX_BYTES, SQL_CLAIM_MAX_BYTES,
-    SQL_CONSUME_MAX_BYTES, SQL_MESSAGE_MAX_BYTES,
-};
+use types::limits::{CONSUME_LIMIT_MAX, RESULT_MAX_BYTES};
 use types::schema::{Role, Topic, User};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result, SqlState};
@@ -26,6 +23,9 @@ use super::values::render;
 use super::{Fragment, invalid};
 use crate::call::CallFailure;
 use crate::consensus::View;
+use crate::limits::{
+    CONSUME_MAX_BYTES, SQL_CLAIM_MAX_BYTES, SQL_CONSUME_MAX_BYTES, SQL_MESSAGE_MAX_BYTES,
+};
 use crate::topics::{
     ClaimRequest, Claimed, GrantWire, Held, ReadRequest, ReleaseRequest, Start, dead_letter,
     lease_ms, still_held,

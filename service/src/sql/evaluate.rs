@@ -9,13 +9,14 @@ use sql::{
     Answer, CheckedReferences, DeferredReference, Param, Parsed, ParsedText, Plan, Rows, Statement,
 };
 use storage::Snapshot;
-use types::limits::{RESULT_VALUES_MAX_BYTES, SQL_INLINE_MAX_BYTES, STATEMENT_INLINE_STEPS};
+use types::limits::{SQL_INLINE_MAX_BYTES, STATEMENT_INLINE_STEPS};
 use types::value::Value;
 use types::{Error, ErrorCode, Result};
 
 use super::planning::StatementSession;
 use super::values::render;
 use super::{SqlService, catch_panic};
+use crate::limits::RESULT_VALUES_MAX_BYTES;
 
 /// A statement and the inputs of its evaluation.
 pub(super) struct Evaluation<'a> {

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 use sql::query::{ActivityRow, ActivityScope};
 use tokio::sync::mpsc;
 use types::ids::NodeId;
-use types::limits::{ACTIVITY_QUESTIONS_MAX, ACTIVITY_WAIT_MS};
 use types::{Error, ErrorCode, Result};
 
 use super::SqlService;
 use crate::call::{Call, Reply};
 use crate::consensus::stopping;
 use crate::handler::{CallContext, Calls, Handler, HandlerResult, Json};
+use crate::limits::{ACTIVITY_QUESTIONS_MAX, ACTIVITY_WAIT_MS};
 use crate::operation::{Access, Operation, Retry, ServedBy};
 
 /// Returns the activity of one node, or cancels a statement there.

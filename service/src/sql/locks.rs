@@ -21,7 +21,6 @@ use parking_lot::Mutex;
 use sql::statement::AdvisoryKey;
 use tokio::sync::{Notify, watch};
 use types::ids::{LogIndex, TableId};
-use types::limits::{ADVISORY_LOCKS_MAX, ADVISORY_RELEASES_MAX, ROW_LOCKS_MAX};
 use types::schema::Role;
 use types::{ErrorCode, Result, SqlState};
 
@@ -30,6 +29,7 @@ pub use self::takeover::ended_by_dba;
 pub use self::writers::{InFlight, Written, writer_deadline};
 use crate::call::Call;
 use crate::consensus::too_late;
+use crate::limits::{ADVISORY_LOCKS_MAX, ADVISORY_RELEASES_MAX, ROW_LOCKS_MAX};
 use crate::reserve::limit_for;
 
 /// Something that can be locked.

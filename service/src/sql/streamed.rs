@@ -16,7 +16,7 @@ use storage::Snapshot;
 use tokio::sync::mpsc;
 use types::cell::{JsonStyle, push_json_string, write_json};
 use types::ids::LogIndex;
-use types::limits::{RESULT_PART_BYTES, RESULT_STALL_MAX_MS, RESULT_STREAM_MAX_MS};
+use types::limits::{RESULT_PART_BYTES, RESULT_STALL_MAX_MS};
 use types::{Error, ErrorCode, Result};
 
 use super::execute::Sql;
@@ -29,6 +29,7 @@ use crate::call::Call;
 use crate::consensus::{Consensus, stopping};
 use crate::counters::Metrics;
 use crate::handler::{CallContext, Handler, OpensStream};
+use crate::limits::RESULT_STREAM_MAX_MS;
 use crate::operation::Operation;
 
 /// A request to run a statement and to send its rows while the query runs, in a format that allows

@@ -17,13 +17,14 @@ use sql::{Catalog, Found, Plan, Planner};
 use tokio::sync::Mutex as AsyncMutex;
 use types::command::Envelope;
 use types::ids::{LogIndex, Term};
-use types::limits::{REPLAN_MAX, TEMPORARY_SESSION_INTERVAL_MS, TEMPORARY_SESSION_SILENCE_MAX_MS};
+use types::limits::TEMPORARY_SESSION_INTERVAL_MS;
 use types::outcome::{Outcome, Rejection};
 use types::schema::Namespace;
 use types::{ErrorCode, Result, SqlState};
 
 use crate::call::{Call, CallFailure};
 use crate::consensus::{Consensus, View, stopping, too_late};
+use crate::limits::{REPLAN_MAX, TEMPORARY_SESSION_SILENCE_MAX_MS};
 
 /// Start of the error message for a session whose temporary tables were dropped.
 const TABLES_LOST: &str = "terminating connection: its temporary tables are lost";

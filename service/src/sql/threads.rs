@@ -16,11 +16,12 @@ use rustix::process::Pid;
 use sql::shares::Shares;
 use tokio::sync::oneshot;
 use types::schema::Role;
-use types::{Error, ErrorCode, Result, limits};
+use types::{Error, ErrorCode, Result};
 
 use self::turns::{Bounds, Turns};
 use self::workers::Workers;
 use crate::consensus::too_late;
+use crate::limits;
 use crate::reserve::Roles;
 
 /// Niceness of a thread whose statement runs for long. It gets about a quarter of a processor while

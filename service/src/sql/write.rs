@@ -20,7 +20,6 @@ use sql::{RowLock, Spill, Statement};
 use storage::Snapshot;
 use types::command::{Change, Command, CommandKind, EXPECTS_VALUES, Envelope, Expectation};
 use types::ids::{JobId, LogIndex, TableId, Term};
-use types::limits::REPLAN_MAX;
 use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection};
 use types::{Error, ErrorCode, Result};
 
@@ -35,6 +34,7 @@ use super::values::render::{self, ReceiptRange};
 use super::{Fragment, SqlService};
 use crate::call::{CallFailure, key_reused};
 use crate::consensus::View;
+use crate::limits::REPLAN_MAX;
 
 /// Statements that are committed together.
 pub struct Unit<'a> {

@@ -13,11 +13,12 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use types::Result;
-use types::limits::{ABANDONED_CLAIMS_MAX, CLAIM_ID_KEEP_MS, CLAIM_IDS_MAX};
+use types::limits::ABANDONED_CLAIMS_MAX;
 
 use super::wire::ReleaseRequest;
 use super::{TopicService, bad_input, check_name};
 use crate::call::{Call, CallFailure};
+use crate::limits::{CLAIM_ID_KEEP_MS, CLAIM_IDS_MAX};
 use crate::reserve::Roles;
 use crate::share::{Share, Shares};
 

@@ -7,13 +7,14 @@ use tokio::sync::watch;
 use topics::fetch;
 use types::Result;
 use types::ids::{LogIndex, TopicId};
-use types::limits::{ARRIVALS_PAUSE_MS, DEADLINE_DEFAULT_MS};
+use types::limits::DEADLINE_DEFAULT_MS;
 
 use super::TopicService;
 use super::stream::STREAM;
 use crate::call::Call;
 use crate::consensus::stopping;
 use crate::handler::{CallContext, OpensStream};
+use crate::limits::ARRIVALS_PAUSE_MS;
 use crate::operation::Operation;
 use crate::share::Share;
 

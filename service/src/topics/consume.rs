@@ -13,10 +13,7 @@ use api::topics::{
 use api::workers::{ClaimIds, ConsumeBody, Deliveries, EarlierAck, PayloadFormat};
 use raft::Raft;
 use topics::fetch;
-use types::limits::{
-    CONSUME_LIMIT_DEFAULT, CONSUME_LIMIT_MAX, LATEST_OFFSETS_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS,
-    LONG_POLL_DEFAULT_MS, LONG_POLL_MARGIN_MS, STOPPING_POLL_MS,
-};
+use types::limits::{CONSUME_LIMIT_DEFAULT, CONSUME_LIMIT_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS};
 use types::queue::QUEUES_VERSION;
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
@@ -33,6 +30,9 @@ use super::{TopicService, bad_input, check_name, check_partition, max_bytes};
 use crate::call::{Call, Reply};
 use crate::consensus::View;
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::limits::{
+    LATEST_OFFSETS_MAX, LONG_POLL_DEFAULT_MS, LONG_POLL_MARGIN_MS, STOPPING_POLL_MS,
+};
 use crate::operation::{Access, BodyFrom, Operation, Retry, Route, ServedBy};
 
 /// Time between the end of a wait and the deadline, for sending the response.

@@ -8,7 +8,7 @@ use types::command::{Claim, Envelope};
 use types::ids::LogIndex;
 use types::outcome::{CommandResult, Grant, Outcome, Rejection};
 use types::schema::Topic;
-use types::{Error, ErrorCode, limits};
+use types::{Error, ErrorCode};
 
 use super::TopicService;
 use super::release::Held;
@@ -16,6 +16,7 @@ use super::wire::{ClaimReply, ClaimRequest, GrantWire, ReleaseRequest};
 use crate::access::{Visible, no_groups};
 use crate::call::{CallFailure, Caller, Reply};
 use crate::consensus::stopping;
+use crate::limits;
 
 /// The result of a claim.
 pub struct Claimed {

@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use types::command::{Command, CommandKind, Envelope, GroupId};
 use types::ids::TopicId;
-use types::limits::{GROUP_IDLE_INTERVAL_MS, GROUPS_REMOVED_MAX};
 
 use super::TopicService;
 use super::retention::pauses;
 use crate::call::CallFailure;
 use crate::consensus::stopping;
+use crate::limits::{GROUP_IDLE_INTERVAL_MS, GROUPS_REMOVED_MAX};
 
 /// Timeout of a proposal. The next round repeats one that failed.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use types::command::Envelope;
 use types::ids::{LeaseTimeMs, LogIndex, Term};
-use types::limits::{LEASE_TIME_RECORD_MAX_MS, LEASE_TIME_RECORD_MS};
 
 use super::TopicService;
 use crate::call::CallFailure;
 use crate::consensus::{View, stopping};
+use crate::limits::{LEASE_TIME_RECORD_MAX_MS, LEASE_TIME_RECORD_MS};
 
 /// Timeout of a proposal. The next round tries again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -36,7 +36,7 @@ use sql::Catalog;
 use storage::Read;
 use topics::render::{Definitions, Renderer};
 use types::ids::TopicId;
-use types::limits::{CONSUME_MAX_BYTES, NAME_MAX_BYTES, STREAMS_OPEN_MAX};
+use types::limits::NAME_MAX_BYTES;
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 
@@ -47,6 +47,7 @@ use super::call::Call;
 use super::consensus::{Consensus, View};
 use super::readiness::Readiness;
 use crate::counters::Metrics;
+use crate::limits::{CONSUME_MAX_BYTES, STREAMS_OPEN_MAX};
 use crate::share::Shares;
 
 pub use self::acks::{Ack, AckAndClaim, Extend, Nack};

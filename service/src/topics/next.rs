@@ -11,7 +11,6 @@ use sql::Spill;
 use types::Result;
 use types::command::{Claim, CommandKind, Envelope};
 use types::ids::LogIndex;
-use types::limits::{CONSUME_MAX_BYTES, ENVELOPE_MAX_BYTES};
 use types::outcome::Outcome;
 use types::schema::Topic;
 
@@ -22,6 +21,7 @@ use super::release::Held;
 use super::wire::{ClaimRequest, Start};
 use super::{TopicService, check_name};
 use crate::call::{Call, CallFailure};
+use crate::limits::{CONSUME_MAX_BYTES, ENVELOPE_MAX_BYTES};
 
 /// Returns the claim for the field `next` of a request, without a topic and a group.
 ///

@@ -13,12 +13,12 @@ use storage::Snapshot;
 use topics::retention::{self, RetentionLimits};
 use types::command::{Command, CommandKind, Envelope, Retain};
 use types::ids::{PartitionId, TopicId, WallTimeUs};
-use types::limits::{RETENTION_INTERVAL_MS, RETENTION_PAUSE_MS, RETENTION_SCAN_MAX};
 use types::schema::Topic;
 
 use super::TopicService;
 use crate::call::CallFailure;
 use crate::consensus::View;
+use crate::limits::{RETENTION_INTERVAL_MS, RETENTION_PAUSE_MS, RETENTION_SCAN_MAX};
 
 /// Timeout for the proposals of a round. The next round repeats those that failed.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);

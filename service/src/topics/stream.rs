@@ -9,7 +9,6 @@ use raft::new_cluster::foundings;
 use tokio::sync::watch;
 use topics::fetch;
 use types::ids::{LogIndex, Offset, PartitionId, TopicId};
-use types::limits::{STREAM_PAUSE_MS, STREAM_READ_MAX, STREAM_READ_MAX_BYTES};
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
@@ -22,6 +21,7 @@ use super::wire::Start;
 use crate::call::Call;
 use crate::consensus::stopping;
 use crate::handler::{CallContext, OpensStream};
+use crate::limits::{STREAM_PAUSE_MS, STREAM_READ_MAX, STREAM_READ_MAX_BYTES};
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 use crate::share::{NoShare, Share};
 

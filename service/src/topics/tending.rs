@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use types::command::CommandKind;
-use types::limits::DUE_INTERVAL_MS;
 
 use super::TopicService;
 use crate::call::CallFailure;
 use crate::consensus::stopping;
+use crate::limits::DUE_INTERVAL_MS;
 
 /// Timeout for getting the state. The next round tries again.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(10);

@@ -9,6 +9,7 @@ pub mod catalog;
 pub mod cron;
 pub mod failure;
 pub mod history;
+mod limits;
 pub mod locks;
 pub mod message_limits;
 pub mod message_tables;

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use types::command::Expectation;
 use types::ids::Version;
-use types::limits::ROW_LOCKS_PER_STATEMENT_MAX;
 use types::{Error, ErrorCode, Result};
 
 use crate::catalog::unchanged;
+use crate::limits::ROW_LOCKS_PER_STATEMENT_MAX;
 pub use sql_syntax::statement::IfLocked;
 
 /// A row that a statement locks.

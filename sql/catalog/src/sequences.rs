@@ -14,12 +14,12 @@ use bytes::Bytes;
 use storage::Snapshot;
 use storage::keys::catalog as keys;
 use types::ids::Version;
-use types::limits::SESSION_SEQUENCES_MAX;
 use types::sequence::{Sequence, TakenNumber};
 use types::{Error, ErrorCode, Result, SqlState};
 
 use crate::catalog::{Catalog, Found, PROVISIONAL_INDEX, sequence_position};
 use crate::failure::Failure;
+use crate::limits::SESSION_SEQUENCES_MAX;
 use crate::{temporary, work};
 
 /// The positions that this node has handed out as the leader.

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use types::limits::RESERVE_DIVISOR;
 use types::schema::Role;
+
+use crate::limits::RESERVE_DIVISOR;
 
 /// Returns how much of a shared limit may be in use after somebody with this role has taken a part.
 /// The rest is reserved for higher roles (`docs/adr/0055-reserves.md`).

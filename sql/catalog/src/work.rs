@@ -14,10 +14,10 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use types::limits::STATEMENT_INLINE_MAX_BYTES;
 use types::schema::Role;
 use types::{Error, ErrorCode, Result, SqlState};
 
+use crate::limits::STATEMENT_INLINE_MAX_BYTES;
 use crate::shares::Share;
 
 /// Steps for compiling an expression, in addition to one for each of its nodes.

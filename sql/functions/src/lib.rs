@@ -16,6 +16,7 @@ mod errors;
 pub mod expr_types;
 mod json;
 pub mod lenient;
+mod limits;
 pub mod lists;
 pub mod methods;
 pub mod numbers;

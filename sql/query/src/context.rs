@@ -42,8 +42,8 @@ use types::schema::{Table, View, ViewSource};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, SqlState};
 
-use super::limits::recursion;
-use super::limits::work_tables::PreviousRound;
+use super::guards::recursion;
+use super::guards::work_tables::PreviousRound;
 use super::pg_catalog::{self, PG_CATALOG, PgCatalog};
 use super::system::{self, SystemFacts, sequence_row};
 use super::tables::keys::TableKeys;

@@ -31,13 +31,13 @@ use sqlparser::ast;
 use storage::Snapshot;
 use types::SqlState;
 use types::ids::TableId;
-use types::limits::{QUERY_MERGE_BYTES, RESULT_MAX_BYTES, RESULT_ROWS_MAX};
+use types::limits::RESULT_MAX_BYTES;
 use types::value::Value;
 
-use super::limits::checkpoints;
-use super::limits::disk::QueryDisk;
-use super::limits::memory::QueryMemory;
-use super::limits::sorted_joins::SortJoins;
+use super::guards::checkpoints;
+use super::guards::disk::QueryDisk;
+use super::guards::memory::QueryMemory;
+use super::guards::sorted_joins::SortJoins;
 use super::system::SystemFacts;
 use super::tables::keys::KeyCache;
 use crate::corrections::failure::{Phase, failure};
@@ -51,6 +51,7 @@ use crate::corrections::rewrite::numerics::NumericSyntax;
 use crate::corrections::rewrite::{logical_rules, ordering};
 use crate::corrections::syntax::repeated_columns::RepeatedColumns;
 use crate::corrections::syntax::{params, result_names};
+use crate::limits::{QUERY_MERGE_BYTES, RESULT_ROWS_MAX};
 use crate::tables::join_lookups::LookUpJoins;
 use crate::writes::with_tables::WithTables;
 

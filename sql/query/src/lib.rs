@@ -8,7 +8,7 @@
 //! - [`corrections`] makes DataFusion answer as PostgreSQL does. [`passes`] lists them in their
 //!   order, and [`scope`] tells them what names mean.
 //! - [`policies`] decides which rows of a table its policies admit.
-//! - [`limits`] limits the time and memory of queries.
+//! - [`guards`] keeps the time and memory of queries within their [`limits`].
 //!
 //! This crate writes nothing, and knows nothing about the cluster, its leader or the log.
 
@@ -17,6 +17,7 @@ mod corrections;
 pub mod definitions;
 mod engine;
 mod formats;
+mod guards;
 mod limits;
 mod passes;
 mod pg_catalog;
@@ -35,7 +36,7 @@ pub use corrections::syntax::params;
 pub use engine::QueryEngine;
 pub use formats::parquet_reader::ParquetReader;
 pub use formats::parquet_writer::ParquetWriter;
-pub use limits::disk::QueryDisk;
+pub use guards::disk::QueryDisk;
 pub use pg_catalog::column_names as pg_column_names;
 pub use pg_catalog::{
     action_name, has_table as has_pg_table, index_keys, is_internal_index,

@@ -27,7 +27,7 @@ use crate::corrections::syntax::{
     value_lists, with_ties,
 };
 use crate::corrections::{pg_typeof, windows};
-use crate::limits::{
+use crate::guards::{
     self, expansion, grouping_sets, recursion, repeated_queries, tables, with_queries,
 };
 use crate::tables::index_order;
@@ -150,7 +150,7 @@ pub const LOGICAL: &[LogicalPass] = &[
     ("operators and casts", |plan, with| rewrite::plan(plan, with.now, with.compile)),
     ("arguments of grouping", |plan, _| grouping_id::match_arguments(plan)),
     ("groups of JSON", |plan, _| json_groups::plan(plan)),
-    ("limit of windows", |plan, _| limits::windows::limit_results(plan)),
+    ("limit of windows", |plan, _| guards::windows::limit_results(plan)),
     // It determines the final types of columns, because those of a UNION or CASE depend on all
     // branches. So `pg_typeof` comes after it.
     ("DataFusion's analyzer", |plan, Logical { state, .. }| {

@@ -18,7 +18,7 @@ use types::user_type::Domain;
 
 use super::context::{QueryContext, Source};
 use super::engine::QueryEngine;
-use super::limits::{expansion, recursion, results, tables};
+use super::guards::{expansion, recursion, results, tables};
 use super::pg_catalog;
 use crate::corrections::failure::boxed;
 use crate::corrections::failure::{Phase, failure};

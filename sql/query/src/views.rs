@@ -15,7 +15,6 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use sql_syntax::visitors::visit_mut;
 use sqlparser::ast::{Query, VisitorMut};
 use types::ids::TableId;
-use types::limits::VIEW_TABLES_MAX;
 use types::schema::{Column, Table, View};
 use types::{Error, ErrorCode};
 
@@ -23,6 +22,7 @@ use crate::corrections::grouped_keys::KeyContext;
 use crate::corrections::relations;
 use crate::corrections::rewrite::{dependencies, view_texts};
 use crate::corrections::syntax::params;
+use crate::limits::VIEW_TABLES_MAX;
 
 /// The plans of the views that a statement has used so far. The contexts of the statement and of
 /// its views share them.

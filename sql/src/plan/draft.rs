@@ -16,13 +16,14 @@ use types::command::{
 };
 use types::ids::{JobId, LogIndex, NamespaceId, TableId};
 use types::job::Job;
-use types::limits::{PLAN_MAX_BYTES, RELAYED_TRANSACTION_MAX_BYTES};
+use types::limits::RELAYED_TRANSACTION_MAX_BYTES;
 use types::schema::{AuditRecord, Namespace, Table};
 use types::temporary::is_temporary;
 use types::value::Value;
 use types::{Error, ErrorCode};
 
 use super::transaction::deferred::{CheckTimeChange, DeferredReference};
+use crate::limits::PLAN_MAX_BYTES;
 
 /// The size of the largest plan, in bytes. Tests reach it with less data.
 pub(super) const MAX_BYTES: usize = PLAN_MAX_BYTES / if cfg!(test) { 16 } else { 1 };

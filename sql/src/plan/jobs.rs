@@ -24,12 +24,12 @@ use storage::keys::catalog as keys;
 use types::command::{BuiltEntry, Command, CommandKind, Idempotency};
 use types::ids::{JobId, TableId, WallTimeUs};
 use types::job::{Job, JobRequest, JobState, JobWork};
-use types::limits::{JOBS_ENDED_MAX, JOBS_RUNNING_MAX};
 use types::schema::Table;
 use types::{Error, ErrorCode, SqlState};
 
 use super::context::Context;
 use super::draft::{Draft, Plan, json};
+use crate::limits::{JOBS_ENDED_MAX, JOBS_RUNNING_MAX};
 
 /// The result of processing some rows.
 #[derive(Default)]

@@ -26,7 +26,6 @@ use storage::keys::Kind;
 use storage::{Batch, KeyRange, Read, Snapshot};
 use types::command::{Command, CommandKind, DeleteRange, Expectation, ExpectationKind, Write};
 use types::ids::Version;
-use types::limits::{DEFERRED_REFERENCES_MAX, TRANSACTION_USER_NOTIFIES_MAX};
 use types::schema::CheckTime;
 use types::{Error, ErrorCode};
 
@@ -36,6 +35,7 @@ use self::reshaped::Reshaped;
 pub use self::spill::{Spill, SpillSpace};
 use super::draft::Plan;
 use super::unchanged::{key_unchanged, prefix_unchanged};
+use crate::limits::{DEFERRED_REFERENCES_MAX, TRANSACTION_USER_NOTIFIES_MAX};
 
 /// The plans of a transaction so far. A single statement is a transaction too.
 ///

@@ -7,6 +7,7 @@ pub mod array_names;
 pub mod calls;
 pub mod column_names;
 pub mod erased;
+mod limits;
 pub mod names;
 pub mod numbered_names;
 pub mod param;

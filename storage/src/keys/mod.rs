@@ -40,7 +40,7 @@
 //! | DeadLetter | 32 | topic id, partition (u32), offset (u64) | `types::queue::DeadLetterMark` |
 //! | Redriven | 33 | topic id, group, partition (u32), offset (u64) | see `topics::message` |
 //! | MessageLimit | 34 | topic id, user or nothing | version, JSON |
-//! | MessageCount | 35 | topic id, user or nothing | see `topics::limits` |
+//! | MessageCount | 35 | topic id, user or nothing | see `topics::message_limits` |
 //! | Cron | 36 | topic id, name | version, JSON |
 //! | CronTime | 37 | see [`cron`] | version, time (i64) |
 //! | Group | 40 | topic id, group | see `topics::groups` |

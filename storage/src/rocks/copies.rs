@@ -10,11 +10,10 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use types::limits::{DEFINITIONS_MEMORY_MAX_BYTES, GROUP_KEYS_MEMORY_MAX_BYTES};
-
 use crate::engine::{Op, Pair};
 use crate::error::Result;
 use crate::keys::Kind;
+use crate::limits::{DEFINITIONS_MEMORY_MAX_BYTES, GROUP_KEYS_MEMORY_MAX_BYTES};
 use crate::memory::map::Map;
 
 /// The in-memory copies of the keys that are read often.

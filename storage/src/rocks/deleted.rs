@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rocksdb::{ColumnFamily, DB, Range};
-use types::limits::{DELETED_RANGES_MAX, RECLAIM_MIN_BYTES};
+use types::limits::RECLAIM_MIN_BYTES;
+
+use crate::limits::DELETED_RANGES_MAX;
 
 /// The first key of a range, and the first key after it.
 pub(super) type Bounds = (Vec<u8>, Vec<u8>);

@@ -24,7 +24,7 @@ use rocksdb::{
     ColumnFamily, DB, DEFAULT_COLUMN_FAMILY_NAME, FlushOptions, WriteBatch, WriteOptions,
     properties,
 };
-use types::limits::{LOG_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES, STATE_BLOCK_CACHE_BYTES};
+use types::limits::STATE_BLOCK_CACHE_BYTES;
 
 use self::copies::Copies;
 use self::deleted::DeletedRanges;
@@ -36,6 +36,7 @@ use crate::engine::{Direction, Durability, Engine, KeyRange, Op, Snapshot, Usage
 use crate::error::{Error, Result};
 use crate::files::{sync_dir, sync_parent};
 use crate::keys::{Family, Kind};
+use crate::limits::{LOG_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES};
 
 /// The purpose of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

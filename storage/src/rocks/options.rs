@@ -4,14 +4,14 @@ use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
     DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Options,
 };
-use types::limits::{
-    LOG_MEMTABLE_BYTES, LOG_RESERVED_BYTES, MESSAGES_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES,
-    STATE_MEMTABLE_BYTES, STORAGE_INFO_LOG_BYTES, STORAGE_SYNC_BYTES,
-};
 use types::planted::{self, Bug};
 
 use super::Role;
 use crate::keys::Family;
+use crate::limits::{
+    LOG_MEMTABLE_BYTES, LOG_RESERVED_BYTES, MESSAGES_BLOCK_CACHE_BYTES, SCRATCH_MEMORY_BYTES,
+    STATE_MEMTABLE_BYTES, STORAGE_INFO_LOG_BYTES, STORAGE_SYNC_BYTES,
+};
 
 const KIB: usize = 1024;
 /// Bits per key of the Bloom filters. With 10 bits, about 1 % of the lookups of missing keys read a

@@ -3,11 +3,11 @@
 use std::cell::Cell;
 
 use rocksdb::{ColumnFamily, DBRawIterator, ReadOptions, Snapshot};
-use types::limits::CACHE_PARTS_PER_SCAN;
 
 use super::errors::database_error;
 use crate::engine::{Direction, KeyRange, Pair, Scan, Visitor};
 use crate::error::Result;
+use crate::limits::CACHE_PARTS_PER_SCAN;
 
 thread_local! {
     static SCANNED_BYTES: Cell<usize> = const { Cell::new(0) };

@@ -5,11 +5,11 @@ use storage::Engine;
 use storage::memory::MemoryEngine;
 use types::command::{CommandKind, Envelope};
 use types::ids::WallTimeUs;
-use types::limits::{CHANGES_KEPT_MAX_BYTES, CHANGES_KEPT_MS, CHANGES_UNUSED_MS};
 use types::value::Value;
 
 use super::*;
 use crate::check::Definitions;
+use crate::limits::{CHANGES_KEPT_MAX_BYTES, CHANGES_KEPT_MS, CHANGES_UNUSED_MS};
 
 const TABLE: TableId = 7;
 const MINUTE_MS: u64 = 60_000;

@@ -7,9 +7,9 @@ use types::command::{
     Change, CommandKind, DeleteRange, Envelope, Expectation, KEEPS_CHANGES, RequireVersion, Write,
 };
 use types::ids::{TableId, WallTimeUs};
-use types::limits::{CHANGES_KEPT_MAX_BYTES, CHANGES_KEPT_MS, CHANGES_UNUSED_MS};
 
 use super::log::{ChangeLog, Period, Record, corrupt, period_bytes};
+use crate::limits::{CHANGES_KEPT_MAX_BYTES, CHANGES_KEPT_MS, CHANGES_UNUSED_MS};
 
 /// A period ends when it has this part of the retention's time or size.
 const PERIODS: u64 = 12;

@@ -14,7 +14,7 @@ use crate::groups::check as groups;
 use crate::groups::history::check as history;
 use crate::groups::queue::check as queues;
 use crate::groups::steps::check as steps;
-use crate::limits;
+use crate::message_limits;
 
 type Rule = fn(&State<'_>, &[u8], &[u8]) -> storage::Result<()>;
 
@@ -54,8 +54,8 @@ fn rule(kind: Kind) -> Option<Rule> {
         Step => steps::step,
         Cancel => steps::cancel,
         Delivery => history::delivery,
-        MessageLimit => limits::check_limit,
-        MessageCount => limits::check_count,
+        MessageLimit => message_limits::check_limit,
+        MessageCount => message_limits::check_count,
         ChangeLog => changes::log,
         Change => changes::change,
         LastChange => changes::last_change,

@@ -5,9 +5,9 @@ use std::ops::Range;
 use storage::{Direction, KeyRange, Read, keys};
 use types::command::Claim;
 use types::ids::{Offset, PartitionId};
-use types::limits::CLAIM_ERASED_MAX;
 
 use super::queue::records::Place;
+use crate::limits::CLAIM_ERASED_MAX;
 use crate::{ApplyContext, fetch, message};
 
 /// The version of apply since which a claim obeys [`Claim::max_bytes`].

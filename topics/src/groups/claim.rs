@@ -5,7 +5,7 @@ use std::ops::Range;
 use storage::{Batch, Read, keys};
 use types::command::{Claim, StartAt};
 use types::ids::{Offset, PartitionId};
-use types::limits;
+use types::limits::{CONSUME_LIMIT_MAX, LEASE_MAX_MS, NAME_MAX_BYTES};
 use types::outcome::{CommandResult, Grant, GrantedRange};
 
 use super::budget::Budget;
@@ -18,6 +18,7 @@ use super::position;
 use super::queue;
 use super::record::{self, Cursor, Group, LeaseRecord, RangeRecord};
 use super::segment::SegmentState;
+use crate::limits;
 use crate::{ApplyContext, Tail};
 
 /// Grants a lease on messages of one partition. Selects first the messages that have to be
@@ -80,15 +81,15 @@ fn check(command: &Claim) -> Result<(), CommandFailure> {
     if command.partitions == 0 {
         return Err(invalid("the topic must have at least one partition"));
     }
-    if !(1..=limits::CONSUME_LIMIT_MAX).contains(&command.limit) {
-        let max = limits::CONSUME_LIMIT_MAX;
+    if !(1..=CONSUME_LIMIT_MAX).contains(&command.limit) {
+        let max = CONSUME_LIMIT_MAX;
         return Err(invalid(format!(
             "limit must be from 1 to {max}, not {}",
             command.limit
         )));
     }
-    if !(1..=limits::LEASE_MAX_MS).contains(&command.lease_ms) {
-        let (max, ms) = (limits::LEASE_MAX_MS, command.lease_ms);
+    if !(1..=LEASE_MAX_MS).contains(&command.lease_ms) {
+        let (max, ms) = (LEASE_MAX_MS, command.lease_ms);
         return Err(invalid(format!(
             "the lease duration must be from 1 to {max} ms, not {ms}"
         )));
@@ -97,8 +98,8 @@ fn check(command: &Claim) -> Result<(), CommandFailure> {
 }
 
 fn check_name(what: &str, name: &str) -> Result<(), CommandFailure> {
-    if name.len() > limits::NAME_MAX_BYTES {
-        let max = limits::NAME_MAX_BYTES;
+    if name.len() > NAME_MAX_BYTES {
+        let max = NAME_MAX_BYTES;
         return Err(invalid(format!(
             "the {what} name must have at most {max} bytes"
         )));

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use storage::keys::{self, Kind};
 use storage::{Direction, KeyRange, Read};
 use types::ids::{LeaseTimeMs, PartitionId, TopicId};
-use types::limits;
 
 use super::record::{self, Cursor};
 use super::segment::Segment;
 use super::{partition, queue};
 use crate::Tail;
+use crate::limits;
 
 /// The predicted result of a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

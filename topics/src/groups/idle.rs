@@ -12,13 +12,13 @@ use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read};
 use types::command::{CommandKind, GroupId};
 use types::ids::{TopicId, WallTimeUs};
-use types::limits::{GROUP_IDLE_MAX_MS, GROUP_USED_STEP_MS};
 
 use super::history;
 use super::queue::options::options;
 use super::record::{self, Cursor, Group};
 use super::steps::stored::forget_under;
 use crate::ApplyContext;
+use crate::limits::{GROUP_IDLE_MAX_MS, GROUP_USED_STEP_MS};
 
 /// Records that consumers use the group, and trims its history. Does nothing if the group does not
 /// exist.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use storage::keys::Kind;
 use storage::{Batch, Direction, KeyRange, Read, keys};
 use types::ids::{LeaseTimeMs, Offset, TopicId};
-use types::limits;
+use types::limits::ACK_OFFSETS_MAX;
 
 use super::failure::{CommandFailure, invalid, lease_lost};
 use super::lease_id::LeaseId;
@@ -13,6 +13,7 @@ use super::partition::GroupPartition;
 use super::record::{self, LeaseRecord};
 use super::segment::{SegmentState, to_ranges, windows};
 use crate::ApplyContext;
+use crate::limits;
 
 /// A lease. After all of its offsets are acknowledged, its record is kept for `LEASE_DONE_KEEP_MS`,
 /// so that a client can repeat the acknowledgement.
@@ -108,8 +109,8 @@ pub fn held_by(
         strict,
         accept_done,
     } = *selection;
-    if offsets.len() > limits::ACK_OFFSETS_MAX {
-        let max = limits::ACK_OFFSETS_MAX;
+    if offsets.len() > ACK_OFFSETS_MAX {
+        let max = ACK_OFFSETS_MAX;
         return Err(invalid(format!("a request can name at most {max} offsets")));
     }
     if offsets.is_empty() {
@@ -150,7 +151,7 @@ fn holds_nothing() -> CommandFailure {
 }
 
 /// Removes the records of leases whose offsets were all acknowledged more than
-/// [`limits::LEASE_DONE_KEEP_MS`] ago. Removes at most [`limits::LEASE_DONE_SWEEP_MAX`].
+/// `LEASE_DONE_KEEP_MS` ago. Removes at most [`limits::LEASE_DONE_SWEEP_MAX`].
 pub fn remove_expired_done(
     batch: &mut Batch,
     topic: TopicId,

@@ -29,7 +29,7 @@
 //!   another [`LEASE_DONE_KEEP_MS`](types::limits::LEASE_DONE_KEEP_MS). A separate key holds the
 //!   time at which the record is removed.
 //! - The numbers of leased and of released offsets in a partition are limited
-//!   ([`GROUP_IN_FLIGHT_MAX`](types::limits::GROUP_IN_FLIGHT_MAX)). That also limits the number of
+//!   ([`GROUP_IN_FLIGHT_MAX`](crate::limits::GROUP_IN_FLIGHT_MAX)). That also limits the number of
 //!   segments, and so the work of every command.
 //!
 //! Retention may raise a partition's floor, the first offset that still exists, above a group's

@@ -6,9 +6,9 @@ use storage::check::{Fields, under};
 use storage::keys::Kind;
 use storage::{Batch, Error, KeyRange, Read};
 use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, WallTimeUs};
-use types::limits::{GROUP_IN_FLIGHT_MAX, GROUP_RELEASED_MAX};
 
 use super::queue::records::{History, Summary};
+use crate::limits::{GROUP_IN_FLIGHT_MAX, GROUP_RELEASED_MAX};
 
 /// A group of a topic.
 #[derive(Clone, PartialEq, Message)]

@@ -6,8 +6,6 @@ use super::{File, Finding};
 const FILE_LINES_MAX: usize = 800;
 /// A file with more lines than this before its tests gets a warning.
 const FILE_LINES_GOAL: usize = 500;
-/// The list of all limits. It may have any length, because limits must be in one place.
-const LIMITS: &str = "types/src/limits.rs";
 const LINE_COLUMNS_MAX: usize = 100;
 /// Largest page of the manual.
 const PAGE_MAX_BYTES: usize = 20_000;
@@ -137,9 +135,6 @@ fn unfinished(file: &File, findings: &mut Vec<Finding>) {
 }
 
 fn length(file: &File, findings: &mut Vec<Finding>) {
-    if file.path == LIMITS {
-        return;
-    }
     let lines = file.text.lines().count();
     let before_tests = file.test_start().map_or(lines, |start| start - 1);
     if lines > FILE_LINES_MAX {
@@ -327,7 +322,6 @@ mod tests {
             &check_text("a/b.rs", &long),
             &["801 lines; the limit is 800"],
         );
-        assert_findings(&check_text(LIMITS, &long), &[]);
         let code = "let a = 1;\n".repeat(501);
         let findings = check_text("a/b.rs", &code);
         assert_findings(&findings, &["warning: 501 lines before the tests"]);

@@ -5,10 +5,10 @@ use bytes::{Buf, BytesMut};
 use pgwire::api::Type;
 use pgwire::error::PgWireResult;
 use sql::statement::{CopyFormat, CopyOptions};
-use types::limits::PG_MESSAGE_MAX_BYTES;
 use types::value::Value;
 
 use super::super::{errors, values};
+use crate::limits::PG_MESSAGE_MAX_BYTES;
 
 /// The first bytes of binary data.
 pub const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";

@@ -14,7 +14,6 @@ use pgwire::messages::copy::{CopyData, CopyDone, CopyOutResponse};
 use pgwire::messages::data::DataRow;
 use sql::Param;
 use sql::statement::{CopyFormat, CopyOptions, CopySubject};
-use types::limits::PG_COPY_PAGE_BYTES;
 use types::{Error, ErrorCode, SqlState};
 
 use super::super::results::Outcome;
@@ -22,6 +21,7 @@ use super::super::session::Session;
 use super::super::{errors, values};
 use super::table::Table;
 use super::write::{self, Writer};
+use crate::limits::PG_COPY_PAGE_BYTES;
 
 /// Number of rows in the first page. It is low, because the rows can be large.
 const FIRST_PAGE_ROWS: usize = 16;

@@ -18,9 +18,7 @@ use storage::keys::{catalog, rows};
 use tokio::task::{block_in_place, spawn_blocking};
 use types::cell::to_text;
 use types::file::ChunkName;
-use types::limits::{
-    DEADLINE_MAX_MS, FILES_PER_REQUEST_MAX, PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS,
-};
+use types::limits::{DEADLINE_MAX_MS, PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
 use types::value::Value;
 use ulid::Ulid;
 
@@ -31,6 +29,7 @@ use crate::backup::load::failed;
 use crate::backup::progress;
 use crate::cli::error::CliError;
 use crate::cli::output::hex;
+use crate::limits::FILES_PER_REQUEST_MAX;
 
 /// Maximum number and size of the rows that are read from the backup at once.
 const CHUNK: ChunkSize = ChunkSize {

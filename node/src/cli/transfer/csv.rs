@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use csv_core::{ReadFieldResult, ReaderBuilder};
 use serde_json::Value as Json;
-use types::limits::{IMPORT_CELLS_MAX, SQL_BODY_MAX_BYTES};
+use types::limits::SQL_BODY_MAX_BYTES;
 
 use super::rows::{BadLine, Row};
+use crate::limits::IMPORT_CELLS_MAX;
 
 /// The separators that are recognised, with the most usual one first.
 const SEPARATORS: [u8; 4] = *b",;\t|";

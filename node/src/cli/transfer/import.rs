@@ -11,7 +11,6 @@ use client::api::Param;
 use client::api::sql::DataType;
 use encoding_rs::Encoding;
 use sql::names::quoted;
-use types::limits::{IMPORT_MEMORY_MAX_BYTES, IMPORT_OWNERS_MAX};
 
 use super::columns::{Columns, Target};
 use super::csv::Layout;
@@ -25,6 +24,7 @@ use crate::cli::connection::ConnectionArgs;
 use crate::cli::error::CliError;
 use crate::cli::text_file::{self, Source};
 use crate::cli::topic::select;
+use crate::limits::{IMPORT_MEMORY_MAX_BYTES, IMPORT_OWNERS_MAX};
 
 /// Number of bytes at the start of a file in which its format and its header are looked for.
 const START_BYTES: u64 = 1 << 20;

@@ -8,14 +8,13 @@ use client::{Body, Client, FileReference, RequestOptions, Upload};
 use serde_json::Value as Json;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
-use types::limits::{
-    DEADLINE_MAX_MS, FILES_PER_REQUEST_MAX, PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS,
-};
+use types::limits::{DEADLINE_MAX_MS, PARAMS_MAX, PG_COPY_INSERT_BYTES, PG_COPY_INSERT_ROWS};
 use ulid::Ulid;
 
 use super::Table;
 use crate::cli::backup::persist;
 use crate::cli::error::CliError;
+use crate::limits::FILES_PER_REQUEST_MAX;
 
 /// A row for the table.
 pub struct NewRow {

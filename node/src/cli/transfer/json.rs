@@ -7,9 +7,10 @@ use client::api::Param;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use types::limits::{IMPORT_CELLS_MAX, SQL_BODY_MAX_BYTES};
+use types::limits::SQL_BODY_MAX_BYTES;
 
 use super::rows::{BadLine, Row};
+use crate::limits::IMPORT_CELLS_MAX;
 
 /// The names of a row's columns, and its cells. A number in a [`Param`] keeps all its digits.
 pub struct Cells(pub Vec<(String, Param)>);

@@ -17,13 +17,13 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use service::live::FOLLOW_ROWS;
 use service::operation::ErrorShape;
-use types::limits::SOCKET_MESSAGE_MAX_BYTES;
 use types::{Error, ErrorCode, Result};
 
 use super::call::Incoming;
 use super::cors::Origins;
 use super::front::Front;
 use super::server::OpenConnection;
+use crate::limits::SOCKET_MESSAGE_MAX_BYTES;
 
 /// A browser cannot set headers, so it may offer a subprotocol with this prefix and its token.
 const TOKEN_PROTOCOL: &str = "kalamdb.jwt.";

@@ -19,15 +19,16 @@ use service::share::Share;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
-use types::limits::{
-    LIVE_STALL_MAX_MS, NAME_MAX_BYTES, SOCKET_LOGIN_MAX_MS, SOCKET_MESSAGE_MAX_BYTES,
-    SOCKET_MESSAGES_PER_SECOND_MAX, SOCKET_SILENCE_MAX_MS, SOCKET_SUBSCRIPTIONS_MAX,
-};
+use types::limits::{LIVE_STALL_MAX_MS, NAME_MAX_BYTES};
 use types::{Error, ErrorCode};
 
 use super::messages::{self, Request, Wanted};
 use super::subscription::{self, Client, End, Link, Report};
 use crate::http::front::Front;
+use crate::limits::{
+    SOCKET_LOGIN_MAX_MS, SOCKET_MESSAGE_MAX_BYTES, SOCKET_MESSAGES_PER_SECOND_MAX,
+    SOCKET_SILENCE_MAX_MS, SOCKET_SUBSCRIPTIONS_MAX,
+};
 
 const STALL_MAX: Duration = Duration::from_millis(LIVE_STALL_MAX_MS);
 const SILENCE_MAX: Duration = Duration::from_millis(SOCKET_SILENCE_MAX_MS);

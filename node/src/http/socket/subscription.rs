@@ -12,11 +12,12 @@ use service::live::{
 use service::share::Share;
 use tokio::sync::{Notify, mpsc};
 use types::ids::Version;
-use types::limits::{DEADLINE_DEFAULT_MS, LIVE_FIRST_ROWS_MAX_MS, SOCKET_BATCH_MAX_BYTES};
+use types::limits::{DEADLINE_DEFAULT_MS, LIVE_FIRST_ROWS_MAX_MS};
 use types::{Error, ErrorCode};
 
 use super::messages::{self, BatchControl, Options, Wanted};
 use crate::http::front::Front;
+use crate::limits::SOCKET_BATCH_MAX_BYTES;
 
 /// Number of rows in a batch, unless the client chooses another.
 const BATCH_DEFAULT: usize = 1_000;

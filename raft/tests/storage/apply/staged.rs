@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use prost::Message;
+use raft::limits::APPLY_MEMORY_MAX_BYTES;
 use raft::state_machine::{StateMachine, StateStore};
 use storage::keys::{Kind, staged as keys};
 use storage::{Durability, Engine, Op, Pair, Snapshot};
 use types::command::{Envelope, Expectation, Staged};
-use types::limits::APPLY_MEMORY_MAX_BYTES;
 use types::outcome::{Outcome, Rejection};
 
 use super::{State, is_applied, register, stale};

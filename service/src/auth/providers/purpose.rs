@@ -3,9 +3,9 @@
 use serde::Deserialize;
 use serde_json::Value;
 use types::Result;
-use types::limits::PROVIDER_TOKEN_MAX_BYTES;
 
 use crate::auth::tokens::invalid;
+use crate::limits::PROVIDER_TOKEN_MAX_BYTES;
 
 /// The configured audience that accepts every token without `aud`.
 const ANY_CLIENT: &str = "*";

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::Value;
-use types::limits::{PROVIDER_LOGGED_CLAIM_MAX_CHARS, PROVIDER_REFUSAL_PAUSE_MS};
 
 use super::purpose::Purpose;
+use crate::limits::{PROVIDER_LOGGED_CLAIM_MAX_CHARS, PROVIDER_REFUSAL_PAUSE_MS};
 
 const PAUSE: Duration = Duration::from_millis(PROVIDER_REFUSAL_PAUSE_MS);
 

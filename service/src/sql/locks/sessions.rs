@@ -16,12 +16,13 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use types::command::Envelope;
 use types::ids::Term;
-use types::limits::{DEADLINE_MAX_MS, LOCK_SESSION_SILENCE_MAX_MS, LOCK_SESSIONS_MAX};
+use types::limits::DEADLINE_MAX_MS;
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::{Locks, OwnedLocks};
 use crate::call::CallFailure;
 use crate::consensus::{Consensus, too_late};
+use crate::limits::{LOCK_SESSION_SILENCE_MAX_MS, LOCK_SESSIONS_MAX};
 use crate::reserve::Roles;
 use crate::share::{Share, Shares};
 

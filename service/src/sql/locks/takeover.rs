@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout_at;
-use types::limits::{DBA_WAIT_MAX_MS, ENDED_BY_DBA_MAX};
 use types::schema::Role;
 use types::{Error, ErrorCode};
 
 use super::{Client, Locks, Table, Waiting, Wanted};
+use crate::limits::{DBA_WAIT_MAX_MS, ENDED_BY_DBA_MAX};
 use crate::sql::activity::Canceller;
 
 /// See [`DBA_WAIT_MAX_MS`].

@@ -15,11 +15,12 @@ use tokio::sync::watch;
 use tokio::time::timeout_at;
 use types::command::{Command, CommandKind, Expectation, ExpectationKind};
 use types::ids::TableId;
-use types::limits::{DBA_WAIT_MAX_MS, ROWS_AT_ONCE_MAX, TRANSACTION_MAX_MS, WRITER_WAIT_MAX_MS};
+use types::limits::{ROWS_AT_ONCE_MAX, TRANSACTION_MAX_MS};
 use types::schema::Role;
 
 use super::{Client, LockKey, Locks, OwnedLocks, Table, Waiting, Wanted};
 use crate::call::Call;
+use crate::limits::{DBA_WAIT_MAX_MS, WRITER_WAIT_MAX_MS};
 
 const WAIT_MAX: Duration = Duration::from_millis(WRITER_WAIT_MAX_MS);
 

@@ -2,11 +2,11 @@
 
 use api::sql::OpenedTransaction;
 use types::cell::timestamp_text;
-use types::limits::TRANSACTION_IDLE_MAX_MS;
 
 use crate::call::Reply;
 use crate::consensus::too_late;
 use crate::handler::{CallContext, Handler, HandlerResult, NoBody};
+use crate::limits::TRANSACTION_IDLE_MAX_MS;
 use crate::operation::{Access, Operation, Retry, Route, ServedBy};
 use crate::sql::SqlService;
 

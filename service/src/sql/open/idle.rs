@@ -2,9 +2,9 @@
 
 use sql::query::{ActivityRow, ActivityScope};
 use types::ids::NodeId;
-use types::limits::ACTIVITY_ROWS_MAX;
 
 use super::{Entry, OpenTransactions};
+use crate::limits::ACTIVITY_ROWS_MAX;
 use crate::sql::activity::millis;
 
 impl OpenTransactions {

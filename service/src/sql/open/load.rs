@@ -8,13 +8,13 @@ use sql::names::QualifiedName;
 use sql::{Load, Plan};
 use types::command::{Command, Envelope};
 use types::ids::Term;
-use types::limits::REPLAN_MAX;
 use types::outcome::{Outcome, Rejection};
 use types::{Error, ErrorCode, Result};
 
 use super::{OpenTransaction, not_open};
 use crate::call::{Call, CallFailure, Reply};
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
+use crate::limits::REPLAN_MAX;
 use crate::operation::{Access, Operation, Retry, ServedBy};
 use crate::sql::batch::StatementBatch;
 use crate::sql::planning::RequestState;

@@ -30,11 +30,12 @@ use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard};
 use tokio::task::{JoinHandle, block_in_place};
 use types::command::Command;
 use types::ids::{LogIndex, Term, WallTimeUs};
-use types::limits::{
-    SAVEPOINTS_MAX, TRANSACTION_IDLE_MAX_MS, TRANSACTION_MAX_MS, TRANSACTION_MEMORY_MAX_BYTES,
-    TRANSACTIONS_OPEN_MAX,
-};
+use types::limits::TRANSACTION_MAX_MS;
 use types::{Error, ErrorCode, Result, SqlState};
+
+use crate::limits::{
+    SAVEPOINTS_MAX, TRANSACTION_IDLE_MAX_MS, TRANSACTION_MEMORY_MAX_BYTES, TRANSACTIONS_OPEN_MAX,
+};
 
 pub use self::begin::BeginTransaction;
 pub use self::load::{BeginLoad, LoadRequest};

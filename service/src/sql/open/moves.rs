@@ -12,11 +12,12 @@ use raft::apply::all_hold;
 use sql::statement::Isolation;
 use sql::{Plan, RowLock, Statement};
 use types::command::Expectation;
-use types::limits::{STATEMENT_INLINE_STEPS, STATEMENT_MOVES_MAX};
+use types::limits::STATEMENT_INLINE_STEPS;
 use types::{Error, ErrorCode, Result};
 
 use super::OpenTransaction;
 use crate::consensus::View;
+use crate::limits::STATEMENT_MOVES_MAX;
 use crate::sql::batch::StatementBatch;
 use crate::sql::evaluate::{Evaluated, Evaluation};
 use crate::sql::locks::{Written, writer_deadline};

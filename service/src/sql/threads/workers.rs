@@ -5,9 +5,8 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use types::limits::{WORKERS_IDLE_MAX, WORKERS_IDLE_MAX_MS};
-
 use crate::PLANNING_STACK_BYTES;
+use crate::limits::{WORKERS_IDLE_MAX, WORKERS_IDLE_MAX_MS};
 
 /// Work for one thread. Returns true if the thread may run another task afterwards.
 type Task = Box<dyn FnOnce() -> bool + Send>;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use sql::{Plan, Transaction};
 use storage::{Batch, Snapshot};
-use types::limits::TRANSACTION_MEMORY_MAX_BYTES;
 
 use super::spills::Spills;
+use crate::limits::TRANSACTION_MEMORY_MAX_BYTES;
 
 /// A transaction that takes the plans of rounds.
 pub(in crate::sql) trait TakesRounds {

@@ -17,9 +17,9 @@ use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::{Instant, timeout_at};
 use types::Error;
 use types::command::Change;
-use types::limits::{CONTENDED_TURN_MAX_MS, PREDICTED_ROW_MAX_BYTES};
 
 use crate::consensus::too_late;
+use crate::limits::{CONTENDED_TURN_MAX_MS, PREDICTED_ROW_MAX_BYTES};
 
 const TURN_MAX: Duration = Duration::from_millis(CONTENDED_TURN_MAX_MS);
 

@@ -6,12 +6,12 @@ use sha2::{Digest, Sha256};
 use sql::{Answer, Statement};
 use types::Result;
 use types::command::Idempotency;
-use types::limits::{IDEMPOTENCY_ANSWER_FREE_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES};
 use types::outcome::{Outcome, Replayed};
 
 use super::Unit;
 use crate::call::key_reused;
 use crate::consensus::View;
+use crate::limits::{IDEMPOTENCY_ANSWER_FREE_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES};
 use crate::sql::Fragment;
 use crate::sql::batch::StatementBatch;
 use crate::sql::values::render;

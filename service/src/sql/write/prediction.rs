@@ -12,7 +12,8 @@ use storage::keys::Kind;
 use storage::{Direction, KeyRange, Read, Scan, Snapshot};
 use types::command::{Expectation, ExpectationKind};
 use types::ids::Version;
-use types::limits::PREDICTED_READS_MAX;
+
+use crate::limits::PREDICTED_READS_MAX;
 
 /// The state with the predicted row.
 pub(super) struct Prediction {

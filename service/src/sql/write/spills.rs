@@ -10,8 +10,9 @@ use storage::rocks::RocksEngine;
 use storage::{Durability, Engine, KeyRange, Op, Snapshot};
 use tokio::task::block_in_place;
 use types::command::Envelope;
-use types::limits::LARGE_REMOVAL_SPACE_FACTOR;
 use types::{Error, ErrorCode, Result, SqlState};
+
+use crate::limits::LARGE_REMOVAL_SPACE_FACTOR;
 
 /// The space of all transactions. Clones share it.
 #[derive(Clone)]

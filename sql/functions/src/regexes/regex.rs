@@ -13,10 +13,7 @@ use regex_automata::nfa::thompson::{NFA, WhichCaptures};
 use regex_automata::util::captures::Captures;
 use regex_automata::{Anchored, Input, MatchKind, meta};
 use sql_catalog::work;
-use types::limits::{
-    FUNCTION_RESULT_MAX_BYTES, REGEX_MAX_BYTES, REGEX_SEARCH_MAX_BYTES, REGEX_TEXT_MAX_BYTES,
-    REGEX_WORK_MAX,
-};
+use types::limits::FUNCTION_RESULT_MAX_BYTES;
 use types::value::{DataType, Value};
 use types::{Error, Result, SqlState};
 
@@ -27,6 +24,9 @@ use super::regex_simulation::{Progress, Simulation, compile};
 use super::regex_syntax::{Translated, refused, translate};
 use crate::by_row::{Arg, Function, Returns, function};
 use crate::errors::failed;
+use crate::limits::{
+    REGEX_MAX_BYTES, REGEX_SEARCH_MAX_BYTES, REGEX_TEXT_MAX_BYTES, REGEX_WORK_MAX,
+};
 
 /// Maximum number of compiled regular expressions that a thread caches.
 const KEPT_MAX: usize = 8;

@@ -17,10 +17,10 @@ use regex_automata::nfa::thompson::{NFA, WhichCaptures};
 use regex_automata::util::captures::Captures;
 use regex_automata::util::primitives::NonMaxUsize;
 use sql_catalog::work;
-use types::limits::REGEX_SEARCH_MAX_BYTES;
 use types::{Result, SqlState};
 
 use super::regex_simulation::{Progress, Simulation, compile};
+use crate::limits::REGEX_SEARCH_MAX_BYTES;
 
 /// The groups of an expression.
 pub struct Groups {

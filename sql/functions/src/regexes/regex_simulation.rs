@@ -18,11 +18,11 @@ use regex_automata::util::captures::Captures;
 use regex_automata::util::primitives::{NonMaxUsize, StateID};
 use regex_automata::util::syntax;
 use sql_catalog::work;
-use types::limits::{REGEX_SEARCH_MAX_BYTES, REGEX_STEPS_MAX};
 use types::{Error, Result};
 
 use super::regex_syntax::{MARK_BYTES, Mark, Translated, refused};
 use crate::errors::failed;
+use crate::limits::{REGEX_SEARCH_MAX_BYTES, REGEX_STEPS_MAX};
 
 /// Maximum size of a compiled expression in bytes. The `regex` crates have the same limit.
 const COMPILED_MAX_BYTES: usize = 10 << 20;
@@ -52,7 +52,7 @@ pub struct Progress {
     places: Vec<Vec<bool>>,
     steps: usize,
     /// True for an expression without marks. The number of its steps has a limit anyway, which
-    /// depends on [`types::limits::REGEX_WORK_MAX`].
+    /// depends on [`crate::limits::REGEX_WORK_MAX`].
     is_regular: bool,
 }
 

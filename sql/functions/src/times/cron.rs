@@ -9,9 +9,10 @@ use chrono_tz::Tz;
 use croner::Cron;
 use croner::parser::{CronParser, Year};
 use types::ids::WallTimeUs;
-use types::limits::{CRON_MAX_BYTES, NAME_MAX_BYTES};
+use types::limits::NAME_MAX_BYTES;
 use types::{Error, ErrorCode, Result};
 
+use crate::limits::CRON_MAX_BYTES;
 use crate::values::datetime::zones::{self, Zone};
 
 const MICROS_PER_SECOND: i64 = 1_000_000;

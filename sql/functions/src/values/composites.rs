@@ -10,13 +10,13 @@ use datafusion::arrow::datatypes::{DataType as ArrowType, Field, Fields};
 use serde::{Deserialize, Serialize};
 use sql_catalog::work;
 use types::ids::TypeId;
-use types::limits::{COMPOSITE_DEPTH_MAX, COMPOSITE_FIELDS_MAX};
 use types::schema::{Column, Table};
 use types::user_type::{Attribute, Composite, Domain, UserType};
 use types::value::{DataType, ElementType};
 use types::{Error, ErrorCode, Result};
 
 use super::{convert, lists};
+use crate::limits::{COMPOSITE_DEPTH_MAX, COMPOSITE_FIELDS_MAX};
 
 /// Metadata key for the [`RowType`] of a struct, as JSON.
 const KEY: &str = "duet.row_type";

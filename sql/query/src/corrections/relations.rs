@@ -15,7 +15,7 @@ use super::grouped_keys::{self, KeyContext};
 use super::messages::{is_duplicate_name, is_ungrouped};
 use super::syntax::row_fields::{self, FieldNames};
 use super::syntax::{calls, cast_names, copies, filled_rows, operand_names, result_names};
-use crate::limits::{recursion, tables};
+use crate::guards::{recursion, tables};
 use crate::passes::{self, Syntax};
 
 /// Gives the result columns of a query their names, and returns the result of `plan` for it. Plain

@@ -23,10 +23,10 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use sql_functions::values::convert;
 use sql_functions::values::interval::is_interval;
-use types::limits::PARQUET_GROUP_BYTES;
 use types::value::{DataType, Value};
 
 use crate::corrections::failure::{Phase, refusal};
+use crate::limits::PARQUET_GROUP_BYTES;
 
 /// Metadata key for the name of an extension type, which is a type that Arrow itself does not have.
 const EXTENSION_KEY: &str = "ARROW:extension:name";

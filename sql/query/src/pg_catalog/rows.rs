@@ -11,10 +11,10 @@ use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::Result;
 use datafusion::datasource::MemTable;
 use sql_functions::postgres::external;
-use types::limits::RESULT_ROWS_MAX;
 use types::{Error, ErrorCode};
 
 use super::definitions::{DefinedColumn, Definition};
+use crate::limits::RESULT_ROWS_MAX;
 
 /// A value in a catalog table.
 #[derive(Clone, Debug, PartialEq)]

@@ -18,13 +18,14 @@ use sql_functions::time_zone;
 use storage::{Direction, Snapshot};
 use types::grant::Privilege;
 use types::ids::TableId;
-use types::limits::{POLICY_DEPTH_MAX, POLICY_SET_ROWS_MAX};
+use types::limits::POLICY_DEPTH_MAX;
 use types::schema::{Policy, Predicate, Role, Subquery, Table};
 use types::{Error, ErrorCode, SqlState};
 
 use self::leaves::Leaves;
 use crate::definitions::policies::named;
 use crate::engine::QueryEngine;
+use crate::limits::POLICY_SET_ROWS_MAX;
 use crate::tables::ranges;
 use crate::tables::row_filter::{Member, PolicySet, RowFilter, Test, Wanted, key_of};
 use crate::tables::row_reader::RowAccess;

@@ -20,7 +20,7 @@ use crate::corrections::failure::{Phase, failure};
 use crate::corrections::relations;
 use crate::corrections::syntax::{ctid, param_uses, params, result_names};
 use crate::engine::QueryEngine;
-use crate::limits::recursion;
+use crate::guards::recursion;
 
 /// The type of a parameter.
 #[derive(Clone, Copy, Debug, PartialEq)]

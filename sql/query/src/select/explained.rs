@@ -20,7 +20,7 @@ use types::value::{DataType, Value};
 use crate::corrections::failure::{Phase, failure};
 use crate::corrections::syntax::{params, result_names};
 use crate::engine::{QueryEngine, plan_columns};
-use crate::limits::checkpoints;
+use crate::guards::checkpoints;
 use crate::planning::PlannedQuery;
 
 impl QueryEngine {

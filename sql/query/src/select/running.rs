@@ -13,8 +13,8 @@ use sql_catalog::failure::Result;
 
 use crate::corrections::failure::{Phase, failure};
 use crate::engine::QueryEngine;
-use crate::limits::checkpoints;
-use crate::limits::sorted_joins::has_hash_join;
+use crate::guards::checkpoints;
+use crate::guards::sorted_joins::has_hash_join;
 
 /// The rows of a running query.
 pub(crate) struct Batches {

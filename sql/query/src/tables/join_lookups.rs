@@ -36,7 +36,7 @@ use sql_functions::rule_named;
 
 use super::provider::TableScan;
 use super::ranges::RANGES_MAX;
-use crate::limits::checkpoints;
+use crate::guards::checkpoints;
 
 type Plan = Arc<dyn ExecutionPlan>;
 type Key = Arc<dyn PhysicalExpr>;

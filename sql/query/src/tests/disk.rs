@@ -5,8 +5,8 @@ use std::sync::Arc;
 use types::ErrorCode;
 
 use super::fixture::{Database, chat};
-use crate::limits::disk::QueryDisk;
-use crate::limits::memory::QueryMemory;
+use crate::guards::disk::QueryDisk;
+use crate::guards::memory::QueryMemory;
 
 /// Memory of all queries. One user can use half of it, which is too little for the queries below.
 const MEMORY_BYTES: usize = 32 << 20;

@@ -30,7 +30,7 @@ use crate::corrections::rewrite::whole_literals;
 use crate::corrections::syntax::whole_rows::{self, EXCLUDED};
 use crate::corrections::syntax::{literal, result_names};
 use crate::engine::{QueryEngine, column_of};
-use crate::limits::constants;
+use crate::guards::constants;
 use crate::select::conditions;
 
 /// An expression that was checked against the columns of a table.

@@ -35,7 +35,7 @@ use crate::corrections::rewrite::{
 };
 use crate::corrections::syntax::whole_rows::EXCLUDED;
 use crate::corrections::syntax::{copies, idioms, params};
-use crate::limits::{expansion, results};
+use crate::guards::{expansion, results};
 use crate::tables::stored_rows;
 
 /// Plans the expressions of a statement.

@@ -10,11 +10,11 @@ use sql_catalog::work;
 use sql_syntax::statement::{ChangeGrants, GrantTargets};
 use storage::keys::catalog as keys;
 use types::grant::{Grant, GrantObject, Grantee, PRIVATE_DEFAULTS_VERSION, PUBLIC, Privilege};
-use types::limits::GRANTS_MAX;
 use types::schema::{AccessLevel, Role, Table, TableKind};
 use types::{Error, ErrorCode};
 
 use super::users::no_user;
+use crate::limits::GRANTS_MAX;
 use crate::plan::context::{Context, failed, invalid, no_namespace};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;

@@ -10,10 +10,10 @@ use sql_syntax::statement::Statement;
 use sqlparser::ast::{CastKind, CharacterLength, DataType, Expr, Query, SetExpr, Value as Literal};
 use types::SqlState;
 use types::cell::to_text;
-use types::limits::RAISE_MAX_BYTES;
 use types::schema::TextLength;
 use types::value::{DataType as CellType, Value};
 
+use crate::limits::RAISE_MAX_BYTES;
 use crate::plan::context::Context;
 use crate::plan::draft::Plan;
 

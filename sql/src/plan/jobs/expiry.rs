@@ -22,10 +22,11 @@ use storage::keys::rows as keys;
 use storage::{Direction, KeyRange, Snapshot};
 use types::ErrorCode;
 use types::ids::WallTimeUs;
-use types::limits::{EXPIRED_ROWS_AT_ONCE_MAX, EXPIRED_ROWS_AT_ONCE_MAX_BYTES, TRANSACTION_MAX_MS};
+use types::limits::TRANSACTION_MAX_MS;
 use types::row;
 use types::schema::Table;
 
+use crate::limits::{EXPIRED_ROWS_AT_ONCE_MAX, EXPIRED_ROWS_AT_ONCE_MAX_BYTES};
 use crate::plan::context::{Context, Planner};
 use crate::plan::draft::{Draft, Plan};
 use crate::plan::expected::Lookups;

@@ -17,14 +17,14 @@ use storage::keys::catalog as keys;
 use types::command::BuiltEntry;
 use types::ids::{JobId, LogIndex, Version, WallTimeUs};
 use types::job::{Job, JobState, JobWork};
-use types::limits::{
-    JOB_BUILD_BYTES, JOB_BUILD_IDLE_ROWS, JOB_BUILD_READ_BYTES, JOB_BUILD_READ_ROWS,
-    JOB_BUILD_ROWS, JOB_CHECK_ROWS, JOB_STEP_BYTES,
-};
 use types::schema::{Role, Table};
 use types::{Error, ErrorCode};
 
 use super::{StepResult, purge, rewrite};
+use crate::limits::{
+    JOB_BUILD_BYTES, JOB_BUILD_IDLE_ROWS, JOB_BUILD_READ_BYTES, JOB_BUILD_READ_ROWS,
+    JOB_BUILD_ROWS, JOB_CHECK_ROWS, JOB_STEP_BYTES,
+};
 use crate::plan::context::{Context, Planner, failed};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::expected::Lookups;

@@ -22,10 +22,10 @@ use types::command::{CommandKind, Purge};
 use types::file::FileRecord;
 use types::ids::WallTimeUs;
 use types::job::Job;
-use types::limits::{JOB_CHECK_ROWS, JOB_REWRITE_BYTES, JOB_STEP_BYTES, PURGE_STEP_MAX};
 use types::schema::Table;
 
 use super::StepResult;
+use crate::limits::{JOB_CHECK_ROWS, JOB_REWRITE_BYTES, JOB_STEP_BYTES, PURGE_STEP_MAX};
 use crate::plan::accounts::owned;
 use crate::plan::context::{Context, Planner};
 use crate::plan::draft::Draft;

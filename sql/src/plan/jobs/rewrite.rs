@@ -27,15 +27,15 @@ use storage::keys::catalog as keys;
 use storage::user_bytes::ByteLimit;
 use types::ids::{ColumnId, TableId, WallTimeUs};
 use types::job::{Job, JobWork, Rewrite, TIME_ZONE_VERSION};
-use types::limits::{
-    DEADLINE_MAX_MS, JOB_CHECK_ROWS, JOB_REWRITE_BYTES, JOB_REWRITE_ROWS, JOB_STATEMENT_MAX_BYTES,
-    JOB_STEP_BYTES,
-};
+use types::limits::DEADLINE_MAX_MS;
 use types::schema::{Column, KeyComments, Role, RowOp, Table, TableKind, TableRewrite};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, row};
 
 use super::StepResult;
+use crate::limits::{
+    JOB_CHECK_ROWS, JOB_REWRITE_BYTES, JOB_REWRITE_ROWS, JOB_STATEMENT_MAX_BYTES, JOB_STEP_BYTES,
+};
 use crate::plan::context::{Context, failed};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;

@@ -6,11 +6,10 @@ use sql_query::{ChunkSize, StoredRow, SystemReason, rows_from};
 use storage::keys::rows as keys;
 use types::ErrorCode;
 use types::command::Expectation;
-use types::limits::{
-    ROWS_AT_ONCE_MAX, ROWS_AT_ONCE_MAX_BYTES, ROWS_PER_STATEMENT_MAX, ROWS_PER_STATEMENT_MAX_BYTES,
-};
+use types::limits::{ROWS_AT_ONCE_MAX, ROWS_PER_STATEMENT_MAX, ROWS_PER_STATEMENT_MAX_BYTES};
 use types::schema::Table;
 
+use crate::limits::ROWS_AT_ONCE_MAX_BYTES;
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, MAX_BYTES, exceeds_plan};
 use crate::plan::unchanged::prefix_unchanged;

@@ -19,11 +19,11 @@ use storage::Read;
 use types::command::{CommandKind, Publish, Published};
 use types::ids::JobId;
 use types::job::{Job, JobWork};
-use types::limits::{JOB_CHECK_ROWS, JOB_STEP_BYTES, SENT_ROWS_MAX, SENT_ROWS_MAX_BYTES};
 use types::schema::{RowOp, Table, Topic};
 use types::value::Value;
 
 use super::schedules::{self, keys_of, row_of};
+use crate::limits::{JOB_CHECK_ROWS, JOB_STEP_BYTES, SENT_ROWS_MAX, SENT_ROWS_MAX_BYTES};
 use crate::plan::context::{Context, failed};
 use crate::plan::draft::{Draft, json};
 use crate::plan::jobs::whole::{self, Large};

@@ -23,14 +23,14 @@ use storage::keys::{Kind, cron as keys};
 use types::command::{CommandKind, Publish, Published};
 use types::cron::{SCHEDULES_VERSION, Schedule};
 use types::ids::WallTimeUs;
-use types::limits::{
-    SCHEDULE_CATCH_UP_MS, SCHEDULE_PAYLOAD_MAX_BYTES, SCHEDULES_MAX, SENT_ROWS_MAX_BYTES,
-};
 use types::schema::{PUBLIC_NAMESPACE, Role, Topic};
 use types::{Error, ErrorCode, SqlState};
 
 use super::events::check_message_key;
 use super::publish;
+use crate::limits::{
+    SCHEDULE_CATCH_UP_MS, SCHEDULE_PAYLOAD_MAX_BYTES, SCHEDULES_MAX, SENT_ROWS_MAX_BYTES,
+};
 use crate::plan::context::{Context, Planner, failed, invalid};
 use crate::plan::draft::{Draft, Plan, json};
 

@@ -15,10 +15,10 @@ use storage::{Direction, KeyRange, Pair, Snapshot};
 use types::Error;
 use types::command::{CommandKind, Expectation, Publish, Published};
 use types::ids::{TopicId, Version, WallTimeUs};
-use types::limits::{SENT_ROWS_MAX, SENT_ROWS_MAX_BYTES};
 use types::schema::{RowOp, Table};
 
 use super::schedules::{Pending, SHARED_BY_UPDATE, keys_of, row_of, scheduled_route};
+use crate::limits::{SENT_ROWS_MAX, SENT_ROWS_MAX_BYTES};
 use crate::plan::context::{Context, Planner};
 use crate::plan::draft::Plan;
 use crate::plan::rows::RowWriter;

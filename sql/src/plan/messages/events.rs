@@ -16,12 +16,12 @@ use sql_query::StoredRow;
 use types::cell::to_text;
 use types::command::{RouteTarget, RowEvent};
 use types::ids::WallTimeUs;
-use types::limits::KEY_MAX_BYTES;
 use types::partition::partition_of;
 use types::schema::{PayloadMode, RowOp};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, row};
 
+use crate::limits::KEY_MAX_BYTES;
 use crate::plan::rows::RowWriter;
 use crate::plan::schema::expressions::compile_in_utc;
 

@@ -18,13 +18,13 @@ use types::SqlState;
 use types::command::{ArrangeGroup, CommandKind, TendGroup};
 use types::history::HISTORY_VERSION;
 use types::ids::WallTimeUs;
-use types::limits::QUEUES_MAX;
 use types::queue::{DeadLetterTopic, GroupOptions, QUEUES_VERSION};
 use types::schema::{Role, Topic};
 use types::steps::STEPS_VERSION;
 use types::value::{DataType, Value};
 
 use super::groups::{end_dead_letters, name, no_group};
+use crate::limits::QUEUES_MAX;
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, Plan, json};
 

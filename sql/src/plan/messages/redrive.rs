@@ -12,11 +12,11 @@ use storage::keys::{Kind, queues as keys, topics::topic_prefix};
 use storage::{Direction, KeyRange, Pair};
 use types::command::{self, CommandKind, DeadLetterId, Expectation};
 use types::ids::{Offset, PartitionId};
-use types::limits::{REDRIVE_MAX, REDRIVE_MAX_BYTES};
 use types::queue::DeadLetterMark;
 use types::schema::{Role, Topic};
 
 use super::groups;
+use crate::limits::{REDRIVE_MAX, REDRIVE_MAX_BYTES};
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, Plan};
 

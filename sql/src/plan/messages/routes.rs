@@ -7,12 +7,12 @@ use sql_syntax::names::QualifiedName;
 use sql_syntax::parse;
 use sql_syntax::statement::{AddSource, DropSource};
 use sqlparser::ast::Expr;
-use types::limits::{KEY_VALUES_MAX, ROUTES_MAX};
 use types::queue::QUEUES_VERSION;
 use types::schema::{PayloadMode, Role, Route, RowOp, Table, Topic};
 use types::{ErrorCode, SqlState};
 
 use super::{backfill, dropped_sources, schedules};
+use crate::limits::{KEY_VALUES_MAX, ROUTES_MAX};
 use crate::plan::context::{Context, failed, invalid};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use sql_query::StoredRow;
 use types::cell::to_text;
 use types::ids::WallTimeUs;
-use types::limits::{KEY_MAX_BYTES, ROWS_PER_STATEMENT_MAX};
+use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::schema::Table;
 use types::value::Value;
 use types::{Error, ErrorCode};
+
+use crate::limits::KEY_MAX_BYTES;
 
 /// A change of one row.
 pub(in crate::plan) enum RowChange {

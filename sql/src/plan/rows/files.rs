@@ -24,12 +24,12 @@ use storage::{Direction, KeyRange, Read, Snapshot};
 use types::file::{FileId, FileRecord, FileReference};
 use types::grant::Privilege;
 use types::ids::{TableId, Version};
-use types::limits::FILE_COPIES_MAX;
 use types::schema::{Role, Table};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode};
 
 use super::changes::RowChange;
+use crate::limits::FILE_COPIES_MAX;
 use crate::plan::context::{Context, Planner, invalid, may_act_as};
 use crate::plan::draft::Draft;
 

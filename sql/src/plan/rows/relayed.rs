@@ -7,13 +7,14 @@ use sql_catalog::work;
 use storage::keys::rows as keys;
 use types::command::{CommandKind, Relay, RelayedRow};
 use types::grant::Privilege;
-use types::limits::{RELAYED_ROW_MAX_BYTES, RELAYED_TRANSACTION_MAX_BYTES};
+use types::limits::RELAYED_TRANSACTION_MAX_BYTES;
 use types::schema::Table;
 use types::{Error, ErrorCode};
 
 use super::RowWriter;
 use super::changes::RowChange;
 use super::policies::Usage;
+use crate::limits::RELAYED_ROW_MAX_BYTES;
 use crate::plan::context::Context;
 use crate::plan::draft::{Plan, exceeds_relay};
 

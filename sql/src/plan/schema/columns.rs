@@ -14,11 +14,11 @@ use sql_syntax::visitors::has_subquery;
 use sqlparser::ast::Expr;
 use types::SqlState;
 use types::ids::ColumnId;
-use types::limits::TABLE_EXPRESSION_MAX_BYTES;
 use types::schema::{Column, DefaultExpr, Role, Table};
 use types::value::{DataType, Value};
 
 use super::expressions::generated_text;
+use crate::limits::TABLE_EXPRESSION_MAX_BYTES;
 use crate::plan::context::{Context, invalid, no_column};
 use crate::plan::draft::Draft;
 use crate::plan::prepared::Prepared;

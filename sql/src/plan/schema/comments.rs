@@ -12,12 +12,12 @@ use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{Commented, SetComment};
 use storage::keys::catalog as keys;
 use types::ids::NamespaceId;
-use types::limits::{COMMENT_MAX_BYTES, COMMENTED_RECORD_MAX_BYTES};
 use types::schema::{Namespace, Role, Table};
 use types::user_type::{TypeRecord, UserType};
 use types::{Error, SqlState};
 
 use super::{column_sequences, indexes, temporary};
+use crate::limits::{COMMENT_MAX_BYTES, COMMENTED_RECORD_MAX_BYTES};
 use crate::plan::context::{Context, invalid, no_column, not_found};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;

@@ -6,11 +6,11 @@ use sql_syntax::names::{check_new, generated};
 use sql_syntax::parse::columns_in;
 use sql_syntax::statement::{CheckConstraint, UniqueConstraint};
 use storage::keys::catalog as keys;
-use types::limits::CHECKS_MAX;
 use types::schema::{Check, Table};
 use types::{Error, ErrorCode, SqlState};
 
 use super::expressions::{compile_check, text_in};
+use crate::limits::CHECKS_MAX;
 use crate::plan::context::{Context, invalid};
 
 /// The name of a CHECK condition in error messages.

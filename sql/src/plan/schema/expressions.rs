@@ -16,12 +16,12 @@ use sql_syntax::parse::{self, columns_in};
 use sql_syntax::statement::ColumnDefinition;
 use sql_syntax::visitors::{has_subquery, visit_expressions};
 use sqlparser::ast::Expr;
-use types::limits::TABLE_EXPRESSION_MAX_BYTES;
 use types::schema::{Check, Column, Index, Route, Table};
 use types::value::DataType;
 use types::{Error, ErrorCode, SqlState};
 
 use super::columns::literal_default;
+use crate::limits::TABLE_EXPRESSION_MAX_BYTES;
 use crate::plan::context::{Context, invalid};
 use crate::plan::prepared::{Condition, Prepared, PreparedCheck, PreparedRoute, PreparedTrigger};
 use crate::plan::rows::index_entries::PreparedIndex;

@@ -7,12 +7,12 @@ use sql_query::{StoredRow, file_index};
 use sql_syntax::names::{QualifiedName, generated};
 use sql_syntax::parse::expression;
 use sql_syntax::statement::{CreateIndex, IndexKey, IndexedValue};
-use types::limits::INDEXES_MAX;
 use types::schema::{Column, INDEXED_EXPRESSION, Table};
 use types::value::DataType;
 
 use super::constraints::free_index_name;
 use super::indexes;
+use crate::limits::INDEXES_MAX;
 use crate::plan::context::Context;
 use crate::plan::draft::Draft;
 use crate::plan::jobs::whole::Large;

@@ -8,10 +8,10 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
 use sql_syntax::names::{QualifiedName, check_new};
 use sql_syntax::statement::{CreateFunction, DropFunction};
-use types::limits::NAMESPACE_FUNCTIONS_MAX_BYTES;
 use types::schema::{Namespace, Role, TRIGGER_VERSION, Table, Trigger, TriggerFunction};
 use types::{Error, SqlState};
 
+use crate::limits::NAMESPACE_FUNCTIONS_MAX_BYTES;
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;

@@ -17,7 +17,7 @@ use storage::keys::{Kind, catalog as keys, rows as row_keys};
 use types::command::Expectation;
 use types::ids::{ColumnId, IndexId, JobId, TableId};
 use types::job::JobWork;
-use types::limits::{INDEXES_MAX, ROWS_AT_ONCE_MAX};
+use types::limits::ROWS_AT_ONCE_MAX;
 use types::schema::{
     ForeignKey, INDEXED_EXPRESSION, Index, Indexed, JSONB_INDEX_VERSION, KeyOrder, Table,
 };
@@ -27,6 +27,7 @@ use types::{Error, ErrorCode, SqlState};
 use super::constraints::free_index_name;
 use super::expressions::{compile, text_in};
 use super::{foreign_keys, temporary};
+use crate::limits::INDEXES_MAX;
 use crate::plan::context::{Context, invalid, no_namespace};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json, within_plan};
 use crate::plan::jobs;

@@ -17,11 +17,12 @@ use sql_syntax::statement::{
 };
 use sqlparser::ast::Expr;
 use types::grant::Privilege;
-use types::limits::{CHECKS_MAX, COLUMNS_MAX, INDEXES_MAX};
+use types::limits::COLUMNS_MAX;
 use types::schema::{Column, DefaultExpr, Index, Indexed, Table};
 use types::{Error, ErrorCode, SqlState};
 
 use super::column_sequences::find;
+use crate::limits::{CHECKS_MAX, INDEXES_MAX};
 use crate::plan::context::{Context, not_found};
 
 /// Replaces the LIKE clauses of a statement by the columns and constraints that they copy. Returns

@@ -16,11 +16,11 @@ use sql_syntax::statement::{ChangePolicy, PolicyChange, PolicyClauses};
 use sqlparser::ast::Expr;
 use types::grant::{Grantee, Privilege};
 use types::ids::{ColumnId, TableId};
-use types::limits::POLICIES_MAX;
 use types::schema::{Policy, Predicate, Role, Table};
 use types::{Error, ErrorCode, SqlState};
 
 use super::edits::Edits;
+use crate::limits::POLICIES_MAX;
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;

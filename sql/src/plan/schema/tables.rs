@@ -7,7 +7,7 @@ use sql_syntax::names::check_new_dotted;
 use sql_syntax::statement::{CreateTable, DropRelations};
 use storage::keys::catalog as keys;
 use types::ids::{ColumnId, TableId};
-use types::limits::{COLUMNS_MAX, INDEXES_MAX};
+use types::limits::COLUMNS_MAX;
 use types::schema::{AccessLevel, Column, Index, KeyComments, Namespace, Table, TableKind};
 use types::{Error, ErrorCode, SqlState};
 
@@ -17,6 +17,7 @@ use super::dependents::{drop_with_dependents, named};
 use super::edits::Edits;
 use super::foreign_keys::{add_foreign_key, referencing, wait_for_parents};
 use super::{column_sequences, expressions, indexes, likes, relayed, temporary};
+use crate::limits::INDEXES_MAX;
 use crate::plan::accounts::default_privileges;
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json, touch};

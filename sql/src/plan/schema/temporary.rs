@@ -21,7 +21,6 @@ use sql_syntax::statement::DropRelations;
 use storage::keys::{catalog as keys, rows};
 use storage::{Direction, KeyRange, Read, Snapshot};
 use types::ids::{LogIndex, NamespaceId, TableId, WallTimeUs};
-use types::limits::{TEMPORARY_SESSIONS_MAX, TEMPORARY_TABLES_MAX};
 use types::schema::{ENUM_VERSION, Namespace, Role, Table};
 use types::temporary::{
     FIRST_TEMPORARY_ID, OnCommit, TEMPORARY_IDS, TemporarySession, is_temporary,
@@ -30,6 +29,7 @@ use types::{Error, ErrorCode, SqlState};
 
 use super::dependents::drop_with_dependents;
 use super::edits::{Edits, remove_storage};
+use crate::limits::{TEMPORARY_SESSIONS_MAX, TEMPORARY_TABLES_MAX};
 use crate::plan::context::{Context, Planner};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::expected::Lookups;

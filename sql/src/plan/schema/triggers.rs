@@ -10,13 +10,13 @@ use sql_syntax::statement::{CreateTrigger, DropTrigger};
 use sql_syntax::visitors::visit_expressions;
 use sqlparser::ast::{AccessExpr, Expr};
 use types::ids::ColumnId;
-use types::limits::TRIGGERS_MAX;
 use types::schema::{Role, Table, Trigger};
 use types::{Error, ErrorCode, SqlState};
 
 use super::columns::column_position;
 use super::expressions::expression_text;
 use super::functions::{self, depended_on, no_function};
+use crate::limits::TRIGGERS_MAX;
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;

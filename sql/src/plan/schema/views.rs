@@ -34,7 +34,7 @@ use sqlparser::ast::{
 };
 use storage::keys::catalog as keys;
 use types::ids::TableId;
-use types::limits::{COLUMNS_MAX, VIEW_DEPTH_MAX, VIEW_MAX_BYTES};
+use types::limits::{COLUMNS_MAX, VIEW_DEPTH_MAX};
 use types::schema::{AccessLevel, Column, Role, Table, TableKind, View, ViewSource};
 use types::{Error, ErrorCode, SqlState};
 
@@ -42,6 +42,7 @@ use super::dependents::{drop_with_dependents, levels_above, named};
 use super::edits::Edits;
 use super::tables::{audit, new_table, next_column_id};
 use super::temporary;
+use crate::limits::VIEW_MAX_BYTES;
 use crate::plan::context::{Context, failed, invalid};
 use crate::plan::draft::{Draft, Plan, json, touch};
 use crate::plan::jobs;

@@ -12,9 +12,10 @@ use types::ErrorCode;
 use types::command::CommandKind;
 use types::ids::JobId;
 use types::job::JobState;
-use types::limits::{JOBS_ENDED_MAX, ROWS_AT_ONCE_MAX, ROWS_PER_STATEMENT_MAX};
+use types::limits::{ROWS_AT_ONCE_MAX, ROWS_PER_STATEMENT_MAX};
 
 use super::fixture::{Database, assert_error};
+use crate::limits::JOBS_ENDED_MAX;
 use crate::plan::{JobPlan, StepInput};
 
 /// More rows than a statement processes itself, so that a job is started and takes several steps.

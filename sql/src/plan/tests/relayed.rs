@@ -9,12 +9,13 @@ use storage::keys::{Kind, catalog, rows};
 use storage::{Batch, Engine};
 use types::command::{Command, CommandKind, RelayedRow, RequireVersion};
 use types::ids::Version;
-use types::limits::{RELAYED_ROW_MAX_BYTES, RELAYED_TRANSACTION_MAX_BYTES};
+use types::limits::RELAYED_TRANSACTION_MAX_BYTES;
 use types::schema::RELAY_VERSION;
 use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
 use super::fixture::{Database, NOW, assert_error, rows_of, text};
+use crate::limits::RELAYED_ROW_MAX_BYTES;
 use crate::plan::{Plan, Transaction};
 
 const IN_MEMORY: &str = "WITH (TTL_SECONDS = 60, durable = false)";

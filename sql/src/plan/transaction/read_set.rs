@@ -15,8 +15,9 @@ use storage::keys::{Kind, rows};
 use storage::{Direction, KeyRange, Pair, Read, Scan, Snapshot};
 use types::command::Expectation;
 use types::ids::{LogIndex, TableId, Version};
-use types::limits::{SERIALIZABLE_READS_MAX, SERIALIZABLE_READS_MAX_BYTES};
 use types::{Error, ErrorCode, Result};
+
+use crate::limits::{SERIALIZABLE_READS_MAX, SERIALIZABLE_READS_MAX_BYTES};
 
 /// A snapshot that records what is read from it.
 pub(super) struct ReadSet {

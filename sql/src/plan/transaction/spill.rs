@@ -11,10 +11,10 @@ use sql_catalog::failure::Result;
 use storage::layer::Layer;
 use storage::{Batch, KeyRange, Op, Snapshot};
 use types::command::{Command, Envelope, Expectation};
-use types::limits::{PLAN_MAX_BYTES, TRANSACTION_MAX_BYTES};
 use types::{Error, ErrorCode};
 
 use super::{Mark, Transaction, after_rollback, is_about_prefix, overlay_commands};
+use crate::limits::{PLAN_MAX_BYTES, TRANSACTION_MAX_BYTES};
 use crate::plan::draft::Plan;
 
 /// The byte before the number of a part.

@@ -16,7 +16,7 @@ use sql_syntax::statement::{
     AlterDomain, CheckConstraint, ColumnDefinition, CreateDomain, DomainChange, DropObject,
 };
 use storage::keys::catalog as keys;
-use types::limits::{CHECKS_MAX, ROWS_AT_ONCE_MAX};
+use types::limits::ROWS_AT_ONCE_MAX;
 use types::schema::{Check, DefaultExpr, Role, Table};
 use types::user_type::{Composite, DOMAIN_VERSION, Domain, TypeRecord, UserType};
 use types::value::{DataType, Value};
@@ -27,6 +27,7 @@ use super::type_texts::{names_user_type, part_with};
 use super::type_users::{
     check_new_type, find, no_type, of_column, put_new, touch_type, unsupported,
 };
+use crate::limits::CHECKS_MAX;
 use crate::plan::context::{Context, failed, invalid};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs::{self, whole};

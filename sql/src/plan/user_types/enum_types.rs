@@ -14,13 +14,14 @@ use sqlparser::ast::Expr;
 use storage::keys::catalog as keys;
 use types::SqlState;
 use types::enum_type::EnumType;
-use types::limits::{ENUM_LABEL_MAX_BYTES, ENUM_LABELS_MAX};
+use types::limits::ENUM_LABELS_MAX;
 use types::schema::{DefaultExpr, ENUM_VERSION, Policy, Role, Table};
 use types::user_type::{Composite, TypeRecord, UserType};
 use types::value::Value;
 
 use super::type_texts::{part_with, search};
 use super::type_users::{check_new_type, containing_type, find, no_type, put_new};
+use crate::limits::ENUM_LABEL_MAX_BYTES;
 use crate::plan::context::{Context, failed, invalid};
 use crate::plan::draft::{Draft, Plan, json, touch};
 use crate::plan::jobs;

@@ -12,9 +12,9 @@ use sql_catalog::rounds::{Pass, Round, Rounds};
 use sql_query::{Chunk, ChunkSize, TargetRows, owner};
 use storage::keys::rows as keys;
 use types::Error;
-use types::limits::{ROUND_BYTES, ROUND_ROWS};
 use types::schema::Table;
 
+use crate::limits::{ROUND_BYTES, ROUND_ROWS};
 use crate::plan::context::Context;
 use crate::plan::draft::Plan;
 

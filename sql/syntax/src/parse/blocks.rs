@@ -8,12 +8,13 @@ use std::ops::ControlFlow;
 
 use sqlparser::ast::Expr;
 use sqlparser::tokenizer::{Location, Token};
-use types::limits::{SQL_BLOCK_DEPTH_MAX, STATEMENTS_MAX};
+use types::limits::STATEMENTS_MAX;
 use types::{Error, Result};
 
 use super::dialect::BoundedDialect;
 use super::into_clauses;
 use super::tokens::{Tokens, invalid, unsupported};
+use crate::limits::SQL_BLOCK_DEPTH_MAX;
 use crate::names::fold;
 use crate::statement::{
     CONDITIONS, DoBlock, DoBranch, DoHandler, DoRaise, DoStep, DoTargets, DoVariable, Statement,

@@ -10,12 +10,11 @@
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
-use types::limits::{
-    SQL_CHAIN_MAX, SQL_DEPTH_MAX, SQL_DOUBLING_DEPTH_MAX, SQL_QUERIES_MAX, SQL_SET_OPERATIONS_MAX,
-};
+use types::limits::{SQL_DEPTH_MAX, SQL_DOUBLING_DEPTH_MAX, SQL_SET_OPERATIONS_MAX};
 use types::{Error, Result};
 
 use super::tokens::invalid;
+use crate::limits::{SQL_CHAIN_MAX, SQL_QUERIES_MAX};
 
 /// The state of an open bracket, or of the part of the statement outside of all brackets.
 #[derive(Default)]

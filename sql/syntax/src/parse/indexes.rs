@@ -3,7 +3,6 @@
 use sqlparser::ast::{BinaryOperator, Expr, Value};
 use sqlparser::tokenizer::Token;
 use types::Result;
-use types::limits::INDEX_COLUMNS_MAX;
 use types::opaque::vector;
 use types::schema::KeyOrder;
 
@@ -12,6 +11,7 @@ use super::constraints::nulls_not_distinct;
 use super::options::{index_storage, tablespace};
 use super::tokens::Tokens;
 use super::tuning::index_change;
+use crate::limits::INDEX_COLUMNS_MAX;
 use crate::names::{fold, has_no_effect};
 use crate::statement::{
     ConflictTarget, CreateIndex, IndexKey, IndexedValue, NoEffect, RenameIndex, Statement,

@@ -3,9 +3,7 @@
 use std::ops::RangeInclusive;
 
 use types::Result;
-use types::limits::{
-    GROUP_OPTION_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_SECONDS, LEASE_MAX_MS, NACK_DELAY_MAX_MS,
-};
+use types::limits::{LEASE_MAX_MS, NACK_DELAY_MAX_MS};
 use types::queue::FairBy;
 
 use super::clauses::if_not_exists;
@@ -13,6 +11,7 @@ use super::dialect::BoundedDialect;
 use super::dml::insert_source;
 use super::options::{Entry, OptionValue, Options};
 use super::tokens::{Tokens, invalid};
+use crate::limits::{GROUP_OPTION_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_SECONDS};
 use crate::names::QualifiedName;
 use crate::statement::{
     ConsumeOptions, DefineGroup, Given, GivenValue, GroupChanges, GroupCreation, NackOptions,

@@ -6,10 +6,10 @@
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
-use types::limits::CYCLE_CONSTANT_TOKENS_MAX;
 
 use super::edits::Edits;
 use super::tokens::keyword;
+use crate::limits::CYCLE_CONSTANT_TOKENS_MAX;
 
 /// Moves all such clauses. Invalid ones stay where they are, and are syntax errors.
 pub(super) fn moved(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {

@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use sqlparser::ast::{Expr, FunctionArguments, ObjectNamePart, UnaryOperator, Value};
 use sqlparser::tokenizer::{Location, Token};
 use types::Result;
-use types::limits::TTL_MAX_SECONDS;
 use types::schema::{AccessLevel, DefaultExpr, TableKind};
 use types::{Error, SqlState};
 
@@ -20,6 +19,7 @@ use super::options::{OptionValue, Options, tablespace};
 use super::tokens::{Tokens, invalid, unsupported};
 use super::tuning::compression;
 use super::{column_sequences, create_as};
+use crate::limits::TTL_MAX_SECONDS;
 use crate::statement::{
     CheckConstraint, ColumnDefinition, CreateTable, ForeignKeyConstraint, LikeClause, SequenceKind,
     Statement, TableConstraint, UniqueConstraint,

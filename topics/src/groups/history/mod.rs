@@ -13,11 +13,11 @@ use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read, Result};
 use types::history::{Delivery, Timings};
 use types::ids::{TopicId, WallTimeUs};
-use types::limits::HISTORY_TRIM_MAX;
 use types::queue::GroupOptions;
 
 use super::queue::records::History;
 use super::record::{self, Group};
+use crate::limits::HISTORY_TRIM_MAX;
 
 /// Returns the waits and the durations of a group's attempts, if it has counted any.
 pub fn timings(read: &dyn Read, topic: TopicId, group: &str) -> Result<Option<(Timings, Timings)>> {

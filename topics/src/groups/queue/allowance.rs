@@ -1,10 +1,10 @@
 //! The limits of a whole queue: `max_in_flight` and `max_per_second`.
 
 use types::ids::LeaseTimeMs;
-use types::limits::RATE_STEP_MS;
 use types::queue::GroupOptions;
 
 use crate::groups::record::{Deliveries, Group};
+use crate::limits::RATE_STEP_MS;
 
 const SECOND_MS: u64 = 1_000;
 

@@ -7,7 +7,6 @@ use storage::keys::{self, Kind};
 use storage::{Batch, Read};
 use types::command::ArrangeGroup;
 use types::ids::Offset;
-use types::limits::{ARRANGE_MAX, TEND_MAX};
 use types::outcome::CommandResult;
 use types::queue::GroupOptions;
 
@@ -21,6 +20,7 @@ use crate::groups::partition::{self, GroupPartition};
 use crate::groups::record::{self, Cursor, Group};
 use crate::groups::segment::SegmentState;
 use crate::groups::steps::stored::head_key;
+use crate::limits::{ARRANGE_MAX, TEND_MAX};
 use crate::{ApplyContext, Tail, fetch};
 
 /// The version of apply since which a leased message holds up all others of its key in a new index.

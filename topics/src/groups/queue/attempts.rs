@@ -5,13 +5,13 @@ use std::ops::Range;
 use storage::{Batch, Result, keys, purges};
 use types::history::{Delivery, DeliveryOutcome, StepTime};
 use types::ids::{Offset, WallTimeUs};
-use types::limits::HISTORY_STEPS_MAX;
 use types::steps::{Step, StepState};
 
 use super::index::Index;
 use crate::fetch;
 use crate::groups::history::Recorder;
 use crate::groups::record::{self, Group};
+use crate::limits::HISTORY_STEPS_MAX;
 
 /// Replaces an error that a consumer gave for the messages of several users.
 const SHARED_ERROR: &str = "the error is not kept, because it was for several users' messages";

@@ -3,7 +3,6 @@
 use storage::{Batch, keys};
 use types::command::Claim;
 use types::ids::{Offset, PartitionId};
-use types::limits::{GROUP_IN_FLIGHT_MAX, TEND_MAX};
 use types::outcome::GrantedRange;
 use types::queue::GroupOptions;
 
@@ -13,6 +12,7 @@ use crate::ApplyContext;
 use crate::groups::budget::Budget;
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record::{self, Group};
+use crate::limits::{GROUP_IN_FLIGHT_MAX, TEND_MAX};
 
 /// Bounds of the number of messages for which a claim tends a partition because of its limit.
 const TENDED: (usize, usize) = (16, 256);

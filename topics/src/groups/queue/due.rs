@@ -3,12 +3,12 @@
 use storage::keys::{self, Kind};
 use storage::{Direction, KeyRange, Read};
 use types::ids::{LeaseTimeMs, Offset};
-use types::limits::GROUP_IN_FLIGHT_MAX;
 
 use super::records::Place;
 use crate::Tail;
 use crate::groups::partition;
 use crate::groups::record::{self, Cursor};
+use crate::limits::GROUP_IN_FLIGHT_MAX;
 
 /// Returns the lease time from which a claim would grant messages or tend the partition.
 pub fn claimable_at(

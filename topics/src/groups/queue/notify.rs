@@ -11,10 +11,7 @@ use storage::{Batch, Read, keys, purges};
 use types::command::{Notify, Signal};
 use types::history::DeliveryOutcome;
 use types::ids::{LeaseTimeMs, LogIndex, Offset, PartitionId, TopicId, Version};
-use types::limits::{
-    CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_PASSED_MAX_BYTES, NOTIFY_READ_MAX,
-    NOTIFY_READ_MAX_BYTES, SIGNAL_VALUE_MAX_BYTES,
-};
+use types::limits::SIGNAL_VALUE_MAX_BYTES;
 use types::outcome::CommandResult;
 use types::partition::partition_of;
 use types::queue::GroupOptions;
@@ -30,6 +27,10 @@ use crate::groups::lease_id::LeaseId;
 use crate::groups::record;
 use crate::groups::steps::commands::{check_name, check_size};
 use crate::groups::steps::stored::Stored;
+use crate::limits::{
+    CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_PASSED_MAX_BYTES, NOTIFY_READ_MAX,
+    NOTIFY_READ_MAX_BYTES,
+};
 use crate::{ApplyContext, fetch};
 
 /// A message that is cancelled and still leased.

@@ -7,7 +7,6 @@ use storage::{Batch, Read};
 use types::command::{Ack, Nack, Release, Undeliverable};
 use types::history::DeliveryOutcome::{Done, Failed, Released};
 use types::ids::{LeaseTimeMs, Offset};
-use types::limits::NACK_STEPS_MAX_BYTES;
 use types::queue::GroupOptions;
 
 use super::due;
@@ -18,6 +17,7 @@ use crate::groups::failure::{CommandFailure, invalid, lease_lost};
 use crate::groups::lease::{Lease, Selection, held_by};
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record::Cursor;
+use crate::limits::NACK_STEPS_MAX_BYTES;
 
 /// Marks the selected offsets of a lease as done.
 pub fn ack(

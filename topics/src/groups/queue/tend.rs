@@ -6,12 +6,12 @@ use storage::{Batch, KeyRange, Read, keys};
 use types::command::TendGroup;
 use types::history::DeliveryOutcome::Expired;
 use types::ids::{LeaseTimeMs, Offset};
-use types::limits::{TEND_MAX, TEND_MAX_BYTES};
 
 use super::index::{Index, LetGo};
 use super::records::Status;
 use super::{due, options, repair};
 use crate::groups::{demand, history, missed};
+use crate::limits::{TEND_MAX, TEND_MAX_BYTES};
 use crate::{ApplyContext, Tail, fetch};
 
 const EXPIRED: &str = "the lease expired";

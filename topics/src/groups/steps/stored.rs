@@ -8,13 +8,13 @@ use storage::keys::queues::numbered;
 use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read, Result};
 use types::ids::{Offset, TopicId};
-use types::limits::{SIGNALS_MAX, SIGNALS_MAX_BYTES, STEPS_MAX, STEPS_MAX_BYTES};
 use types::steps::Step;
 use types::{Error, ErrorCode};
 
 use crate::fetch;
 use crate::groups::queue::records::Place;
 use crate::groups::record::{self, Cursor};
+use crate::limits::{SIGNALS_MAX, SIGNALS_MAX_BYTES, STEPS_MAX, STEPS_MAX_BYTES};
 
 /// Size of a message's results from which its records are removed as a range, without reading them.
 /// Smaller ones are removed one by one, because each deleted range slows down later reads.

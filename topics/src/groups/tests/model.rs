@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::ErrorCode;
 use types::command::Position;
-use types::limits::{LEASE_DONE_KEEP_MS, LEASE_DONE_SWEEP_MAX};
+use types::limits::LEASE_DONE_KEEP_MS;
 
 use super::super::demand::Demand;
+use crate::limits::LEASE_DONE_SWEEP_MAX;
 
 /// The state of an offset between `committed` and `next`.
 #[derive(Clone, PartialEq, Debug)]

@@ -5,13 +5,13 @@ use std::cmp::Ordering;
 use std::str::FromStr;
 
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
-use types::limits::JSON_PATH_DIGITS_MAX;
 use types::value::{DataType, Value};
 use types::{Error, Result, SqlState};
 
 use super::errors::Stop;
 use super::errors::{self, unfit};
 use super::syntax::Operator;
+use crate::limits::JSON_PATH_DIGITS_MAX;
 use crate::numbers::decimal_math;
 use crate::values::cast;
 

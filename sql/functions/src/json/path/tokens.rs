@@ -1,9 +1,9 @@
 //! Splits the text of a path into tokens.
 
-use types::limits::JSON_PATH_TOKENS_MAX;
 use types::{Error, Result, SqlState};
 
 use crate::errors::failed;
+use crate::limits::JSON_PATH_TOKENS_MAX;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Token {

@@ -19,7 +19,7 @@ use sql_functions::postgres::{MIDNIGHT, NUMERIC_KEY};
 
 use super::kept_types;
 use crate::corrections::syntax::params::MARKER;
-use crate::limits::expansion;
+use crate::guards::expansion;
 use crate::plan_visitors::transform_plan;
 
 /// Maximum number of operands of one AND or OR that may fail and guard each other. Each of them

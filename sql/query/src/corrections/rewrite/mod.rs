@@ -147,7 +147,7 @@ use operands::Operand;
 use operators::is_comparison;
 
 use super::syntax::cast_names::NAMED_CAST;
-use crate::limits::checkpoints;
+use crate::guards::checkpoints;
 
 /// Rewrites all expressions in `plan` and keeps their names. `now` is the time of the statement,
 /// and `compile` compiles the constraints of domains.

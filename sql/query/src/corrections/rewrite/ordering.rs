@@ -35,7 +35,7 @@ use sql_functions::rule_named;
 
 use super::projections::{REPLACED_RULE, SelectColumnsEarly};
 use super::volatile::SequencesByRow;
-use crate::limits::recursion::BoundRecursion;
+use crate::guards::recursion::BoundRecursion;
 
 /// DataFusion's rule that adds the required sorts and removes all others.
 const SORTING_RULE: &str = "EnsureRequirements";

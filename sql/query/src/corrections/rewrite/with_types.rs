@@ -17,7 +17,7 @@ use datafusion::logical_expr::{
 };
 
 use super::kept_types::as_field;
-use crate::limits::work_tables::PreviousRound;
+use crate::guards::work_tables::PreviousRound;
 use crate::plan_visitors::{any_operator, transform_plan};
 
 /// Rewrites a whole plan.

@@ -15,7 +15,7 @@ use types::{Error, ErrorCode, Result, SqlState};
 
 use super::copies::{Copies, count_copied};
 use super::distinct_sets;
-use crate::limits::grouping_sets::CUBE_MAX;
+use crate::guards::grouping_sets::CUBE_MAX;
 
 /// Replaces grouping sets with rows or with other sets by plain ones.
 ///

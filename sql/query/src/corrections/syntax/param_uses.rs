@@ -20,7 +20,7 @@ use super::copies::{Copies, count_copied};
 use super::params::position;
 use super::set_functions::{call, unnamed};
 use super::{arrays, number_arguments, ordered_sets};
-use crate::limits::recursion;
+use crate::guards::recursion;
 
 /// Largest size of a value that [`compare`] copies, as counted by [`count_copied`].
 const COPIED_MAX: usize = 20;

@@ -17,13 +17,13 @@ use sqlparser::ast::{
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 use types::cell::to_text;
-use types::limits::PARAM_USES_MAX_BYTES;
 use types::numeric::Numeric;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result, SqlState};
 
 use super::arrays::{WITH_ELEMENT, WITH_SLICE};
 use super::{each_element, number_arguments};
+use crate::limits::PARAM_USES_MAX_BYTES;
 pub use sql_syntax::statement::param_number as number;
 
 /// Name of the function that marks a parameter. It cannot collide with another function, because

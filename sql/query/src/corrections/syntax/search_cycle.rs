@@ -26,7 +26,7 @@ use types::limits::COLUMNS_MAX;
 use super::set_functions::names_column;
 use super::value_lists::has_query;
 use crate::corrections::failure::ends_statement;
-use crate::limits::recursion::{type_literal, type_literals};
+use crate::guards::recursion::{type_literal, type_literals};
 
 /// Returns DataFusion's plan for a query.
 type Plan<'a> = &'a dyn Fn(Query) -> Result<LogicalPlan>;

@@ -15,10 +15,10 @@ use sql_catalog::work;
 use sql_functions::function_named;
 use sql_functions::postgres::external;
 use sql_functions::values::convert::to_type;
-use types::limits::WINDOW_COPIED_ROWS_MAX;
 
 use super::aggregates;
 use super::frames::{Frame, Frames, Parts};
+use crate::limits::WINDOW_COPIED_ROWS_MAX;
 
 /// The aggregate or window function that [`WholePartition`] evaluates.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -21,7 +21,7 @@ use super::aggregates;
 use super::frames::{Bound, Exclusion, Frame, Units};
 use super::function::{Called, WholePartition};
 use super::marker::MARKER;
-use crate::limits::windows::unlimited;
+use crate::guards::windows::unlimited;
 use crate::plan_visitors::{subquery_of, transform_plan};
 
 /// Replaces the calls in a plan whose expressions have their final types.

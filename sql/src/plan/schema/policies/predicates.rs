@@ -20,9 +20,10 @@ use sqlparser::ast::{
     SelectItem, SetExpr, TableFactor, UnaryOperator, Visit, VisitorMut,
 };
 use types::SqlState;
-use types::limits::{POLICY_DEPTH_MAX, POLICY_TABLES_MAX, TABLE_EXPRESSION_MAX_BYTES};
+use types::limits::POLICY_DEPTH_MAX;
 use types::schema::{Predicate, Subquery, Table, column_mark};
 
+use crate::limits::{POLICY_TABLES_MAX, TABLE_EXPRESSION_MAX_BYTES};
 use crate::plan::context::{Context, invalid};
 use crate::plan::user_types::type_users::with_namespaces;
 

@@ -11,9 +11,9 @@ use types::ErrorCode;
 use types::command::CommandKind;
 use types::ids::{JobId, LogIndex};
 use types::job::JobState;
-use types::limits::{JOB_BUILD_ROWS, JOB_CHECK_ROWS};
 
 use super::{ROWS, assert_indexed, entries, large, start, write};
+use crate::limits::{JOB_BUILD_ROWS, JOB_CHECK_ROWS};
 use crate::plan::tests::fixture::Database;
 use crate::plan::{JobPlan, ReadAhead, StepInput};
 

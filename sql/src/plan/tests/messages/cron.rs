@@ -4,8 +4,8 @@ use storage::Engine;
 use storage::keys::Kind;
 use types::ErrorCode;
 use types::command::CommandKind;
-use types::limits::{SCHEDULE_PAYLOAD_MAX_BYTES, SCHEDULES_MAX};
 
+use crate::limits::{SCHEDULE_PAYLOAD_MAX_BYTES, SCHEDULES_MAX};
 use crate::plan::Plan;
 use crate::plan::tests::fixture::{Database, NOW, assert_error, text};
 

@@ -5,9 +5,9 @@ use storage::{Direction, Durability, Engine, KeyRange, Op};
 use types::ErrorCode;
 use types::command::CommandKind;
 use types::ids::Version;
-use types::limits::TRANSACTION_USER_NOTIFIES_MAX;
 use types::value::Value;
 
+use crate::limits::TRANSACTION_USER_NOTIFIES_MAX;
 use crate::plan::Transaction;
 use crate::plan::tests::fixture::{Database, assert_error, text};
 

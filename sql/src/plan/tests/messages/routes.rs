@@ -273,7 +273,7 @@ fn sources_are_added_and_dropped() {
 #[test]
 fn the_number_of_routes_is_limited() {
     let database = shared();
-    for number in 0..types::limits::ROUTES_MAX {
+    for number in 0..crate::limits::ROUTES_MAX {
         database.ok("root", &format!("CREATE TOPIC e{number}"));
         database.ok(
             "root",

@@ -2,8 +2,8 @@
 //! PostgreSQL.
 
 use types::ErrorCode;
-use types::limits::{COMMENT_MAX_BYTES, COMMENTED_RECORD_MAX_BYTES};
 
+use crate::limits::{COMMENT_MAX_BYTES, COMMENTED_RECORD_MAX_BYTES};
 use crate::plan::tests::fixture::Database;
 
 fn database() -> Database {

@@ -2,8 +2,8 @@
 
 use storage::Engine;
 use types::ErrorCode::{InvalidInput, InvalidSql, PermissionDenied, TableNotFound, ValueTooLarge};
-use types::limits::{INDEXES_MAX, TEMPORARY_TABLES_MAX};
 
+use crate::limits::{INDEXES_MAX, TEMPORARY_TABLES_MAX};
 use crate::plan::tests::fixture::{Database, NOW, assert_error};
 
 /// Returns a database with a table that all users can read. Users without an account, such as

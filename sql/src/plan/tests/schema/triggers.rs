@@ -3,9 +3,10 @@
 
 use types::ErrorCode;
 use types::command::{CommandKind, RequireVersion};
-use types::limits::{FUNCTION_MAX_BYTES, NAMESPACE_FUNCTIONS_MAX_BYTES, TRIGGERS_MAX};
+use types::limits::FUNCTION_MAX_BYTES;
 use types::schema::TRIGGER_VERSION;
 
+use crate::limits::{NAMESPACE_FUNCTIONS_MAX_BYTES, TRIGGERS_MAX};
 use crate::plan::tests::fixture::{Database, assert_error};
 
 /// Returns the statement for a function that stores a number in the column `n`.

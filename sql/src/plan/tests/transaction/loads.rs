@@ -8,10 +8,11 @@ use storage::keys::{Kind, rows};
 use storage::{Batch, Engine, Snapshot};
 use types::cell::to_text;
 use types::ids::JobId;
-use types::limits::{JOBS_RUNNING_MAX, TRANSACTION_MAX_MS};
+use types::limits::TRANSACTION_MAX_MS;
 use types::schema::Role;
 use types::{Error, ErrorCode};
 
+use crate::limits::JOBS_RUNNING_MAX;
 use crate::plan::tests::fixture::{Database, NOW, assert_error, rows_of};
 use crate::plan::{Load, LoadedRows, Plan, StepInput, Transaction, overlay};
 

@@ -16,11 +16,11 @@ use sqlparser::ast::{
     ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
     TableWithJoins, VisitorMut,
 };
-use types::limits::VIEW_MAX_BYTES;
 use types::schema::Table;
 use types::{Error, SqlState};
 
 use super::scopes::{Relation, Scopes};
+use crate::limits::VIEW_MAX_BYTES;
 use crate::plan::context::Context;
 use crate::plan::writes::alias::relation;
 

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use sqlparser::keywords::ALL_KEYWORDS;
 use types::ErrorCode;
-use types::limits::{SQL_CHAIN_MAX, SQL_DEPTH_MAX, SQL_MAX_BYTES, SQL_QUERIES_MAX, STATEMENTS_MAX};
+use types::limits::{SQL_DEPTH_MAX, SQL_MAX_BYTES, STATEMENTS_MAX};
 
+use crate::limits::{SQL_CHAIN_MAX, SQL_QUERIES_MAX};
 use crate::parse::parse;
 
 const MANY: usize = 20_000;

@@ -4,12 +4,12 @@
 use storage::keys::Kind;
 use types::ErrorCode;
 use types::command::{Ack, ClearTopic, Nack, Position, ResetGroup};
-use types::limits::{GROUP_IN_FLIGHT_MAX, TEND_MAX};
 use types::outcome::Grant;
 use types::queue::{FairBy, GroupOptions};
 
 use super::{DEAD, Queue, granted};
 use crate::groups::tests::{GROUP, TOPIC};
+use crate::limits::{GROUP_IN_FLIGHT_MAX, TEND_MAX};
 use crate::{groups, retention};
 
 pub fn ordered() -> GroupOptions {

@@ -6,7 +6,6 @@ use storage::keys::history::HistoryKeys;
 use storage::keys::{self, Kind};
 use types::command::{GroupId, Nack, Position, TendGroup};
 use types::history::{Delivery, HISTORY_VERSION};
-use types::limits::{GROUP_USED_STEP_MS, HISTORY_STEPS_MAX, HISTORY_TRIM_MAX};
 use types::outcome::Grant;
 use types::queue::GroupOptions;
 
@@ -17,6 +16,7 @@ use super::{DEAD, LEASE_MS, Queue};
 use crate::groups;
 use crate::groups::record::{self, Group};
 use crate::groups::tests::{GROUP, TOPIC};
+use crate::limits::{GROUP_USED_STEP_MS, HISTORY_STEPS_MAX, HISTORY_TRIM_MAX};
 
 /// Returns a group with one message of `ann`, which was appended at 1 ms.
 fn with_message(options: &GroupOptions) -> Queue {

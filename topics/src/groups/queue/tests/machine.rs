@@ -6,13 +6,13 @@ use proptest::prelude::*;
 use storage::keys::Kind;
 use types::command::{Ack, DeadLetterId, Extend, Nack, Redrive, Release, Retain};
 use types::ids::Offset;
-use types::limits::RATE_STEP_MS;
 use types::queue::GroupOptions;
 
 use super::model::{Model, Open, Sender};
 use super::{DEAD, LEASE_MS, Queue, granted};
 use crate::groups::tests::{GROUP, TOPIC};
 use crate::groups::{self, Demand};
+use crate::limits::RATE_STEP_MS;
 use crate::{fetch, retention};
 
 #[derive(Clone, Debug)]

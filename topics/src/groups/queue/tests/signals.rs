@@ -4,7 +4,6 @@ use proptest::prelude::*;
 use storage::keys::Kind;
 use types::ErrorCode;
 use types::command::{Extend, NO_TABLE, Notify, Position, RouteTarget, RowEvent, Signal};
-use types::limits::{CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_READ_MAX_BYTES, SIGNALS_MAX};
 use types::outcome::{CommandResult, Grant};
 use types::partition::partition_of;
 use types::queue::{FairBy, GroupOptions};
@@ -14,6 +13,7 @@ use super::examples::{later, of, ordered};
 use super::steps::{first, reject, with_dead_letters};
 use super::{LEASE_MS, Queue, granted};
 use crate::groups::tests::{GROUP, TOPIC};
+use crate::limits::{CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_READ_MAX_BYTES, SIGNALS_MAX};
 use crate::{append, groups};
 
 /// Returns a cancel of the key `a`, which `boss` sends for `ann`.

@@ -7,7 +7,7 @@ use types::command::{
     StoreStep, Wait,
 };
 use types::ids::Offset;
-use types::limits::{STEP_RESULT_MAX_BYTES, STEPS_MAX, WAIT_MAX_MS};
+use types::limits::{STEP_RESULT_MAX_BYTES, WAIT_MAX_MS};
 use types::outcome::{CommandResult, Grant};
 use types::queue::GroupOptions;
 use types::steps::{Step, StepState};
@@ -16,6 +16,7 @@ use types::{ErrorCode, SqlState};
 use super::examples::{later, of, ordered};
 use super::{DEAD, LEASE_MS, Queue, granted};
 use crate::groups::tests::{GROUP, TOPIC};
+use crate::limits::STEPS_MAX;
 use crate::{ApplyContext, fetch, groups, purge, retention};
 
 /// Returns a group without options and one with, each with messages of different keys.

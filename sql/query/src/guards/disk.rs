@@ -20,8 +20,9 @@ use datafusion::execution::disk_manager::{DiskManager, DiskManagerBuilder};
 use datafusion::execution::{SpillFile, SpillWriter, TempFileFactory};
 use futures::Stream;
 use sql_catalog::work;
-use types::limits::{QUERY_DISK_BYTES_PER_SECOND, QUERY_DISK_FILES_MAX, QUERY_DISK_MAX_BYTES};
 use types::{Error, ErrorCode};
+
+use crate::limits::{QUERY_DISK_BYTES_PER_SECOND, QUERY_DISK_FILES_MAX, QUERY_DISK_MAX_BYTES};
 
 /// Disk space for a file is reserved in steps of this size, in bytes.
 const STEP_BYTES: u64 = 1 << 20;

@@ -10,8 +10,9 @@ use datafusion::common::{DataFusionError, Result};
 use sql_syntax::names;
 use sql_syntax::visitors::visit;
 use sqlparser::ast::{ObjectName, Query, Visitor};
-use types::limits::VIEW_TABLES_MAX;
 use types::{Error, ErrorCode};
+
+use crate::limits::VIEW_TABLES_MAX;
 
 /// Checks a query that has not been planned.
 ///

@@ -27,12 +27,12 @@ use sql_functions::values::{convert, wire_types};
 use sql_syntax::names;
 use sql_syntax::visitors::{visit, visit_mut};
 use sqlparser::ast;
-use types::limits::RECURSION_ROUNDS_MAX;
 use types::{Error, ErrorCode};
 
 use super::work_tables::WorkTable;
 use crate::corrections::messages;
 use crate::corrections::rewrite::kept_types::{as_field, with_name_of};
+use crate::limits::RECURSION_ROUNDS_MAX;
 
 /// Equals [`RECURSION_ROUNDS_MAX`]. Unit tests exceed the limit, so it is smaller there.
 const ROUNDS_MAX: usize = match cfg!(test) {

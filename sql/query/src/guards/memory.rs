@@ -12,7 +12,8 @@ use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
 use sql_catalog::shares::{Share, Shares};
 use sql_catalog::work;
-use types::limits::QUERY_MEMORY_MAX_BYTES;
+
+use crate::limits::QUERY_MEMORY_MAX_BYTES;
 
 /// The memory that running queries have reserved, and the share of each user.
 #[derive(Debug)]

@@ -6,8 +6,10 @@ use std::ops::ControlFlow;
 use datafusion::common::{DataFusionError, Result};
 use sql_syntax::visitors::visit;
 use sqlparser::ast::{Query, Select, SelectItem, TableFactor, TableWithJoins, Visitor};
-use types::limits::{SQL_SET_OPERATIONS_MAX, SQL_WILDCARD_TABLES_MAX};
+use types::limits::SQL_SET_OPERATIONS_MAX;
 use types::{Error, ErrorCode};
+
+use crate::limits::SQL_WILDCARD_TABLES_MAX;
 
 /// Checks a query that has not been planned.
 ///

@@ -1,0 +1,46 @@
+//! The limits that only this crate uses. [`types::limits`] has the shared ones, and says how to
+//! read their comments.
+
+use types::limits::{KIB, MIB};
+
+/// Maximum number of tables that the `*` and `t.*` in one SELECT stand for. A table counts once for
+/// each of them. Beyond: 400 `INVALID_SQL`.
+pub const SQL_WILDCARD_TABLES_MAX: usize = 512;
+/// Total size of the parameters in a query or an expression. A parameter counts for each place in
+/// which it is used. Beyond: 400 `INVALID_PARAMETER`.
+pub const PARAM_USES_MAX_BYTES: usize = 64 * MIB;
+
+/// Maximum number of values that a window function copies between two checks of the memory. All of
+/// them may be copies of the same large value.
+pub const WINDOW_COPIED_ROWS_MAX: usize = 16;
+/// Maximum number of tables that one query with a view or a WITH clause can read. A table that is
+/// read twice counts twice. Beyond: 400 `SQL_EXECUTION_ERROR`.
+pub const VIEW_TABLES_MAX: usize = 1_000;
+/// Maximum number of different rows that a subquery of a policy returns. Beyond, statements fail
+/// with `SQL_EXECUTION_ERROR`.
+pub const POLICY_SET_ROWS_MAX: usize = 100_000;
+/// Maximum number of rows in the result of a SELECT. Beyond: 400 `SQL_EXECUTION_ERROR`, which
+/// suggests LIMIT.
+pub const RESULT_ROWS_MAX: usize = 1_000_000;
+/// Size of the row groups in exported Parquet files. `duet export` holds one of them in memory.
+pub const PARQUET_GROUP_BYTES: usize = 32 * MIB;
+/// Memory of all queries for sorting, joining, grouping and results. The queries of one user can
+/// use at most half of it, and less while others use it. Beyond: queries write to disk where they
+/// can; otherwise 400 `SQL_EXECUTION_ERROR`.
+pub const QUERY_MEMORY_MAX_BYTES: usize = 512 * MIB;
+/// Memory that a sort reserves for merging the rows that it has written to disk.
+pub const QUERY_MERGE_BYTES: usize = 2 * MIB;
+/// Disk space of all queries for data that does not fit into their memory. It is divided between
+/// users like [`QUERY_MEMORY_MAX_BYTES`]. Beyond: 400 `SQL_EXECUTION_ERROR`.
+pub const QUERY_DISK_MAX_BYTES: u64 = 8 * 1024 * MIB as u64;
+/// Maximum number of temporary files of all queries. Each needs a file descriptor. Beyond: 400
+/// `SQL_EXECUTION_ERROR`.
+pub const QUERY_DISK_FILES_MAX: u64 = 256;
+/// Highest rate at which all queries together write to disk, so that the log is not delayed.
+pub const QUERY_DISK_BYTES_PER_SECOND: u64 = 128 * MIB as u64;
+
+/// Maximum number of iterations of a WITH RECURSIVE query. Beyond: 400 `SQL_EXECUTION_ERROR`.
+pub const RECURSION_ROUNDS_MAX: usize = 100_000;
+
+/// Longest condition, list of columns or query of a subscription. Beyond: 400 `INVALID_INPUT`.
+pub const LIVE_QUERY_MAX_BYTES: usize = 16 * KIB;

@@ -1,4 +1,4 @@
-// Helpers for tests in Chromium. cluster-tests/tests/cluster/console.rs provides the cluster.
+// Helpers for tests in Chromium. cluster-tests/tests/cluster/operations/console.rs provides the cluster.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// Uses the console behind nginx, under a path prefix. cluster-tests/tests/cluster/nginx.rs starts it.
+// Uses the console behind nginx, under a path prefix. cluster-tests/tests/cluster/operations/nginx.rs starts it.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";

@@ -1,0 +1,19 @@
+//! Logins, roles, row policies, and the rows that each user may see.
+
+mod api_keys;
+mod execute_as;
+mod file_tickets;
+mod hidden_rows;
+pub mod identity_providers;
+mod lock_outs;
+mod policies;
+mod policy_cases;
+mod policy_claims;
+mod policy_definitions;
+mod policy_files;
+mod policy_messages;
+mod private_defaults;
+mod purge;
+mod sql_users;
+mod topic_rights;
+mod user_rows;

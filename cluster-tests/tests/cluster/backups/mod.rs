@@ -1,0 +1,7 @@
+//! Backups, and restores of clusters, tables and rows.
+
+mod backup;
+mod backup_faults;
+mod restored_rows;
+pub mod restored_tables;
+mod scheduled_backups;

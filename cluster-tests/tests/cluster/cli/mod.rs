@@ -1,0 +1,6 @@
+//! The commands of `duet` that clients use.
+
+mod client_commands;
+mod first_run;
+mod imports;
+mod prompt;

@@ -1,0 +1,13 @@
+//! Nodes, disks, clocks and networks fail.
+
+mod chaos;
+pub mod clocks;
+mod controls;
+mod crash;
+mod damaged_files;
+mod digests;
+pub mod disk;
+mod disk_failures;
+mod failover;
+mod partitions;
+mod power;

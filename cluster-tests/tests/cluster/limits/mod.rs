@@ -1,0 +1,12 @@
+//! Clients send too much, too slowly, or nonsense, and the others must not notice.
+
+mod bad_input;
+mod difficult_clients;
+pub mod few_files;
+mod hostile;
+mod idle_clients;
+mod message_limits;
+mod public;
+mod reserves;
+mod runaway_queries;
+mod user_bytes;

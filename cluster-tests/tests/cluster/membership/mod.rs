@@ -1,0 +1,9 @@
+//! Nodes join, leave, move, catch up and are upgraded.
+
+mod addresses;
+mod catch_up;
+mod members;
+mod planned;
+mod recover;
+mod snapshots;
+mod upgrade;

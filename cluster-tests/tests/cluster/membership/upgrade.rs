@@ -1,0 +1,154 @@
+//! A rolling upgrade from an older build to this one, under load.
+//!
+//! The effect of log entries on the state has a version number, the version of apply. The tests of
+//! `raft` run a single build that pretends to have an older version. This test runs two different
+//! builds, so it also finds an effect that was changed without a new version number.
+
+use client::api::SqlRequest;
+use client::api::cluster::DigestQuery;
+use client::{Client, RequestOptions};
+use cluster_tests::digests::{assert_same_state, clients, same};
+use cluster_tests::load::{Load, Table};
+use cluster_tests::release::Release;
+use cluster_tests::{Cluster, binary};
+use serde_json::json;
+
+use crate::backups::restored_tables::{backup, messages, restore};
+use crate::support::history::assert_history;
+
+/// Variable with the path of the older server. The full tier sets it to the latest release.
+const OLD: &str = "DUET_OLD_BIN";
+/// The latest release, whose scripts use everything that it can store.
+const LATEST: &str = "5024a059";
+const WRITERS: u32 = 6;
+/// Number of acknowledged writes between two steps. They need more than [`MARK`] log entries.
+const BETWEEN_STEPS: u64 = 600;
+/// Nodes remember their digest at every log index that is a multiple of this.
+const MARK: u64 = 256;
+
+#[tokio::test]
+async fn a_rolling_upgrade_from_an_older_build_under_load() {
+    let mut cluster = Cluster::describe(3, &[]);
+    cluster.set_server(binary::of_full_tier(OLD));
+    cluster.bootstrap().await;
+    let root = cluster.root().await;
+    let table = Table::create(&root, "shop").await;
+    root.ok("CREATE TABLE shop.once (id INT PRIMARY KEY)").await;
+    let (client, clients) = (cluster.client(), clients(&cluster));
+    let mut load = Load::start(&client, &table, WRITERS);
+
+    let leader = cluster.leader().await;
+    let mut first = Vec::new();
+    for (step, node) in [(leader + 1) % 3, (leader + 2) % 3, leader]
+        .into_iter()
+        .enumerate()
+    {
+        load.progress(BETWEEN_STEPS).await;
+        same_under_load(&clients).await;
+        first.push(insert_once(&client, step).await);
+        let status = cluster.nodes_mut()[node].terminate().await;
+        assert!(status.success(), "{status}");
+        cluster.nodes_mut()[node].set_server(None);
+        cluster.restart(&[node]).await;
+        println!("{} of 3 nodes run this build", step + 1);
+    }
+    load.progress(BETWEEN_STEPS).await;
+    same_under_load(&clients).await;
+    for (step, first) in first.into_iter().enumerate() {
+        let again = insert_once(&client, step).await;
+        assert_eq!(again, first, "the key of step {step} keeps its response");
+    }
+
+    root.ok("CREATE INDEX by_writer ON shop.events (writer)")
+        .await;
+    let jobs = root.rows("SELECT status FROM system.jobs").await;
+    assert_eq!(jobs, [json!({"status": "done"})]);
+    let ops = load.finish().await;
+    assert_history(&cluster, &root, &table, ops).await;
+    assert_same_state(&cluster).await;
+}
+
+/// Each build leads in turn, and the other one must compute the same state from its entries.
+#[tokio::test]
+async fn two_builds_agree_on_everything_that_the_older_one_stores() {
+    let mut cluster = Cluster::describe(2, &[]);
+    cluster.nodes_mut()[0].set_server(Some(binary::of_full_tier(OLD)));
+    cluster.bootstrap().await;
+    let release = Release(crate::releases::directory().join(LATEST));
+    let ids = cluster.ids().await;
+    for (leader, script) in [(ids[0], "write.txt"), (ids[1], "read.txt")] {
+        cluster.client().transfer_leader(leader).await.unwrap();
+        release.run(&cluster, script).await;
+        assert_same_state(&cluster).await;
+    }
+}
+
+#[tokio::test]
+async fn an_older_leader_refuses_to_restore_rows_without_messages() {
+    let mut cluster = Cluster::describe(2, &[]);
+    cluster.nodes_mut()[0].set_server(Some(binary::of_full_tier(OLD)));
+    cluster.bootstrap().await;
+    let (root, ids) = (cluster.root().await, cluster.ids().await);
+    assert_eq!(cluster.leader().await, 0);
+    root.ok(
+        "CREATE NAMESPACE s; CREATE TABLE s.t (id INT PRIMARY KEY); INSERT INTO s.t VALUES (1);
+             CREATE TOPIC s.new PARTITIONS 1; ALTER TOPIC s.new ADD SOURCE s.t ON INSERT",
+    )
+    .await;
+    let backup = backup(&cluster).await;
+    root.ok("DELETE FROM s.t").await;
+    let newer = cluster.urls().remove(1);
+    let into = ["--table", "s.t", "--into", "s.t", "--url", newer.as_str()];
+    let (code, said) = restore(&cluster, &backup, into).await;
+    assert!(
+        code == Some(1) && said.contains("upgrade all nodes"),
+        "{said}"
+    );
+    assert_eq!(root.cells("SELECT id FROM s.t").await, json!([]));
+
+    cluster.client().transfer_leader(ids[1]).await.unwrap();
+    let (code, said) = restore(&cluster, &backup, into).await;
+    assert!(
+        code == Some(0) && said.contains("restored 1 rows"),
+        "{said}"
+    );
+    assert_eq!(messages(&root, "s.new").await, 0);
+    assert_same_state(&cluster).await;
+}
+
+#[tokio::test]
+async fn steps_and_signals_need_all_nodes_to_be_upgraded() {
+    let mut cluster = Cluster::describe(2, &[]);
+    cluster.nodes_mut()[0].set_server(Some(binary::of_full_tier(OLD)));
+    cluster.bootstrap().await;
+    let (root, ids) = (cluster.root().await, cluster.ids().await);
+    root.ok("CREATE TOPIC public.t").await;
+    let newer = cluster.urls().remove(1);
+    let step = "STEP public.t GROUP 'g' LEASE 'l' NAME 'a' RESULT 1";
+    let group = "CREATE CONSUMER GROUP 'g' ON public.t WITH (ordered_by_key, user_signals)";
+    for (leader, sql) in [(ids[0], step), (ids[1], step), (ids[1], group)] {
+        cluster.client().transfer_leader(leader).await.unwrap();
+        let reply = root.sql_on(&newer, sql, &[]).await;
+        let said = reply.body.to_string();
+        assert!(said.contains("upgrade all nodes"), "{sql}: {said}");
+    }
+}
+
+/// Inserts a row with the idempotency key of a step. Returns the log index of the first insert with
+/// this key.
+async fn insert_once(client: &Client, step: usize) -> u64 {
+    let insert = SqlRequest::new(format!("INSERT INTO shop.once VALUES ({step})"));
+    let once = RequestOptions::idempotent(format!("step {step}"));
+    let answer = client.execute(&insert, &once).await.unwrap();
+    answer.results[0].receipt.as_ref().unwrap().index
+}
+
+/// Asserts that all nodes had the same state at the last multiple of [`MARK`].
+async fn same_under_load(clients: &[Client]) {
+    let now = clients[0].digest(&DigestQuery::default()).await.unwrap();
+    let marked = DigestQuery {
+        index: Some(now.body.index / MARK * MARK),
+        ..DigestQuery::default()
+    };
+    same(clients, &marked).await;
+}

@@ -1,0 +1,16 @@
+//! Topics, consumer groups, and the jobs of workers.
+
+mod ack_repeats;
+mod consume_answers;
+mod cron;
+mod deliveries;
+mod group_rules;
+pub mod groups;
+mod queues;
+mod retention;
+mod seed;
+mod signals;
+pub mod steps;
+mod topic_streams;
+mod topics;
+mod traces;

@@ -1,0 +1,13 @@
+//! Starting, deploying and observing a cluster.
+
+mod activity;
+mod bench;
+mod console;
+mod deploy;
+mod doctor;
+mod metrics;
+mod nginx;
+pub mod proxies;
+mod runbook;
+mod start_up;
+mod tls;

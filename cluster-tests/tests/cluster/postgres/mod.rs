@@ -1,0 +1,13 @@
+//! PostgreSQL's protocol, and its drivers.
+
+mod advisory_locks;
+pub mod clients;
+pub mod copies;
+mod drivers;
+mod logins;
+mod prepared;
+mod settings;
+mod temporary_tables;
+pub mod time_zones;
+mod timeouts;
+pub mod wire;

@@ -1,0 +1,7 @@
+//! Large tables, transactions, logs and states.
+
+mod far_behind;
+mod large_state;
+mod large_tables;
+mod large_transactions;
+pub mod steady;

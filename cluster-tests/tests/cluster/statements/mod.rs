@@ -1,0 +1,13 @@
+//! SQL statements, their values and their results.
+
+mod array_params;
+mod differential;
+pub mod files;
+mod other_clients;
+mod reads;
+mod row_expiry;
+mod sequences;
+mod sql_files;
+mod sql_statements;
+mod sql_types;
+mod streamed_results;

@@ -117,7 +117,7 @@ pub fn assemble(
         catalog.clone(),
         planning,
         readiness.clone(),
-        sql.threads(),
+        &sql.threads(),
     );
     let has_providers = !settings.providers.is_empty();
     let cluster = ClusterService::new(consensus.clone(), catalog.clone(), has_providers);

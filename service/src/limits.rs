@@ -265,7 +265,7 @@ pub const REQUESTS_IN_FLIGHT_MAX: usize = 16_384;
 pub const ANONYMOUS_REQUESTS_MAX: usize = 2_048;
 /// Maximum number of statements that run on separate threads at the same time. These are queries
 /// other than simple ones of few rows, and writes that take long to plan. Beyond: they wait, and
-/// users take turns.
+/// users take turns. The slow reads of subscriptions have as many threads of their own.
 pub const QUERIES_RUNNING_MAX: usize = 64;
 /// Statements of one user that run on separate threads at the same time. Beyond: they wait.
 pub const QUERIES_RUNNING_PER_USER_MAX: usize = 8;
@@ -281,7 +281,8 @@ pub const WORKER_KEPT_MAX_MS: u64 = 20;
 /// Time for which the thread of a statement has normal priority. After that it has a lower
 /// priority.
 pub const QUERY_PRIORITY_MS: u64 = 1_000;
-/// The same for the role `user`, while more threads run than one user can have.
+/// The same for the role `user`, while more threads run than one user can have. It is also the
+/// interval at which a running statement checks this.
 pub const QUERY_CROWDED_PRIORITY_MS: u64 = 50;
 /// Largest response that is stored with an idempotency key. Beyond: a repeated request gets only
 /// the receipt: the log index of the write and its messages.

@@ -39,7 +39,7 @@ pub struct Shared {
     /// One slot for each byte of events that are not sent yet.
     pub(super) memory: Shares<String>,
     pub(super) fan_out: FanOut,
-    threads: Arc<StatementThreads>,
+    threads: StatementThreads,
     /// Keeps the subscriptions of one user from filling the queue of the serving threads.
     reads: Turns<String>,
     /// Limits the renewals of change logs that are in flight.
@@ -55,14 +55,14 @@ impl std::ops::Deref for LiveService {
 }
 
 impl LiveService {
-    /// Creates the service. Slow conditions run on `threads`, in turn with the user's statements.
+    /// Creates the service. Slow conditions run on threads that give way to `statements`.
     pub(crate) fn new(
         consensus: Consensus,
         accounts: Accounts,
         catalog: Catalog,
         planning: Planning,
         readiness: Readiness,
-        threads: Arc<StatementThreads>,
+        statements: &StatementThreads,
     ) -> LiveService {
         let roles = accounts.roles();
         LiveService(Arc::new(Shared {
@@ -74,7 +74,7 @@ impl LiveService {
             places: Shares::of_users(SUBSCRIPTIONS_MAX, &roles),
             memory: Shares::of_users(LIVE_MEMORY_MAX_BYTES, &roles),
             fan_out: FanOut::default(),
-            threads,
+            threads: statements.for_subscriptions(),
             reads: Turns::new(SUBSCRIPTIONS_MAX, LIVE_READS_PER_USER_MAX),
             renewals: Arc::new(Semaphore::new(RENEWALS_MAX)),
         }))

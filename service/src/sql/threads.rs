@@ -3,6 +3,8 @@
 //! Each slow statement has its own thread, so the operating system shares the processors fairly,
 //! whatever a statement does. A statement that runs for long gets a lower priority. The thread of a
 //! short one can run the next statement (`workers.rs`).
+//!
+//! Slow reads of subscriptions have such threads too, but give way to statements.
 
 mod turns;
 mod workers;
@@ -30,10 +32,13 @@ const NICENESS: i32 = 5;
 /// The same for the role `user` among many statements. Thirty such threads weigh as much as one
 /// that serves requests, so all of them together cannot delay heartbeats.
 const CROWDED_NICENESS: i32 = 15;
+/// The same for the subscriptions of that role. It is the lowest priority that there is.
+const SUBSCRIPTION_NICENESS: i32 = 19;
 
 /// Runs slow statements.
 pub struct StatementThreads {
     turns: Turns,
+    crowd: Crowd,
     memory: Arc<Shares>,
     roles: Roles,
     workers: Workers,
@@ -43,30 +48,47 @@ impl StatementThreads {
     /// Creates threads for statements. `memory` is the memory that all statements of the node
     /// share.
     pub fn new(memory: Arc<Shares>, roles: Roles) -> StatementThreads {
-        StatementThreads {
-            memory,
-            roles,
-            workers: Workers::default(),
-            turns: Turns::new(Bounds {
-                running: limits::QUERIES_RUNNING_MAX,
-                running_per_user: limits::QUERIES_RUNNING_PER_USER_MAX,
-                waiting_per_user: limits::QUERIES_WAITING_PER_USER_MAX,
-            }),
-        }
+        let bounds = Bounds {
+            running: limits::QUERIES_RUNNING_MAX,
+            running_per_user: limits::QUERIES_RUNNING_PER_USER_MAX,
+            waiting_per_user: limits::QUERIES_WAITING_PER_USER_MAX,
+        };
+        StatementThreads::within(bounds, memory, roles)
     }
 
     /// Creates threads for streamed results. They have their own limits, because a slow client
     /// keeps its thread busy, but share the memory with other statements.
     pub fn of_streams(memory: Arc<Shares>, roles: Roles) -> StatementThreads {
+        let bounds = Bounds {
+            running: limits::RESULT_STREAMS_MAX,
+            running_per_user: limits::RESULT_STREAMS_PER_USER_MAX,
+            waiting_per_user: limits::RESULT_STREAMS_WAITING_PER_USER_MAX,
+        };
+        StatementThreads::within(bounds, memory, roles)
+    }
+
+    /// Creates threads for the slow reads of subscriptions. They take no turns from these
+    /// statements and never lower their priority, but share the memory with them.
+    pub fn for_subscriptions(&self) -> StatementThreads {
+        let mut threads = StatementThreads::new(Arc::clone(&self.memory), self.roles.clone());
+        threads.crowd = Crowd {
+            turns: Arc::new([threads.turns.clone(), self.turns.clone()]),
+            niceness: SUBSCRIPTION_NICENESS,
+        };
+        threads
+    }
+
+    fn within(bounds: Bounds, memory: Arc<Shares>, roles: Roles) -> StatementThreads {
+        let turns = Turns::new(bounds);
         StatementThreads {
+            crowd: Crowd {
+                turns: Arc::new([turns.clone()]),
+                niceness: CROWDED_NICENESS,
+            },
+            turns,
             memory,
             roles,
             workers: Workers::default(),
-            turns: Turns::new(Bounds {
-                running: limits::RESULT_STREAMS_MAX,
-                running_per_user: limits::RESULT_STREAMS_PER_USER_MAX,
-                waiting_per_user: limits::RESULT_STREAMS_WAITING_PER_USER_MAX,
-            }),
         }
     }
 
@@ -114,13 +136,13 @@ impl StatementThreads {
             Ok(turn) => turn?,
             Err(_) => return Err(too_late("timed out while the statement was waiting to run")),
         };
-        let (niceness, brief_ms) = match role == Role::User && self.turns.is_crowded() {
-            true => (CROWDED_NICENESS, limits::QUERY_CROWDED_PRIORITY_MS),
-            false => (NICENESS, limits::QUERY_PRIORITY_MS),
+        let running = Running {
+            cancelled: Arc::default(),
+            priority: Arc::default(),
+            crowd: (role == Role::User).then(|| self.crowd.clone()),
+            began: Instant::now(),
         };
-        let supervised = Supervised::default();
-        supervised.priority.state().niceness = niceness;
-        let (cancelled, priority) = (supervised.cancelled.clone(), supervised.priority.clone());
+        let (cancelled, priority) = (running.cancelled.clone(), running.priority.clone());
         let share = self.memory.of(user, role);
         let run = move || {
             let began = Instant::now();
@@ -130,7 +152,7 @@ impl StatementThreads {
             sql::forget_regexes();
             // A thread with a low priority cannot get the normal one back.
             let kept_max = Duration::from_millis(limits::WORKER_KEPT_MAX_MS);
-            let may_continue = !priority.state().is_low && began.elapsed() <= kept_max;
+            let may_continue = priority.state().niceness.is_none() && began.elapsed() <= kept_max;
             // Release the turn first, so that a waiting statement starts before the client gets
             // this result and sends its next statement.
             drop(turn);
@@ -138,18 +160,34 @@ impl StatementThreads {
             may_continue
         };
         self.workers.run(run).map_err(|error| no_thread(&error))?;
-        Ok(Running {
-            supervised,
-            brief_until: Instant::now() + Duration::from_millis(brief_ms),
-        })
+        Ok(running)
     }
 }
 
-/// A statement that runs on its own thread. Dropping this cancels it.
+/// The threads to which a thread of the role `user` gives way when there are many of them.
+#[derive(Clone)]
+struct Crowd {
+    /// The turns that count, including those of the thread itself.
+    turns: Arc<[Turns]>,
+    /// The niceness with which it gives way.
+    niceness: i32,
+}
+
+impl Crowd {
+    /// Returns true if more threads run than one user can have.
+    fn is_large(&self) -> bool {
+        let running: usize = self.turns.iter().map(Turns::running).sum();
+        running > limits::QUERIES_RUNNING_PER_USER_MAX
+    }
+}
+
+/// A statement that runs on its own thread. Dropping this cancels it, unless it is done.
 pub struct Running {
-    supervised: Supervised,
-    /// Time after which the thread gets a lower priority.
-    brief_until: Instant,
+    cancelled: Arc<AtomicBool>,
+    priority: Arc<Priority>,
+    /// None for roles above `user`.
+    crowd: Option<Crowd>,
+    began: Instant,
 }
 
 impl Running {
@@ -164,13 +202,39 @@ impl Running {
         event: impl Future<Output = T>,
     ) -> Result<T> {
         let mut event = std::pin::pin!(event);
-        let brief_until = self.brief_until.min(deadline);
-        if let Ok(done) = tokio::time::timeout_at(brief_until.into(), &mut event).await {
-            return Ok(done);
+        let brief = Duration::from_millis(limits::QUERY_CROWDED_PRIORITY_MS);
+        // A crowd can form at any time. If the statements from before kept their priority, they
+        // would starve the later ones.
+        loop {
+            let age = self.began.elapsed();
+            if age >= Duration::from_millis(limits::QUERY_PRIORITY_MS) {
+                self.priority.lower(NICENESS);
+            }
+            if age >= brief {
+                self.give_way();
+            }
+            let until = deadline.min(Instant::now() + brief);
+            match tokio::time::timeout_at(until.into(), &mut event).await {
+                Ok(done) => return Ok(done),
+                Err(_) if until == deadline => return Err(too_late("the statement timed out")),
+                Err(_) => {}
+            }
         }
-        self.supervised.priority.lower();
-        let done = tokio::time::timeout_at(deadline.into(), event).await;
-        done.map_err(|_| too_late("the statement timed out"))
+    }
+
+    /// Lowers the priority if the thread is in a large crowd.
+    fn give_way(&self) {
+        if let Some(crowd) = self.crowd.as_ref().filter(|crowd| crowd.is_large()) {
+            self.priority.lower(crowd.niceness);
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.cancelled.store(true, Ordering::Relaxed);
+        self.priority.lower(NICENESS);
+        self.give_way();
     }
 }
 
@@ -185,37 +249,22 @@ fn no_thread(error: &io::Error) -> Error {
     Error::new(ErrorCode::Overloaded, message)
 }
 
-/// Cancels the work when it is dropped. This has no effect on work that is done.
-#[derive(Default)]
-struct Supervised {
-    cancelled: Arc<AtomicBool>,
-    priority: Arc<Priority>,
-}
-
-impl Drop for Supervised {
-    fn drop(&mut self) {
-        self.cancelled.store(true, Ordering::Relaxed);
-        self.priority.lower();
-    }
-}
-
 /// The priority of a thread, which other threads may lower while it works.
 #[derive(Default)]
 struct Priority(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    is_low: bool,
-    /// The niceness of the low priority.
-    niceness: i32,
+    /// The niceness, which can only rise. None while the priority is normal.
+    niceness: Option<i32>,
     /// The thread, or none when the work is done, because the system may then reuse its id.
     thread: Option<Thread>,
 }
 
 impl State {
     fn lower(&self) {
-        if let (true, Some(thread)) = (self.is_low, self.thread) {
-            thread.lower(self.niceness);
+        if let (Some(niceness), Some(thread)) = (self.niceness, self.thread) {
+            thread.lower(niceness);
         }
     }
 }
@@ -229,10 +278,10 @@ impl Priority {
         Working(self)
     }
 
-    fn lower(&self) {
+    fn lower(&self, niceness: i32) {
         let mut state = self.state();
-        if !state.is_low {
-            state.is_low = true;
+        if state.niceness < Some(niceness) {
+            state.niceness = Some(niceness);
             state.lower();
         }
     }
@@ -268,6 +317,92 @@ impl Thread {
         // On Linux this changes one thread, although POSIX says "process".
         if let Err(error) = rustix::process::setpriority_process(Some(self.0), niceness) {
             tracing::warn!(%error, "cannot lower the priority of a slow statement");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    /// Work that occupies its thread until this is dropped.
+    struct Busy {
+        running: Running,
+        _end: oneshot::Sender<()>,
+    }
+
+    impl Busy {
+        /// Starts work as if it had already run for long.
+        async fn start(threads: &StatementThreads, user: &str) -> Busy {
+            let (end, ended) = oneshot::channel::<()>();
+            let started = threads.start(user, deadline(), ended, drop).await;
+            let mut running = started.unwrap();
+            running.began -= Duration::from_millis(limits::QUERY_PRIORITY_MS);
+            Busy { running, _end: end }
+        }
+
+        /// Starts as much work as one user can have.
+        async fn many(threads: &StatementThreads, user: &str) -> Vec<Busy> {
+            let mut many = Vec::new();
+            for _ in 0..limits::QUERIES_RUNNING_PER_USER_MAX {
+                many.push(Busy::start(threads, user).await);
+            }
+            many
+        }
+
+        fn niceness(&self) -> Option<i32> {
+            self.running.priority.state().niceness
+        }
+
+        async fn niceness_after_a_wait(&self) -> Option<i32> {
+            self.running.wait_for(deadline(), async {}).await.unwrap();
+            self.niceness()
+        }
+    }
+
+    fn deadline() -> Instant {
+        Instant::now() + Duration::from_secs(30)
+    }
+
+    fn statements() -> StatementThreads {
+        let roles = Roles::new(|user| match user {
+            "worker" => Role::Service,
+            _ => Role::User,
+        });
+        StatementThreads::new(Arc::new(Shares::new(1 << 30)), roles)
+    }
+
+    #[tokio::test]
+    async fn subscriptions_give_way_to_statements() {
+        let statements = statements();
+        let subscriptions = statements.for_subscriptions();
+        let reads = Busy::many(&subscriptions, "ann").await;
+        assert_eq!(reads[0].niceness_after_a_wait().await, Some(NICENESS));
+
+        let write = Busy::start(&statements, "ann").await;
+        assert_eq!(write.niceness_after_a_wait().await, Some(NICENESS));
+        let lowest = Some(SUBSCRIPTION_NICENESS);
+        assert_eq!(reads[0].niceness_after_a_wait().await, lowest);
+        let of_worker = Busy::start(&subscriptions, "worker").await;
+        assert_eq!(of_worker.niceness_after_a_wait().await, Some(NICENESS));
+    }
+
+    #[tokio::test]
+    async fn a_statement_gives_way_to_a_crowd_that_forms_later() {
+        let statements = statements();
+        let first = Busy::start(&statements, "ann").await;
+        let endless = std::future::pending::<()>();
+        let mut waiting = Box::pin(first.running.wait_for(deadline(), endless));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        assert_eq!(first.niceness(), Some(NICENESS));
+
+        let _crowd = Busy::many(&statements, "bob").await;
+        while first.niceness() != Some(CROWDED_NICENESS) {
+            let ended = waiting.as_mut().now_or_never();
+            assert!(ended.is_none(), "the statement has kept its priority");
+            tokio::task::yield_now().await;
         }
     }
 }

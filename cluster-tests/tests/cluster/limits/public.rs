@@ -154,6 +154,62 @@ async fn twenty_strangers_do_not_stop_the_chat_or_a_migration() {
     drop(streams);
 }
 
+/// Returns the niceness of each thread for slow work whose priority was lowered.
+fn lowered_threads(pid: u32) -> Vec<i32> {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();
+    let niceness = |thread: std::fs::DirEntry| -> Option<i32> {
+        let stat = std::fs::read_to_string(thread.path().join("stat")).ok()?;
+        let (_, fields) = stat.split_once("(statement) ")?;
+        fields.split(' ').nth(16)?.parse().ok()
+    };
+    let all = threads.flatten().filter_map(niceness);
+    all.filter(|niceness| *niceness > 0).collect()
+}
+
+#[tokio::test]
+async fn slow_subscriptions_leave_threads_and_processors_to_writes() {
+    // All threads that the role `user` can have. Each user reads with two.
+    const THREADS: usize = 56;
+    let cluster = Cluster::start(1).await;
+    let (root, url) = (cluster.root().await, cluster.urls().remove(0));
+    root.ok("CREATE TABLE public.news (id INT PRIMARY KEY, body TEXT);
+         GRANT SELECT ON public.news TO ROLE user;
+         CREATE USER TABLE public.notes (id INT PRIMARY KEY)")
+        .await;
+    let alice = root.create_with_key("alice", "user").await;
+    let slow = path(
+        "public.news",
+        &[("where", "md5(repeat(body, 2000000)) = ''")],
+    );
+    let mut streams = Vec::new();
+    for n in 0..THREADS / 2 {
+        let user = root.create_with_key(&format!("stranger_{n}"), "user").await;
+        for _ in 0..2 {
+            let mut events = user.follow(&url, &slow, "").await;
+            assert_eq!(events.next().await.unwrap().name, "ready");
+            streams.push(events);
+        }
+    }
+    root.ok("INSERT INTO public.news SELECT n, 'a' FROM generate_series(1, 250) n")
+        .await;
+    let pid = cluster.nodes()[0].pid();
+    wait::until("all subscriptions read", WAIT_MAX, async || {
+        (lowered_threads(pid).len() >= THREADS).then_some(())
+    })
+    .await;
+
+    // This write needs a thread. The reads keep theirs until their deadline of 30 s.
+    let write = "INSERT INTO public.notes SELECT n FROM generate_series(1, 3) n";
+    let timeout = [("Duet-Timeout-Ms", "15000")];
+    let reply = alice.sql_on(&url, write, &timeout).await;
+    assert_eq!(reply.status, 200, "{reply:?}");
+    wait::until("all reads have the lowest priority", WAIT_MAX, async || {
+        let lowest = lowered_threads(pid).into_iter().filter(|n| *n == 19);
+        (lowest.count() >= THREADS).then_some(())
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn temporary_objects_stop_no_migration_and_evade_no_limit() {
     let cluster = Cluster::start(1).await;

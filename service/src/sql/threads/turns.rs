@@ -99,9 +99,9 @@ impl Turns {
         })
     }
 
-    /// Returns true if more statements run than one user can have.
-    pub fn is_crowded(&self) -> bool {
-        self.state().running > self.bounds.running_per_user
+    /// Returns the number of running statements.
+    pub fn running(&self) -> usize {
+        self.state().running
     }
 
     fn turn(&self, user: &str) -> Turn {

@@ -19,7 +19,7 @@ use crate::support::history::assert_history;
 /// Variable with the path of the older server. The full tier sets it to the latest release.
 const OLD: &str = "DUET_OLD_BIN";
 /// The latest release, whose scripts use everything that it can store.
-const LATEST: &str = "5024a059";
+const LATEST: &str = "f516a101";
 const WRITERS: u32 = 6;
 /// Number of acknowledged writes between two steps. They need more than [`MARK`] log entries.
 const BETWEEN_STEPS: u64 = 600;

@@ -3,6 +3,8 @@
 // The Rust programs are part of this binary, so that they need no build of their own.
 #[path = "../../../releases/5024a059/programs/program.rs"]
 mod of_5024a059;
+#[path = "../../../releases/f516a101/programs/program.rs"]
+mod of_f516a101;
 
 use std::fs;
 
@@ -16,6 +18,13 @@ use crate::sdk::{interpreter, root, run_with_cluster};
 async fn rust_of_5024a059() {
     let cluster = Cluster::start(3).await;
     let done = of_5024a059::run(&cluster.urls(), ROOT_PASSWORD).await;
+    done.unwrap();
+}
+
+#[tokio::test]
+async fn rust_of_f516a101() {
+    let cluster = Cluster::start(3).await;
+    let done = of_f516a101::run(&cluster.urls(), ROOT_PASSWORD).await;
     done.unwrap();
 }
 

@@ -1,14 +1,19 @@
 //! Writes the methods that are the same in many implementations of DataFusion's traits.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::ExecutionPlan;
 
 /// An expression of an operator.
 pub type Expression = Arc<dyn PhysicalExpr>;
 /// The result of visiting one.
 pub type Visited = datafusion::common::Result<TreeNodeRecursion>;
+/// The result of `TableProvider::scan`.
+pub type Scanned<'a> =
+    Pin<Box<dyn Future<Output = datafusion::common::Result<Arc<dyn ExecutionPlan>>> + Send + 'a>>;
 
 /// Implements `name` and `signature` for a function with the field `signature`. The argument is the
 /// name, such as `"sum"` or `self.name`.
@@ -82,6 +87,42 @@ macro_rules! operator_without_expressions {
             _visit: &mut dyn FnMut(&$crate::methods::Expression) -> $crate::methods::Visited,
         ) -> $crate::methods::Visited {
             Ok(datafusion::common::tree_node::TreeNodeRecursion::Continue)
+        }
+    };
+}
+
+/// Implements `TableProvider::scan` for a type with the method `async fn plan_scan`, which has the
+/// same parameters. A generic type names its parameter too, as in `scan_of!(Scan<T>, T: Rows)`.
+///
+/// `#[async_trait]` would take half a minute to compile for each table, see ADR 0066. The inner
+/// function avoids that, because it has none of the method's bounds on lifetimes.
+#[macro_export]
+macro_rules! scan_of {
+    ($type:ty $(, $parameter:ident: $bound:path)?) => {
+        fn scan<'table, 'state, 'columns, 'filters, 'scan>(
+            &'table self,
+            state: &'state dyn datafusion::catalog::Session,
+            projection: Option<&'columns [usize]>,
+            filters: &'filters [datafusion::logical_expr::Expr],
+            limit: Option<usize>,
+        ) -> $crate::methods::Scanned<'scan>
+        where
+            'table: 'scan,
+            'state: 'scan,
+            'columns: 'scan,
+            'filters: 'scan,
+            Self: 'scan,
+        {
+            fn boxed<'a $(, $parameter: $bound)?>(
+                table: &'a $type,
+                state: &'a dyn datafusion::catalog::Session,
+                projection: Option<&'a [usize]>,
+                filters: &'a [datafusion::logical_expr::Expr],
+                limit: Option<usize>,
+            ) -> $crate::methods::Scanned<'a> {
+                Box::pin(table.plan_scan(state, projection, filters, limit))
+            }
+            boxed(self, state, projection, filters, limit)
         }
     };
 }

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType as ArrowType, Field, Schema, SchemaRef};
 use datafusion::catalog::Session;
 use datafusion::common::{Result, ScalarValue};
@@ -46,19 +45,8 @@ impl IntSeries {
             numbers,
         }
     }
-}
 
-#[async_trait]
-impl TableProvider for IntSeries {
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
-
-    fn table_type(&self) -> TableType {
-        self.numbers.table_type()
-    }
-
-    async fn scan(
+    async fn plan_scan(
         &self,
         state: &dyn Session,
         projection: Option<&[usize]>,
@@ -78,4 +66,16 @@ impl TableProvider for IntSeries {
         });
         Ok(Arc::new(ProjectionExec::try_new(columns, numbers)?))
     }
+}
+
+impl TableProvider for IntSeries {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        self.numbers.table_type()
+    }
+
+    crate::scan_of!(IntSeries);
 }

@@ -8,7 +8,6 @@ use std::any::Any;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use async_trait::async_trait;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
@@ -40,17 +39,8 @@ pub struct PreviousRound {
     pub schema: SchemaRef,
 }
 
-#[async_trait]
-impl TableProvider for PreviousRound {
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
-
-    fn table_type(&self) -> TableType {
-        TableType::Temporary
-    }
-
-    async fn scan(
+impl PreviousRound {
+    async fn plan_scan(
         &self,
         _state: &dyn Session,
         projection: Option<&[usize]>,
@@ -66,6 +56,18 @@ impl TableProvider for PreviousRound {
             rows: None,
         }))
     }
+}
+
+impl TableProvider for PreviousRound {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Temporary
+    }
+
+    sql_functions::scan_of!(PreviousRound);
 }
 
 /// The work table of one recursive query.

@@ -5,7 +5,6 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session as DataFusionSession;
 use datafusion::common::{DataFusionError, Result, ScalarValue};
@@ -53,36 +52,8 @@ impl AuditLog {
         let schema = schema_of(AUDIT_LOG);
         AuditLog { read, schema }
     }
-}
 
-impl fmt::Debug for AuditLog {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AuditLog")
-    }
-}
-
-#[async_trait]
-impl TableProvider for AuditLog {
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
-
-    fn table_type(&self) -> TableType {
-        TableType::Base
-    }
-
-    fn supports_filters_pushdown(
-        &self,
-        filters: &[&Expr],
-    ) -> Result<Vec<TableProviderFilterPushDown>> {
-        let support = |filter: &&Expr| match times(filter) == ALL_TIMES {
-            true => TableProviderFilterPushDown::Unsupported,
-            false => TableProviderFilterPushDown::Inexact,
-        };
-        Ok(filters.iter().map(support).collect())
-    }
-
-    async fn scan(
+    async fn plan_scan(
         &self,
         _state: &dyn DataFusionSession,
         projection: Option<&[usize]>,
@@ -115,6 +86,35 @@ impl TableProvider for AuditLog {
         );
         Ok(Arc::new(scan?))
     }
+}
+
+impl fmt::Debug for AuditLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AuditLog")
+    }
+}
+
+impl TableProvider for AuditLog {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> Result<Vec<TableProviderFilterPushDown>> {
+        let support = |filter: &&Expr| match times(filter) == ALL_TIMES {
+            true => TableProviderFilterPushDown::Unsupported,
+            false => TableProviderFilterPushDown::Inexact,
+        };
+        Ok(filters.iter().map(support).collect())
+    }
+
+    sql_functions::scan_of!(AuditLog);
 }
 
 /// Reads the lines in a range of keys of each section, in log order.

@@ -4,7 +4,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session as DataFusionSession;
 use datafusion::common::{DataFusionError, Result};
@@ -133,6 +132,19 @@ impl ConsumerGroups {
             shown.transpose()?.map_or(Value::Null, Value::Text),
         ])
     }
+
+    async fn plan_scan(
+        &self,
+        state: &dyn DataFusionSession,
+        projection: Option<&[usize]>,
+        filters: &[Expr],
+        _limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let of = |column| filters.iter().find_map(|filter| required(filter, column));
+        let rows = self.rows(of(TOPIC), of(GROUP));
+        let rows = rows.map_err(|error| DataFusionError::External(Box::new(error)))?;
+        rows.table()?.scan(state, projection, &[], None).await
+    }
 }
 
 impl fmt::Debug for ConsumerGroups {
@@ -141,7 +153,6 @@ impl fmt::Debug for ConsumerGroups {
     }
 }
 
-#[async_trait]
 impl TableProvider for ConsumerGroups {
     fn schema(&self) -> SchemaRef {
         schema_of(CONSUMER_GROUPS)
@@ -162,18 +173,7 @@ impl TableProvider for ConsumerGroups {
         Ok(filters.iter().map(support).collect())
     }
 
-    async fn scan(
-        &self,
-        state: &dyn DataFusionSession,
-        projection: Option<&[usize]>,
-        filters: &[Expr],
-        _limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let of = |column| filters.iter().find_map(|filter| required(filter, column));
-        let rows = self.rows(of(TOPIC), of(GROUP));
-        let rows = rows.map_err(|error| DataFusionError::External(Box::new(error)))?;
-        rows.table()?.scan(state, projection, &[], None).await
-    }
+    sql_functions::scan_of!(ConsumerGroups);
 }
 
 /// Returns the options with their defaults, as JSON text.

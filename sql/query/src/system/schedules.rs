@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session as DataFusionSession;
 use datafusion::common::{DataFusionError, Result};
@@ -147,6 +146,22 @@ impl Schedules {
         }
         Ok(Some(batch))
     }
+
+    async fn plan_scan(
+        &self,
+        _state: &dyn DataFusionSession,
+        projection: Option<&[usize]>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let mut wanted = self.clone();
+        let parts = &mut wanted.parts;
+        parts.retain(|part| filters.iter().all(|filter| part.may_match(filter)));
+        let streams: Vec<Arc<dyn PartitionStream>> = vec![Arc::new(wanted)];
+        let schema = Arc::clone(&self.schema);
+        let scan = StreamingTableExec::try_new(schema, streams, projection, [], false, limit);
+        Ok(Arc::new(scan?))
+    }
 }
 
 impl Part {
@@ -243,7 +258,6 @@ impl fmt::Debug for Schedules {
     }
 }
 
-#[async_trait]
 impl TableProvider for Schedules {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
@@ -267,21 +281,7 @@ impl TableProvider for Schedules {
         Ok(filters.iter().map(support).collect())
     }
 
-    async fn scan(
-        &self,
-        _state: &dyn DataFusionSession,
-        projection: Option<&[usize]>,
-        filters: &[Expr],
-        limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let mut wanted = self.clone();
-        let parts = &mut wanted.parts;
-        parts.retain(|part| filters.iter().all(|filter| part.may_match(filter)));
-        let streams: Vec<Arc<dyn PartitionStream>> = vec![Arc::new(wanted)];
-        let schema = Arc::clone(&self.schema);
-        let scan = StreamingTableExec::try_new(schema, streams, projection, [], false, limit);
-        Ok(Arc::new(scan?))
-    }
+    sql_functions::scan_of!(Schedules);
 }
 
 impl PartitionStream for Schedules {

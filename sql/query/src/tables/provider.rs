@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session as DataFusionSession;
@@ -99,6 +98,30 @@ impl StoredTable {
     fn is_whole(&self, path: &Path) -> bool {
         path.ranges == [KeyRange::prefix(&self.access.prefix())]
     }
+
+    async fn plan_scan(
+        &self,
+        _state: &dyn DataFusionSession,
+        projection: Option<&[usize]>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let projection = match projection {
+            Some(columns) => columns.to_vec(),
+            None => (0..self.table.columns.len()).collect(),
+        };
+        if let Some(ordered) = &self.ordered {
+            let scan = TableScan::new(self, projection, ordered.clone(), limit)?;
+            return Ok(Arc::new(scan));
+        }
+        let filters = filters
+            .iter()
+            .cloned()
+            .map(|filter| bare(filter, &self.table))
+            .collect::<Result<Vec<_>>>()?;
+        let scan = TableScan::new(self, projection, self.path(&filters)?, limit)?;
+        Ok(Arc::new(TableScan { filters, ..scan }))
+    }
 }
 
 impl fmt::Debug for StoredTable {
@@ -107,7 +130,6 @@ impl fmt::Debug for StoredTable {
     }
 }
 
-#[async_trait]
 impl TableProvider for StoredTable {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
@@ -135,29 +157,7 @@ impl TableProvider for StoredTable {
         filters.iter().map(support).collect()
     }
 
-    async fn scan(
-        &self,
-        _state: &dyn DataFusionSession,
-        projection: Option<&[usize]>,
-        filters: &[Expr],
-        limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let projection = match projection {
-            Some(columns) => columns.to_vec(),
-            None => (0..self.table.columns.len()).collect(),
-        };
-        if let Some(ordered) = &self.ordered {
-            let scan = TableScan::new(self, projection, ordered.clone(), limit)?;
-            return Ok(Arc::new(scan));
-        }
-        let filters = filters
-            .iter()
-            .cloned()
-            .map(|filter| bare(filter, &self.table))
-            .collect::<Result<Vec<_>>>()?;
-        let scan = TableScan::new(self, projection, self.path(&filters)?, limit)?;
-        Ok(Arc::new(TableScan { filters, ..scan }))
-    }
+    sql_functions::scan_of!(StoredTable);
 }
 
 /// Scans a table.

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session as DataFusionSession;
 use datafusion::common::{DataFusionError, Result};
@@ -165,6 +164,24 @@ impl<T: QueueRows> QueueScan<T> {
         }
         Ok(Some(batch))
     }
+
+    async fn plan_scan(
+        &self,
+        _state: &dyn DataFusionSession,
+        projection: Option<&[usize]>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let is_costly = |at: &usize| T::COSTLY.contains(&T::COLUMNS[*at].0);
+        let mut rest = self.clone();
+        rest.source.has_costly = projection.is_none_or(|columns| columns.iter().any(is_costly));
+        rest.wanted = Wanted::of(filters);
+        rest.queues = rest.wanted_queues().map_err(boxed)?;
+        let streams: Vec<Arc<dyn PartitionStream>> = vec![Arc::new(rest)];
+        let schema = Arc::clone(&self.schema);
+        let scan = StreamingTableExec::try_new(schema, streams, projection, [], false, limit);
+        Ok(Arc::new(scan?))
+    }
 }
 
 impl<T: QueueRows> fmt::Debug for QueueScan<T> {
@@ -173,7 +190,6 @@ impl<T: QueueRows> fmt::Debug for QueueScan<T> {
     }
 }
 
-#[async_trait]
 impl<T: QueueRows> TableProvider for QueueScan<T> {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
@@ -194,23 +210,7 @@ impl<T: QueueRows> TableProvider for QueueScan<T> {
         Ok(filters.iter().map(support).collect())
     }
 
-    async fn scan(
-        &self,
-        _state: &dyn DataFusionSession,
-        projection: Option<&[usize]>,
-        filters: &[Expr],
-        limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let is_costly = |at: &usize| T::COSTLY.contains(&T::COLUMNS[*at].0);
-        let mut rest = self.clone();
-        rest.source.has_costly = projection.is_none_or(|columns| columns.iter().any(is_costly));
-        rest.wanted = Wanted::of(filters);
-        rest.queues = rest.wanted_queues().map_err(boxed)?;
-        let streams: Vec<Arc<dyn PartitionStream>> = vec![Arc::new(rest)];
-        let schema = Arc::clone(&self.schema);
-        let scan = StreamingTableExec::try_new(schema, streams, projection, [], false, limit);
-        Ok(Arc::new(scan?))
-    }
+    sql_functions::scan_of!(QueueScan<T>, T: QueueRows);
 }
 
 impl<T: QueueRows> PartitionStream for QueueScan<T> {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use openraft::errors::{InitializeError as CoreInitializeError, RaftError};
 use tokio::sync::watch;
 use types::command::{Claim, Envelope};
+use types::erased::Erased;
 use types::ids::{LogIndex, NodeId, TopicId};
 
 use crate::add::{self, AddMember};
@@ -37,7 +38,7 @@ use crate::transfer::TransferDelay;
 /// A handle of this node's replica. Cheap to clone.
 #[derive(Clone)]
 pub struct Raft {
-    replica: Arc<Replica>,
+    replica: Erased<Arc<Replica>>,
 }
 
 /// The state of this node as of one log entry.
@@ -58,7 +59,7 @@ impl Raft {
         let started = runtime.spawn(Replica::start(options)).await;
         let replica = started.unwrap_or_else(|error| Err(Fatal::Core(error.to_string()).into()))?;
         Ok(Raft {
-            replica: Arc::new(replica),
+            replica: Erased::new(Arc::new(replica)),
         })
     }
 
@@ -335,7 +336,7 @@ impl Raft {
             clock,
             own,
             ..
-        } = &*self.replica;
+        } = &**self.replica;
         let own = own.read(StatusRequest::default());
         status::collect(core, peers, cluster_id, own, || clock.wall()).await
     }
@@ -446,7 +447,7 @@ impl Raft {
             log,
             retention,
             ..
-        } = &*self.replica;
+        } = &**self.replica;
         compaction::snapshot_allows_purge(core, log, *retention)
     }
 

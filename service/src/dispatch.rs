@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use types::command::STAGES;
+use types::erased::Erased;
 use types::ids::{LogIndex, NodeId, Term};
 use types::limits::{BODY_MAX_BYTES, DEADLINE_DEFAULT_MS};
 use types::{Error, ErrorCode};
@@ -44,7 +45,7 @@ pub struct Dispatcher {
     consensus: Consensus,
     accounts: Arc<Accounts>,
     forwarder: Forwarder,
-    services: Arc<Services>,
+    services: Erased<Arc<Services>>,
 }
 
 impl Dispatcher {
@@ -59,7 +60,7 @@ impl Dispatcher {
             consensus,
             accounts: Arc::new(accounts),
             forwarder,
-            services,
+            services: Erased::new(services),
         }
     }
 
@@ -131,8 +132,10 @@ impl Dispatcher {
     }
 
     /// Serves a client's call. An error becomes a response in the operation's format.
-    pub async fn serve(&self, call: Call) -> Reply {
-        self.serve_with_files(call, None).await
+    ///
+    /// The future is boxed, so that those of callers need no room for it, and compile faster.
+    pub fn serve(&self, call: Call) -> BoxFuture<'_, Reply> {
+        Box::pin(self.serve_with_files(call, None))
     }
 
     /// Like [`Dispatcher::serve`], for a call that may have files. Removes the files if the call

@@ -40,7 +40,6 @@ pub use sql_query::{
     ArrowWriter, LiveKeys, LiveQuery, LiveRow, LiveSelect, Portion, QueryDisk, QueryEngine,
     RowStream,
 };
-pub use sql_syntax::erased::Erased;
 pub use sql_syntax::parse::{Parsed, ParsedText, StatementCache, file_names, split};
 pub use sql_syntax::statement::Statement;
 pub use sql_syntax::{names, param, parse, statement};

@@ -8,6 +8,7 @@ pub mod cell;
 pub mod command;
 pub mod cron;
 pub mod enum_type;
+pub mod erased;
 pub mod error;
 pub mod file;
 pub mod grant;

@@ -14,6 +14,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use api::sql::OpenedTransaction;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use pgwire::api::results::Tag;
 use pgwire::api::{ClientInfo, ConnectionHandle};
 use pgwire::error::{PgWireError, PgWireResult};
@@ -142,16 +144,18 @@ impl Session {
     /// Same as [`Session::run`], for a query that must see the same state of the open transaction
     /// as the last one.
     pub async fn run_continued(&self, text: &str, params: Vec<Param>) -> PgWireResult<Outcome> {
-        self.run_part(&self.parse(text).await?, params, true).await
+        let sent = self.parse(text).await?;
+        self.run_part(&sent, params, true).boxed().await
     }
 
-    /// Runs one statement.
-    pub fn run_sent(
-        &self,
-        sent: &Sent<'_>,
+    /// Runs one statement. Its future is a trait object, which the compiler need not examine for
+    /// each of pgwire's methods that awaits it; see [`types::erased`].
+    pub fn run_sent<'a>(
+        &'a self,
+        sent: &'a Sent<'_>,
         params: Vec<Param>,
-    ) -> impl Future<Output = PgWireResult<Outcome>> {
-        self.run_part(sent, params, false)
+    ) -> BoxFuture<'a, PgWireResult<Outcome>> {
+        Box::pin(self.run_part(sent, params, false))
     }
 
     async fn run_part(
@@ -718,14 +722,13 @@ impl Session {
         });
         let (edge, mut slot) = self.client.admit(&call).await?;
         slot.hold_body(call.size())?;
-        // Box this future. Otherwise those of all messages would have room for it, also of Sync.
-        let served = Box::pin(edge.dispatcher.serve(call));
+        let served = edge.dispatcher.serve(call);
         let mut reply = match deadline_ms > DEADLINE_DEFAULT_MS {
             false => served.await,
             true => tokio::select! {
                 biased;
                 reply = served => reply,
-                error = Box::pin(edge.dispatcher.unavailable()) => return Err(error),
+                error = edge.dispatcher.unavailable().boxed() => return Err(error),
             },
         };
         state.seen = state.seen.max(reply.index);

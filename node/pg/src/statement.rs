@@ -8,7 +8,8 @@ use sql::parse::SetConfig;
 use sql::statement::{
     AdvisoryAction, AdvisoryCall, CursorStatement, SessionStatement, TransactionModes,
 };
-use sql::{Erased, Parsed, Statement};
+use sql::{Parsed, Statement};
+use types::erased::Erased;
 use types::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
 use types::trace::TraceParent;
 use types::value::DataType;

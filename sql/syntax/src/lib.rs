@@ -6,7 +6,6 @@
 pub mod array_names;
 pub mod calls;
 pub mod column_names;
-pub mod erased;
 mod limits;
 pub mod names;
 pub mod numbered_names;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use types::erased::Erased;
 
-use crate::erased::Erased;
 use crate::statement::Statement;
 
 /// The statements of one text, in order.

@@ -1,10 +1,11 @@
 //! A shared pointer that shortens the compile time of the crates that use this one.
 //!
 //! For each async function, the compiler proves that the values in its future can be sent to
-//! another thread. To do so it visits every type that these values contain, and the syntax trees of
-//! sqlparser and DataFusion consist of hundreds of recursive types. Nearly every future of a node
-//! refers to the planner or to the cache of statements, so these proofs took minutes. The compiler
-//! does not look into a trait object, whose type already states that it can be sent.
+//! another thread. To do so it visits every type that these values contain, and in a method of an
+//! `#[async_trait]` it reuses no earlier proof. The syntax trees, the replica and the services each
+//! consist of hundreds of types, and nearly every future of a node refers to them, so these proofs
+//! would take minutes. The compiler does not look into a trait object, whose type already states
+//! that it can be sent.
 
 use std::fmt;
 use std::ops::Deref;

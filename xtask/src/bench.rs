@@ -12,13 +12,19 @@ use crate::setup;
 /// Option of the benchmark program that names the directory for its results.
 const OUT: &str = "--out";
 
-/// Returns the command that builds the server and the benchmark program, with line tables.
-pub fn build_command(workspace: &Workspace) -> Result<Command> {
-    let packages = ["--package", "node", "--package", "bench"];
-    let options = ["--release", "--features", "bench/nats"];
-    let mut build = workspace.build_command("build", &[&packages[..], &options].concat())?;
-    build.env("CARGO_PROFILE_RELEASE_DEBUG", "line-tables-only");
-    Ok(build)
+/// Returns the commands that build the server and the benchmark program, with line tables. In a
+/// single build, the client of NATS would change the features of the server's dependencies.
+pub fn build_commands(workspace: &Workspace) -> Result<[Command; 2]> {
+    let command = |package: &[&str]| -> Result<Command> {
+        let args = [&["--release", "--package"], package].concat();
+        let mut build = workspace.build_command("build", &args)?;
+        build.env("CARGO_PROFILE_RELEASE_DEBUG", "line-tables-only");
+        Ok(build)
+    };
+    Ok([
+        command(&["node"])?,
+        command(&["bench", "--features", "nats"])?,
+    ])
 }
 
 /// Replaces this process with the benchmark program.

@@ -6,6 +6,7 @@
 mod bench;
 mod cargo;
 mod dist;
+mod features;
 mod readme;
 mod releases;
 mod rocksdb;
@@ -60,9 +61,12 @@ usage: cargo xtask COMMAND
   ci                    run verify and test without changing Cargo.lock
 ";
 
-/// Arguments that make clippy check all code. Without the feature, it would skip the client of
-/// NATS.
-const LINTED: &[&str] = &["--workspace", "--all-targets", "--features", "bench/nats"];
+/// Arguments of the two runs of clippy that check all code. The benchmark's client of NATS changes
+/// the features of tokio and serde, so in one run cargo would check DataFusion again.
+const LINTED: [&[&str]; 2] = [
+    &["--all-targets", "--workspace", "--exclude", "bench"],
+    &["--all-targets", "--package", "bench", "--features", "nats"],
+];
 /// Exit code for an invalid command line, as for `duet`.
 const EXIT_USAGE: u8 = 2;
 
@@ -160,11 +164,12 @@ fn run(command: &str, args: &[String]) -> Result<()> {
         "bench" => {
             prepare(&workspace)?;
             setup::install_peers();
-            let mut build = bench::build_command(&workspace)?;
-            // Link the RocksDB for releases. The one for development is slower, above all at
-            // checksums.
-            dist::link_rocksdb(&workspace, &mut build)?;
-            cargo::run(&mut build)?;
+            for mut build in bench::build_commands(&workspace)? {
+                // Link the RocksDB for releases. The one for development is slower, above all at
+                // checksums.
+                dist::link_rocksdb(&workspace, &mut build)?;
+                cargo::run(&mut build)?;
+            }
             bench::run(&workspace, args)?;
         }
         "dist" => dist::run(&workspace, args)?,
@@ -256,19 +261,24 @@ fn verify(workspace: &Workspace, steps: &mut Steps) -> Result<()> {
         "never"
     };
     let format = ["--all", "--check", "--", "--color", color];
-    let lints = [LINTED, &["--", "-D", "warnings"]].concat();
     steps.run("tidy", || tidy::run(workspace.root()))?;
+    steps.run("features", || features::check(workspace))?;
     steps.run("formatting", || workspace.cargo("fmt", &format))?;
     steps.run("Python and TypeScript", || sdk::check(workspace.root()))?;
     steps.run("compilers and RocksDB", || prepare(workspace))?;
-    steps.run("clippy", || workspace.build("clippy", &lints))
+    steps.run("clippy", || clippy(workspace, &["--", "-D", "warnings"]))
+}
+
+fn clippy(workspace: &Workspace, args: &[&str]) -> Result<()> {
+    let run = |linted| workspace.build("clippy", &[linted, args].concat());
+    LINTED.into_iter().try_for_each(run)
 }
 
 fn fix(workspace: &Workspace) -> Result<()> {
     cargo::ensure_component("fmt", "rustfmt")?;
     cargo::ensure_component("clippy", "clippy")?;
     // Without this flag, clippy refuses to change files with uncommitted changes.
-    workspace.build("clippy", &[LINTED, &["--fix", "--allow-dirty"]].concat())?;
+    clippy(workspace, &["--fix", "--allow-dirty"])?;
     workspace.cargo("fmt", &["--all"])?;
     sdk::fix(workspace.root())
 }

@@ -5,13 +5,17 @@ use super::{File, Finding};
 /// The directory of each crate with the crates that it may use, as in ARCHITECTURE.md, lowest layer
 /// first. The name of a crate is its directory, with `-` for `/`; `sdk/rust` is `duetdb`.
 const LAYERS: &[(&str, &str)] = &[
+    ("features", ""),
     ("heap", ""),
     ("types", ""),
     ("storage", "types"),
     ("topics", "types storage"),
     ("sql/syntax", "heap types"),
     ("sql/catalog", "heap types storage sql-syntax"),
-    ("sql/functions", "types storage sql-syntax sql-catalog"),
+    (
+        "sql/functions",
+        "features types storage sql-syntax sql-catalog",
+    ),
     (
         "sql/query",
         "heap types storage sql-syntax sql-catalog sql-functions",
@@ -89,7 +93,9 @@ fn manifest(file: &File, findings: &mut Vec<Finding>) {
             let message = format!("`{name}` must not depend on `{dependency}`");
             findings.push(file.finding(line, message));
         }
-        if let Some(owners) = owners(&dependency).filter(|owners| !owners.contains(&name)) {
+        // The crate `features` has no code, so it only names libraries.
+        let is_foreign = |owners: &&[&str]| !owners.contains(&name) && name != "features";
+        if let Some(owners) = owners(&dependency).filter(is_foreign) {
             let message = format!(
                 "only `{}` may depend on `{dependency}`",
                 owners.join("`, `")

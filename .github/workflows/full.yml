@@ -4,7 +4,14 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+    inputs:
+      large:
+        description: Run the tests of size at full size
+        type: boolean
   workflow_call:
+    inputs:
+      large:
+        type: boolean
 
 permissions:
   contents: read
@@ -37,4 +44,4 @@ jobs:
           # without this.
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           git config --global --add safe.directory "$GITHUB_WORKSPACE/.git"
-          cargo xtask test --full
+          cargo xtask test ${{ inputs.large && '--large' || '--full' }}

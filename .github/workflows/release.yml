@@ -1,6 +1,6 @@
 # Publishes a release when a tag like v1.2.3 is pushed: archives, Debian packages, their checksums,
 # install.sh, and a container image for both Linux platforms. Cargo.toml must have that version.
-# Nothing is published unless the full tier of tests passes.
+# Nothing is published unless the full tier of tests passes, at full size.
 name: release
 on:
   push:
@@ -12,6 +12,8 @@ permissions:
 jobs:
   full:
     uses: ./.github/workflows/full.yml
+    with:
+      large: true
 
   build:
     name: ${{ matrix.target }}

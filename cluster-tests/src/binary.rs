@@ -30,3 +30,8 @@ pub fn of_full_tier(variable: &str) -> PathBuf {
     let path = std::env::var_os(variable).map(PathBuf::from);
     path.unwrap_or_else(|| panic!("{variable} is not set: run `cargo xtask test --full`"))
 }
+
+/// Returns the path of the server that contains the planted bugs.
+pub fn planted() -> PathBuf {
+    of_full_tier("DUET_PLANTED_BIN")
+}

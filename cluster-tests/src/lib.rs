@@ -25,6 +25,7 @@ pub mod node;
 pub mod ports;
 pub mod release;
 pub mod settled;
+pub mod size;
 pub mod sound;
 pub mod sql_files;
 pub mod sse;

@@ -27,7 +27,9 @@ pub const APPLY_RUN_MAX_ENTRIES: usize = 1_000;
 pub const APPLY_RUN_MAX_BYTES: usize = 4 * MIB;
 /// Size of the changes of a staged Envelope that apply keeps in memory. Beyond: it writes them to
 /// the state, where readers do not see them before the end of the run.
-pub const APPLY_MEMORY_MAX_BYTES: usize = 32 * MIB;
+///
+/// The build with planted bugs has a tenth of it, for the tests of size.
+pub const APPLY_MEMORY_MAX_BYTES: usize = 32 * MIB / if cfg!(feature = "planted") { 10 } else { 1 };
 /// Maximum size of the log entries in one replication message. A single entry can be larger.
 pub const REPLICATION_READ_MAX_BYTES: usize = MIB;
 /// Maximum number of changes that wait for the log's writer thread. Beyond: the Raft task waits.

@@ -223,19 +223,20 @@ fn acks_after_a_message_that_is_never_done_read_no_tombstones() {
 #[expect(clippy::disallowed_methods, reason = "this test measures time")]
 fn the_time_of_an_ack_does_not_grow_within_a_million_acks() {
     const STEPS: u32 = 10;
-    const ACKS_PER_STEP: u32 = 100_000;
+    let is_large = std::env::var_os("DUET_TEST_LARGE").is_some();
+    let acks_per_step: u32 = if is_large { 100_000 } else { 10_000 };
     let mut world = World::new();
     let steps: Vec<f64> = (1..=STEPS)
         .map(|step| {
             let started = Instant::now();
-            for _ in 0..ACKS_PER_STEP {
+            for _ in 0..acks_per_step {
                 world.append();
                 assert_ne!(world.demand(), Demand::Nothing);
                 let grant = world.claim(limits::LEASE_DEFAULT_MS);
                 world.ack(&grant);
             }
-            let micros = started.elapsed().as_secs_f64() * 1e6 / f64::from(ACKS_PER_STEP);
-            println!("up to ack {:>7}: {micros:.1} µs each", step * ACKS_PER_STEP);
+            let micros = started.elapsed().as_secs_f64() * 1e6 / f64::from(acks_per_step);
+            println!("up to ack {:>7}: {micros:.1} µs each", step * acks_per_step);
             micros
         })
         .collect();

@@ -9,8 +9,10 @@ mod dist;
 mod features;
 mod readme;
 mod releases;
+mod resume;
 mod rocksdb;
 mod sdk;
+mod servers;
 mod setup;
 mod steps;
 mod test;
@@ -23,7 +25,6 @@ use anyhow::Result;
 
 use crate::cargo::Workspace;
 use crate::steps::Steps;
-use crate::test::Pinned;
 
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
@@ -31,9 +32,11 @@ usage: cargo xtask COMMAND
   setup                 install missing tools, or print the command that does, and compile RocksDB
   demo [ARGS]           build, then run `duet demo ARGS`
   chat                  build, then start the example in examples/chat
-  test [--fast|--full] [-- FILTER]
+  test [--fast|--full|--large] [--resume | -- FILTER]
                         build, then run the tests of the gate; --fast leaves out those that start a
-                        cluster, --full runs all tests (needs root); FILTER is passed to nextest
+                        cluster, --full runs all tests (needs root), --large also runs the tests of
+                        size at full size; --resume skips those that have passed on the same
+                        binaries; FILTER is passed to nextest
   chaos [ARGS]          build, then inject faults into a loaded cluster and check its guarantees;
                         --minutes N, --seed S, --faults F1,F2-power-all, --workloads W2,
                         --nodes N, --history FILE, --plan
@@ -238,16 +241,13 @@ fn exec_test_program(workspace: &Workspace, name: &str, args: &[String]) -> Resu
     Err(anyhow::Error::new(program.exec()).context(format!("cannot start {name}")))
 }
 
-/// Runs `cluster-tests`' program `planted` with a server that contains planted bugs. This server
-/// gets another name. Then the normal one is built again, so that no other command starts the one
-/// with bugs.
+/// Runs `cluster-tests`' program `planted` with the server that contains planted bugs.
 fn planted(workspace: &Workspace, args: &[String]) -> Result<()> {
-    let mut with_bugs = workspace.programs_command(&["duet"])?;
-    cargo::run(with_bugs.args(["--features", "node/planted"]))?;
-    let duet = Pinned::new(&workspace.duet()?, workspace.bin_dir())?;
+    let with_bugs = servers::planted(workspace)?;
     workspace.build_programs(&["duet", "planted"])?;
     let mut cases = std::process::Command::new(workspace.bin_dir().join("planted"));
-    cargo::run(cases.args(args).env("DUET_BIN", duet.path()))
+    cases.args(args).env("DUET_BIN", workspace.duet()?);
+    cargo::run(cases.env(servers::PLANTED, with_bugs.path()))
 }
 
 /// Runs the checks, the quickest first, and stops at the first that fails.

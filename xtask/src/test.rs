@@ -1,13 +1,15 @@
 //! `cargo xtask test`: runs a tier of tests. `.config/nextest.toml` lists the tests of each tier.
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::{env, fs, io, iter, thread};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::cargo::{self, Workspace};
+use crate::resume::{self, Passed};
+use crate::servers::{self, Pinned};
 use crate::steps::{self, Steps};
 use crate::{Usage, bench, readme, releases, sdk, setup};
 
@@ -15,22 +17,18 @@ use crate::{Usage, bench, readme, releases, sdk, setup};
 const DUET_BIN: &str = "DUET_BIN";
 /// Environment variable with the path of the server from which a test upgrades.
 const DUET_OLD_BIN: &str = "DUET_OLD_BIN";
-/// Environment variable with the path of the server for the tests that measure its speed.
-const DUET_OPTIMISED_BIN: &str = "DUET_OPTIMISED_BIN";
-/// The settings of that server. These crates take most of the time of a write, and `validit` checks
-/// the whole state of Raft at each access.
-const OPTIMISED: [&str; 4] = [
-    "profile.dev.package.raft.opt-level=1",
-    "profile.dev.package.service.opt-level=1",
-    "profile.dev.package.node.opt-level=1",
-    "profile.dev.package.validit.debug-assertions=false",
-];
+/// Environment variable with the path of the server of that earlier release.
+const DUET_5024A059_BIN: &str = "DUET_5024A059_BIN";
+/// Environment variable that makes the tests of size run at full size.
+const DUET_TEST_LARGE: &str = "DUET_TEST_LARGE";
 /// Environment variable with the Python that has the packages for the tests of the SDKs.
 const DUET_TEST_PYTHON: &str = "DUET_TEST_PYTHON";
 /// Environment variable with the Python that has the packages for the workers of the benchmark.
 const DUET_BENCH_PYTHON: &str = "DUET_BENCH_PYTHON";
-/// Environment variable with the number of tests that run at the same time.
+/// Environment variable with the number of slots for tests.
 const THREADS: &str = "NEXTEST_TEST_THREADS";
+/// Slots for each core. `.config/nextest.toml` says how many of them a test takes.
+const SLOTS_PER_CORE: usize = 4;
 /// Number of tests in the list of the slowest.
 const SLOWEST: usize = 30;
 
@@ -40,13 +38,23 @@ enum Tier {
     Fast,
     #[default]
     Gate,
-    /// All tests.
+    /// All tests, those of size at a tenth of their size.
     Full,
+    /// All tests at full size.
+    Large,
+}
+
+impl Tier {
+    fn has_all(self) -> bool {
+        matches!(self, Tier::Full | Tier::Large)
+    }
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Options {
     tier: Tier,
+    /// True if tests that have passed on the same binaries are skipped.
+    resumes: bool,
     /// Arguments for nextest.
     filter: Vec<String>,
 }
@@ -56,15 +64,22 @@ impl Options {
         let mut options = Options::default();
         let mut args = args.iter();
         while let Some(arg) = args.next() {
-            match arg.as_str() {
-                "--fast" | "--full" | "--slow" if options.tier != Tier::Gate => {
-                    return Err(Usage("give only one of --fast and --full".into()).into());
+            match (arg.as_str(), options.tier) {
+                ("--fast", Tier::Gate) => options.tier = Tier::Fast,
+                ("--full" | "--slow", Tier::Gate) => options.tier = Tier::Full,
+                ("--large", Tier::Gate | Tier::Full) | ("--full", Tier::Large) => {
+                    options.tier = Tier::Large;
                 }
-                "--fast" => options.tier = Tier::Fast,
-                "--full" | "--slow" => options.tier = Tier::Full,
-                "--" => options.filter.extend(args.by_ref().cloned()),
-                other => return Err(Usage(format!("`test` has no option `{other}`")).into()),
+                ("--fast" | "--full" | "--slow" | "--large", _) => {
+                    return Err(Usage("give only one of --fast, --full and --large".into()).into());
+                }
+                ("--resume", _) => options.resumes = true,
+                ("--", _) => options.filter.extend(args.by_ref().cloned()),
+                (other, _) => return Err(Usage(format!("`test` has no option `{other}`")).into()),
             }
+        }
+        if options.resumes && !options.filter.is_empty() {
+            return Err(Usage("--resume continues a whole tier, so give no filter".into()).into());
         }
         Ok(options)
     }
@@ -74,43 +89,53 @@ impl Options {
 type Variables = Vec<(&'static str, OsString)>;
 
 pub fn run(workspace: &Workspace, options: &Options, steps: &mut Steps) -> Result<()> {
-    let (is_full, is_whole) = (options.tier == Tier::Full, options.filter.is_empty());
+    let (has_all, is_whole) = (options.tier.has_all(), options.filter.is_empty());
     ensure!(
-        !(is_full && is_whole) || setup::has_lab(),
+        !(has_all && is_whole) || setup::has_lab(),
         "the full tier skips no test, so it needs root and loop devices"
     );
     let mut variables = steps.run("tools of the tests", || install(workspace, options.tier))?;
-    if is_full && env::var_os(DUET_OLD_BIN).is_none() {
-        let build = || releases::server(workspace, releases::LATEST);
-        let server = steps.run("build of the latest release", build)?;
-        variables.push((DUET_OLD_BIN, server.into()));
+    let is_large = options.tier == Tier::Large;
+    let may_upgrade = is_whole || options.filter.iter().any(|arg| arg.contains("upgrade"));
+    let needs = |variable| env::var_os(variable).is_none();
+    for (variable, commit, is_tested) in [
+        (DUET_OLD_BIN, releases::LATEST, has_all),
+        (DUET_5024A059_BIN, "5024a059", is_large && may_upgrade),
+    ] {
+        if is_tested && needs(variable) {
+            let build = || releases::server(workspace, commit);
+            variables.push((variable, steps.run("build of a release", build)?.into()));
+        }
     }
-    let optimised = if is_full && env::var_os(DUET_OPTIMISED_BIN).is_none() {
-        Some(steps.run("build of an optimised server", || {
-            optimised_server(workspace)
-        })?)
-    } else {
-        None
-    };
-    variables.extend(
-        optimised
-            .iter()
-            .map(|server| (DUET_OPTIMISED_BIN, server.path().into())),
-    );
+    let mut pinned = Vec::new();
+    if is_large && needs(servers::OPTIMISED) {
+        let server = steps.run("optimised build", || servers::optimised(workspace))?;
+        pinned.push((servers::OPTIMISED, server));
+    }
+    if has_all && needs(servers::PLANTED) {
+        let server = steps.run("build with planted bugs", || servers::planted(workspace))?;
+        pinned.push((servers::PLANTED, server));
+    }
     // Build everything at once, so that the tests and the server share all dependencies.
     let everything = ["--workspace", "--bins", "--tests"];
     steps.run("build", || workspace.build("build", &everything))?;
-    let duet = Pinned::new(&workspace.duet()?, workspace.bin_dir())?;
-    variables.push((DUET_BIN, duet.path().into()));
+    pinned.push((
+        DUET_BIN,
+        Pinned::new(&workspace.duet()?, workspace.bin_dir())?,
+    ));
+    variables.extend((pinned.iter()).map(|(variable, server)| (*variable, server.path().into())));
+    if is_large {
+        variables.push((DUET_TEST_LARGE, "1".into()));
+    }
     if is_whole {
         // nextest cannot run these.
         let examples = || workspace.build("test", &["--quiet", "--workspace", "--doc"]);
         steps.run("examples in doc comments", examples)?;
     }
-    if is_whole && is_full {
+    if is_whole && has_all {
         steps.run("commands in the manual", || readme::run(workspace))?;
     }
-    steps.run("tests", || nextest(workspace, options, variables))
+    steps.run("tests", || nextest(workspace, options, &variables))
 }
 
 /// Installs the tools that a tier needs. Returns the variables with which tests find them.
@@ -124,7 +149,7 @@ fn install(workspace: &Workspace, tier: Tier) -> Result<Variables> {
     sdk::build(workspace.root())?;
     let mut variables = vec![(DUET_TEST_PYTHON, python.into())];
     variables.push((DUET_BENCH_PYTHON, bench::python(workspace.root())?.into()));
-    if tier == Tier::Full {
+    if tier.has_all() {
         let path = env::var_os("PATH").unwrap_or_default();
         let programs = setup::full::ensure(workspace.root())?;
         let path = iter::once(programs).chain(env::split_paths(&path));
@@ -133,41 +158,67 @@ fn install(workspace: &Workspace, tier: Tier) -> Result<Variables> {
     Ok(variables)
 }
 
-fn optimised_server(workspace: &Workspace) -> Result<Pinned> {
-    let mut build = workspace.programs_command(&["duet"])?;
-    cargo::run(build.args(OPTIMISED.iter().flat_map(|setting| ["--config", setting])))?;
-    let dir = workspace.bin_dir().join("optimised");
-    fs::create_dir_all(&dir)?;
-    Pinned::new(&workspace.duet()?, &dir)
-}
-
 /// Runs the tests and prints the slowest.
-fn nextest(workspace: &Workspace, options: &Options, variables: Variables) -> Result<()> {
-    let (profile, selection): (&str, &[&str]) = match options.tier {
-        Tier::Fast => ("gate", &["--filterset", "not package(cluster-tests)"]),
-        Tier::Gate if setup::has_lab() => ("gate", &[]),
+fn nextest(workspace: &Workspace, options: &Options, variables: &Variables) -> Result<()> {
+    let (profile, filterset) = match options.tier {
+        Tier::Fast => ("gate", "not package(cluster-tests)"),
+        Tier::Gate if setup::has_lab() => ("gate", "all()"),
         Tier::Gate => {
             println!("xtask: skipping the tests of the lab, which need root and loop devices");
-            ("gate", &["--filterset", "not group(lab)"])
+            ("gate", "not group(lab)")
         }
-        Tier::Full => ("full", &["--run-ignored", "all"]),
+        Tier::Full => ("full", "all()"),
+        Tier::Large => ("large", "all()"),
     };
+    let ignored = if options.tier.has_all() {
+        "all"
+    } else {
+        "default"
+    };
+    let selection = [
+        "--workspace",
+        "--profile",
+        profile,
+        "--run-ignored",
+        ignored,
+    ];
     // nextest writes here even if the target directory is elsewhere.
     let report = format!("target/nextest/{profile}/junit.xml");
     let report = workspace.root().join(report);
     if report.exists() {
         fs::remove_file(&report)?;
     }
-    let mut tests = workspace.build_command("nextest run", &["--workspace"])?;
-    tests.args(["--profile", profile, "--no-tests", "fail"]);
-    tests.args(selection).args(&options.filter).envs(variables);
+    let mut tests = workspace.build_command("nextest run", &selection)?;
+    tests.args(["--no-tests", "fail"]).envs(variables.clone());
     if env::var_os(THREADS).is_none() {
-        // Many tests wait for timers, so one test per core would leave cores idle.
-        let threads = thread::available_parallelism()?.get() + 1;
-        tests.env(THREADS, threads.to_string());
+        let slots = thread::available_parallelism()?.get() * SLOTS_PER_CORE;
+        tests.env(THREADS, slots.to_string());
     }
-    // The results are the output of this command, so they belong on stdout.
-    let result = cargo::run(tests.stderr(Stdio::from(io::stdout())));
+    // nextest joins several filtersets with "or", so `all()` would override that of a user.
+    let filterset = match filterset {
+        "all()" => Vec::new(),
+        some => vec!["--filterset", some],
+    };
+    let result = if options.filter.is_empty() {
+        let tier = format!("{:?}", options.tier).to_lowercase();
+        let mut passed = Passed::open(workspace, &tier, &binaries(workspace, variables)?)?;
+        if options.resumes {
+            let all = resume::list(workspace, &[&selection[..], &filterset].concat())?;
+            let left = passed.resume(&all);
+            if left.is_empty() {
+                return Ok(());
+            }
+            tests.args(left.iter().flat_map(|test| ["--filterset", test]));
+        } else {
+            passed.forget()?;
+            tests.args(filterset);
+        }
+        passed.record(&mut tests)
+    } else {
+        // The results are the output of this command, so they belong on stdout.
+        tests.args(filterset).args(&options.filter);
+        cargo::run(tests.stderr(Stdio::from(io::stdout())))
+    };
     // There is no report if nextest has refused its arguments.
     if let Ok(report) = fs::read_to_string(report) {
         print!("{}", steps::slowest_tests(&report, SLOWEST));
@@ -175,55 +226,22 @@ fn nextest(workspace: &Workspace, options: &Options, variables: Variables) -> Re
     result
 }
 
-/// A hard link to the server's binary, which the tests use. If the server is built again during the
-/// tests, they still run the old one.
-pub struct Pinned {
-    path: PathBuf,
-}
-
-impl Pinned {
-    const PREFIX: &str = "duet-under-test-";
-
-    pub fn path(&self) -> &Path {
-        &self.path
+/// Returns the paths of the programs that contain tests, and of the servers that these start.
+fn binaries(workspace: &Workspace, variables: &Variables) -> Result<Vec<PathBuf>> {
+    let tests = resume::list(workspace, &["--workspace", "--list-type", "binaries-only"])?;
+    let mut paths: Vec<PathBuf> = tests.into_iter().map(|(_, path)| path.into()).collect();
+    for server in [
+        DUET_BIN,
+        DUET_OLD_BIN,
+        DUET_5024A059_BIN,
+        servers::PLANTED,
+        servers::OPTIMISED,
+    ] {
+        let own = variables.iter().find(|(name, _)| *name == server);
+        let path = own.map(|(_, path)| path.clone());
+        paths.extend(path.or_else(|| env::var_os(server)).map(PathBuf::from));
     }
-
-    pub fn new(binary: &Path, dir: &Path) -> Result<Pinned> {
-        Pinned::remove_left_over(dir)?;
-        let path = dir.join(format!("{}{}", Pinned::PREFIX, std::process::id()));
-        fs::hard_link(binary, &path)
-            .or_else(|_| fs::copy(binary, &path).map(drop))
-            .with_context(|| format!("cannot create a link to {}", binary.display()))?;
-        Ok(Pinned { path })
-    }
-
-    /// Removes links that earlier test runs have left because they were killed.
-    fn remove_left_over(dir: &Path) -> Result<()> {
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            let name = entry.file_name();
-            let Some(pid) = name
-                .to_str()
-                .and_then(|name| name.strip_prefix(Pinned::PREFIX))
-            else {
-                continue;
-            };
-            // Without /proc, this cannot tell whether an earlier run has ended, so its link is
-            // kept.
-            if Path::new("/proc/self").exists() && !Path::new("/proc").join(pid).exists() {
-                fs::remove_file(entry.path())?;
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Pinned {
-    fn drop(&mut self) {
-        if let Err(error) = fs::remove_file(&self.path) {
-            eprintln!("xtask: cannot remove {}: {error}", self.path.display());
-        }
-    }
+    Ok(paths)
 }
 
 #[cfg(test)]
@@ -244,28 +262,17 @@ mod tests {
             parse(&["--", "lease", "ack"]).unwrap().filter,
             ["lease", "ack"]
         );
+        for args in [
+            &["--large"][..],
+            &["--full", "--large"],
+            &["--large", "--full"],
+        ] {
+            assert_eq!(parse(args).unwrap().tier, Tier::Large);
+        }
+        assert!(parse(&["--full", "--resume"]).unwrap().resumes);
+        assert!(parse(&["--resume", "--", "a"]).unwrap_err().is::<Usage>());
+        assert!(parse(&["--fast", "--large"]).unwrap_err().is::<Usage>());
         assert!(parse(&["--fats"]).unwrap_err().is::<Usage>());
         assert!(parse(&["--fast", "--slow"]).unwrap_err().is::<Usage>());
-    }
-
-    #[test]
-    fn a_pinned_binary_exists_until_the_run_ends() {
-        let dir = std::env::temp_dir().join(format!("xtask-pinned-{}", std::process::id()));
-        fs::create_dir(&dir).unwrap();
-        let binary = dir.join("duet");
-        fs::write(&binary, "first").unwrap();
-        let left_over = dir.join(format!("{}{}", Pinned::PREFIX, u32::MAX));
-        fs::write(&left_over, "").unwrap();
-
-        let pinned = Pinned::new(&binary, &dir).unwrap();
-        fs::remove_file(&binary).unwrap();
-        fs::write(&binary, "second").unwrap();
-        assert_eq!(fs::read_to_string(&pinned.path).unwrap(), "first");
-        assert!(!left_over.exists());
-
-        let path = pinned.path.clone();
-        drop(pinned);
-        assert!(!path.exists());
-        fs::remove_dir_all(&dir).unwrap();
     }
 }

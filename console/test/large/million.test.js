@@ -1,4 +1,5 @@
 // Compares the time in which the page of a topic opens, with 100 messages and with a million.
+// Without `cargo xtask test --large`, the large topic has a tenth of that.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,7 +10,7 @@ import { launchBrowser } from "../../../sdk/typescript/test/chromium.js";
 import { URLS } from "../../../sdk/typescript/test/harness.js";
 import { open, rows } from "../browser.js";
 
-const SIZES = { small: 100, large: 1_000_000 };
+const SIZES = { small: 100, large: process.env.DUET_TEST_LARGE ? 1_000_000 : 100_000 };
 const [BATCH, ROUNDS] = [10_000, 15];
 
 test("a million messages do not slow down the page of their topic", async (t) => {

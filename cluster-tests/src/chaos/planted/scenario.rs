@@ -4,7 +4,7 @@ use crate::chaos::Workload;
 use crate::chaos::history::History;
 use crate::chaos::workloads::Running;
 use crate::load::{Load, Table};
-use crate::{Cluster, User};
+use crate::{Cluster, User, binary};
 
 const NODES: u8 = 3;
 const DISK_MIB: u32 = 1_024;
@@ -40,18 +40,29 @@ impl Scenario {
     /// Starts three nodes, each with its own disk and network, with additional environment
     /// variables.
     pub(super) async fn lab_with(self, more: &[(&str, &str)]) -> Cluster {
-        Cluster::start_in_lab(NODES, DISK_MIB, &self.variables(more)).await
+        bootstrap(Cluster::describe_in_lab(
+            NODES,
+            DISK_MIB,
+            &self.variables(more),
+        ))
+        .await
     }
 
     /// Starts three nodes that share this machine's disk and network.
     pub(super) async fn plain(self, more: &[(&str, &str)]) -> Cluster {
-        Cluster::start_with(NODES.into(), &self.variables(more)).await
+        bootstrap(Cluster::describe(NODES.into(), &self.variables(more))).await
     }
 
     fn variables<'a>(self, more: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
         let bug = self.bug.map(|bug| (BUG, bug));
         more.iter().copied().chain(bug).collect()
     }
+}
+
+async fn bootstrap(mut cluster: Cluster) -> Cluster {
+    cluster.set_server(binary::planted());
+    cluster.bootstrap().await;
+    cluster
 }
 
 /// Creates the table of W1 and starts its clients.

@@ -10,4 +10,5 @@ pub mod disk;
 mod disk_failures;
 mod failover;
 mod partitions;
+mod planted;
 mod power;

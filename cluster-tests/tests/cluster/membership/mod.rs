@@ -7,3 +7,4 @@ mod planned;
 mod recover;
 mod snapshots;
 mod upgrade;
+mod upgrade_5024a059;

@@ -12,6 +12,7 @@ use client::api::SqlRequest;
 use client::{Client, RequestOptions};
 use cluster_tests::cluster::Ask;
 use cluster_tests::load::Table;
+use cluster_tests::size::scaled;
 use cluster_tests::{Cluster, Metrics, User};
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -19,7 +20,7 @@ use tokio::task::JoinSet;
 use crate::size::steady::{self, APPLIED, INSTALLED, OwnMachine, Slowdown, shows, watch};
 use crate::support::history::assert_history;
 
-/// Number of log entries that the node lacks.
+/// Number of log entries that the node lacks, at full size.
 const BEHIND: u64 = 1_000_000;
 /// Number of clients that write these entries. More would not be faster: at most two entries are in
 /// flight, and further writes would share an entry.
@@ -160,11 +161,11 @@ impl Behind {
         let had = cluster.metrics(leader).await.get(LAST);
         let began = Instant::now();
         let counters = Counters::start(&cluster, leader).await;
-        let is_full = |metrics: &Metrics| metrics.get(LAST) >= had + BEHIND as f64;
+        let is_full = |metrics: &Metrics| metrics.get(LAST) >= had + scaled(BEHIND) as f64;
         shows(
             &cluster,
             leader,
-            "a million entries are written",
+            "the entries are written",
             FILL_MAX,
             is_full,
         )

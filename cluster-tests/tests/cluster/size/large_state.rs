@@ -10,6 +10,7 @@ use client::RequestOptions;
 use client::api::SqlRequest;
 use cluster_tests::cluster::Ask;
 use cluster_tests::load::Table;
+use cluster_tests::size::scaled;
 use cluster_tests::{Cluster, Metrics, User, wait};
 use rand::RngExt;
 use serde_json::json;
@@ -18,8 +19,8 @@ use tokio::task::JoinSet;
 use crate::size::steady::{self, INSTALLED, LOOK, OwnMachine, Slowdown, shows, watch};
 use crate::support::history::assert_history;
 
-/// Number of rows.
-const ROWS: usize = 300_000;
+/// Number of rows. Like the sizes of the state and the log, it applies at full size.
+const ROWS: u64 = 300_000;
 /// Number of random bytes in each row.
 const ROW_BYTES: usize = 6 * 1024;
 /// Number of rows per statement.
@@ -27,14 +28,20 @@ const ROWS_AT_ONCE: usize = 250;
 /// Number of clients that write these rows.
 const LARGE_WRITERS: usize = 2;
 /// Smallest size of this state on each node's disk, in bytes.
-const STATE_MIN_BYTES: f64 = 2e9;
+const STATE_MIN_BYTES: u64 = 2_000_000_000;
 /// Time limit for the nodes to write the rows from memory to table files.
 const ON_DISK_MAX: Duration = Duration::from_secs(60);
 /// Longest time for the node to join.
 const JOIN_MAX: Duration = Duration::from_secs(300);
 /// Largest allowed size of a node's log. It covers the size that triggers a snapshot, the part that
 /// is kept after it, and what is written meanwhile.
-const LOG_MAX_BYTES: f64 = 800e6;
+const LOG_MAX_BYTES: u64 = 800_000_000;
+/// Settings that shrink with the state, and their defaults.
+const THRESHOLDS: [(&str, u64); 3] = [
+    ("DUET_SNAPSHOT_LOG_BYTES", 256 << 20),
+    ("DUET_LOG_KEEP_BYTES", 256 << 20),
+    ("DUET_SNAPSHOT_BYTES_PER_SECOND", 32 << 20),
+];
 /// Largest memory use of a node, in bytes.
 const MEMORY_MAX_BYTES: f64 = 1.5e9;
 
@@ -48,7 +55,7 @@ async fn enlarge(cluster: &Cluster, root: &User) {
     for writer in 0..LARGE_WRITERS {
         let client = cluster.client();
         writers.spawn(async move {
-            let statements = ROWS / ROWS_AT_ONCE;
+            let statements = scaled(ROWS) as usize / ROWS_AT_ONCE;
             for statement in (writer..statements).step_by(LARGE_WRITERS) {
                 let first = statement * ROWS_AT_ONCE;
                 let request = large_rows(first..first + ROWS_AT_ONCE);
@@ -95,14 +102,19 @@ impl Most {
 #[ignore = "slow: writes a state of 2 GB"]
 async fn a_fresh_node_joins_over_a_state_of_two_gigabytes() {
     let machine = OwnMachine::new();
-    let mut cluster = steady::cluster(3, &[]).await;
+    let state_min_bytes = scaled(STATE_MIN_BYTES) as f64;
+    let lowered = THRESHOLDS.map(|(name, default)| (name, scaled(default).to_string()));
+    let env = lowered
+        .each_ref()
+        .map(|(name, value)| (*name, value.as_str()));
+    let mut cluster = steady::cluster(3, &env).await;
     let root = cluster.root().await;
     let table = Table::create(&root, "shop").await;
     let began = Instant::now();
     enlarge(&cluster, &root).await;
     println!("writing the state took {:?}", began.elapsed());
     for node in 0..3 {
-        let large = |metrics: &Metrics| metrics.get(STATE_BYTES) >= STATE_MIN_BYTES;
+        let large = |metrics: &Metrics| metrics.get(STATE_BYTES) >= state_min_bytes;
         let there = shows(
             &cluster,
             node,
@@ -144,8 +156,8 @@ async fn a_fresh_node_joins_over_a_state_of_two_gigabytes() {
     println!("meanwhile: {}", slowdown.meanwhile);
     let (took, installed) = (since.elapsed(), joined.get(INSTALLED));
     println!("node {new} became a voter after {took:?}, with {installed} snapshots; {most:?}");
-    assert!(installed >= 1.0 && joined.get(STATE_BYTES) >= STATE_MIN_BYTES);
-    assert!(most.log_bytes < LOG_MAX_BYTES, "{most:?}");
+    assert!(installed >= 1.0 && joined.get(STATE_BYTES) >= state_min_bytes);
+    assert!(most.log_bytes < scaled(LOG_MAX_BYTES) as f64, "{most:?}");
     assert!(most.memory_bytes < MEMORY_MAX_BYTES, "{most:?}");
 
     let ops = load.finish().await;

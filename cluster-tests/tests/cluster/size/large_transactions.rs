@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use cluster_tests::digests::assert_same_state;
+use cluster_tests::size::{self, scaled};
 use cluster_tests::user::payload;
 use cluster_tests::{Cluster, wait};
 use futures::future::join;
@@ -187,23 +188,26 @@ async fn fill(client: &Client, rows: i64, bytes: usize) {
 #[tokio::test]
 #[ignore = "slow: writes a million rows three times"]
 async fn a_million_rows_commit_with_their_messages_in_bounded_memory() {
-    const ROWS: i64 = 1_000_000;
-    /// The memory that `docs/operations.md` requires for a node. Full caches take half of it.
-    const MEMORY_MAX_KIB: u64 = 3 << 19;
-    let cluster = steady::cluster(1, &[]).await;
+    let rows = scaled(1_000_000) as i64;
+    // `docs/operations.md` requires 1.5 GiB for a node. Full caches take half of it.
+    let (memory_max_kib, env): (u64, &[_]) = match size::is_large() {
+        true => (3 << 19, &[]),
+        false => (3 << 18, &[("DUET_CACHE_BYTES", "16777216")]),
+    };
+    let cluster = steady::cluster(1, env).await;
     let client = root(&cluster, 0).await;
     run(&client, &[SCHEMA]).await;
-    fill(&client, ROWS, 100).await;
+    fill(&client, rows, 100).await;
     run(&client, &["UPDATE t SET n = 1"]).await;
-    assert_eq!(counts(&client).await, (ROWS, 2 * ROWS));
+    assert_eq!(counts(&client).await, (rows, 2 * rows));
     run(&client, &["DELETE FROM t WHERE n = 1"]).await;
-    assert_eq!(counts(&client).await, (0, 3 * ROWS));
+    assert_eq!(counts(&client).await, (0, 3 * rows));
     let status = format!("/proc/{}/status", cluster.nodes()[0].pid());
     let status = std::fs::read_to_string(status).unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let peak: u64 = peak.unwrap().trim_end_matches("kB").trim().parse().unwrap();
     println!("the node took at most {peak} KiB");
-    assert!(peak < MEMORY_MAX_KIB);
+    assert!(peak < memory_max_kib);
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use cluster_tests::load::{Load, Table};
-use cluster_tests::{Cluster, Metrics, Times, binary, wait};
+use cluster_tests::{Cluster, Metrics, Times, size, wait};
 use tempfile::TempDir;
 
 use crate::faults::disk::Small;
@@ -18,8 +18,9 @@ const WRITERS: usize = 32;
 const EVERY: Duration = Duration::from_millis(400);
 /// Number of writes before a measurement. Each client has then written several times.
 const WARM_WRITES: u64 = 5 * WRITERS as u64;
-/// Duration of the measurement without other events.
-const WATCHED: Duration = Duration::from_secs(30);
+/// Duration of the measurement without other events, at full size and at a tenth.
+const WATCHED_LARGE: Duration = Duration::from_secs(30);
+const WATCHED: Duration = Duration::from_secs(10);
 /// Interval between two requests for the metrics.
 pub const LOOK: Duration = Duration::from_millis(250);
 /// Largest factor by which the 99th percentile may increase.
@@ -29,16 +30,14 @@ const SLOWER_MAX: u32 = 2;
 const UNNOTICED_MAX: Duration = Duration::from_millis(25);
 /// Size of the disk of an [`OwnMachine`], in MB.
 const OWN_DISK_MB: u32 = 6_000;
-/// Environment variable with the path of the optimised server.
-const SERVER: &str = "DUET_OPTIMISED_BIN";
 
 pub const APPLIED: &str = "duet_raft_applied_index";
 pub const INSTALLED: &str = "duet_raft_snapshots_installed_total";
 
-/// Starts nodes of the optimised server, which the full tier builds.
+/// Starts nodes of the server for the tests of size.
 pub async fn cluster(nodes: usize, env: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::describe(nodes, env);
-    cluster.set_server(binary::of_full_tier(SERVER));
+    cluster.set_server(size::server());
     cluster.bootstrap().await;
     cluster
 }
@@ -59,7 +58,7 @@ impl OwnMachine {
             _disk: Small::mount(&directory.path().join("disk"), OWN_DISK_MB),
             directory,
         };
-        let (server, data) = (binary::of_full_tier(SERVER), machine.data_dir());
+        let (server, data) = (size::server(), machine.data_dir());
         // The first three arguments are `serve --data-dir DIR`.
         let serve = format!("nice -n 19 {server:?} serve --data-dir {data:?}");
         let script = format!("#!/bin/sh\nshift 3\nexec {serve} \"$@\"\n");
@@ -91,8 +90,13 @@ pub async fn load(cluster: &Cluster, table: &Table, on: &[usize]) -> Load {
 /// Measures the duration of writes without other events.
 pub async fn watch(load: &Load) -> Times {
     let since = Instant::now();
+    let watched = if size::is_large() {
+        WATCHED_LARGE
+    } else {
+        WATCHED
+    };
     // sleep: duration of the measurement
-    tokio::time::sleep(WATCHED).await;
+    tokio::time::sleep(watched).await;
     load.times_since(since)
 }
 

@@ -30,7 +30,7 @@ use crate::inject::{ClusterFacts, Ids};
 
 /// The functions in the order in which they run, each with the instructions for one INSERT in the
 /// development profile.
-const BUDGET: [(&str, u64); 3] = [("plan", 199_900), ("encode", 31_600), ("apply", 119_700)];
+const BUDGET: [(&str, u64); 3] = [("plan", 205_000), ("encode", 20_400), ("apply", 101_000)];
 /// A count may exceed its budget by this much, because it depends a little on the versions of Rust
 /// and of the C library, and on the processor.
 const TOLERANCE_PERCENT: u64 = 10;

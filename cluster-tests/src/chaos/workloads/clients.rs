@@ -95,6 +95,13 @@ pub(super) async fn pace() {
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
+/// Waits as long as other workloads do for this number of requests.
+pub(super) async fn rest(requests: u32) {
+    for _ in 0..requests {
+        pace().await;
+    }
+}
+
 pub(super) async fn pause() {
     // sleep: prevents a client from spinning while no node is running
     tokio::time::sleep(PAUSE).await;

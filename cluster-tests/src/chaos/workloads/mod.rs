@@ -18,7 +18,9 @@
 //! - [`queues`] (W13): order by key, dead letters and scheduled messages
 //! - [`subscribers`] (W14): copies of tables that follow their changes from node to node
 //! - [`rooms`] (W15): policies that keep users out of the rooms that they have left
+//! - [`agents`] (W16): steps, signals, REDRIVE and PURGE
 
+pub mod agents;
 pub mod backups;
 pub mod bank;
 pub mod changes;
@@ -42,7 +44,7 @@ pub mod tail;
 use std::fmt;
 
 // The submodules import these names from here.
-use clients::{Notes, REQUEST_MAX, Tasks, anywhere, cell, pace, pause, whole};
+use clients::{Notes, REQUEST_MAX, Tasks, anywhere, cell, pace, pause, rest, whole};
 use kind::Kind;
 pub(super) use kind::Running;
 pub use kind::Verdict;
@@ -52,13 +54,14 @@ use crate::{Cluster, User};
 
 /// All optional workloads, in the order in which they start and stop. [`rows`] is not in the list,
 /// because it is part of every run. Its acknowledged writes show whether the cluster works.
-const KINDS: [&[Kind]; 16] = [
+const KINDS: [&[Kind]; 17] = [
     changes::KINDS,
     groups::KINDS,
     leases::KINDS,
     queues::KINDS,
     subscribers::KINDS,
     rooms::KINDS,
+    agents::KINDS,
     lists::KINDS,
     bank::KINDS,
     register::KINDS,

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use self::rules::{Change, Post, Sighting};
-use super::{Kind, Notes, REQUEST_MAX, Running, Tasks, Verdict, pace, pause, whole};
+use super::{Kind, Notes, REQUEST_MAX, Running, Tasks, Verdict, pace, pause, rest, whole};
 use crate::chaos::Task;
 use crate::chaos::history::{History, RecordingClient};
 use crate::live::path;
@@ -276,11 +276,4 @@ async fn receive(
         }
     }
     Ok(())
-}
-
-/// Waits as long as other workloads do for this number of requests.
-async fn rest(requests: u32) {
-    for _ in 0..requests {
-        pace().await;
-    }
 }

@@ -171,6 +171,7 @@ async fn register(
         | ProposeError::Overloaded
         | ProposeError::DiskFull
         | ProposeError::NotAllCanApply { .. }
+        | ProposeError::Malformed(_)
         | ProposeError::Unknown
         | ProposeError::Withdrawn
         | ProposeError::TimedOut

@@ -289,6 +289,7 @@ impl Batcher {
         envelope: Envelope,
     ) -> Result<(oneshot::Receiver<ProposeResult>, Arc<AtomicBool>), ProposeError> {
         self.check_apply_version(envelope.apply_version())?;
+        crate::apply::check_form(&envelope)?;
         let (queued, receiver) = QueuedEnvelope::new(envelope);
         let claimed = Arc::clone(&queued.claimed);
         self.send(queued);

@@ -74,6 +74,9 @@ pub enum ProposeError {
         /// The lowest version of all members.
         have: u32,
     },
+    /// Apply would stop at the envelope, for this reason. It was not appended.
+    #[error("the write was refused because its plan is malformed: {0}; please report this bug")]
+    Malformed(String),
     /// The envelope may have been appended, and its outcome is not known. It may still be applied.
     #[error("the leadership changed before the outcome was known; the write may still take effect")]
     Unknown,

@@ -208,6 +208,7 @@ impl Consensus {
             Err(error @ ProposeError::NotAllCanApply { .. }) => {
                 Err(CallFailure::new(ErrorCode::Conflict, error.to_string()))
             }
+            Err(error @ ProposeError::Malformed(_)) => Err(malformed(&error)),
             Err(ProposeError::Unknown) => Err(CallFailure::Lost(lost())),
             Err(ProposeError::Stopped(_)) => Err(stopping().into()),
             Err(ProposeError::Withdrawn) => Err(CallFailure::Error(self.outcome_too_late())),
@@ -293,6 +294,11 @@ impl Consensus {
             Err(sql::Failure::Storage(error)) => self.stored(Err(error)),
         }
     }
+}
+
+fn malformed(error: &ProposeError) -> CallFailure {
+    tracing::error!(%error, "malformed plan refused");
+    CallFailure::new(ErrorCode::InternalError, error.to_string())
 }
 
 /// Returns CLUSTER_UNAVAILABLE for a request that changed nothing.

@@ -32,10 +32,9 @@ pub fn append(
     after: Option<&[u8]>,
     appended: &mut Vec<AppendedRange>,
 ) -> storage::Result<()> {
-    let op = RowOp::try_from(event.op).map_err(|_| unknown("row operation", event.op))?;
+    let op = op_of(event)?;
     for target in &event.targets {
-        let payload = PayloadMode::try_from(target.payload)
-            .map_err(|_| unknown("payload mode", target.payload))?;
+        let payload = payload_of(target)?;
         let (before, after) = images(op, payload, event.before.as_deref(), after)?;
         let mut notes = Notes {
             has_no_key: target.key.as_deref() == Some(""),
@@ -64,6 +63,23 @@ pub fn append(
         record_offset(appended, target, offset);
     }
     Ok(())
+}
+
+/// Returns the error that [`append`] would return for this event in any state.
+pub fn check_form(event: &RowEvent, after: Option<&[u8]>) -> storage::Result<()> {
+    let op = op_of(event)?;
+    for target in &event.targets {
+        images(op, payload_of(target)?, event.before.as_deref(), after)?;
+    }
+    Ok(())
+}
+
+fn op_of(event: &RowEvent) -> storage::Result<RowOp> {
+    RowOp::try_from(event.op).map_err(|_| unknown("row operation", event.op))
+}
+
+fn payload_of(target: &RouteTarget) -> storage::Result<PayloadMode> {
+    PayloadMode::try_from(target.payload).map_err(|_| unknown("payload mode", target.payload))
 }
 
 /// Writes the message and the new tail to the same batch, so that offsets have no gaps. Returns the
@@ -126,9 +142,9 @@ fn images<'a>(
         (RowOp::Update, PayloadMode::Diff) => (before, after),
         (RowOp::Delete, _) => (before, None),
     };
-    let needs_before = op == RowOp::Delete || (op, payload) == (RowOp::Update, PayloadMode::Diff);
-    let needs_after = op != RowOp::Delete;
-    if (needs_before && before.is_none()) || (needs_after && after.is_none()) {
+    // A diff lacks the old row if ALTER TABLE has converted it.
+    let needed = if op == RowOp::Delete { before } else { after };
+    if needed.is_none() {
         return Err(Error::Foreign {
             what: format!("the log has a row event ({op:?}, {payload:?}) without the row"),
         });

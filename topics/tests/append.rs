@@ -94,7 +94,9 @@ fn an_event_without_a_row_image_or_of_an_unknown_kind_is_a_fatal_error() {
         ..event(op, &[payload])
     };
     foreign(&bare(RowOp::Delete, PayloadMode::Key), Some(AFTER));
-    foreign(&bare(RowOp::Update, PayloadMode::Diff), Some(AFTER));
+    foreign(&bare(RowOp::Update, PayloadMode::Diff), None);
+    let converted = appended(&bare(RowOp::Update, PayloadMode::Diff), Some(AFTER));
+    assert_eq!(images(&converted.unwrap()), [(false, true)]);
     let mut unknown = event(RowOp::Insert, &[PayloadMode::Full]);
     unknown.op = 3;
     foreign(&unknown, Some(AFTER));

@@ -77,7 +77,16 @@ use crate::steps::STEPS_VERSION;
 ///   They also know partial GIN indexes and JSONB in other indexes, and their jobs can change the
 ///   type of a text column that foreign keys use.
 ///   It adds `StoreStep`, `Wait` and `Notify`, and the group option `user_signals`.
-pub const APPLY_VERSION: u32 = 12;
+/// - 13 lets `Reset` keep the steps and cancels of unfinished messages, and a signal prefer the
+///   message that waits for it. `ArrangeGroup` keeps the first message of each key, and adds no
+///   finished ones. It adds `seen` of `Retain`. A `Write` that deletes a range of scheduled
+///   messages also deletes their times. Builds that support it know stale indexes, and accept the
+///   diff of an UPDATE without the old row.
+pub const APPLY_VERSION: u32 = 13;
+
+/// The first version of apply whose builds accept the diff of an UPDATE without the old row. They
+/// do so in entries of any version, because earlier builds have proposed it and then stopped.
+const DIFFS_WITHOUT_OLD_ROW: u32 = 13;
 
 /// The version of apply since which the state has the log index of the last write to each table.
 pub const KEEPS_LAST_WRITES: u32 = 11;
@@ -463,10 +472,30 @@ pub enum CommandKind {
 }
 
 impl CommandKind {
+    /// Returns the events of the command, each with its new row or payload.
+    pub fn events(&self) -> impl Iterator<Item = (&RowEvent, Option<&[u8]>)> {
+        let (changes, messages): (&[Change], &[Published]) = match self {
+            CommandKind::Write(write) => (&write.changes, &[]),
+            CommandKind::Publish(publish) => (&[], &publish.messages),
+            _ => (&[], &[]),
+        };
+        let changed =
+            (changes.iter()).filter_map(|of| Some((of.event.as_ref()?, of.after.as_deref())));
+        changed.chain(messages.iter().map(|of| (&of.event, Some(&of.body[..]))))
+    }
+
     /// The lowest version of apply that supports this command. Each new command needs a new
     /// version, and is not proposed until all members support it.
     pub fn apply_version(&self) -> u32 {
         use CommandKind::*;
+        let is_diff = |target: &RouteTarget| target.payload() == PayloadMode::Diff;
+        if self.events().any(|(event, _)| {
+            event.before.is_none()
+                && event.op() == RowOp::Update
+                && event.targets.iter().any(is_diff)
+        }) {
+            return DIFFS_WITHOUT_OLD_ROW;
+        }
         match self {
             Nack(nack) if nack.is_free || nack.rejects => QUEUES_VERSION,
             Publish(_) | ArrangeGroup(_) | TendGroup(_) | Redrive(_) | Fence(_) => QUEUES_VERSION,

@@ -27,6 +27,7 @@
 
 mod audit;
 mod context;
+mod form;
 mod groups;
 pub mod idempotency;
 mod jobs;
@@ -49,6 +50,7 @@ use types::ids::{LogIndex, NodeId, Version};
 use types::outcome::{Applied, CommandResult, Outcome, Rejection};
 
 use self::context::EntryContext;
+pub use self::form::check_form;
 pub(crate) use self::nodes::assign as assign_node_id;
 pub(crate) use self::staged::begin_term;
 use crate::type_config::UndecodableProposal;

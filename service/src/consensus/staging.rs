@@ -16,7 +16,7 @@ use types::command::{
 use types::ids::Term;
 use types::{Error, ErrorCode};
 
-use super::{Consensus, disk_full};
+use super::{Consensus, disk_full, malformed};
 use crate::call::CallFailure;
 use crate::limits::{ENVELOPE_MAX_BYTES, LARGE_REMOVAL_SPACE_FACTOR, STAGED_PIECE_BYTES};
 
@@ -103,6 +103,7 @@ impl Consensus {
         let (mut number, mut files, mut version) = (0, Write::default(), STAGES);
         while let Some(part) = block_in_place(|| parts.next()) {
             let mut part = self.stored(part)?;
+            block_in_place(|| raft::apply::check_form(&part)).map_err(|error| malformed(&error))?;
             version = version.max(part.apply_version());
             let bytes = Bytes::from(block_in_place(|| {
                 progress.grows = progress.grows || raft::grows(&part);

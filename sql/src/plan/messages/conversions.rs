@@ -47,7 +47,7 @@ pub(in crate::plan) fn add_messages(
         };
         RowWriter::unchecked(context, &found, SystemReason::Job)
     };
-    let (old, new) = (sender(before)?, sender(&target.record)?);
+    let (old, mut new) = (sender(before)?, sender(&target.record)?);
     let (mut deletions, mut repeated) = (Draft::default(), Draft::default());
     let copies = copies.iter().filter_map(RowChange::after);
     for ((row, values), put) in rows.iter().zip(copies).zip(writer.draft.new_rows()) {
@@ -72,13 +72,33 @@ pub(in crate::plan) fn add_messages(
             put.event = insert;
         } else if !row.values.iter().zip(values).all(is_same) {
             put.event = new.event(RowOp::Update, values, None, &put.key)?;
+            // Only this branch schedules, because the keys of such a table cannot change.
+            if before.schedules_messages() {
+                new.update_schedules(&[(&as_update(row, values, &put.key), Some(&put.key))])?;
+            }
         }
     }
     // Deletions come first, because another row may get the same key.
     let rows = std::mem::replace(&mut writer.draft, deletions);
     writer.draft.append(rows);
     writer.draft.append(repeated);
+    writer.draft.append(new.draft);
     Ok(())
+}
+
+/// Returns the conversion of a row as an UPDATE of its copy under `key`. Unchanged values get their
+/// new types, because sources use only such values and are compiled for the new definition.
+fn as_update(row: &StoredRow, values: &[Value], key: &[u8]) -> RowChange {
+    let pairs = row.values.iter().zip(values);
+    let old = pairs.map(|pair| if is_same(pair) { pair.1 } else { pair.0 });
+    RowChange::Update {
+        before: StoredRow {
+            key: key.to_vec(),
+            values: old.cloned().collect(),
+            ..row.clone()
+        },
+        values: values.to_vec(),
+    }
 }
 
 fn is_same((old, new): (&Value, &Value)) -> bool {

@@ -14,6 +14,7 @@ use super::queue::repair::indexed_options;
 use super::record::{self, Cursor};
 use super::release::release;
 use super::segment::SegmentState;
+use super::steps::kept;
 use crate::ApplyContext;
 
 /// Returns the names of a topic's groups.
@@ -31,8 +32,14 @@ pub fn groups(read: &dyn Read, topic: TopicId) -> Result<Vec<String>> {
 pub fn forget(batch: &mut Batch, at: ApplyContext, place: Place<'_>, offset: Offset) -> Result<()> {
     let (topic, group, partition) = place;
     let key = keys::topics::cursor(topic, group, partition);
-    let cursor: Option<Cursor> = record::load(batch, &key)?;
-    if cursor.is_none_or(|cursor| !(cursor.committed..cursor.next).contains(&offset)) {
+    let Some(mut cursor) = record::load::<Cursor>(batch, &key)? else {
+        return Ok(());
+    };
+    if (cursor.next..cursor.kept_end).contains(&offset) {
+        kept::forget(batch, place, &mut cursor, offset..offset + 1)?;
+        record::store(batch, key.clone(), &cursor);
+    }
+    if !(cursor.committed..cursor.next).contains(&offset) {
         return Ok(());
     }
     if let Some(lease) = holder(batch, at, place, offset)? {

@@ -13,7 +13,7 @@ use super::missed;
 use super::record::{self, Cursor};
 use super::releaser::Releaser;
 use super::segment::{self, Segment, SegmentState};
-use super::steps::stored;
+use super::steps::{kept, stored};
 use crate::ApplyContext;
 
 /// A group's cursor and segments in one partition, open for changes. Changes of segments and
@@ -245,6 +245,8 @@ impl<'b> GroupPartition<'b> {
             self.advance()?;
         }
         if self.cursor.next < floor {
+            let place = (self.topic, self.group, self.partition);
+            kept::forget(self.batch, place, &mut self.cursor, 0..floor)?;
             self.cursor.next = floor;
             self.cursor.committed = floor;
         }

@@ -87,9 +87,12 @@ pub struct Cursor {
     /// The summary of the index, if the group has options.
     #[prost(message, optional, tag = "10")]
     pub queue: Option<Summary>,
-    /// For a group without options, the number of open offsets that have steps.
+    /// For a group without options, the number of offsets that have steps.
     #[prost(uint64, tag = "11")]
     pub with_steps: u64,
+    /// The offsets from `next` to before this one may have steps, which a reset has kept.
+    #[prost(uint64, tag = "12")]
+    pub kept_end: Offset,
 }
 
 impl Cursor {

@@ -10,16 +10,18 @@ use types::limits;
 use types::outcome::CommandResult;
 
 use super::failure::{CommandFailure, into_result, invalid};
-use super::queue::{self, options::options};
+use super::queue::{self, index::Index, options::options};
 use super::record::{self, Cursor, Group};
 use super::segment::Segment;
+use super::steps::kept::{self, KEPT_SINCE};
 use super::steps::stored::forget_under;
 use super::{missed, partition, position};
 use crate::ApplyContext;
+use crate::limits::TEND_MAX;
 
 /// Sets a group's position in one partition or in all, forwards or backwards, and cancels the
-/// leases and removes the steps there. If the group does not exist, it is created, and its first
-/// consumer starts at the new position.
+/// leases there. Unfinished messages from the position on keep their steps and cancels. If the
+/// group does not exist, it is created, and its first consumer starts at the new position.
 ///
 /// # Refusals
 /// `OFFSET_OUT_OF_RANGE` for an offset outside of a partition. `NOT_FOUND` if the topic does not
@@ -88,8 +90,25 @@ fn run(
         (false, None) => cancel_all_leases(batch, command),
         (false, Some(one)) => cancel_leases(batch, command, one)?,
     }
-    for (partition, offset) in targets {
-        set(batch, at, command, partition, offset)?;
+    let options = options(batch, topic_id, &command.group)?;
+    if at.apply_version >= KEPT_SINCE
+        && let Some(dead) = options.as_ref().and_then(|of| of.dead_letter)
+    {
+        queue::dead_letters::take_steps(
+            batch,
+            (topic_id, &command.group),
+            dead.topic_id,
+            &targets,
+        )?;
+    }
+    for &(partition, offset) in &targets {
+        let has_kept = set(batch, at, command, partition, offset)?;
+        // Signals and cancels reach only the messages in the index.
+        if let Some(options) = options.as_ref().filter(|_| has_kept) {
+            let mut index = Index::open(batch, at, (topic_id, &command.group, partition), options)?;
+            index.tend(TEND_MAX.div_ceil(targets.len()))?;
+            index.finish()?;
+        }
     }
     Ok(CommandResult::Done)
 }
@@ -129,20 +148,24 @@ fn cancel_leases(
     Ok(())
 }
 
+/// Moves the cursor. Returns true if it belongs to an index, and some messages have kept steps.
 fn set(
     batch: &mut Batch,
     at: ApplyContext,
     command: &ResetGroup,
     partition: PartitionId,
     offset: Offset,
-) -> storage::Result<()> {
-    let key = keys::topics::cursor(command.topic_id, &command.group, partition);
-    forget_under(batch, &key)?;
+) -> storage::Result<bool> {
+    let place = (command.topic_id, command.group.as_str(), partition);
+    let key = keys::topics::cursor(place.0, place.1, place.2);
     let before: Cursor = record::load(batch, &key)?.unwrap_or_default();
-    let cursor = Cursor {
-        updated_at: at.wall_time,
-        ..before.moved_to(offset)
+    let mut cursor = if at.apply_version >= KEPT_SINCE {
+        kept::move_to(batch, place, &before, offset)?
+    } else {
+        forget_under(batch, &key)?;
+        before.moved_to(offset)
     };
+    cursor.updated_at = at.wall_time;
     record::store(batch, key, &cursor);
-    Ok(())
+    Ok(cursor.queue.is_some() && cursor.kept_end > 0)
 }

@@ -25,6 +25,9 @@ use crate::{ApplyContext, Tail, fetch};
 
 /// The version of apply since which a leased message holds up all others of its key in a new index.
 const LEASED_FIRST_SINCE: u32 = 12;
+/// The version of apply since which a new index keeps the first message of each key, and the
+/// position of a reset.
+const KEEPS_PLACES_SINCE: u32 = 13;
 
 /// Creates the group and its missing positions, and builds its index in all partitions.
 ///
@@ -137,10 +140,22 @@ fn of_index(
         let floor = Tail::load(index.batch, place.0, place.2)?.earliest;
         end = end.max(floor.min(index.cursor.next));
     }
-    let mut items = Vec::new();
-    for offset in index.offsets(committed..end, max + 1)? {
-        items.extend(index.get(offset)?.map(|item| (offset, item)));
+    let keeps_places = at.apply_version >= KEEPS_PLACES_SINCE;
+    if keeps_places {
+        // If REDRIVE has returned a message below the position of a reset, those between are done.
+        let next = index.cursor.next;
+        end = index.offsets(end..next, 1)?.pop().unwrap_or(next);
     }
+    let (mut items, mut behind) = (Vec::new(), Vec::new());
+    for offset in index.offsets(committed..end, max + 1)? {
+        match index.get(offset)? {
+            Some(item) if keeps_places && !index.is_first(offset, &item)? => {
+                behind.push((offset, item));
+            }
+            item => items.extend(item.map(|item| (offset, item))),
+        }
+    }
+    items.append(&mut behind);
     removal::forget_items(batch, place)?;
     Ok((end, items))
 }

@@ -5,19 +5,24 @@
 //! both topics. The message gets its steps back from the mark of the dead letter.
 
 use prost::Message as _;
+use storage::check::{Fields, under};
+use storage::keys::Kind;
 use storage::{Batch, Read, keys, purges};
 use types::command::{DeadLetterId, Redrive};
 use types::history::DeadLetterPlace;
-use types::ids::{Offset, TopicId};
+use types::ids::{Offset, PartitionId, TopicId};
 use types::queue::DeadLetterMark;
 use types::steps::Step;
 
 use super::index::Index;
 use super::records::{Item, Place};
 use super::repair::indexed_options;
+use crate::groups::failure::{CommandFailure, invalid};
 use crate::groups::record;
-use crate::groups::steps::stored::{Stored, without_sender};
-use crate::message::{self, Message};
+use crate::groups::steps::kept::KEPT_SINCE;
+use crate::groups::steps::stored::{Stored, head_key, without_sender};
+use crate::limits::NACK_STEPS_MAX_BYTES;
+use crate::message::{self, Message, Origin};
 use crate::{ApplyContext, Tail};
 
 /// Returns dead letters to their groups, where they start with no deliveries. Skips those that were
@@ -62,7 +67,7 @@ fn redrive_one(
     let place = (origin.topic_id, origin.group.as_str(), origin.partition);
     let tail = Tail::load(batch, place.0, place.2)?;
     let mut index = Index::open(batch, at, place, &options)?;
-    index.skip_removed(tail);
+    index.skip_removed(tail)?;
     let returned = DeadLetterPlace {
         topic_id: dead_topic,
         partition,
@@ -90,8 +95,74 @@ fn redrive_one(
         }
         index.add(origin.offset, copy.sender(), item)?;
         index.keep_in_new_index(origin.offset);
+    } else if at.apply_version >= KEPT_SINCE
+        && !steps.is_empty()
+        && index
+            .get(origin.offset)?
+            .is_some_and(|item| !item.has_steps)
+    {
+        // An earlier letter of the same message had no steps.
+        return_steps(index.batch, place, origin.offset, steps)?;
+        index.item(origin.offset)?.has_steps = true;
+        index.keep_in_new_index(origin.offset);
     }
     index.finish().map(drop)
+}
+
+/// Gives the steps of a group's dead letters to the messages that a reset delivers again:
+/// those from each partition's offset in `targets` on. The caller must keep these steps. Such
+/// letters count as returned, because a later REDRIVE would repeat the steps after theirs.
+///
+/// # Refusals
+/// `INVALID_INPUT` if the steps exceed [`NACK_STEPS_MAX_BYTES`].
+pub fn take_steps(
+    batch: &mut Batch,
+    (topic, group): (TopicId, &str),
+    dead_topic: TopicId,
+    targets: &[(PartitionId, Offset)],
+) -> Result<(), CommandFailure> {
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for pair in under(
+        batch,
+        &keys::topics::topic_prefix(Kind::DeadLetter, dead_topic),
+    ) {
+        let (key, stored) = pair?;
+        let mark: DeadLetterMark = record::decode(&key, &stored)?;
+        if mark.steps.is_empty() || (mark.topic_id, mark.group.as_str()) != (topic, group) {
+            continue;
+        }
+        let damaged = || record::corrupt(&key, "the dead letter is missing");
+        let mut fields = Fields::of(&key);
+        let letter_key = keys::topics::message(fields.u32()?, fields.u32()?, fields.u64()?);
+        let letter = batch.get(&letter_key)?.ok_or_else(damaged)?;
+        let letter = message::decode(&letter_key, &letter)?;
+        let Origin {
+            partition, offset, ..
+        } = letter.notes()?.origin.ok_or_else(damaged)?;
+        if targets
+            .iter()
+            .any(|(of, from)| *of == partition && *from <= offset)
+            && !purges::is_unfinished(batch, &letter.author()?)?
+        {
+            bytes += stored.len();
+            found.push((key.clone(), partition, offset, mark.steps));
+        }
+        if bytes > NACK_STEPS_MAX_BYTES {
+            return Err(invalid(format!(
+                "the steps of the group's dead letters exceed the limit of {NACK_STEPS_MAX_BYTES} \
+                 bytes; REDRIVE them or clear their topic first"
+            )));
+        }
+    }
+    // The last letter of a message has its newest steps.
+    for (mark, partition, offset, steps) in found.into_iter().rev() {
+        batch.delete(mark);
+        let place = (topic, group, partition);
+        if batch.get(&head_key(place, offset))?.is_none() {
+            return_steps(batch, place, offset, steps)?;
+        }
+    }
+    Ok(())
 }
 
 fn return_steps(

@@ -17,7 +17,7 @@ use crate::groups::holdings::Holdings;
 use crate::groups::lease::{HoldsLeases, LeasedOffsets};
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record::{self, Cursor, Group};
-use crate::groups::steps::stored;
+use crate::groups::steps::{kept, stored};
 use crate::message::Message;
 
 /// The reason why a lease stops holding an item.
@@ -113,16 +113,39 @@ impl<'b> Index<'b> {
             .collect()
     }
 
-    /// Adds the message at [`Cursor::next`], or skips it if it was erased.
+    /// Returns true unless an item is behind another one in its chain.
+    pub fn is_first(&self, offset: Offset, item: &Item) -> storage::Result<bool> {
+        let Some(number) = item.chain else {
+            return Ok(true);
+        };
+        let chain = self.chains.get(self.batch, number)?;
+        Ok(chain.is_some_and(|chain| chain.first == Some(offset)))
+    }
+
+    /// Adds the message at [`Cursor::next`] with the steps that a reset has kept. Skips it if it
+    /// was erased or cancelled.
     pub fn add_next(&mut self, message: &Message<'_>) -> storage::Result<()> {
+        let (offset, head) = (
+            self.cursor.next,
+            kept::next_head(self.batch, self.place, &self.cursor)?,
+        );
+        let item = Item {
+            has_steps: head.is_some(),
+            ..Item::default()
+        };
         self.cursor.next += 1;
-        if message.is_erased() {
-            if self.cursor.open == 0 {
-                self.cursor.committed = self.cursor.next;
-            }
-            return Ok(());
+        if item.has_steps {
+            self.keep_in_new_index(offset);
         }
-        self.add(self.cursor.next - 1, message.sender(), Item::default())
+        if head.is_some_and(|head| head.is_cancelled) {
+            stored::forget(self.batch, self.place, offset)?;
+        } else if !message.is_erased() {
+            return self.add(offset, message.sender(), item);
+        }
+        if self.cursor.open == 0 {
+            self.cursor.committed = self.cursor.next;
+        }
+        Ok(())
     }
 
     /// Adds a message below [`Cursor::next`] at the end of its chain. `item` is its history. It

@@ -24,9 +24,10 @@ use super::records::{Item, List, Place, Status};
 use crate::groups::failure::{CommandFailure, into_result};
 use crate::groups::lease::{HoldsLeases, Lease};
 use crate::groups::lease_id::LeaseId;
-use crate::groups::record;
+use crate::groups::record::{self, Cursor};
 use crate::groups::steps::commands::{check_name, check_size};
-use crate::groups::steps::stored::Stored;
+use crate::groups::steps::kept::KEPT_SINCE;
+use crate::groups::steps::stored::{Head, Stored, head_key};
 use crate::limits::{
     CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_PASSED_MAX_BYTES, NOTIFY_READ_MAX,
     NOTIFY_READ_MAX_BYTES,
@@ -71,13 +72,15 @@ pub fn cancelled(read: &dyn Read, topic: TopicId, group: &str) -> storage::Resul
 /// Returns the number of messages that [`notify`] would reach in this state.
 ///
 /// # Refusals
-/// `VALUE_TOO_LARGE` if a limit has ended the search before it found any.
+/// `VALUE_TOO_LARGE` if a limit has ended the search before it found any. `OVERLOADED` if it may
+/// have missed a job that a reset has kept.
 pub fn reached(read: &dyn Read, command: &Notify) -> storage::Result<types::Result<u64>> {
-    Ok(count(&search(read, command)?))
+    Ok(count(&search(read, command, false)?))
 }
 
-/// Sends a signal to the first message of a key that is not cancelled, or cancels all of them, in
-/// each group that the command reaches. A group must have indexed the messages.
+/// Sends a signal to one message of a key, or cancels all of them, in each group that the command
+/// reaches. The signal goes to the first message that waits for it, or else to the first that is
+/// not cancelled. A group must have indexed the messages.
 ///
 /// # Refusals
 /// `INVALID_INPUT` for an invalid name of a signal, and `VALUE_TOO_LARGE` beyond its other limits.
@@ -94,7 +97,7 @@ fn run(
     at: ApplyContext,
     command: &Notify,
 ) -> Result<CommandResult, CommandFailure> {
-    let groups = search(batch, command)?;
+    let groups = search(batch, command, at.apply_version >= KEPT_SINCE)?;
     let count = count(&groups)?;
     match &command.signal {
         Some(signal) => send(batch, at, (command, signal), &groups)?,
@@ -114,6 +117,8 @@ struct Search {
     bytes: usize,
     /// True if a limit has ended the search.
     is_cut_off: bool,
+    /// True if the index has not reached some jobs that a reset has kept.
+    is_behind: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -121,6 +126,8 @@ struct Found {
     partition: PartitionId,
     offset: Offset,
     version: Version,
+    /// True if the message waits for the signal, and the search prefers such a message.
+    waits: bool,
 }
 
 fn count(groups: &[Search]) -> types::Result<u64> {
@@ -130,12 +137,20 @@ fn count(groups: &[Search]) -> types::Result<u64> {
                        caller reaches; try again when the group has caught up";
         return Err(Error::new(ErrorCode::ValueTooLarge, message));
     }
+    if groups
+        .iter()
+        .any(|group| group.is_behind && group.found.is_empty())
+    {
+        let message = "a group was just reset, and has not found all its jobs yet; try again";
+        return Err(Error::new(ErrorCode::Overloaded, message));
+    }
     Ok(count)
 }
 
-fn search(read: &dyn Read, command: &Notify) -> storage::Result<Vec<Search>> {
+fn search(read: &dyn Read, command: &Notify, prefers_waits: bool) -> storage::Result<Vec<Search>> {
     let mut groups = Vec::new();
     let is_signal = command.signal.is_some();
+    let preferred = command.signal.as_ref().filter(|_| prefers_waits);
     // The purge may have passed the signals already.
     if is_signal && purges::is_unfinished(read, &command.sender)? {
         return Ok(groups);
@@ -151,14 +166,17 @@ fn search(read: &dyn Read, command: &Notify) -> storage::Result<Vec<Search>> {
             messages: 0,
             bytes: 0,
             is_cut_off: false,
+            is_behind: false,
         };
         // The messages that a user has only written are in the chain without an owner.
         let owner = command.user.as_deref().filter(|user| !user.is_empty());
         for owner in owner.into_iter().chain([""]) {
-            search.walk(read, command, owner)?;
+            search.walk(read, command, owner, preferred)?;
         }
         if is_signal {
-            search.found.sort_by_key(|found| found.version);
+            search
+                .found
+                .sort_by_key(|found| (!found.waits, found.version));
             search.found.truncate(1);
         }
         groups.push(search);
@@ -168,17 +186,29 @@ fn search(read: &dyn Read, command: &Notify) -> storage::Result<Vec<Search>> {
 
 impl Search {
     /// Adds the messages that the command reaches in the chain of an owner, if there is one.
-    fn walk(&mut self, read: &dyn Read, command: &Notify, owner: &str) -> storage::Result<()> {
+    /// For a signal, these are the first one, and the first that waits for `preferred`.
+    fn walk(
+        &mut self,
+        read: &dyn Read,
+        command: &Notify,
+        owner: &str,
+        preferred: Option<&Signal>,
+    ) -> storage::Result<()> {
         let (topic, sender) = (command.topic_id, (owner, command.key.as_str()));
         let (_, Some(number)) = lane_and_chain(&self.options, sender) else {
             return Ok(());
         };
         let partition = partition_of(owner, &command.key, command.partitions);
+        let key = keys::topics::cursor(topic, &self.group, partition);
+        let cursor: Cursor = record::load(read, &key)?.unwrap_or_default();
+        self.is_behind |= cursor.next < cursor.kept_end;
         let chains = part_prefix(topic, &self.group, partition, Part::Chain);
         let chain: Option<List> = record::load(read, &numbered(&chains, number))?;
         let (mut next, is_signal) = (chain.and_then(|of| of.first), command.signal.is_some());
         let (mut passed, mut passed_bytes) = (0, 0);
-        while let Some(offset) = next {
+        // Set once a signal has found a message. No message from this offset on can wait.
+        let mut waits_end = None;
+        while let Some(offset) = next.filter(|next| waits_end.is_none_or(|end| *next < end)) {
             let is_far = passed >= NOTIFY_PASSED_MAX || passed_bytes >= NOTIFY_PASSED_MAX_BYTES;
             if (is_far && command.needs_user_signals)
                 || self.messages == NOTIFY_READ_MAX
@@ -190,6 +220,15 @@ impl Search {
             self.messages += 1;
             let item = item_at(read, (topic, &self.group, partition), offset)?;
             next = item.in_chain.next;
+            let mut waits = false;
+            if let Some(signal) = preferred.filter(|_| item.has_steps) {
+                let head = head_key((topic, &self.group, partition), offset);
+                waits = record::required::<Head>(read, &head)?.awaited == signal.name;
+            }
+            if waits_end.is_some() && !waits {
+                passed += 1;
+                continue;
+            }
             let fetched = fetch::fetch_one(read, (topic, &self.group), partition, offset)?;
             let bytes = fetched.as_ref().map_or(0, |fetched| fetched.raw().len());
             self.bytes += bytes;
@@ -216,8 +255,11 @@ impl Search {
                 partition,
                 offset,
                 version,
+                waits,
             });
-            if is_signal {
+            if preferred.is_some() && !waits {
+                waits_end = Some(cursor.queue.unwrap_or_default().granted_end);
+            } else if is_signal {
                 break;
             }
         }

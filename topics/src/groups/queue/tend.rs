@@ -10,6 +10,7 @@ use types::ids::{LeaseTimeMs, Offset};
 use super::index::{Index, LetGo};
 use super::records::Status;
 use super::{due, options, repair};
+use crate::groups::steps::kept;
 use crate::groups::{demand, history, missed};
 use crate::limits::{TEND_MAX, TEND_MAX_BYTES};
 use crate::{ApplyContext, Tail, fetch};
@@ -139,7 +140,7 @@ impl Index<'_> {
 
     /// Indexes messages that were appended while the index was behind.
     fn catch_up(&mut self, tail: Tail, max: usize) -> storage::Result<()> {
-        self.skip_removed(tail);
+        self.skip_removed(tail)?;
         if self.cursor.next == tail.next {
             return Ok(());
         }
@@ -152,12 +153,14 @@ impl Index<'_> {
     }
 
     /// Moves the end of the index past the messages that retention removed before they were in it.
-    pub fn skip_removed(&mut self, tail: Tail) {
+    pub fn skip_removed(&mut self, tail: Tail) -> storage::Result<()> {
+        kept::forget(self.batch, self.place, &mut self.cursor, 0..tail.earliest)?;
         self.count_missed(tail.earliest.saturating_sub(self.cursor.next));
         self.cursor.next = self.cursor.next.max(tail.earliest);
         if self.cursor.open == 0 {
             self.cursor.committed = self.cursor.next;
         }
+        Ok(())
     }
 
     /// Removes and counts an item whose message retention has removed.

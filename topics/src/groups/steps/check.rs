@@ -36,7 +36,10 @@ pub(crate) fn step(state: &State<'_>, key: &[u8], value: &[u8]) -> Result<()> {
 
 /// The group knows that the message has records, and the head counts them.
 fn head(state: &State<'_>, place: Place<'_>, offset: Offset, head: &Head) -> Result<()> {
-    let is_known = match cursor_at(state, place)?.queue {
+    let cursor = cursor_at(state, place)?;
+    let is_kept = (cursor.next..cursor.kept_end).contains(&offset);
+    let is_known = match cursor.queue {
+        _ if is_kept => true,
         Some(_) => item_at(state, place, offset)?.has_steps,
         None => is_open(state, place, offset)?,
     };
@@ -45,6 +48,7 @@ fn head(state: &State<'_>, place: Place<'_>, offset: Offset, head: &Head) -> Res
         author: head.author.clone(),
         next_number: head.next_number,
         awaited: head.awaited.clone(),
+        is_cancelled: head.is_cancelled && is_kept,
         ..Head::default()
     };
     for step in stored::all(state.read, place, offset)? {

@@ -9,6 +9,7 @@ use types::steps::{Step, StepState};
 use types::{Error, ErrorCode, SqlState};
 
 use super::held::Held;
+use super::kept::KEPT_SINCE;
 use super::stored::{self, Stored};
 use crate::ApplyContext;
 use crate::groups::failure::{CommandFailure, into_result, invalid, lease_lost};
@@ -110,6 +111,9 @@ fn run_wait(batch: &mut Batch, at: ApplyContext, command: &Wait) -> Result<Step,
             ..Step::default()
         },
     };
+    if at.apply_version >= KEPT_SINCE {
+        stored.head.awaited.clear();
+    }
     let deadline = step.lease_time;
     // No signal has an empty name, so a sleep finds none.
     let signal = stored.signal(batch, &step.signal)?;

@@ -10,4 +10,5 @@
 pub mod check;
 pub mod commands;
 mod held;
+pub mod kept;
 pub mod stored;

@@ -35,9 +35,13 @@ pub struct Head {
     /// The [`Step::number`] of the next record.
     #[prost(uint64, tag = "4")]
     pub next_number: u64,
-    /// Name of the signal that the message has last waited for. Empty after a sleep.
+    /// Name of the signal that the message waits for, or empty. Entries before version 13 of apply
+    /// leave the name when the wait has ended.
     #[prost(string, tag = "5")]
     pub awaited: String,
+    /// True if the message was cancelled before a reset. It ends when its group reaches it again.
+    #[prost(bool, tag = "6")]
+    pub is_cancelled: bool,
 }
 
 /// The number and the size of some records.
@@ -226,12 +230,18 @@ pub fn forget_range(batch: &mut Batch, place: Place<'_>, mut range: Range<Offset
         let Some((key, _)) = first else {
             break;
         };
-        let mut fields = Fields::of(&key);
-        let (_, _, _, offset) = (fields.u32()?, fields.name()?, fields.u32()?, fields.u64()?);
+        let offset = offset_in(&key)?;
         forget(batch, place, offset)?;
         (count, range.start) = (count + 1, offset + 1);
     }
     Ok(count)
+}
+
+/// Returns the offset in the key of a head, a step or a cancel.
+pub fn offset_in(key: &[u8]) -> Result<Offset> {
+    let mut fields = Fields::of(key);
+    let _place = (fields.u32()?, fields.name()?, fields.u32()?);
+    fields.u64()
 }
 
 /// Removes the steps and cancels of a topic, a group or a group's partition. `prefix` is a prefix
@@ -265,6 +275,7 @@ mod tests {
     #[test]
     fn the_bytes_of_a_head_are_frozen() {
         let head = Head {
+            is_cancelled: false,
             author: "u".to_owned(),
             steps: Tally { count: 1, bytes: 2 },
             signals: Tally::default(),
@@ -273,5 +284,13 @@ mod tests {
         };
         let frozen = b"\x0a\x01u\x12\x04\x08\x01\x10\x02\x1a\x00\x20\x04\x2a\x01s";
         assert_eq!(head.encode_to_vec(), frozen);
+        let cancelled = Head {
+            is_cancelled: true,
+            ..head
+        };
+        assert_eq!(
+            cancelled.encode_to_vec(),
+            [&frozen[..], b"\x30\x01"].concat()
+        );
     }
 }

@@ -241,7 +241,7 @@ fn steps_end_with_their_message_on_every_path() {
         |queue, grant| {
             queue.nack(reject(grant)).unwrap();
         },
-        |queue, _| queue.reset(Position::Earliest(true)),
+        |queue, _| queue.reset(Position::Latest(true)),
         |queue, _| queue.clear_topic(),
         |queue, _| queue.purge_kind("ann", Kind::Message),
         |queue, grant| {

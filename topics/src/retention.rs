@@ -2,18 +2,21 @@
 //! and deletes all messages below it in one range.
 //!
 //! The leader finds the messages that are [`due`], and proposes to remove them. Apply only checks
-//! that the floor has not changed meanwhile. The positions of groups stay as they are; a position
-//! below the floor moves up at the group's next claim, and the group counts the messages that it
-//! has missed (`groups/missed.rs`).
+//! that neither the floor nor their size has changed meanwhile. The positions of groups stay as
+//! they are; a position below the floor moves up at the group's next claim, and the group counts
+//! the messages that it has missed (`groups/missed.rs`).
 
 use storage::keys;
 use storage::{Batch, Direction, Error, KeyRange, Read};
-use types::command::{ClearTopic, Retain};
+use types::command::{ClearTopic, PartitionSize, Retain};
 use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 
 use crate::groups::queue::removal;
 use crate::groups::steps::stored::clear as clear_steps;
 use crate::{ApplyContext, Tail, chain, message, owners};
+
+/// The version of apply since which [`Retain::seen`] counts.
+const COMPARES_SIZE_SINCE: u32 = 13;
 
 /// The retention limits of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,6 +49,10 @@ pub fn due(
         earliest: tail.earliest,
         from: tail.earliest,
         bytes: 0,
+        seen: Some(PartitionSize {
+            end: tail.next,
+            bytes: tail.bytes,
+        }),
     };
     if tail.is_empty() {
         return Ok(None);
@@ -89,15 +96,29 @@ pub fn clear(batch: &mut Batch, at: ApplyContext, command: &ClearTopic) -> stora
 
 /// Removes the messages of a partition below an offset. Does nothing if the floor has changed since
 /// the leader proposed this. The floor never falls, and never rises above the end of the partition.
-pub fn retain(batch: &mut Batch, command: &Retain) -> storage::Result<()> {
+pub fn retain(batch: &mut Batch, at: ApplyContext, command: &Retain) -> storage::Result<()> {
     let Retain {
         topic_id,
         partition,
         earliest,
         from,
         bytes,
+        seen,
     } = *command;
     let tail = Tail::load(batch, topic_id, partition)?;
+    if let Some(seen) = seen.filter(|_| at.apply_version >= COMPARES_SIZE_SINCE) {
+        let key = |offset| keys::topics::message(topic_id, partition, offset);
+        let mut expected = seen.bytes;
+        for pair in batch.scan(
+            &KeyRange::new(key(seen.end), key(tail.next)),
+            Direction::Forward,
+        ) {
+            expected = expected.saturating_add(pair?.1.len() as u64);
+        }
+        if expected != tail.bytes {
+            return Ok(());
+        }
+    }
     if tail.earliest == from {
         let left = tail.bytes.saturating_sub(bytes);
         raise_floor(batch, topic_id, partition, tail, earliest, left)?;

@@ -253,8 +253,9 @@ fn the_chain_continues_after_retention_and_clear() {
         earliest: 2,
         from: 0,
         bytes: 0,
+        seen: None,
     };
-    retention::retain(&mut cut, &retain).unwrap();
+    retention::retain(&mut cut, at(), &retain).unwrap();
     // Of the removed messages, only the last one still has a chain value.
     assert_eq!(chain_value(&cut, Some(1)), chain_value(&whole, Some(1)));
     assert_eq!(chain_value(&cut, Some(2)), chain_value(&whole, Some(2)));

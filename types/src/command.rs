@@ -17,8 +17,8 @@ use prost::{Message, Oneof};
 
 pub use self::audit::{Audit, AuditSection, EXECUTE_AS_ACTION};
 pub use self::groups::{
-    Ack, Claim, ClearTopic, Extend, GroupId, Nack, Position, Release, ResetGroup, Retain, StartAt,
-    Undeliverable,
+    Ack, Claim, ClearTopic, Extend, GroupId, Nack, PartitionSize, Position, Release, ResetGroup,
+    Retain, StartAt, Undeliverable,
 };
 pub use self::purge::{PURGE_VERSION, Purge};
 pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};

@@ -17,8 +17,12 @@ pub(super) fn clear(
 }
 
 /// Removes old messages of a partition.
-pub(super) fn retain(batch: &mut Batch, command: &Retain) -> storage::Result<CommandResult> {
-    topics::retention::retain(batch, command).map(|()| CommandResult::Done)
+pub(super) fn retain(
+    batch: &mut Batch,
+    at: ApplyContext,
+    command: &Retain,
+) -> storage::Result<CommandResult> {
+    topics::retention::retain(batch, at, command).map(|()| CommandResult::Done)
 }
 
 /// Records that a group is in use.

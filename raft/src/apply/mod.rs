@@ -363,7 +363,7 @@ fn run(
         Release(release) => groups::release(batch, context.next(), release)?,
         Reset(reset) => groups::reset(batch, context.next(), reset)?,
         ClearTopic(clear) => Ok(groups::clear(batch, context.peek(), clear)?),
-        Retain(retain) => Ok(groups::retain(batch, retain)?),
+        Retain(retain) => Ok(groups::retain(batch, context.peek(), retain)?),
         UseGroup(group) => Ok(groups::record_use(batch, context.next(), group)?),
         ExpireGroup(group) => Ok(groups::expire(batch, context.next(), group)?),
         Publish(publish) => Ok(write::publish(batch, context, publish)?),

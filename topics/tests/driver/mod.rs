@@ -161,8 +161,9 @@ impl Driver {
             earliest,
             from: from.unwrap_or(tail.earliest),
             bytes: gone.map(|message| message.raw().len() as u64).sum(),
+            seen: None,
         };
-        self.apply(|batch, _| retention::retain(batch, &command).map(Ok))
+        self.apply(|batch, at| retention::retain(batch, at, &command).map(Ok))
             .unwrap();
     }
 
@@ -178,7 +179,7 @@ impl Driver {
         let Some(command) = due else {
             return "nothing\n".to_owned();
         };
-        self.apply(|batch, _| retention::retain(batch, &command).map(Ok))
+        self.apply(|batch, at| retention::retain(batch, at, &command).map(Ok))
             .unwrap();
         format!("{}..{}\n", command.from, command.earliest)
     }

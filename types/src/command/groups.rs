@@ -248,6 +248,21 @@ pub struct Retain {
     /// Size of the removed messages, in bytes.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
+    /// The partition when the command was proposed. If a purge has changed the size of those
+    /// messages, the command does nothing. Versions of apply before 13 ignore it.
+    #[prost(message, optional, tag = "6")]
+    pub seen: Option<PartitionSize>,
+}
+
+/// The size of a partition's messages below an offset.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct PartitionSize {
+    /// That offset.
+    #[prost(uint64, tag = "1")]
+    pub end: Offset,
+    /// The size, in stored bytes.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
 }
 
 /// A group of a topic.

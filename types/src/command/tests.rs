@@ -221,3 +221,12 @@ fn the_bytes_of_the_trace_of_an_event_are_frozen() {
     };
     assert_eq!(event.encode_to_vec(), [0x42, 1, b't']);
 }
+
+#[test]
+fn the_bytes_of_a_seen_size_are_frozen() {
+    let retain = Retain {
+        seen: Some(PartitionSize { end: 1, bytes: 2 }),
+        ..Retain::default()
+    };
+    assert_eq!(retain.encode_to_vec(), b"\x32\x04\x08\x01\x10\x02");
+}

@@ -579,6 +579,7 @@ fn retain(
         earliest,
         from: ends.start + u64::from(late),
         bytes: gone.map(|message| message.raw().len() as u64).sum(),
+        seen: None,
     }
 }
 

@@ -214,8 +214,9 @@ impl Run {
                     earliest,
                     from,
                     bytes: self.bytes(partition, from..earliest),
+                    seen: None,
                 };
-                self.apply(|batch, _| retention::retain(batch, &command).map(Ok))
+                self.apply(|batch, at| retention::retain(batch, at, &command).map(Ok))
                     .unwrap();
                 let part = self.model.part(partition);
                 part.earliest = part.earliest.max(earliest.min(part.end));

@@ -131,7 +131,7 @@ impl Machine {
                     ..Retain::default()
                 };
                 self.queue
-                    .run(|batch, _| retention::retain(batch, &command));
+                    .run(|batch, at| retention::retain(batch, at, &command));
                 self.model.floor = earliest;
             }
             Step::Arrange(options) => {

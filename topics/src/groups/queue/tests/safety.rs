@@ -37,7 +37,7 @@ impl Queue {
             earliest,
             ..Retain::default()
         };
-        self.run(|batch, _| retention::retain(batch, &command));
+        self.run(|batch, at| retention::retain(batch, at, &command));
         self.tend();
     }
 

@@ -138,8 +138,9 @@ impl Queue {
             from: tail.earliest,
             earliest,
             bytes: removed.map(|fetched| fetched.raw().len() as u64).sum(),
+            seen: None,
         };
-        self.run(|batch, _| retention::retain(batch, &command));
+        self.run(|batch, at| retention::retain(batch, at, &command));
     }
 
     pub fn clear_topic(&mut self) {

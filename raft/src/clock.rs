@@ -5,7 +5,7 @@
 //! entry in the log, and adds the monotonic time that has passed since this node applied that
 //! entry. The entry got its lease time before it was applied, so lease time never runs faster than
 //! real time, and no lease expires early. After a restart, a node only adds the time since its
-//! restart.
+//! restart. Lease time also stands still without a quorum, when no worker can extend its lease.
 //!
 //! **Wall time** is the time of day. This machine's wall clock is used as long as it agrees with
 //! the median of the voters' clocks; `clock_check.rs` compares them. Between two comparisons the
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 use types::ids::{LeaseTimeMs, LogIndex, Term, WallTimeUs};
 
-use crate::limits::{CLOCK_APART_MAX_MS, CLOCK_JUMP_MAX_MS};
+use crate::limits::{CLOCK_APART_MAX_MS, CLOCK_JUMP_MAX_MS, LEASE_TIME_WITHOUT_QUORUM_MS};
 
 /// [`CLOCK_APART_MAX_MS`] in µs.
 const APART_MAX_US: i64 = CLOCK_APART_MAX_MS * 1_000;
@@ -103,9 +103,13 @@ struct State {
     leads: bool,
     /// The highest stamps that are in the log or were issued by this node.
     last: Stamps,
-    /// Index of the last entry with time stamps that this node has applied, and the monotonic time
-    /// at which it was applied.
+    /// Index of the last entry with time stamps that this node has applied, and the
+    /// [`State::running`] time at which it was applied.
     seen: Option<(LogIndex, Duration)>,
+    /// Monotonic time of the last contact with a quorum.
+    contact: Option<Duration>,
+    /// Duration of all outages before that contact.
+    outages: Duration,
     /// Difference between the time of day and the monotonic time, in µs.
     offset: i64,
     /// True if the last comparison found this machine's clock too far from the median.
@@ -119,7 +123,7 @@ struct LeaseClock {
     term: Term,
     /// Lease time at the start.
     base: LeaseTimeMs,
-    /// Monotonic time at the start.
+    /// The [`State::running`] time at the start.
     started: Duration,
 }
 
@@ -135,6 +139,8 @@ impl Clock {
                 leads: false,
                 last: Stamps::default(),
                 seen: None,
+                contact: None,
+                outages: Duration::ZERO,
                 offset,
                 apart: false,
                 jumped_at: None,
@@ -149,6 +155,12 @@ impl Clock {
     pub fn saw_applied(&self, last: LastStamped) {
         let now = self.source.monotonic();
         self.state().saw_applied(last, now);
+    }
+
+    /// Records that a quorum has just responded to this node.
+    pub fn saw_quorum(&self) {
+        let now = self.source.monotonic();
+        self.state().saw_quorum(now);
     }
 
     /// Starts the lease clock, because this node leads in `term`. `last` is the last entry with
@@ -169,7 +181,7 @@ impl Clock {
                 "log holds timestamps from the future; continuing with the members' time"
             );
         }
-        let applied_at = state.seen.map_or(now, |(_, at)| at);
+        let applied_at = state.seen.map_or(state.running(now), |(_, at)| at);
         state.lease_clock = Some(LeaseClock {
             term,
             base: last.stamps.lease_time,
@@ -218,18 +230,20 @@ impl Clock {
     }
 
     /// The current lease time on any node. A node that does not lead counts from `last`, as it
-    /// would after an election. So a lease does not outlast its end while no entry arrives.
+    /// would after an election. So a lease does not outlast its end while no entry arrives. A
+    /// current outage counts, because the other nodes may have a quorum.
     pub fn lease_time(&self, last: LastStamped) -> LeaseTimeMs {
         let monotonic = self.source.monotonic();
         let mut state = self.state();
         let known = state.advance(monotonic, last.stamps).lease_time;
-        match state.seen {
+        let passed = match state.seen {
             Some((index, at)) if index == last.index && !state.leads => {
-                let passed = monotonic.saturating_sub(at).as_millis();
-                known.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
+                state.running(monotonic).saturating_sub(at)
             }
-            _ => known,
-        }
+            _ => Duration::ZERO,
+        };
+        let passed = (passed + state.outage(monotonic)).as_millis();
+        known.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
     }
 
     /// Sets the time of day by comparing this machine's wall clock with other voters' clocks.
@@ -291,8 +305,30 @@ impl Clock {
 impl State {
     fn saw_applied(&mut self, last: LastStamped, now: Duration) {
         if self.seen.is_none_or(|(index, _)| index != last.index) {
-            self.seen = Some((last.index, now));
+            // A new entry ends an outage sooner than the next comparison of clocks.
+            if self.contact.is_some() {
+                self.saw_quorum(now);
+            }
+            self.seen = Some((last.index, self.running(now)));
         }
+    }
+
+    fn saw_quorum(&mut self, now: Duration) {
+        self.outages += self.outage(now);
+        self.contact = self.contact.max(Some(now));
+    }
+
+    /// Returns the time for which the lease time has stood still since the last contact.
+    fn outage(&self, now: Duration) -> Duration {
+        let counted = Duration::from_millis(LEASE_TIME_WITHOUT_QUORUM_MS);
+        self.contact.map_or(Duration::ZERO, |contact| {
+            now.saturating_sub(contact + counted)
+        })
+    }
+
+    /// Returns the monotonic time without all outages.
+    fn running(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.outages + self.outage(now))
     }
 
     fn advance_wall_time(&mut self, monotonic: Duration, applied: WallTimeUs) {
@@ -307,7 +343,7 @@ impl State {
         self.advance_wall_time(monotonic, applied.wall_time);
         match self.lease_clock.as_ref().filter(|_| self.leads) {
             Some(lease_clock) => {
-                let counted = lease_clock.lease_time(monotonic);
+                let counted = lease_clock.lease_time(self.running(monotonic));
                 let known = self.last.lease_time.max(applied.lease_time);
                 self.last.lease_time = counted.max(known);
                 self.last
@@ -325,8 +361,8 @@ impl State {
 }
 
 impl LeaseClock {
-    fn lease_time(&self, monotonic: Duration) -> LeaseTimeMs {
-        let elapsed = monotonic.saturating_sub(self.started).as_millis();
+    fn lease_time(&self, running: Duration) -> LeaseTimeMs {
+        let elapsed = running.saturating_sub(self.started).as_millis();
         let elapsed = u64::try_from(elapsed).unwrap_or(u64::MAX);
         self.base.saturating_add(elapsed)
     }
@@ -430,6 +466,26 @@ mod tests {
         // A second report of the same term does not restart the clock.
         clock.lead(3, entry(8, 2_500, 0));
         assert_eq!(clock.now(stamps(500, 0)).lease_time, 2_750);
+    }
+
+    #[test]
+    fn lease_time_stands_still_without_a_quorum() {
+        for led_before in [true, false] {
+            let (machine, clock) = TestClocks::clock(0, 0);
+            clock.saw_quorum();
+            clock.saw_applied(entry(7, 0, 0));
+            if led_before {
+                clock.lead(3, entry(7, 0, 0));
+            }
+            machine.set(60_000, 0);
+            assert_eq!(clock.lease_time(entry(7, 0, 0)), 60_000);
+            clock.saw_quorum();
+            clock.lead(3, entry(7, 0, 0));
+            machine.set(60_100, 0);
+            let stamp = clock.stamp(3).unwrap().lease_time;
+            assert_eq!(stamp, LEASE_TIME_WITHOUT_QUORUM_MS + 100);
+            assert_eq!(clock.lease_time(entry(7, 0, 0)), stamp);
+        }
     }
 
     #[test]

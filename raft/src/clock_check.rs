@@ -3,7 +3,7 @@
 //!
 //! A comparison counts only if a majority of the voters takes part, this node included. Without a
 //! majority, the time of day advances with the monotonic clock. A node that is the only voter uses
-//! its own clock.
+//! its own clock. The responses of a majority also keep the lease time running.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -54,6 +54,8 @@ impl ClockCheck {
         if wait_for(&self.core, first_voter).await.is_err() {
             return;
         }
+        // A node that starts during an outage must not count that either.
+        self.clock.saw_quorum();
         let started = Instant::now();
         let mut compared = false;
         loop {
@@ -88,17 +90,22 @@ impl ClockCheck {
             .collect();
         let own_votes = usize::from(voters.contains(&own));
         let is_majority = |others: usize| 2 * (others + own_votes) > voters.len();
-        let mut offsets = Vec::new();
+        let (mut offsets, mut responses) = (Vec::new(), 0);
         while let Some(answer) = answers.next().await {
-            offsets.extend(answer);
+            responses += usize::from(answer.is_some());
+            offsets.extend(answer.flatten());
             if first_majority && is_majority(offsets.len()) {
                 break;
             }
         }
+        if is_majority(responses) {
+            self.clock.saw_quorum();
+        }
         is_majority(offsets.len()).then_some(offsets)
     }
 
-    async fn ask_one(&self, node_id: NodeId, rpc: &str) -> Option<i64> {
+    /// Returns `None` without a response, and `Some(None)` for one without a usable time.
+    async fn ask_one(&self, node_id: NodeId, rpc: &str) -> Option<Option<i64>> {
         let before = self.clock.read().monotonic;
         let answer = status::ask(&self.peers, node_id, rpc, StatusRequest::default()).await?;
         let Reading { monotonic, .. } = self.clock.read();
@@ -106,7 +113,7 @@ impl ClockCheck {
         let wall_time: WallTimeUs = answer.wall_time;
         // Older builds do not send their time, which is then 0.
         let usable = wall_time != 0 && round_trip <= ROUND_TRIP_MAX;
-        usable.then(|| offset(wall_time, before + round_trip / 2))
+        Some(usable.then(|| offset(wall_time, before + round_trip / 2)))
     }
 }
 

@@ -93,6 +93,9 @@ pub const DIGEST_MARKS_MAX: usize = 1_024;
 pub const DIGEST_COMPARE_INTERVAL_MS: u64 = 10_000;
 /// Interval at which a node compares its wall clock with those of the voters.
 pub const CLOCK_COMPARE_INTERVAL_MS: u64 = 2_000;
+/// Lease time that passes after a node's last contact with a quorum. It covers an election, and the
+/// time between two comparisons of clocks. Beyond: lease time stands still until the next contact.
+pub const LEASE_TIME_WITHOUT_QUORUM_MS: u64 = 3_500;
 /// Interval at which a starting node tries to compare its clock, until a majority of the voters
 /// answers.
 pub const CLOCK_COMPARE_RETRY_MS: u64 = 100;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use storage::check::{versioned, violation};
-use storage::keys::message_limits as keys;
+use storage::check::{under, versioned, violation};
+use storage::keys::{Kind, message_limits as keys};
 use storage::{Batch, Direction, KeyRange, Read, Result, ensure};
 use types::Error;
 use types::command::{Command, CommandKind};
@@ -150,6 +150,25 @@ fn sweep(batch: &mut Batch, topic: TopicId, now: LeaseTimeMs) -> Result<()> {
         None => {}
     }
     Ok(())
+}
+
+/// Returns the first lease time after `after` at which some messages stop counting. Reads all
+/// counts.
+///
+/// # Errors
+/// If the state cannot be read.
+pub fn next_end(read: &dyn Read, after: LeaseTimeMs) -> Result<Option<LeaseTimeMs>> {
+    let mut next = None;
+    for pair in under(read, &Kind::MessageCount.prefix()) {
+        let (key, stored) = pair?;
+        if let (topic, Some(user)) = split(&key)?
+            && let Some(limit) = limit_of(read, topic, &user)?
+        {
+            let slots = recent(Some(&stored), limit, after)?;
+            next = slots.iter().map(|slot| end(slot, limit)).chain(next).min();
+        }
+    }
+    Ok(next)
 }
 
 fn limit_of(read: &dyn Read, topic: TopicId, user: &str) -> Result<Option<MessageLimit>> {

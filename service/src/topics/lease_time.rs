@@ -4,8 +4,8 @@
 //! Without new entries, each restart would lose the time since the last entry, and a lease could
 //! last much longer than it should. The leader therefore writes an empty entry right after its
 //! election, and whenever some time has passed without one, until the last lease or delay has
-//! ended. That time is [`LEASE_TIME_RECORD_MS`], or longer while the next end is far away. A
-//! cluster writes no such entries if it has no leases and only waits without a timeout.
+//! ended and no message counts towards a user's limit. That time is [`LEASE_TIME_RECORD_MS`], or
+//! longer while the next end is far away. A wait without a timeout needs no such entries.
 
 use std::time::{Duration, Instant};
 
@@ -72,7 +72,11 @@ impl TopicService {
             return Ok(());
         }
         if known.index != index || known.next_deadline.is_some_and(|next| next <= recorded) {
-            let find = move || topics::groups::next_deadline(&*state, recorded);
+            let find = move || -> storage::Result<_> {
+                let lease = topics::groups::next_deadline(&*state, recorded)?;
+                let count = topics::message_limits::next_end(&*state, recorded)?;
+                Ok(lease.into_iter().chain(count).min())
+            };
             let found = tokio::task::spawn_blocking(find).await;
             known.next_deadline = self.consensus.stored(found.map_err(|_| stopping())?)?;
             known.index = index;

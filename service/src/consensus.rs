@@ -275,7 +275,12 @@ impl Consensus {
         self.raft.topic_watch(topic, group)
     }
 
-    /// Stops the process if the result is a fatal error.
+    /// See [`FatalReporter::inconsistencies`].
+    pub fn inconsistencies(&self) -> u64 {
+        self.fatal.inconsistencies()
+    }
+
+    /// Reports the error of a result; see [`FatalReporter::report`].
     pub fn checked<T>(&self, result: Result<T, Fatal>) -> Result<T, Error> {
         result.map_err(|fatal| self.fatal.report(fatal))
     }

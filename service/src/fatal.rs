@@ -1,4 +1,8 @@
-//! Failures that stop the node: a broken disk or a corrupt state.
+//! Failures of the state outside of apply. A broken disk stops the node. Records that disagree
+//! fail only the request, because all nodes have the same records and would all stop.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft::StartError;
 use serde::de::DeserializeOwned;
@@ -6,22 +10,16 @@ use storage::Read;
 use types::ids::{NodeId, Version};
 use types::{Error, ErrorCode};
 
-/// An error after which the node must not continue. Report it with [`FatalReporter::report`], which
-/// returns the error for the client. The process then stops, so that no response is based on
-/// corrupt state.
+/// An error in reading the state. Report it with [`FatalReporter::report`], which returns the error
+/// for the client.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Fatal(String);
-
-impl From<storage::Error> for Fatal {
-    fn from(error: storage::Error) -> Fatal {
-        Fatal(error.to_string())
-    }
-}
+#[error(transparent)]
+pub struct Fatal(#[from] storage::Error);
 
 /// Returns the error for an unreadable record of the state.
 fn corrupt(what: &str) -> Fatal {
-    Fatal(format!("the state is corrupt: unreadable {what}"))
+    let what = format!("unreadable {what}");
+    Fatal(storage::Error::Corrupt { what })
 }
 
 /// Reads a record that is stored as JSON after its version. Returns none if it does not exist.
@@ -50,9 +48,9 @@ pub fn replacing(node_id: NodeId) -> String {
 
 /// Returns the message of a node that could not start, with advice if it cannot start again.
 pub fn not_started(error: &StartError, node_id: NodeId) -> String {
-    use storage::Error::{Corrupt, Io};
+    use storage::Error::{Corrupt, Damaged, Io};
     let damaged = match error {
-        StartError::Storage(Corrupt { .. } | Io { .. }) => true,
+        StartError::Storage(Corrupt { .. } | Damaged { .. } | Io { .. }) => true,
         StartError::Core(raft::Fatal::Storage(_)) => true,
         StartError::Storage(_) | StartError::Options(_) | StartError::Core(_) => false,
     };
@@ -70,21 +68,47 @@ pub fn stopped(error: &dyn std::fmt::Display, node_id: NodeId) -> String {
 
 /// Tells the main task to stop the process. Clones are cheap.
 #[derive(Clone, Debug)]
-pub struct FatalReporter(tokio::sync::mpsc::UnboundedSender<Fatal>);
+pub struct FatalReporter {
+    sender: tokio::sync::mpsc::UnboundedSender<Fatal>,
+    inconsistencies: Arc<AtomicU64>,
+}
 
 impl FatalReporter {
     /// Returns a reporter and the receiver on which the main task waits.
     pub fn new() -> (FatalReporter, tokio::sync::mpsc::UnboundedReceiver<Fatal>) {
         // The channel stays short, because the first message stops the process.
         let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
-        (FatalReporter(sender), receiver)
+        let inconsistencies = Arc::default();
+        (
+            FatalReporter {
+                sender,
+                inconsistencies,
+            },
+            receiver,
+        )
     }
 
-    /// Stops the process soon, and returns the error for the current request.
+    /// Returns how often this process has met records that disagree.
+    pub fn inconsistencies(&self) -> u64 {
+        self.inconsistencies.load(Ordering::Relaxed)
+    }
+
+    /// Returns the error for the current request. Stops the process soon if the disk has failed.
     pub fn report(&self, fatal: Fatal) -> Error {
+        if let Fatal(storage::Error::Corrupt { what }) = &fatal {
+            self.inconsistencies.fetch_add(1, Ordering::Relaxed);
+            // Only the log gets the details, because they can have another user's key.
+            tracing::error!(
+                record = what,
+                "stored records disagree; run `duet cluster check`"
+            );
+            let message = "stored records disagree; an administrator must run `duet cluster check` \
+                           (docs/operations.md, \"Checking the data\")";
+            return Error::new(ErrorCode::InternalError, message).maybe_applied();
+        }
         let message = "this node is stopping because its storage failed".to_owned();
         // Without a receiver the process is already stopping.
-        drop(self.0.send(fatal));
+        drop(self.sender.send(fatal));
         Error::new(ErrorCode::InternalError, message).maybe_applied()
     }
 }
@@ -92,6 +116,18 @@ impl FatalReporter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_failed_disk_stops_the_node() {
+        let (reporter, mut stops) = FatalReporter::new();
+        let error = reporter.report(corrupt("key of ann"));
+        assert!(!error.message.contains("ann"), "{error}");
+        assert!(stops.try_recv().is_err());
+        let what = "7.sst".to_owned();
+        reporter.report(storage::Error::Damaged { what }.into());
+        assert!(stops.try_recv().is_ok());
+        assert_eq!(reporter.inconsistencies(), 1);
+    }
 
     #[test]
     fn errors_at_the_start_contain_advice_if_necessary() {

@@ -90,30 +90,34 @@ impl JobService {
         }
     }
 
-    /// Runs all jobs until they have ended. They take turns.
+    /// Runs all jobs until they have ended or the steps of all fail. They take turns. A job that
+    /// cannot go on, as on a full disk, does not hold up the others.
     async fn work(&self) -> Result<(), CallFailure> {
         loop {
-            let running = self.running(&self.consensus.local_view())?;
-            if running.is_empty() {
-                return Ok(());
+            let (mut result, mut has_work) = (Ok(()), false);
+            for job in self.running(&self.consensus.local_view())? {
+                match self.take_turn(job.id).await {
+                    Ok(goes_on) => has_work |= goes_on,
+                    Err(failure) => result = Err(failure),
+                }
             }
-            for job in running {
-                self.take_turn(job.id).await?;
+            if !has_work {
+                return result;
             }
         }
     }
 
-    /// Runs steps of a job for about [`JOB_TURN_MS`], or until it has ended.
-    async fn take_turn(&self, id: JobId) -> Result<(), CallFailure> {
+    /// Runs steps of a job for about [`JOB_TURN_MS`]. Returns false if it has ended or waits.
+    async fn take_turn(&self, id: JobId) -> Result<bool, CallFailure> {
         let end = Instant::now() + Duration::from_millis(JOB_TURN_MS);
         let mut last = LastStep::default();
         while Instant::now() < end {
             match self.step(id, last).await? {
                 Some(step) => last = step,
-                None => return Ok(()),
+                None => return Ok(false),
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Returns the jobs in this snapshot that have a next step.

@@ -50,7 +50,7 @@ pub fn each(
                 let shown = hex(&fields[..fields.len().min(CHECK_KEY_MAX_BYTES)]);
                 violations.push(format!("{kind:?} {shown}: {what}"));
             }
-            Err(error @ Error::Io { .. }) => return Err(error),
+            Err(error @ (Error::Io { .. } | Error::Damaged { .. })) => return Err(error),
         }
         if violations.len() == CHECK_VIOLATIONS_MAX {
             break;

@@ -1,5 +1,5 @@
-//! Errors of the storage engines. All of them are fatal: the node has to stop, and must never
-//! ignore one.
+//! Errors of the storage engines and of stored records. In apply and in the log, each of them stops
+//! the node. Elsewhere, [`Error::Corrupt`] fails only the request.
 
 use std::path::Path;
 
@@ -14,7 +14,13 @@ pub enum Error {
         /// The message of the operating system or of RocksDB, with the file if it names one.
         message: String,
     },
-    /// Data on the disk is damaged.
+    /// The engine has read other bytes from the disk than it wrote.
+    #[error("storage is corrupt: {what}")]
+    Damaged {
+        /// The message of RocksDB, with the file.
+        what: String,
+    },
+    /// A file cannot be opened as it is, or a record is invalid or disagrees with another one.
     #[error("storage is corrupt: {what}")]
     Corrupt {
         /// The damaged file, key or record, and the kind of damage.
@@ -46,7 +52,7 @@ impl Error {
         }
     }
 
-    /// Adds the path to a `Corrupt` error that does not contain it.
+    /// Returns the error for opening the data under `path`. If that is damaged, it names the path.
     #[must_use]
     pub fn within(self, path: &Path) -> Error {
         let path = path.display().to_string();
@@ -54,6 +60,7 @@ impl Error {
             Error::Corrupt { what } if !what.contains(&path) => Error::Corrupt {
                 what: format!("{path}: {what}"),
             },
+            Error::Damaged { what } => Error::Corrupt { what }.within(Path::new(&path)),
             other => other,
         }
     }

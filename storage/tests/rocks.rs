@@ -143,7 +143,7 @@ fn a_reopened_state_has_flushed_data_and_detects_damage() {
         fs::write(&table, bytes).unwrap();
     }
     let read = RocksEngine::open_state(dir.path()).and_then(|state| state.get(&meta::applied()));
-    let Err(Error::Corrupt { what }) = read else {
+    let Err(Error::Damaged { what }) = read else {
         panic!("{read:?}")
     };
     assert!(

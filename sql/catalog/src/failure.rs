@@ -3,7 +3,7 @@
 /// A statement failed. It changed nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The storage has failed. The caller stops the node, and clients never see this error.
+    /// The storage has failed, or its records disagree. Clients never see this error.
     #[error(transparent)]
     Storage(#[from] storage::Error),
     /// The statement is invalid, not permitted, or in conflict with the data. Clients see this

@@ -7,7 +7,7 @@ use crate::error::Error;
 /// Converts an error of RocksDB. Its message contains the file if there is one.
 pub(super) fn database_error(operation: &'static str, error: &rocksdb::Error) -> Error {
     match error.kind() {
-        rocksdb::ErrorKind::Corruption => Error::Corrupt {
+        rocksdb::ErrorKind::Corruption => Error::Damaged {
             what: error.to_string(),
         },
         _ => Error::Io {

@@ -120,6 +120,14 @@ groups:
             Every write waits for the fsyncs of a majority. Very slow ones cause elections. Check
             the health of the disk, its other users, and the burst limit of a cloud disk.
 
+      - alert: DuetRecordsDisagree
+        expr: increase(duet_storage_inconsistencies_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Stored records on {{ $labels.instance }} disagree"
+          description: >-
+            Some statements fail. Run `duet cluster check`; see "Checking the data" in the runbook.
+
       - alert: DuetDiskFilling
         expr: >-
           duet_storage_disk_free_bytes / duet_storage_disk_size_bytes < 0.20

@@ -157,6 +157,8 @@ tests:
       - {series: 'duet_disk_full{job="good", instance="a"}', values: 0x20}
       - {series: 'duet_storage_writes_stopped{job="bad", instance="a"}', values: 1x20}
       - {series: 'duet_storage_writes_stopped{job="good", instance="a"}', values: 1 0x20}
+      - {series: 'duet_storage_inconsistencies_total{job="bad", instance="a"}', values: 0 1x20}
+      - {series: 'duet_storage_inconsistencies_total{job="good", instance="a"}', values: 0x20}
       - {series: 'duet_files_missing_chunks{job="bad", instance="a"}', values: 3x20}
       - {series: 'duet_files_missing_chunks{job="good", instance="a"}', values: 10-1x10 0x10}
       - {series: 'duet_ready{job="bad", instance="a"}', values: 1x20}
@@ -183,6 +185,8 @@ tests:
           - labels: '{alertname="DuetDiskFull", severity="critical", job="bad", instance="a"}'
             value: 1
           - labels: '{alertname="DuetWritesStopped", severity="warning", job="bad", instance="a"}'
+            value: 1
+          - labels: '{alertname="DuetRecordsDisagree", severity="warning", job="bad", instance="a"}'
             value: 1
           - labels: '{alertname="DuetChunksMissing", severity="warning", job="bad", instance="a"}'
             value: 1

@@ -4,6 +4,10 @@ use raft::Raft;
 
 use super::text::{Family, Text};
 
+pub const INCONSISTENCIES: Family = Family::counter(
+    "duet_storage_inconsistencies_total",
+    "Requests and background steps that failed because stored records disagree.",
+);
 const DISK_FULL: Family = Family::gauge(
     "duet_disk_full",
     "1 while the free space on the data directory's file system is below the reserve.",

@@ -133,6 +133,7 @@ impl Sources {
         };
         consensus::render(&mut text, &about, &raft.observe());
         guard::render(&mut text, raft);
+        text.one(&guard::INCONSISTENCIES, self.consensus.inconsistencies());
         certificates::render(&mut text, &raft.certificates());
         match raft.observe_storage() {
             Ok(seen) => disk::render(&mut text, &seen),

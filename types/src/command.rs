@@ -94,6 +94,10 @@ pub const KEEPS_LAST_WRITES: u32 = 11;
 /// The version of apply since which a `Write` adds to the change logs of tables.
 pub const KEEPS_CHANGES: u32 = 11;
 
+/// The version of apply since which a `Write` that deletes the scheduled messages of an owner as a
+/// range also deletes their keys in the index by time.
+pub const CANCELS_SCHEDULED: u32 = 13;
+
 /// The version of apply since which an Envelope can be [`Staged`].
 pub const STAGES: u32 = 11;
 

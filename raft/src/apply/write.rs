@@ -1,9 +1,10 @@
 //! Applies changes of keys, and appends the messages that row changes cause.
 
+use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, meta, rows};
-use storage::{Batch, KeyRange};
+use storage::{Batch, Direction, KeyRange, Read};
 use topics::changes::Recorder;
-use types::command::{Change, KEEPS_CHANGES, KEEPS_LAST_WRITES, Publish, Write};
+use types::command::{CANCELS_SCHEDULED, Change, KEEPS_CHANGES, KEEPS_LAST_WRITES, Publish, Write};
 use types::ids::{LogIndex, Version};
 use types::outcome::{AppendedRange, CommandResult};
 use types::planted;
@@ -34,6 +35,9 @@ pub(super) fn run(
             topics::groups::forget_steps(batch, &range.start)?;
             topics::groups::forget_history(batch, &range.start)?;
         }
+        if context.apply_version >= CANCELS_SCHEDULED {
+            delete_due_times(batch, &range)?;
+        }
         batch.delete_range(range);
     }
     let mut appended = Vec::new();
@@ -53,6 +57,23 @@ pub(super) fn run(
         record_last_writes(batch, context.index, write);
     }
     Ok(CommandResult::Written(appended))
+}
+
+/// If a range has the scheduled messages of one owner, deletes their keys in the index by time. A
+/// plan that named them would miss those of concurrent writes.
+fn delete_due_times(batch: &mut Batch, range: &KeyRange) -> storage::Result<()> {
+    if ScheduleKeys::split_pending(&range.start).is_some_and(|(_, owner)| !owner.is_empty()) {
+        let pairs = batch.scan(range, Direction::Forward);
+        let times = pairs.map(|pair| pair.map(|(key, stored)| ScheduleKeys::due_of(&key, &stored)));
+        for key in times
+            .collect::<storage::Result<Vec<_>>>()?
+            .into_iter()
+            .flatten()
+        {
+            batch.delete(key);
+        }
+    }
+    Ok(())
 }
 
 /// Appends messages without changing rows.

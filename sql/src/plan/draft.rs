@@ -152,7 +152,8 @@ impl Draft {
         changes.filter(|change| change.after.is_some() && Kind::of(&change.key) == Some(Kind::Row))
     }
 
-    /// Deletes all keys with this prefix. Apply does this before the changes.
+    /// Deletes all keys with this prefix. Apply does this before the changes, so the draft also
+    /// forgets the values that it has put there.
     pub fn delete_prefix(&mut self, prefix: &[u8]) {
         let range = KeyRange::prefix(prefix);
         // Only a prefix of 0xff bytes has no end, and no kind of key has such a prefix.
@@ -161,6 +162,17 @@ impl Draft {
             start: range.start.into(),
             end: end.into(),
         };
+        self.delete_range(range);
+    }
+
+    fn delete_range(&mut self, range: DeleteRange) {
+        let is_undone = |change: &Change| {
+            change.after.is_some()
+                && change.event.is_none()
+                && range.start <= change.key
+                && change.key < range.end
+        };
+        self.write.changes.retain(|change| !is_undone(change));
         self.write.delete_ranges.push(range);
     }
 
@@ -199,7 +211,9 @@ impl Draft {
     /// Adds everything that another draft contains.
     pub fn append(&mut self, other: Draft) {
         self.expectations.extend(other.expectations);
-        self.write.delete_ranges.extend(other.write.delete_ranges);
+        for range in other.write.delete_ranges {
+            self.delete_range(range);
+        }
         self.write.changes.extend(other.write.changes);
         self.commands.extend(other.commands);
         self.job = self.job.or(other.job);

@@ -12,6 +12,15 @@ use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::state_time::StateTime;
 use types::{Error, ErrorCode};
 
+/// Returns the version of apply that the state has reached. All later entries have at least this.
+pub(super) fn apply_version(read: &dyn Read) -> storage::Result<u32> {
+    let applied = read.get(&meta::applied())?.unwrap_or_default();
+    let applied = StateTime::of_record(&applied).map_err(|error| storage::Error::Corrupt {
+        what: format!("cannot decode the position of the state: {error}"),
+    })?;
+    Ok(applied.apply_version)
+}
+
 /// Expects that the key has the same value as in `read`, or still has none.
 pub(super) fn key_unchanged(read: &dyn Read, key: Bytes) -> storage::Result<Expectation> {
     let Some(stored) = read.get(&key)? else {
@@ -54,11 +63,7 @@ pub(super) fn prefix_unchanged(read: &dyn Read, prefix: &[u8]) -> Result<Expecta
 /// # Errors
 /// `VALUE_TOO_LARGE` for a large table while some members keep no record of the last writes.
 pub(super) fn table_unchanged(read: &dyn Read, table: TableId) -> Result<Expectation> {
-    let applied = read.get(&meta::applied())?.unwrap_or_default();
-    let applied = StateTime::of_record(&applied).map_err(|error| storage::Error::Corrupt {
-        what: format!("cannot decode the position of the state: {error}"),
-    })?;
-    if applied.apply_version >= KEEPS_LAST_WRITES {
+    if apply_version(read)? >= KEEPS_LAST_WRITES {
         return Ok(key_unchanged(read, meta::last_write(table).into())?);
     }
     if_few(read, &rows::table_prefix(table))?.ok_or_else(|| {

@@ -10,7 +10,7 @@
 //! `row` is the part of a row's key after the table: its owner and its primary key. The table id is
 //! the table's own, and not its storage id.
 
-use types::ids::{TableId, TopicId, WallTimeUs};
+use types::ids::{TableId, TopicId, Version, WallTimeUs};
 
 use super::Kind;
 use super::encoding::MalformedKey;
@@ -58,6 +58,28 @@ impl ScheduleKeys {
     /// The key of a row's scheduled message. With an empty `row`, the prefix of all of them.
     pub fn pending(self, row: &[u8]) -> Vec<u8> {
         [&self.prefix(PENDING), row].concat()
+    }
+
+    /// Splits a [`ScheduleKeys::pending`] key or prefix. Returns `None` for all other keys.
+    pub fn split_pending(key: &[u8]) -> Option<(ScheduleKeys, &[u8])> {
+        let rest = key.strip_prefix(Kind::Schedule.prefix().as_slice())?;
+        let (table, rest) = rest.split_first_chunk()?;
+        let (topic, rest) = rest.split_first_chunk()?;
+        let (table, topic) = (
+            TableId::from_be_bytes(*table),
+            TopicId::from_be_bytes(*topic),
+        );
+        Some((
+            ScheduleKeys { table, topic },
+            rest.strip_prefix(&[PENDING])?,
+        ))
+    }
+
+    /// Returns the [`ScheduleKeys::due`] key of a stored [`ScheduleKeys::pending`] pair.
+    pub fn due_of(pending: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
+        let (keys, row) = ScheduleKeys::split_pending(pending)?;
+        let time = Version::split(stored)?.1.first_chunk()?;
+        Some(keys.due(WallTimeUs::from_be_bytes(*time), row))
     }
 
     /// The prefix of all [`ScheduleKeys::due`] keys.

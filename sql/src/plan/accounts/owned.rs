@@ -17,6 +17,7 @@ use types::schema::{RowOp, Table};
 
 use crate::plan::context::Context;
 use crate::plan::draft::Draft;
+use crate::plan::messages::dropped_sources::cancel_messages;
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
 use crate::plan::unchanged::{key_unchanged, rows_unchanged};
@@ -51,7 +52,7 @@ pub(super) async fn remove(context: &Context<'_>, draft: &mut Draft, owner: &str
             delete_each(&as_owner, draft, &table).await?;
         } else if has_rows || (context.in_transaction && !is_one_by_one) {
             draft.expect_unchanged(&table);
-            remove_ranges(draft, &table.record, owner);
+            remove_ranges(context, draft, &table.record, owner)?;
         } else {
             // Do not delete empty ranges. Most users have rows in few tables, and every deleted
             // range slows down later reads.
@@ -84,8 +85,13 @@ fn expect_no_new_table(context: &Context<'_>, draft: &mut Draft) -> Result<()> {
     Ok(())
 }
 
-/// Deletes all rows and index entries of `owner` with range deletes.
-pub(in crate::plan) fn remove_ranges(draft: &mut Draft, table: &Table, owner: &str) {
+/// Deletes all rows, index entries and scheduled messages of `owner` with range deletes.
+pub(in crate::plan) fn remove_ranges(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &Table,
+    owner: &str,
+) -> storage::Result<()> {
     let (id, owner) = (table.storage_id(), Some(owner));
     draft.delete_prefix(&keys::owner_prefix(id, owner));
     for index in &table.indexes {
@@ -95,6 +101,7 @@ pub(in crate::plan) fn remove_ranges(draft: &mut Draft, table: &Table, owner: &s
         };
         draft.delete_prefix(&keys::index_owner_prefix(kind, id, index.id, owner));
     }
+    cancel_messages(context, draft, table, owner)
 }
 
 /// Deletes the rows of the session's effective user one by one, because they send messages, or have

@@ -128,7 +128,7 @@ pub(super) fn step(
             return remove_some(&context, &table, own, next);
         } else {
             result.draft.expect_unchanged(&table);
-            owned::remove_ranges(&mut result.draft, &table.record, user);
+            owned::remove_ranges(&context, &mut result.draft, &table.record, user)?;
         }
         return Ok(result);
     }

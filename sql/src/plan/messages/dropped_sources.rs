@@ -5,6 +5,7 @@
 //! changed rows are marked, so that ADD SOURCE can give them their new times. The transaction
 //! deletes the note and the marks before it commits, so nobody else sees them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::answer::Answer;
@@ -13,9 +14,10 @@ use sql_catalog::failure::Result;
 use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_query::{RowAccess, SystemReason};
-use storage::keys::rows::table_prefix;
+use storage::keys::rows::{owner_prefix, table_prefix};
 use storage::keys::schedules::{ScheduleKeys, dropped_sources};
 use storage::{Direction, KeyRange, Read};
+use types::command::CANCELS_SCHEDULED;
 use types::ids::TopicId;
 use types::schema::Table;
 
@@ -24,6 +26,7 @@ use crate::plan::context::{Context, Planner};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
+use crate::plan::unchanged::apply_version;
 
 /// The keys of a row before and after a change. A new row has no key before it, and a deleted row
 /// has none after it.
@@ -60,6 +63,29 @@ fn topics(context: &Context<'_>, table: &Table) -> storage::Result<Vec<TopicId>>
     let all = noted(&context.unexpected(Reason::Schedule))?.into_iter();
     let own = all.filter(|keys| keys.table == table.id);
     Ok(own.map(|keys| keys.topic).collect())
+}
+
+/// Cancels the scheduled messages of an owner's rows, or of all rows of a SHARED table, which the
+/// draft deletes as a range. That includes the messages of sources that may return.
+pub(in crate::plan) fn cancel_messages(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &Table,
+    owner: Option<&str>,
+) -> storage::Result<()> {
+    let scheduled = table.routes.iter().filter(|of| of.deliver_at.is_some());
+    let all = scheduled
+        .map(|of| of.topic_id)
+        .chain(topics(context, table)?);
+    for topic in all.collect::<BTreeSet<_>>() {
+        let keys = keys_of(table, topic);
+        if owner.is_none() {
+            schedules::cancel_unless_scheduled(draft, keys, &[]);
+        } else if apply_version(context.snapshot())? >= CANCELS_SCHEDULED {
+            draft.delete_prefix(&keys.pending(row_of(&owner_prefix(0, owner))));
+        }
+    }
+    Ok(())
 }
 
 /// Gives the messages of the rows that have changed since DROP SOURCE the times of the table's last

@@ -3,7 +3,7 @@
 pub(super) mod backfill;
 pub(super) mod conversions;
 pub(super) mod cron;
-mod dropped_sources;
+pub(super) mod dropped_sources;
 pub(super) mod due_messages;
 mod events;
 pub(super) mod groups;

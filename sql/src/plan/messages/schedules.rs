@@ -2,8 +2,8 @@
 //! backfill has not reached them ([`storage::keys::schedules`]).
 //!
 //! A scheduled message is a reference to its row. [`super::due_messages`] builds the message when
-//! it is due. So statements that delete rows as a range can leave their records behind, and a new
-//! row replaces those of an earlier one with the same key.
+//! it is due. A record without a row therefore sends nothing until `jobs/repairs.rs` removes it,
+//! and a new row replaces the records of an earlier one with the same key.
 //!
 //! The message can be appended between the plan of an UPDATE and its commit. An UPDATE that shares
 //! the message therefore writes [`SHARED_BY_UPDATE`] to its key in the index by time. If the record

@@ -22,6 +22,7 @@ use crate::plan::accounts::owned;
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::jobs;
+use crate::plan::messages::dropped_sources::cancel_messages;
 use crate::plan::schema::column_sequences;
 use crate::plan::schema::edits::remove_storage;
 use crate::plan::schema::foreign_keys::referencing;
@@ -89,12 +90,13 @@ pub(in crate::plan) async fn plan(context: &Context<'_>, truncate: &Truncate) ->
                 expect_same_rows(&mut draft)?;
             }
         } else if let Some(owner) = owner {
-            owned::remove_ranges(&mut draft, table, owner);
+            owned::remove_ranges(context, &mut draft, table, owner)?;
             if is_exposed {
                 expect_same_rows(&mut draft)?;
             }
         } else {
             remove_storage(&mut draft, table, table.storage_id());
+            cancel_messages(context, &mut draft, table, None)?;
             // Do not use new keys if a job is running, because it uses the current ones. Do not use
             // them for temporary tables either: their transactions would conflict, because all of
             // them would change the counter for storage ids.

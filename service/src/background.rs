@@ -41,7 +41,7 @@ impl Background {
         }
         tokio::spawn(sql.jobs().clone().remove_expired_rows());
         tokio::spawn(sql.jobs().clone().run());
-        tokio::spawn(sql.jobs().clone().count_old_bytes());
+        tokio::spawn(sql.jobs().clone().keep_up());
         tokio::spawn(sql.temporary().clone().run());
         tokio::spawn(self.services.live.clone().tend_logs());
         self.services.live.start_relay();

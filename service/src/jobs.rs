@@ -12,6 +12,7 @@
 mod cron;
 mod expiry;
 mod schedules;
+mod upkeep;
 mod user_bytes;
 
 use std::sync::Arc;
@@ -317,6 +318,7 @@ fn idempotency(job: &Job) -> Result<Option<Idempotency>> {
 fn still_running(job: &Job) -> Error {
     let what_next = match job.work {
         JobWork::BuildIndex
+        | JobWork::RebuildIndexes
         | JobWork::CheckNotNull
         | JobWork::CheckConstraint
         | JobWork::Purge { .. }

@@ -50,6 +50,8 @@ pub const JOBS_ENDED_MAX: usize = 100;
 /// Maximum number of rows for which one step of a job creates index entries while others write to
 /// the log. Apply then has to read each row, which delays the other writes.
 pub const JOB_BUILD_ROWS: usize = 1_000;
+/// Number of records that one step of the search for leftovers reads. The next step continues.
+pub const REPAIR_STEP_MAX: usize = 500;
 /// Maximum number of rows for which one step of a job creates index entries while nobody else
 /// writes to the log. It limits the delay of the next write.
 pub const JOB_BUILD_IDLE_ROWS: usize = 4_000;

@@ -53,6 +53,7 @@ fn state_keys() -> Vec<(Vec<u8>, &'static str)> {
     vec![
         (meta::disk_version(), "0001016469736b5f76657273696f6e0001"),
         (meta::applied(), "0001016170706c6965640001"),
+        (meta::repaired(), "00010172657061697265640001"),
         (meta::cluster(), "000101636c75737465720001"),
         (meta::foundings(), "000101666f756e64696e67730001"),
         (meta::last_owned(7, 2), "0001016c6173745f6f776e656400010000000700000002"),

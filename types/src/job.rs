@@ -72,6 +72,8 @@ impl Job {
 pub enum JobWork {
     /// Adds existing rows to the index whose `built_by` is this job.
     BuildIndex,
+    /// Repairs the entries of the indexes whose `rebuilt_by` is this job. There may be none left.
+    RebuildIndexes,
     /// Checks that there is no NULL in the column whose `checked_by` is this job.
     CheckNotNull,
     /// Checks that existing rows satisfy the constraint whose `checked_by` is this job.

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use self::foreign_keys::{CheckTime, ForeignKey, ReferenceAction};
 pub use self::indexes::{
     GIN, INDEXED_EXPRESSION, Index, Indexed, JSONB_INDEX_VERSION, KeyComments, KeyOrder,
+    REBUILD_VERSION, Staleness,
 };
 pub use self::policies::{POLICY_VERSION, Policy, Predicate, Subquery, column_mark, marked_column};
 pub use self::routes::{PayloadMode, Route, RowOp};
@@ -532,7 +533,10 @@ impl Table {
 
     /// The background jobs that work on the table.
     pub fn jobs(&self) -> impl Iterator<Item = JobId> {
-        let builds = self.indexes.iter().filter_map(|index| index.built_by);
+        let builds = self
+            .indexes
+            .iter()
+            .filter_map(|of| of.built_by.or(of.rebuilt_by));
         let columns = self.columns.iter().filter_map(|column| column.checked_by);
         let checks = self.checks.iter().filter_map(|check| check.checked_by);
         let foreign_keys = self.foreign_keys.iter().filter_map(|key| key.checked_by);

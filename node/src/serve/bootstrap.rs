@@ -125,6 +125,11 @@ async fn propose(
             after: Some(u64::from(public.id).to_be_bytes().to_vec().into()),
             event: None,
         },
+        Change {
+            key: keys::meta::repaired().into(),
+            after: Some(keys::meta::ALL_REPAIRED.into()),
+            event: None,
+        },
     ];
     let envelope = Envelope {
         term,

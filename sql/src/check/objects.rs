@@ -137,8 +137,8 @@ pub(super) fn job(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
         job.id
     );
     state.assigned(keys::COUNTER_JOB, job.id)?;
-    // The table of a load may exist only in its transaction.
-    if !job.is_running() || matches!(job.work, JobWork::Load { .. }) {
+    // The table of a load may exist only in its transaction. A rebuild ends by itself.
+    if !job.is_running() || matches!(job.work, JobWork::Load { .. } | JobWork::RebuildIndexes) {
         return Ok(());
     }
     if let JobWork::Purge { user } = &job.work {

@@ -66,7 +66,9 @@ pub(super) fn row(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
         return Ok(());
     }
     let indexes = table.indexes.iter().enumerate();
-    for (number, index) in indexes.filter(|(_, index)| index.is_complete()) {
+    for (number, index) in
+        indexes.filter(|(_, index)| index.is_complete() && index.staleness.is_none())
+    {
         if let Some((key, value)) = state.rules.entry(found, number, owner, &row)? {
             let is_indexed = state.has_value(&key, &value)?;
             ensure!(
@@ -191,7 +193,7 @@ pub(super) fn row_time(state: &State<'_>, key: &[u8], _: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// The row need not exist, because statements that delete a range leave its records behind.
+/// The row need not exist, because the leader removes the records of a large DELETE afterwards.
 pub(super) fn schedule(state: &State<'_>, key: &[u8], stored: &[u8]) -> Result<()> {
     let mut fields = Fields::of(key);
     let (table, topic) = (fields.u32()?, fields.u32()?);

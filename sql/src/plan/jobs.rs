@@ -11,8 +11,10 @@
 //! record to be unchanged, so no step of a dropped job is applied.
 
 pub(super) mod expiry;
+mod index_steps;
 pub(super) mod job_steps;
 mod purge;
+mod repairs;
 pub(super) mod rewrite;
 pub(super) mod whole;
 

@@ -60,7 +60,8 @@ use self::messages::{groups, limits, publish, queues, redrive, routes, steps, to
 pub use self::rows::references::CheckedReferences;
 pub(crate) use self::rows::row_rules::RowRules;
 use self::schema::{
-    alter, comments, create_as, indexes, namespaces, policies, reindex, sequences, tables, views,
+    alter, comments, create_as, indexes, namespaces, policies, reindex, sequences, stale_indexes,
+    tables, views,
 };
 pub use self::transaction::deferred::DeferredReference;
 pub use self::transaction::isolation::default_isolation;
@@ -113,6 +114,7 @@ impl Planner {
             in_transaction,
         };
         let planned = locking::plan(&context, statement).await;
+        let planned = planned.and_then(|plan| stale_indexes::follow(&context, statement, plan));
         let planned = planned.and_then(|plan| limits::counted(&context, statement, plan));
         // If the storage fails in a function such as nextval, the query returns an ordinary error.
         // So check for the original failure.

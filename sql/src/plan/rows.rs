@@ -14,6 +14,7 @@ pub(super) mod policies;
 pub(super) mod references;
 pub(super) mod relayed;
 pub(super) mod row_rules;
+mod stale_keys;
 pub(super) mod triggers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -419,6 +420,7 @@ impl<'a> RowWriter<'a> {
         let mut sets = KeySets::default();
         let old_rows = self.old_rows(&changes, &mut sets)?;
         let new_rows = self.new_rows(&changes, &mut sets)?;
+        self.check_stale_indexes(&changes, &sets.old)?;
         let old = (old_rows.iter().flatten()).map(|old| (&old.row.key[..], &old.row.row[..]));
         let new = (new_rows.iter().flatten()).map(|new| (&new.key[..], &new.row[..]));
         let place = (&*self.prepared.table, self.copies_rows);
@@ -454,7 +456,7 @@ impl<'a> RowWriter<'a> {
             .filter_map(|change| change.before())
             .collect();
         let indexed = rows.iter().map(|row| self.indexed(&row.values, &row.key));
-        let entries = self.prepared.entries(&indexed.collect::<Vec<_>>())?;
+        let entries = self.stored_entries(&indexed.collect::<Vec<_>>())?;
         let mut rows = rows.into_iter().zip(entries);
         let mut old = Vec::with_capacity(changes.len());
         for change in changes {
@@ -515,7 +517,7 @@ impl<'a> RowWriter<'a> {
 
     /// Returns true if the entry's index contains all rows.
     fn is_complete(&self, entry: &IndexEntry) -> bool {
-        self.prepared.table.indexes[entry.index].is_complete()
+        self.prepared.table.indexes[entry.index].has_all_rows()
     }
 
     /// Returns each row after its change.

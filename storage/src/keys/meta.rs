@@ -47,6 +47,15 @@ pub fn idempotency_swept() -> Vec<u8> {
     named("idempotency_swept")
 }
 
+/// The key of the position of the search for records that earlier releases have left. Its value is
+/// a version, followed by the next key or by [`ALL_REPAIRED`]. It is absent before the search.
+pub fn repaired() -> Vec<u8> {
+    named("repaired")
+}
+
+/// A position of that search after all keys.
+pub const ALL_REPAIRED: &[u8] = &[0xff];
+
 /// The key of the default isolation level. Its value is a version, followed by the level's name.
 pub fn default_isolation() -> Vec<u8> {
     named("default_isolation")

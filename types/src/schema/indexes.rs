@@ -37,6 +37,19 @@ pub const GIN: &str = "'gin' IS NULL";
 /// The first version of apply whose builds know partial GIN indexes, and JSONB in other indexes.
 pub const JSONB_INDEX_VERSION: u32 = 12;
 
+/// The first version of apply whose builds know [`Index::staleness`] and [`Index::rebuilt_by`].
+pub const REBUILD_VERSION: u32 = 13;
+
+/// The state of an index that has lost its entries, because a change of a definition gave its
+/// expressions other values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Staleness {
+    /// The leader rebuilds the index.
+    Pending,
+    /// The rebuild has failed, and only REINDEX starts another one.
+    Failed,
+}
+
 /// A secondary index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Index {
@@ -102,6 +115,13 @@ pub struct Index {
     /// no lookup can use it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub built_by: Option<JobId>,
+    /// Set while the index is stale. Queries ignore it, and writes search the rows for its unique
+    /// values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub staleness: Option<Staleness>,
+    /// The job that removes wrong entries and adds missing ones. The index stays in use meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuilt_by: Option<JobId>,
     /// The comments on the index and on its constraint.
     #[serde(default, skip_serializing_if = "KeyComments::is_empty")]
     pub comments: KeyComments,
@@ -156,13 +176,21 @@ impl Index {
             has_exact_extract: false,
             has_written_json: false,
             built_by: None,
+            staleness: None,
+            rebuilt_by: None,
             comments: KeyComments::default(),
         }
     }
 
-    /// Returns true if the index has an entry for every row that satisfies its condition.
+    /// Returns true if the statement that creates the index has succeeded.
     pub fn is_complete(&self) -> bool {
         self.built_by.is_none()
+    }
+
+    /// Returns true if the index has an entry for every row that satisfies its condition, and no
+    /// job doubts that.
+    pub fn has_all_rows(&self) -> bool {
+        self.is_complete() && self.staleness.is_none() && self.rebuilt_by.is_none()
     }
 
     /// Returns true if the index contains all rows, sorted by columns in the default order. Foreign

@@ -200,3 +200,76 @@ async fn a_lease_expires_without_writes_while_leaders_are_killed() {
     println!("a lease of {LEASE:?} lasted {lasted:?} over {LEADERS} leaders");
     assert!((LEASE..LEASE_MAX).contains(&lasted), "{lasted:?}");
 }
+
+#[tokio::test]
+async fn a_lease_outlasts_the_loss_of_the_quorum() {
+    const SECONDS: u64 = 12;
+    let mut cluster = Cluster::start(2).await;
+    let root = cluster.root().await;
+    root.ok("CREATE NAMESPACE t").await;
+    let jobs = Jobs::create(&root, "t", 1).await;
+    jobs.add(&root, 0..1).await;
+    let follower = 1 - cluster.leader().await;
+    let lease = jobs
+        .take(&root, json!({"lease_seconds": SECONDS}))
+        .await
+        .lease();
+    let taken = Instant::now();
+    cluster.nodes_mut()[follower].kill9();
+    wait::until("the outage exceeds the lease", SOON, async || {
+        (taken.elapsed().as_secs() > SECONDS).then_some(())
+    })
+    .await;
+    cluster.restart(&[follower]).await;
+    root.ok(&format!(
+        "BEGIN; FENCE t.work GROUP 'g' LEASE '{lease}'; DELETE FROM t.jobs; COMMIT"
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn a_limit_that_has_ended_does_not_return_with_a_restart() {
+    let mut cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    root.ok(
+        "CREATE NAMESPACE t; CREATE USER TABLE t.rows (id INT); CREATE TOPIC t.e;
+        ALTER TOPIC t.e ADD SOURCE t.rows ON INSERT;
+        ALTER TOPIC t.e SET LIMIT PER USER (messages = 1, per_seconds = 8)",
+    )
+    .await;
+    let ann = root.create("ann", "user").await;
+    ann.ok("INSERT INTO t.rows VALUES (1)").await;
+    let written = Instant::now();
+    assert_eq!(ann.sql("INSERT INTO t.rows VALUES (2)").await.status, 429);
+    wait::until("the limit has ended", SOON, async || {
+        (written.elapsed().as_secs() >= 12).then_some(())
+    })
+    .await;
+    cluster.kill_all();
+    cluster.restart(&[0]).await;
+    ann.ok("INSERT INTO t.rows VALUES (2)").await;
+}
+
+#[tokio::test]
+async fn a_schedule_goes_on_after_the_clock_was_ahead() {
+    let cluster = cluster_with_clocks(1).await;
+    cluster
+        .root()
+        .await
+        .ok("CREATE NAMESPACE t; CREATE TOPIC t.e;
+        CREATE SCHEDULE tick ON t.e CRON '* * * * * *' PAYLOAD 'x'")
+        .await;
+    for offset in [MONTH, 0] {
+        cluster.nodes()[0].clock().set(offset);
+        let query = format!(
+            "SELECT abs(date_part('epoch', next_at) - {}) < 3600 FROM system.schedules",
+            unix_seconds() as i64 + offset
+        );
+        wait::until("the schedule follows the clock", SOON, async || {
+            // A token can expire by the jump.
+            let reply = cluster.root().await.sql(&query).await;
+            (reply.body["results"][0]["rows"] == json!([[true]])).then_some(())
+        })
+        .await;
+    }
+}

@@ -328,3 +328,28 @@ async fn a_completely_full_disk_stops_the_node_until_there_is_space() {
     }
     root.ok(&insert(30)).await;
 }
+
+#[tokio::test]
+async fn a_purge_passes_an_index_that_waits_for_space() {
+    let mut cluster = Cluster::start(1).await;
+    let root = cluster.root().await;
+    tables(&root).await;
+    root.ok("CREATE USER ann; CREATE TYPE d.mood AS ENUM ('calm');
+        CREATE TABLE d.t (id INT PRIMARY KEY, mood d.mood DEFAULT 'calm');
+        CREATE INDEX ON d.t ((mood::text)); INSERT INTO d.t (id) SELECT generate_series(1, 1001)")
+        .await;
+    restart_with_reserve(&mut cluster, 0, Some(HUGE)).await;
+    until_refused(&root, insert).await;
+    root.ok("ALTER TYPE d.mood RENAME VALUE 'calm' TO 'quiet'")
+        .await;
+    let jobs = async || {
+        root.cells("SELECT status FROM system.jobs ORDER BY job_id")
+            .await
+    };
+    wait::until("the rebuild starts", NOTICE_MAX, async || {
+        (jobs().await == json!([["running"]])).then_some(())
+    })
+    .await;
+    root.ok("DROP USER ann PURGE").await;
+    assert_eq!(jobs().await, json!([["running"], ["done"]]));
+}

@@ -72,6 +72,8 @@ pub struct TableKeys {
     /// The indexes that queries can use. They are completely built, and keep the entries of each
     /// owner together.
     pub indexes: Vec<IndexKeys>,
+    /// The indexes that would be among these if they were not stale. ON CONFLICT can name them.
+    pub stale: Vec<IndexKeys>,
 }
 
 /// Plans an expression over the columns of a table, given as the SQL text in the definition of the
@@ -125,12 +127,18 @@ impl TableKeys {
         let primary_key: Result<Vec<_>> = columns.map(part).collect();
         let is_usable =
             |index: &&Index| index.is_complete() && !index.all_owners && index.has_entries();
-        let indexes = table.indexes.iter().filter(is_usable);
-        let indexes = indexes.map(|index| index_keys(plan, table, index));
-        let indexes: Result<Vec<_>> = indexes.collect();
+        let (mut indexes, mut stale) = (Vec::new(), Vec::new());
+        for index in table.indexes.iter().filter(is_usable) {
+            let keys = index_keys(plan, table, index)?;
+            match index.staleness {
+                None => indexes.extend(keys),
+                Some(_) => stale.extend(keys),
+            }
+        }
         Ok(TableKeys {
             primary_key: primary_key?,
-            indexes: indexes?.into_iter().flatten().collect(),
+            indexes,
+            stale,
         })
     }
 }

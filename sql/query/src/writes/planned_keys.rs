@@ -75,7 +75,8 @@ impl QueryEngine {
                 && values.iter().all(|value| has_value(index, value))
                 && implied::all(&index.condition, &rows)
         };
-        Ok(keys.indexes.iter().find(is_meant).map(|index| index.id))
+        let mut indexes = keys.indexes.iter().chain(&keys.stale);
+        Ok(indexes.find(is_meant).map(|index| index.id))
     }
 }
 

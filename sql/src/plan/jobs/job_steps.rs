@@ -1,11 +1,9 @@
 //! Plans the steps of background jobs ([`crate::plan::jobs`]).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prost::Message;
 use sql_catalog::answer::Answer;
-use sql_catalog::catalog::{Found, versioned};
+use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
 use sql_catalog::sequences::SequenceSession;
 use sql_catalog::session::Session;
@@ -14,17 +12,13 @@ use sql_functions::time_zone::TimeZone;
 use sql_query::{Chunk, ChunkSize, SystemReason, rows_from};
 use storage::Snapshot;
 use storage::keys::catalog as keys;
-use types::command::BuiltEntry;
 use types::ids::{JobId, LogIndex, Version, WallTimeUs};
 use types::job::{Job, JobState, JobWork};
-use types::schema::{Role, Table};
+use types::schema::{Role, Staleness, Table};
 use types::{Error, ErrorCode};
 
-use super::{StepResult, purge, rewrite};
-use crate::limits::{
-    JOB_BUILD_BYTES, JOB_BUILD_IDLE_ROWS, JOB_BUILD_READ_BYTES, JOB_BUILD_READ_ROWS,
-    JOB_BUILD_ROWS, JOB_CHECK_ROWS, JOB_STEP_BYTES,
-};
+use super::{StepResult, index_steps, purge, repairs, rewrite};
+use crate::limits::{JOB_BUILD_IDLE_ROWS, JOB_BUILD_ROWS, JOB_CHECK_ROWS, JOB_STEP_BYTES};
 use crate::plan::context::{Context, Planner, failed};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::expected::Lookups;
@@ -35,7 +29,7 @@ use crate::plan::schema::constraints;
 use crate::plan::schema::edits::remove_storage;
 use crate::plan::schema::expressions::compile_stored_check;
 use crate::plan::schema::hidden_indexes::release_indexes;
-use crate::plan::schema::indexes::{self, IndexBuilder};
+use crate::plan::schema::indexes;
 use crate::plan::schema::sequences::with_changes;
 use crate::plan::transaction::loads;
 
@@ -185,6 +179,9 @@ impl Planner {
         {
             let mut after = Table::clone(&table.record);
             finish(&mut draft, &mut after, &job);
+            if matches!(job.work, JobWork::Rewrite(_)) && after.schedules_messages() {
+                repairs::revisit_schedules(&**read, &mut draft, after.id)?;
+            }
             backfill::unlist((catalog, &**read), &mut draft, &table.record, &after)?;
             draft.put(table.key, json(&after));
         }
@@ -215,6 +212,7 @@ impl Planner {
             // Apply refuses an entry whose key the current step gives to another row.
             JobWork::BuildIndex | JobWork::CheckNotNull | JobWork::CheckConstraint => true,
             JobWork::Rewrite(_)
+            | JobWork::RebuildIndexes
             | JobWork::Backfill
             | JobWork::Load { .. }
             | JobWork::Purge { .. } => false,
@@ -269,7 +267,11 @@ impl Planner {
                     true => JOB_BUILD_IDLE_ROWS,
                     false => JOB_BUILD_ROWS,
                 };
-                build(&context, table, number.ok_or_else(gone)?, next, rows)
+                index_steps::build(&context, table, number.ok_or_else(gone)?, next, rows)
+            }
+            JobWork::RebuildIndexes => {
+                let session = rewrite::session(job, Role::System, table, (sequences, &types));
+                index_steps::rebuild(&Context::new(self, read, session), table, job.id, next)
             }
             JobWork::CheckNotNull => {
                 let mut columns = table.columns.iter();
@@ -302,67 +304,6 @@ impl Planner {
             JobWork::Load { .. } | JobWork::Purge { .. } => Err(gone().into()),
         }
     }
-}
-
-/// Creates the entries of an index for up to `rows` rows. `number` is the position of the index in
-/// the table's definition.
-fn build(
-    context: &Context<'_>,
-    table: &Table,
-    number: usize,
-    next: &[u8],
-    rows: usize,
-) -> Result<StepResult> {
-    let builder = IndexBuilder::new(context, table, number)?;
-    let mut result = StepResult {
-        next: Some(next.to_vec()),
-        ..StepResult::default()
-    };
-    let mut taken = BTreeSet::new();
-    let mut bytes = 0;
-    let size = ChunkSize {
-        rows: JOB_BUILD_READ_ROWS,
-        bytes: JOB_BUILD_READ_BYTES,
-    };
-    for _ in (0..rows).step_by(JOB_BUILD_READ_ROWS) {
-        let Some(next) = result.next.take() else {
-            break;
-        };
-        let Chunk { rows, next } =
-            rows_from(SystemReason::Job, &*context.read, table, &next, size)?;
-        result.next = next;
-        let entries = builder.entries(&rows)?;
-        for (row, entry) in rows.into_iter().zip(entries) {
-            if bytes >= JOB_BUILD_BYTES {
-                result.next = Some(row.key);
-                return Ok(result);
-            }
-            result.rows += 1;
-            let Some(entry) = entry else {
-                continue;
-            };
-            if entry.is_unique {
-                let is_free = taken.insert(entry.key.clone())
-                    && match context.snapshot().get(&entry.key)? {
-                        Some(stored) => versioned(&entry.key, &stored)?.1 == entry.primary_key,
-                        None => true,
-                    };
-                if !is_free {
-                    return Err(builder.violation(&row).into());
-                }
-            }
-            let entry = BuiltEntry {
-                row_key: row.key.into(),
-                version_index: row.version.index,
-                version_ordinal: row.version.ordinal,
-                key: entry.key.into(),
-                primary_key: entry.primary_key.into(),
-            };
-            bytes += entry.encoded_len();
-            result.entries.push(entry);
-        }
-    }
-    Ok(result)
 }
 
 fn check_not_null(
@@ -432,6 +373,16 @@ fn finish(draft: &mut Draft, table: &mut Table, job: &Job) {
             if !is_done {
                 let index = table.indexes.remove(at);
                 indexes::remove(draft, table, &index);
+            }
+        }
+        JobWork::RebuildIndexes => {
+            for index in table
+                .indexes
+                .iter_mut()
+                .filter(|of| of.rebuilt_by == Some(job.id))
+            {
+                index.rebuilt_by = None;
+                index.staleness = index.staleness.and((!is_done).then_some(Staleness::Failed));
             }
         }
         JobWork::CheckNotNull => {

@@ -371,6 +371,10 @@ pub(in crate::plan) fn target(
 /// Returns the definition of a table after the job.
 pub(in crate::plan) fn definition_after(table: &Table, rewrite: &Rewrite) -> Table {
     let mut after = with_new_types(table, &rewrite.retyped);
+    // The copies of the rows get all their entries.
+    for index in &mut after.indexes {
+        index.staleness = None;
+    }
     if let Some(key) = &rewrite.added_key {
         let columns = after.columns.iter_mut();
         for column in columns.filter(|column| key.columns.contains(&column.id)) {

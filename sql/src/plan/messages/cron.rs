@@ -262,6 +262,48 @@ impl Planner {
         let plan = draft.into_plan(Answer::done(""))?;
         Ok(Some(Firing { plan, stopped }))
     }
+
+    /// Plans new times for the schedules that got theirs from a clock which was more than
+    /// [`SCHEDULE_CATCH_UP_MS`] ahead of `now`. Returns `None` if there are none.
+    ///
+    /// # Errors
+    /// If the state cannot be read.
+    pub fn rewind_schedules(
+        &self,
+        read: &Arc<dyn Snapshot>,
+        now: WallTimeUs,
+    ) -> Result<Option<Plan>> {
+        let (read, soon) = (
+            &**read,
+            now.saturating_add_unsigned(SCHEDULE_CATCH_UP_MS * 1_000),
+        );
+        let mut draft: Option<Draft> = None;
+        for stored in cron::due(read, WallTimeUs::MAX - 1)? {
+            let key = keys::definition(stored.topic, &stored.name);
+            let definition = read.get(&key)?;
+            let definition = definition.ok_or_else(|| corrupt(&key, "the time has no schedule"))?;
+            let schedule = cron::schedule_in((key, definition))?.record;
+            let Ok(times) = CronTimes::parse(&schedule.cron, &schedule.time_zone) else {
+                continue;
+            };
+            let [next_key, last_key] =
+                [keys::next, keys::last].map(|key| key(stored.topic, &stored.name));
+            let has_fired_ahead = cron::time(read, &last_key)?.is_some_and(|last| last > soon);
+            if (has_fired_ahead || times.next_after(soon).is_ok_and(|next| next < stored.at))
+                && let Ok(next) = times.next_after(now)
+            {
+                let draft = draft.get_or_insert_default();
+                draft.expect(unchanged(&next_key, stored.version));
+                draft.put(next_key, time_value(next));
+                if has_fired_ahead {
+                    draft.put(last_key, time_value(now));
+                }
+            }
+        }
+        Ok(draft
+            .map(|draft| draft.into_plan(Answer::done("")))
+            .transpose()?)
+    }
 }
 
 /// Moves a schedule to its next time. Returns its message, unless the time has one already.

@@ -35,7 +35,7 @@ use types::ids::JobId;
 use types::job::JobWork;
 use types::limits::COLUMNS_MAX;
 use types::row;
-use types::schema::{Column, DefaultExpr, Index, Route, Table};
+use types::schema::{Column, DefaultExpr, Index, Route, Staleness, Table};
 use types::value::Value;
 use types::{Error, ErrorCode, SqlState};
 
@@ -184,6 +184,13 @@ fn plan_part(context: &Context<'_>, alter: &AlterTable, progress: &mut Progress)
         adds_key: progress.adds_key,
         replaces_key: progress.replaces_key,
     };
+    // A transaction cannot wait for a job, so the leader has to begin its own rebuilds again.
+    for index in &mut edit.table.indexes {
+        let is_automatic = index.staleness == Some(Staleness::Pending);
+        index
+            .rebuilt_by
+            .take_if(|_| is_automatic && context.in_transaction);
+    }
     while let Some((step, rest)) = progress.steps.split_first()
         && edit.waits_for.is_none()
         && !edit.has_new_rows

@@ -22,6 +22,7 @@ pub(super) mod reindex;
 mod relayed;
 mod retype;
 pub(super) mod sequences;
+pub(super) mod stale_indexes;
 pub(super) mod tables;
 pub(super) mod temporary;
 pub(super) mod triggers;

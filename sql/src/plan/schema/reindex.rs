@@ -1,19 +1,23 @@
-//! Plans REINDEX, which replaces the entries of indexes by those of the rows, in one log entry.
+//! Plans REINDEX, which replaces the entries of indexes by those of the rows.
 
 use sql_catalog::answer::Answer;
 use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
+use sql_query::StoredRow;
 use sql_syntax::statement::Reindex;
 use storage::keys::catalog as keys;
 use types::ErrorCode;
-use types::schema::{Index, Table};
+use types::job::JobWork;
+use types::schema::{Index, REBUILD_VERSION, Table};
 
 use super::indexes::{self, IndexBuilder};
 use super::temporary;
 use crate::plan::context::{Context, not_found};
-use crate::plan::draft::{Draft, Plan};
-use crate::plan::jobs::{self, whole};
+use crate::plan::draft::{Draft, Plan, json};
+use crate::plan::jobs;
+use crate::plan::jobs::whole::{self, Large};
 use crate::plan::show;
+use crate::plan::unchanged::apply_version;
 
 pub(in crate::plan) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<Plan> {
     let (table, only) = match reindex {
@@ -43,7 +47,6 @@ pub(in crate::plan) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<
         return skipped("there are no index entries to rebuild");
     }
     match rebuilt(context, &found, is_meant) {
-        // A job would leave a unique index incomplete while it runs, and drop it if it fails.
         Err(Failure::Refused(error))
             if matches!(
                 error.code,
@@ -51,8 +54,8 @@ pub(in crate::plan) fn plan(context: &Context<'_>, reindex: &Reindex) -> Result<
             ) =>
         {
             skipped(&format!(
-                "the indexes of \"{table}\" are too large for one transaction; create new ones and \
-                 drop the old ones"
+                "the indexes of \"{table}\" are too large for one transaction; run REINDEX outside \
+                 a transaction, once all members are upgraded"
             ))
         }
         plan => plan,
@@ -64,21 +67,71 @@ fn rebuilt(
     found: &Found<Table>,
     is_meant: impl Fn(&Index) -> bool,
 ) -> Result<Plan> {
-    let (table, mut draft) = (&found.record, Draft::default());
-    let rows = whole::rows_at_once(context, &mut draft, table)?;
-    let mut names = Vec::new();
-    for (number, index) in table.indexes.iter().enumerate() {
-        if is_meant(index) {
-            indexes::remove_entries(&mut draft, table, index);
-            indexes::build(
-                &mut draft,
-                &IndexBuilder::new(context, table, number)?,
-                &rows,
-            )?;
-            names.push(index.name.as_str());
-        }
+    let (mut table, mut draft) = (Table::clone(&found.record), Draft::default());
+    let numbers = 0..table.indexes.len();
+    let numbers: Vec<usize> = numbers.filter(|at| is_meant(&table.indexes[*at])).collect();
+    match rows_unless_job(context, &mut draft, &table, Large::of(context))? {
+        Some(rows) => at_once(context, &mut draft, &mut table, &numbers, &rows)?,
+        None => start_job(context, &mut draft, &mut table, &numbers)?,
     }
+    if table.indexes != found.record.indexes {
+        draft.put(found.key.clone(), json(&table));
+    }
+    let names: Vec<&str> = numbers.iter().map(|at| &*table.indexes[*at].name).collect();
     let names = names.join(", ");
-    indexes::audit(context, &mut draft, "REINDEX", (table, &names));
+    indexes::audit(context, &mut draft, "REINDEX", (&table, &names));
     Ok(draft.into_plan(Answer::done(format!("Rebuilt {names}")))?)
+}
+
+/// Same as [`whole::all_rows`], but relies on no job while some members do not know it.
+pub(super) fn rows_unless_job(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &Table,
+    large: Large,
+) -> Result<Option<Vec<StoredRow>>> {
+    match apply_version(context.snapshot())? {
+        REBUILD_VERSION.. => whole::all_rows(context, draft, table, large),
+        _ => whole::all_rows(context, draft, table, Large::AtOnce),
+    }
+}
+
+/// Replaces the entries of the indexes at these positions. `rows` are all rows of the table, which
+/// the caller must store.
+pub(super) fn at_once(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &mut Table,
+    numbers: &[usize],
+    rows: &[StoredRow],
+) -> Result<()> {
+    for &at in numbers {
+        indexes::remove_entries(draft, table, &table.indexes[at]);
+        indexes::build(draft, &IndexBuilder::new(context, table, at)?, rows)?;
+        table.indexes[at].staleness = None;
+    }
+    Ok(())
+}
+
+/// Starts the job that rebuilds the indexes at these positions. The table must have no other job,
+/// and the caller must store it.
+pub(in crate::plan) fn start_job(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    table: &mut Table,
+    numbers: &[usize],
+) -> Result<()> {
+    let statement = match numbers {
+        [at] => format!(
+            "REINDEX INDEX {}.{}",
+            table.namespace, table.indexes[*at].name
+        ),
+        _ => format!("REINDEX TABLE {}", table.qualified_name()),
+    };
+    draft.require_version(REBUILD_VERSION);
+    let job = jobs::start(context, draft, table, statement, JobWork::RebuildIndexes)?;
+    for &at in numbers {
+        table.indexes[at].rebuilt_by = Some(job);
+    }
+    Ok(())
 }

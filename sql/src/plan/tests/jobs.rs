@@ -599,3 +599,44 @@ fn a_backfill_sends_nothing_until_it_has_checked_its_rows() {
     database.end_job(job).unwrap();
     assert_eq!(database.job(job).unwrap().rows_done, ROWS as u64 + 2);
 }
+
+#[test]
+fn a_rebuild_restores_missing_entries_and_removes_stray_ones() {
+    use prost::Message;
+
+    let database = large();
+    database.ok(
+        "root",
+        "CREATE INDEX by_b ON t (b); CREATE UNIQUE INDEX by_a ON t (a)",
+    );
+    let entries = || {
+        let all = [Kind::Index, Kind::UniqueIndex].map(|kind| database.under(&kind.prefix()));
+        let bare = |(key, value): storage::Pair| (key, value[types::ids::Version::LEN..].to_vec());
+        all.concat().into_iter().map(bare).collect::<Vec<_>>()
+    };
+    let whole = entries();
+    let mut damage = crate::plan::draft::Draft::default();
+    damage.delete(whole[0].0.clone());
+    damage.put([&whole[ROWS - 1].0[..], b"stray"].concat(), Vec::new());
+    damage.put(whole[ROWS].0.clone(), whole[ROWS + 1].1.clone());
+    let damage = damage.into_plan(crate::Answer::done("")).unwrap();
+    database.apply(&[], &damage.commands).unwrap();
+    let time = types::state_time::StateTime {
+        wall_time: 0,
+        apply_version: types::schema::REBUILD_VERSION,
+    };
+    let (key, value) = (storage::keys::meta::applied(), time.encode_to_vec());
+    database
+        .storage
+        .write(
+            &[storage::Op::Put { key, value }],
+            storage::Durability::Flushed,
+        )
+        .unwrap();
+
+    let job = start(&database, "REINDEX TABLE t");
+    let refused = database.refused("root", "INSERT INTO t VALUES (-1, 'a7')");
+    assert_eq!(refused.code, ErrorCode::UniqueViolation);
+    database.end_job(job).unwrap();
+    assert!(entries() == whole);
+}

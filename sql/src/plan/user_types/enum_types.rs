@@ -286,10 +286,11 @@ fn change_table(
         }
         column.enum_type = Some(Arc::clone(after));
     }
-    if !is_used {
+    // Write a table that only casts to the type too, so that its expressions are compiled again.
+    if !is_used && part_with(&table, &UserType::Enum(Arc::clone(after)))?.is_none() {
         return Ok(());
     }
-    if table.view.is_none() {
+    if is_used && table.view.is_none() {
         table.schema_version += 1;
         let key = keys::table_version(table.id, table.schema_version);
         draft.put_new(key, json(&table));

@@ -93,6 +93,7 @@ async fn plan_for(
             writer.check_proposed(&rows)?;
             writer.check(rows.iter().map(Vec::as_slice), true)?;
             let upsert = Upsert::new(context, &writer, alias, on_conflict)?;
+            let upsert = upsert.with_holders(&writer, &rows)?;
             let found = upsert.subquery_values(context, &writer, &rows).await?;
             upsert::resolve(&mut writer, &upsert, rows, found)?
         }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::failure::Result;
 use sql_query::{CompiledExpr, StoredRow, params};
@@ -32,6 +32,8 @@ pub(super) struct Upsert {
     /// a unique index. `None` stands for all these keys.
     target: Option<Option<usize>>,
     update: Option<Update>,
+    /// The keys of rows, by their keys in stale indexes.
+    holders: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 /// A compiled DO UPDATE. Its expressions use the values of the existing row, followed by those of
@@ -94,7 +96,21 @@ impl Upsert {
                 })
             }
         };
-        Ok(Upsert { target, update })
+        Ok(Upsert {
+            target,
+            update,
+            holders: BTreeMap::new(),
+        })
+    }
+
+    /// Finds the rows with which these new ones conflict in stale indexes.
+    pub fn with_holders(mut self, writer: &RowWriter<'_>, rows: &[Vec<Value>]) -> Result<Upsert> {
+        let mut wanted = BTreeSet::new();
+        for values in rows {
+            wanted.extend(writer.stale_keys(values)?.into_iter().map(|(_, key)| key));
+        }
+        self.holders.extend(writer.search_holders(&wanted)?);
+        Ok(self)
     }
 
     /// Returns the values of the expressions with subqueries for each new row. They are empty for a
@@ -298,7 +314,7 @@ fn candidate_keys(
     let all = primary.into_iter().map(|key| (None, key)).chain(unique);
     Ok(all
         .filter(|(index, _)| upsert.target.is_none_or(|target| target == *index))
-        .map(|(_, key)| key)
+        .map(|(_, key)| upsert.holders.get(&key).cloned().unwrap_or(key))
         .collect())
 }
 

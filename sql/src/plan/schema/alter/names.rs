@@ -7,13 +7,14 @@ use sql_syntax::parse;
 use sql_syntax::statement::{AlterTable, RelationKind, RenameIndex, TableChange, TablePart};
 use storage::keys::catalog as keys;
 use types::SqlState;
-use types::schema::{Index, Route};
+use types::schema::{Index, Route, Table};
 
 use super::Edit;
 use crate::plan::context::{Context, failed, not_found};
 use crate::plan::draft::{Plan, touch};
 use crate::plan::schema::constraints::{has_constraint, is_index_name_taken};
 use crate::plan::schema::hidden_indexes::release_indexes;
+use crate::plan::schema::indexes::IndexBuilder;
 use crate::plan::schema::{column_sequences, indexes, temporary};
 use crate::plan::user_types::type_texts::names_type_of_namespace;
 
@@ -96,7 +97,26 @@ impl Edit<'_> {
         for expr in generated.chain(indexed) {
             *expr = parse::unqualified(expr)?;
         }
+        let compiles = |table: &Table, at| IndexBuilder::new(self.context, table, at).is_ok();
+        let old = self.table.clone();
+        // An index of the whole row names the table.
+        if [&self.table.name, to]
+            .iter()
+            .all(|name| self.table.column_named(name).is_none())
+        {
+            for text in self.table.indexes.iter_mut().flat_map(Index::texts_mut) {
+                *text = super::renamed(text, &self.table.name, to)?;
+            }
+        }
         to.clone_into(&mut self.table.name);
+        let mut places = 0..old.indexes.len();
+        if let Some(at) = places.find(|at| !compiles(&self.table, *at) && compiles(&old, *at)) {
+            let (table, index) = (&old.name, &old.indexes[at].name);
+            let message = format!(
+                "cannot rename table \"{table}\": index \"{index}\" names it; drop the index first"
+            );
+            return Err(SqlState::DependentObjects.failed(message).into());
+        }
         self.next_version();
         Ok(true)
     }

@@ -1,0 +1,90 @@
+//! The leader's rare work that no statement waits for: repairs, schedules after a wrong clock, and
+//! the count of old bytes.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use sql::{Plan, Planner};
+use storage::Snapshot;
+use types::command::Envelope;
+use types::ids::{Term, WallTimeUs};
+use types::schema::REBUILD_VERSION;
+
+use super::{JobService, PROPOSE_TIMEOUT};
+use crate::call::CallFailure;
+use crate::limits::JOB_LOOK_INTERVAL_MS;
+
+/// Time after a jump of the clock in which schedules are examined, because transactions from before
+/// the jump can still commit.
+const AFTER_JUMP: Duration = Duration::from_secs(300);
+
+type Planning = fn(&Planner, &Arc<dyn Snapshot>, WallTimeUs) -> sql::Result<Option<Plan>>;
+
+impl JobService {
+    /// Does this work for as long as the node runs. Does nothing on a follower.
+    pub async fn keep_up(self) {
+        let mut leadership = self.consensus.leadership_watch();
+        let mut rewound_in = 0;
+        loop {
+            let (began, mut pause) = (Instant::now(), Duration::from_millis(JOB_LOOK_INTERVAL_MS));
+            let now = leadership.borrow_and_update().clone();
+            if now.ready_to_plan {
+                for result in [
+                    self.rewind_schedules(now.term, &mut rewound_in).await,
+                    self.repair().await,
+                    self.count_some().await,
+                ] {
+                    match result {
+                        // Leave at least half of the time to other writes.
+                        Ok(true) => pause = began.elapsed(),
+                        Ok(false) => {}
+                        Err(failure) => {
+                            tracing::debug!(?failure, "upkeep failed; trying again later");
+                        }
+                    }
+                }
+            }
+            if let Ok(Err(_)) = tokio::time::timeout(pause, leadership.changed()).await {
+                return;
+            }
+        }
+    }
+
+    async fn repair(&self) -> Result<bool, CallFailure> {
+        let is_upgraded = self.consensus.raft().common_apply_version() >= Some(REBUILD_VERSION);
+        Ok(is_upgraded && self.propose_plan(Planner::next_repair).await?)
+    }
+
+    /// Examines the schedules once in each term, and after a jump of the clock.
+    async fn rewind_schedules(&self, term: Term, done_in: &mut Term) -> Result<bool, CallFailure> {
+        let since_jump = self.consensus.raft().since_wall_jump();
+        let may_be_ahead = *done_in != term || since_jump.is_some_and(|since| since < AFTER_JUMP);
+        let has_work = may_be_ahead && self.propose_plan(Planner::rewind_schedules).await?;
+        if !has_work {
+            *done_in = term;
+        }
+        Ok(has_work)
+    }
+
+    /// Returns false if there is nothing to propose.
+    async fn propose_plan(&self, planning: Planning) -> Result<bool, CallFailure> {
+        let deadline = Instant::now() + PROPOSE_TIMEOUT;
+        let (view, term) = self.consensus.planning_view(deadline).await?;
+        let now = self.consensus.raft().now().wall_time;
+        let planned = self.planned(move |planner| planning(planner, &view.state, now));
+        let Some(plan) = planned.await? else {
+            return Ok(false);
+        };
+        let envelope = Envelope {
+            term,
+            expectations: plan.expectations,
+            commands: plan.commands,
+            ..Envelope::default()
+        };
+        self.consensus.propose(envelope, deadline).await?;
+        if plan.job.is_some() {
+            self.wake();
+        }
+        Ok(true)
+    }
+}

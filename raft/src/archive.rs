@@ -3,13 +3,15 @@
 
 mod needs;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::keys::{Kind, meta};
 use storage::{Batch, Durability, Engine, Error, parts};
-use types::command::{Change, CommandKind, CompareDigest, Entry};
+use types::command::{Change, CommandKind, CompareDigest, Entry, Envelope, Staged};
 use types::ids::{LogIndex, WallTimeUs};
+use types::outcome::Outcome;
 
 use crate::limits::APPLY_RUN_MAX_BYTES;
 
@@ -111,6 +113,10 @@ pub struct Replay {
     /// True while the state must equal that of the original cluster, so that digests can be
     /// compared.
     is_comparable: bool,
+    /// The envelopes to leave out: the index of each entry, and the position in it.
+    pub(crate) skipped: BTreeSet<(LogIndex, usize)>,
+    /// The envelopes that were rejected after the first skipped one, with their entries.
+    pub(crate) rejected: Vec<(LogIndex, String)>,
 }
 
 impl Replay {
@@ -124,6 +130,8 @@ impl Replay {
             until,
             digests: Digests::default(),
             is_comparable: true,
+            skipped: BTreeSet::new(),
+            rejected: Vec::new(),
         })
     }
 
@@ -189,17 +197,30 @@ impl Replay {
             }
             Payload::Normal(proposal) => {
                 let entry = proposal.decode();
-                let entry = entry.map_err(|source| ApplyFailure::Undecodable { index, source })?;
+                let mut entry =
+                    entry.map_err(|source| ApplyFailure::Undecodable { index, source })?;
                 if entry.wall_time > self.until {
                     return Ok(false);
                 }
+                self.leave_out(index, &mut entry);
                 let mut write_early = |batch: &mut Batch| {
                     self.engine.write(&batch.take_ops(), Durability::Flushed)?;
                     batch.rebase(self.engine.snapshot());
                     Ok(())
                 };
                 let members = self.applied.members();
-                apply::apply_entry_writing(batch, index, &entry, &members, &mut write_early)?;
+                let outcomes =
+                    apply::apply_entry_writing(batch, index, &entry, &members, &mut write_early)?;
+                for (at, (envelope, outcome)) in entry.envelopes.iter().zip(outcomes).enumerate() {
+                    let follows = self
+                        .skipped
+                        .first()
+                        .is_some_and(|first| *first < (index, at));
+                    if follows && matches!(outcome, Outcome::Rejected(_)) {
+                        self.rejected
+                            .push((index, apply::describe(batch, envelope)));
+                    }
+                }
                 self.compare_digests(&entry)?;
                 self.applied.lease_time = self.applied.lease_time.max(entry.lease_time);
                 self.applied.wall_time = entry.wall_time;
@@ -212,6 +233,19 @@ impl Replay {
             self.digests.add([(index, batch.digest())]);
         }
         Ok(true)
+    }
+
+    /// Empties the skipped envelopes of an entry. Apply still removes their staged parts.
+    fn leave_out(&mut self, index: LogIndex, entry: &mut Entry) {
+        for (at, envelope) in entry.envelopes.iter_mut().enumerate() {
+            if self.skipped.contains(&(index, at)) {
+                self.is_comparable = false;
+                *envelope = Envelope {
+                    staged: envelope.staged.take().map(|of| Staged { parts: 0, ..of }),
+                    ..Envelope::default()
+                };
+            }
+        }
     }
 
     /// Compares the digest of this state with that of the original cluster, if the entry contains

@@ -290,6 +290,8 @@ impl Batcher {
     ) -> Result<(oneshot::Receiver<ProposeResult>, Arc<AtomicBool>), ProposeError> {
         self.check_apply_version(envelope.apply_version())?;
         crate::apply::check_form(&envelope)?;
+        #[cfg(feature = "planted")]
+        let envelope = crate::planted::poisoned(envelope);
         let (queued, receiver) = QueuedEnvelope::new(envelope);
         let claimed = Arc::clone(&queued.claimed);
         self.send(queued);

@@ -17,6 +17,14 @@ pub enum Fatal {
     /// The log or the state could not be read or written.
     #[error("storage failed: {0}")]
     Storage(String),
+    /// An entry cannot be applied, although the disk works.
+    #[error("{message}")]
+    Poisoned {
+        /// Index of the entry.
+        index: LogIndex,
+        /// The text of [`crate::apply::ApplyFailure::Poisoned`].
+        message: String,
+    },
     /// The core or one of its tasks failed because of a bug.
     #[error("the consensus core ended: {0}")]
     Core(String),

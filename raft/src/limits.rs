@@ -121,3 +121,6 @@ pub const LOG_STALL_MAX_MS: u64 = 1_500;
 pub const STATUS_ERROR_MAX_CHARS: usize = 500;
 /// Maximum number of expired idempotency keys that one Envelope removes.
 pub const IDEMPOTENCY_SWEEP_MAX: usize = 4;
+/// Maximum number of the objects and commands that the description of a write names. Beyond: it
+/// ends with "and more".
+pub const DESCRIBED_PARTS_MAX: usize = 20;

@@ -20,7 +20,7 @@ use crate::applied::AppliedState;
 use crate::data_dir;
 use crate::error::{Fatal, StartError};
 use crate::log_store::LogStore;
-use crate::state_machine::StateStore;
+use crate::state_machine::{StateCopy, StateStore};
 use crate::type_config::{LeaderId, LogId, Member, Membership, StoredMembership, Vote};
 
 /// The identity of the new cluster and of its first node.
@@ -51,14 +51,14 @@ pub fn foundings(state: &dyn Read) -> storage::Result<Vec<LogIndex>> {
     Ok(indexes.iter().copied().map(u64::from_be_bytes).collect())
 }
 
-/// Makes a stopped node the only member of a new cluster. `prepare` completes a copy of the state
-/// first. Returns the index of the last log entry. After a crash or an error, the node has either
+/// Makes a stopped node the only member of a new cluster, with the copy of the state that `prepare`
+/// returns. Returns the index of the last log entry. After a crash or an error, the node has either
 /// its old data or that of the new cluster.
 pub(crate) async fn found(
     mut log: LogStore,
     store: Arc<StateStore>,
     cluster: NewCluster,
-    prepare: impl FnOnce(Arc<dyn Engine>) -> Result<(), StartError> + Send + 'static,
+    prepare: impl FnOnce(&StateStore) -> Result<StateCopy, StartError> + Send + 'static,
 ) -> Result<LogIndex, StartError> {
     // The log has no entry with a later term than the vote. A restored state has no vote.
     let voted = log.handle().vote().map_or(0, |vote| vote.leader_id.term);
@@ -73,8 +73,7 @@ pub(crate) async fn found(
     };
     log.save_vote(&vote).await.map_err(core)?;
     let change = move || {
-        let copy = store.copy().map_err(data_dir::start_error)?;
-        prepare(copy.engine())?;
+        let copy = prepare(&store)?;
         let last = change_state(copy.engine().as_ref(), &cluster, leader_id)?;
         store.replace_with(copy).map_err(data_dir::start_error)?;
         Ok::<LogId, StartError>(last)

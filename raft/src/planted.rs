@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use storage::keys::{Kind, meta};
 use storage::{Batch, Durability, Engine, KeyRange, Op, Result, Snapshot};
+use types::command::{CommandKind, Envelope};
 use types::ids::LogIndex;
 use types::planted::{Bug, CrashPoint, crash_at, has, is_to_crash_at};
 
@@ -103,4 +104,17 @@ pub(crate) fn with_uncommitted(
         }
     }
     Arc::new(batch)
+}
+
+/// Returns the envelope without the old rows of its events, if the bug is planted.
+pub(crate) fn poisoned(mut envelope: Envelope) -> Envelope {
+    for command in &mut envelope.commands {
+        if has(Bug::PoisonEntry)
+            && let Some(CommandKind::Write(write)) = &mut command.kind
+        {
+            let events = write.changes.iter_mut().filter_map(|of| of.event.as_mut());
+            events.for_each(|event| event.before = None);
+        }
+    }
+    envelope
 }

@@ -4,23 +4,26 @@
 //! The node applies its whole log, even entries that the old cluster may never have committed, and
 //! [`crate::new_cluster`] does the rest. Data that only the lost nodes had is gone. The node needs
 //! a new cluster name first. Otherwise it could be a second leader next to the old members.
+//!
+//! The operator can name entries that stop every node. Their failing envelopes are left out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use openraft::storage::{RaftLogReader, RaftLogStorage};
-use storage::Engine;
+use storage::Snapshot;
 use types::ids::{LogIndex, NodeId, WallTimeUs};
 
+use crate::apply::ApplyFailure;
 use crate::archive::Replay;
 use crate::data_dir;
 use crate::engines::Engines;
-use crate::error::StartError;
+use crate::error::{Fatal, StartError};
 use crate::limits::APPLY_RUN_MAX_BYTES;
 use crate::log_store::{LogHandle, LogStore};
 use crate::new_cluster::{self, NewCluster, core};
-use crate::state_machine::StateStore;
+use crate::state_machine::{StateCopy, StateStore};
 use crate::type_config::{LogId, Member, Payload};
 
 /// Number of entries to read at once.
@@ -86,27 +89,105 @@ impl StoppedNode {
         &self.remains
     }
 
-    /// Makes the node the only member of a new cluster from the next start on. Node ids of the old
-    /// cluster are not used again. This is durable when it returns, and can be repeated.
+    /// Applies the whole log to a copy of the state, without the envelopes that fail in the entries
+    /// `skips`. The node's own data stays as it is.
     ///
     /// # Errors
-    /// [`StartError::Options`] if the node never belonged to a cluster.
-    pub async fn force_new_cluster(self, cluster: NewCluster) -> Result<(), StartError> {
-        let members = &self.remains.members;
-        let is_member = members.iter().any(|(id, _)| *id == cluster.node_id);
+    /// [`Fatal::Poisoned`] if another entry fails. [`StartError::Options`] if the node never
+    /// belonged to a cluster, or if one of `skips` does not fail.
+    pub async fn replay(self, node_id: NodeId, skips: &[LogIndex]) -> Result<Replayed, StartError> {
+        let is_member = self.remains.members.iter().any(|(id, _)| *id == node_id);
         let end = self.end.filter(|_| is_member).ok_or_else(|| {
             StartError::Options("the node's log is empty, so there is nothing to recover".into())
         })?;
-        let entries = self.log.handle();
-        let apply = move |engine| apply_log(&entries, end.index, engine);
-        new_cluster::found(self.log, self.store, cluster, apply).await?;
+        let (log, store, skips) = (self.log.handle(), Arc::clone(&self.store), skips.to_vec());
+        let replay = move || replay_skipping((&log, end.index), &store, &skips);
+        let (copy, lost) = tokio::task::spawn_blocking(replay).await.map_err(core)??;
+        Ok(Replayed {
+            copy,
+            node: self,
+            lost,
+        })
+    }
+}
+
+/// The writes of a log that a recovered state lacks, each with the index of its entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lost {
+    /// Those that cannot be applied.
+    pub skipped: Vec<(LogIndex, String)>,
+    /// Later ones that apply has rejected, perhaps because they depend on a skipped one.
+    pub rejected: Vec<(LogIndex, String)>,
+}
+
+/// A stopped node with the state that it would have in a new cluster.
+pub struct Replayed {
+    copy: StateCopy,
+    node: StoppedNode,
+    /// The writes that this state lacks.
+    pub lost: Lost,
+}
+
+impl Replayed {
+    /// Returns that state. It must be dropped before [`Replayed::force_new_cluster`].
+    pub fn state(&self) -> Arc<dyn Snapshot> {
+        self.copy.engine().snapshot()
+    }
+
+    /// Makes the node the only member of a new cluster from the next start on. Node ids of the old
+    /// cluster are not used again. This is durable when it returns, and can be repeated.
+    pub async fn force_new_cluster(self, cluster: NewCluster) -> Result<(), StartError> {
+        let Replayed { copy, node, .. } = self;
+        new_cluster::found(node.log, node.store, cluster, |_| Ok(copy)).await?;
         Ok(())
     }
 }
 
-/// Applies the entries up to index `last` that the state in `engine` lacks. Blocks on the disk.
-fn apply_log(log: &LogHandle, last: LogIndex, engine: Arc<dyn Engine>) -> Result<(), StartError> {
-    let mut replay = Replay::new(engine, WallTimeUs::MAX)?;
+/// Blocks on the disk. Begins with a new copy after each failure, because a large envelope may have
+/// written a part of its changes.
+fn replay_skipping(
+    (log, last): (&LogHandle, LogIndex),
+    store: &StateStore,
+    skips: &[LogIndex],
+) -> Result<(StateCopy, Lost), StartError> {
+    let (mut places, mut lost) = (BTreeSet::new(), Lost::default());
+    loop {
+        let copy = store.copy().map_err(data_dir::start_error)?;
+        let mut replay = Replay::new(copy.engine(), WallTimeUs::MAX)?;
+        replay.skipped.clone_from(&places);
+        let Err(failure) = apply_log(log, last, &mut replay)? else {
+            let has_failed = |index: &LogIndex| places.iter().any(|(failed, _)| failed == index);
+            if let Some(index) = skips.iter().find(|index| !has_failed(index)) {
+                let problem =
+                    format!("entry {index} does not fail on this node, so it cannot be skipped");
+                return Err(StartError::Options(problem));
+            }
+            lost.rejected = replay.rejected;
+            return Ok((copy, lost));
+        };
+        let message = failure.to_string();
+        let ApplyFailure::Poisoned {
+            index,
+            envelope,
+            contents,
+            ..
+        } = failure
+        else {
+            return Err(core(message));
+        };
+        if !skips.contains(&index) || !places.insert((index, envelope)) {
+            return Err(Fatal::Poisoned { index, message }.into());
+        }
+        lost.skipped.push((index, contents));
+    }
+}
+
+/// Applies the entries up to index `last` that the state lacks. The outer error is that of the log.
+fn apply_log(
+    log: &LogHandle,
+    last: LogIndex,
+    replay: &mut Replay,
+) -> Result<Result<(), ApplyFailure>, StartError> {
     while replay.next_index() <= last {
         let next = replay.next_index();
         let entries = log.entries(next, last + 1, APPLY_RUN_MAX_BYTES);
@@ -115,11 +196,11 @@ fn apply_log(log: &LogHandle, last: LogIndex, engine: Arc<dyn Engine>) -> Result
             let what = format!("neither the state nor the log has entry {next}");
             return Err(storage::Error::Corrupt { what }.into());
         }
-        replay
-            .apply_entries(entries.into_iter().map(Ok))
-            .map_err(core)?;
+        if let Err(failure) = replay.apply_entries(entries.into_iter().map(Ok)) {
+            return Ok(Err(failure));
+        }
     }
-    Ok(())
+    Ok(Ok(()))
 }
 
 /// The members according to the last membership in the log, or in the state if the log has none.

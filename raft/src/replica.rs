@@ -110,7 +110,7 @@ impl Replica {
         let (events, findings) = (Arc::<EventCounters>::default(), Arc::<Findings>::default());
         let network = Network::new(node_id, peers.clone(), events.clone(), retention);
         let core = Core::new(node_id, Arc::new(config), network, log_store, state_machine);
-        let core = core.await.map_err(start_error)?;
+        let core = core.await.map_err(|error| start_error(error, &machine))?;
 
         let clock = Arc::new(Clock::new(clock));
         let (leadership, leadership_task) =
@@ -257,13 +257,13 @@ impl Replica {
             () = self.ended() => {}
             Some(fatal) = failed => return fatal,
         }
+        if let Some(poisoned) = self.machine.poisoned() {
+            return poisoned;
+        }
         match read_metrics(&self.core, |metrics| metrics.running_state.clone().err()) {
             // The core reports no cause if it finds the state machine gone before it reads the
             // error.
-            Some(CoreFatal::Stopped) => match self.machine.failure() {
-                Some(why) => Fatal::Storage(why.to_owned()),
-                None => Fatal::Stopped,
-            },
+            Some(CoreFatal::Stopped) => self.machine.failure().unwrap_or(Fatal::Stopped),
             Some(fatal) => with_log_failure(Fatal::from(&fatal), self.log.failure()),
             None => Fatal::Core("its metrics channel closed".into()),
         }
@@ -316,10 +316,10 @@ async fn maintain_membership(changes: Arc<MembershipChanges>) {
     let Err(Stopped) = changes.maintain().await;
 }
 
-fn start_error(error: RaftError<TypeConfig, ConfigError>) -> StartError {
+fn start_error(error: RaftError<TypeConfig, ConfigError>, machine: &StateHandle) -> StartError {
     match error {
         RaftError::APIError(invalid) => StartError::Options(invalid.to_string()),
-        RaftError::Fatal(fatal) => Fatal::from(&fatal).into(),
+        RaftError::Fatal(fatal) => machine.poisoned().unwrap_or(Fatal::from(&fatal)).into(),
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use storage::keys::Kind;
-use storage::{Batch, Durability, Engine, KeyRange, Op, Snapshot, parts};
+use storage::{Batch, Durability, KeyRange, Op, Snapshot, parts};
 use types::ids::{LogIndex, WallTimeUs};
 
 use crate::apply;
@@ -64,14 +64,17 @@ impl Restore {
     /// [`StartError::Storage`] if parts are missing, or if a newer build is needed.
     pub async fn finish(self, cluster: NewCluster, nonce: Vec<u8>) -> Result<LogIndex, StartError> {
         let node_id = cluster.node_id;
-        let register = move |engine: Arc<dyn Engine>| {
+        let register = move |store: &StateStore| {
+            let copy = store.copy().map_err(data_dir::start_error)?;
+            let engine = copy.engine();
             let mut batch = Batch::new(engine.snapshot());
             // Remove the old cluster's nodes, which entries of the archive may have registered.
             for kind in [Kind::Node, Kind::NodeNonce] {
                 batch.delete_range(KeyRange::prefix(&kind.prefix()));
             }
             apply::assign_node_id(&mut batch, node_id, &nonce);
-            Ok(engine.write(&batch.into_ops(), Durability::Flushed)?)
+            engine.write(&batch.into_ops(), Durability::Flushed)?;
+            Ok(copy)
         };
         new_cluster::found(self.log, self.store, cluster, register).await
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use raft::StartError;
 use serde::de::DeserializeOwned;
 use storage::Read;
-use types::ids::{NodeId, Version};
+use types::ids::{LogIndex, NodeId, Version};
 use types::{Error, ErrorCode};
 
 /// An error in reading the state. Report it with [`FatalReporter::report`], which returns the error
@@ -46,10 +46,21 @@ pub fn replacing(node_id: NodeId) -> String {
     )
 }
 
+/// Returns advice for an operator on an entry that cannot be applied.
+pub fn skipping(index: LogIndex) -> String {
+    format!(
+        "if all nodes stop at this entry, run `duet cluster recover --skip-entry {index}` \
+         (docs/operations.md, \"An entry stops every node\")"
+    )
+}
+
 /// Returns the message of a node that could not start, with advice if it cannot start again.
 pub fn not_started(error: &StartError, node_id: NodeId) -> String {
     use storage::Error::{Corrupt, Damaged, Io};
     let damaged = match error {
+        StartError::Core(raft::Fatal::Poisoned { index, .. }) => {
+            return format!("cannot start: {error}; {}", skipping(*index));
+        }
         StartError::Storage(Corrupt { .. } | Damaged { .. } | Io { .. }) => true,
         StartError::Core(raft::Fatal::Storage(_)) => true,
         StartError::Storage(_) | StartError::Options(_) | StartError::Core(_) => false,
@@ -64,6 +75,16 @@ pub fn not_started(error: &StartError, node_id: NodeId) -> String {
 pub fn stopped(error: &dyn std::fmt::Display, node_id: NodeId) -> String {
     let how = replacing(node_id);
     format!("this node had to stop: {error}; if it does not start again, {how}")
+}
+
+/// Same as [`stopped`], for the end of consensus.
+pub fn ended(error: &raft::Fatal, node_id: NodeId) -> String {
+    match error {
+        raft::Fatal::Poisoned { index, .. } => {
+            format!("this node had to stop: {error}; {}", skipping(*index))
+        }
+        _ => stopped(error, node_id),
+    }
 }
 
 /// Tells the main task to stop the process. Clones are cheap.

@@ -47,6 +47,8 @@ pub enum Bug {
     IndexWithoutNewRows,
     /// A row is committed although its parent was deleted after the statement was planned.
     OrphanAccepted,
+    /// The leader proposes the message of a DELETE without its row, which no node can apply.
+    PoisonEntry,
 }
 
 /// A point in the code at which a test can make the process crash.
@@ -90,7 +92,7 @@ mod on {
     static BUG: OnceLock<Bug> = OnceLock::new();
     static CRASH: OnceLock<(CrashPoint, AtomicU64)> = OnceLock::new();
 
-    const BUGS: [(&str, Bug); 18] = [
+    const BUGS: [(&str, Bug); 19] = [
         ("ack-before-sync", Bug::AckBeforeSync),
         ("callback-before-sync", Bug::CallbackBeforeSync),
         ("messages-apart", Bug::MessagesApart),
@@ -109,6 +111,7 @@ mod on {
         ("backup-too-new", Bug::BackupTooNew),
         ("index-without-new-rows", Bug::IndexWithoutNewRows),
         ("orphan-accepted", Bug::OrphanAccepted),
+        ("poison-entry", Bug::PoisonEntry),
     ];
 
     const POINTS: [(&str, CrashPoint); 13] = [

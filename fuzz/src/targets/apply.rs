@@ -51,7 +51,13 @@ fn apply_all(entries: &[Entry]) -> (Vec<Outcome>, u64) {
         let members = [1, 2].into();
         match apply_entry(&mut batch, index, entry, &members) {
             Ok(outcomes) => all.extend(outcomes),
-            Err(_) => return (all, digest),
+            Err(failure) => {
+                assert!(
+                    !failure.to_string().contains(raft::apply::PANICKED),
+                    "{failure}"
+                );
+                return (all, digest);
+            }
         }
         digest = batch.digest();
         state = Arc::new(batch);

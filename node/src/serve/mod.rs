@@ -182,7 +182,7 @@ async fn serve_node(config: Config, raft_runtime: &Runtime) -> Result<(), ServeE
         error = ready => Err(error),
         removed = stay_member(&raft, &seeds) => removed,
         signal = stop::signalled() => signal.map_err(|e| signals(&e)),
-        fatal = raft.fatal() => Err(ServeError::new(fatal::stopped(&fatal, raft.node_id()))),
+        fatal = raft.fatal() => Err(ServeError::new(fatal::ended(&fatal, raft.node_id()))),
         Some(fatal) = failures.recv() => {
             Err(ServeError::new(fatal::stopped(&fatal, raft.node_id())))
         }

@@ -27,6 +27,7 @@
 
 mod audit;
 mod context;
+mod describe;
 mod form;
 mod groups;
 pub mod idempotency;
@@ -39,6 +40,7 @@ mod user_bytes;
 mod write;
 
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use storage::{Batch, Direction, KeyRange, Read};
@@ -50,10 +52,14 @@ use types::ids::{LogIndex, NodeId, Version};
 use types::outcome::{Applied, CommandResult, Outcome, Rejection};
 
 use self::context::EntryContext;
+pub(crate) use self::describe::describe;
 pub use self::form::check_form;
 pub(crate) use self::nodes::assign as assign_node_id;
 pub(crate) use self::staged::begin_term;
 use crate::type_config::UndecodableProposal;
+
+/// The beginning of the cause of [`ApplyFailure::Poisoned`] after a panic.
+pub const PANICKED: &str = "apply panicked";
 
 /// The error that stops this node from applying entries. The node has to exit; it never skips an
 /// entry.
@@ -62,6 +68,18 @@ pub enum ApplyFailure {
     /// The state could not be read, or is damaged.
     #[error(transparent)]
     Storage(#[from] storage::Error),
+    /// An envelope fails although the disk works, so it probably fails on every node.
+    #[error("log entry {index} cannot be applied: {cause}. It has {contents}")]
+    Poisoned {
+        /// Index of the entry.
+        index: LogIndex,
+        /// Position of the envelope in the entry.
+        envelope: usize,
+        /// The user, the commands and the objects of the envelope.
+        contents: String,
+        /// The error or the message of the panic.
+        cause: String,
+    },
     /// The entry cannot be decoded by this version.
     #[error("log entry {index}: {source}")]
     Undecodable {
@@ -140,15 +158,40 @@ pub fn apply_entry_writing(
         });
     }
     let mut context = EntryContext::new(index, entry);
-    let apply = |envelope: &Envelope| {
-        let outcome = apply_envelope(batch, &mut context, envelope, members, write_early);
+    let apply = |(number, envelope): (usize, &Envelope)| {
+        // After a panic the batch is only read, for the names in the error.
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            apply_envelope(batch, &mut context, envelope, members, write_early)
+        }));
+        let outcome = unless_poisoned(outcome).map_err(|cause| ApplyFailure::Poisoned {
+            index,
+            envelope: number,
+            contents: describe(batch, envelope),
+            cause,
+        })?;
         if let Some(staged) = &envelope.staged {
             staged::remove(batch, staged);
         }
         context.is_first_envelope = false;
         outcome
     };
-    entry.envelopes.iter().map(apply).collect()
+    entry.envelopes.iter().enumerate().map(apply).collect()
+}
+
+/// Returns the result of an envelope, or the cause of a failure that is not one of this node alone.
+fn unless_poisoned<T>(
+    result: std::thread::Result<Result<T, ApplyFailure>>,
+) -> Result<Result<T, ApplyFailure>, String> {
+    use storage::Error::{Corrupt, Foreign};
+    match result {
+        Ok(Err(ApplyFailure::Storage(Corrupt { what } | Foreign { what }))) => Err(what),
+        Ok(result) => Ok(result),
+        Err(panic) => {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            let text = text.or(panic.downcast_ref::<&str>().copied());
+            Err(format!("{PANICKED}: {}", text.unwrap_or_default()))
+        }
+    }
 }
 
 fn apply_envelope(

@@ -84,7 +84,11 @@ pub(super) fn run(
 }
 
 /// Returns a part, or `None` if the state does not have all of it.
-fn load(read: &dyn Read, staged: &Staged, number: u32) -> storage::Result<Option<Envelope>> {
+pub(super) fn load(
+    read: &dyn Read,
+    staged: &Staged,
+    number: u32,
+) -> storage::Result<Option<Envelope>> {
     let pieces = KeyRange::prefix(&keys::part(staged.id, number));
     let mut bytes: Option<Vec<u8>> = None;
     for pair in read.scan(&pieces, Direction::Forward) {

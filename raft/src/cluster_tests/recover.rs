@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::Path;
 
-use types::command::APPLY_VERSION;
+use storage::keys::catalog::counter;
+use types::command::{APPLY_VERSION, AdvanceSequence, CommandKind, Expectation};
 use types::ids::NodeId;
 
 use super::harness::{Node, in_time, put, three};
 use crate::new_cluster::{NewCluster, foundings};
 use crate::recover::StoppedNode;
-use crate::{Member, StartError, consensus};
+use crate::{Fatal, Member, ProposeError, StartError, consensus};
 
 const SKIPPED: u64 = 1_000_000;
 
@@ -31,7 +32,8 @@ fn cluster(node_id: NodeId) -> NewCluster {
 async fn recover(dir: &Path, id: NodeId) -> u64 {
     let stopped = StoppedNode::open(dir).await.unwrap();
     let last = stopped.remains().last;
-    stopped.force_new_cluster(cluster(id)).await.unwrap();
+    let replayed = stopped.replay(id, &[]).await.unwrap();
+    replayed.force_new_cluster(cluster(id)).await.unwrap();
     last
 }
 
@@ -106,9 +108,56 @@ async fn an_interrupted_recovery_can_be_repeated() {
 async fn a_node_without_a_log_cannot_force_a_new_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let stopped = StoppedNode::open(dir.path()).await.unwrap();
-    let refused = stopped.force_new_cluster(cluster(1)).await;
+    let refused = stopped.replay(1, &[]).await.map(drop);
     assert!(
         matches!(refused, Err(StartError::Options(_))),
         "{refused:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_malformed_envelope_does_not_enter_the_log() {
+    let node = Node::first().await;
+    let unknown = vec![Expectation::absent(&b"no kind"[..])];
+    let refused = node
+        .raft
+        .propose(put(node.raft.leadership().term, "key", "1", unknown))
+        .await;
+    assert!(matches!(refused, Err(ProposeError::Malformed(_))));
+    node.set("key", "2").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_named_entry_that_fails_is_skipped() {
+    let node = Node::first().await;
+    let good = node.set("key", "1").await.unwrap().index;
+    // The value of this key is no position of a sequence.
+    let (key, position) = (counter("key").into(), 1);
+    let mut poison = put(node.raft.leadership().term, "half", "1", vec![]);
+    poison.actor = "ann".into();
+    poison
+        .commands
+        .push(CommandKind::AdvanceSequence(AdvanceSequence { key, position }).into());
+    assert!(in_time(node.raft.propose(poison)).await.is_err());
+    let fatal = in_time(node.raft.fatal()).await;
+    let Fatal::Poisoned { index, .. } = fatal else {
+        panic!("{fatal}");
+    };
+    let (id, _, dir) = node.kill();
+
+    let replay = async |skips: &[u64]| StoppedNode::open(dir.path()).await?.replay(id, skips).await;
+    assert!(matches!(replay(&[]).await, Err(StartError::Core(again)) if again == fatal));
+    assert!(matches!(
+        replay(&[good, index]).await,
+        Err(StartError::Options(_))
+    ));
+    let replayed = replay(&[index]).await.unwrap();
+    assert!(
+        matches!(&replayed.lost.skipped[..], [(at, what)] if *at == index && what.contains("ann"))
+    );
+    replayed.force_new_cluster(cluster(id)).await.unwrap();
+    let alone = Node::restarted_elsewhere(id, dir).await;
+    alone.wait_ready().await;
+    assert_eq!(alone.read("key").unwrap().1, b"1");
+    assert!(alone.read("half").is_none());
 }

@@ -41,11 +41,14 @@ pub use self::digests::{DigestMark, Digests};
 pub use self::key_watch::KeyWatch;
 pub use self::machine::StateMachineError;
 pub use self::recent::RequestId;
+pub(crate) use self::store::StateCopy;
 pub use self::store::StateStore;
 
 use self::counters::Counters;
 use self::machine::{CommittedEntry, Job, Machine};
+use crate::apply::ApplyFailure;
 use crate::codec;
+use crate::error::Fatal;
 use crate::snapshot::{Snapshot, SnapshotDir};
 use crate::type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
@@ -53,7 +56,7 @@ use crate::type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 pub struct StateMachine {
     store: Arc<StateStore>,
     counters: Arc<Counters>,
-    failure: Arc<OnceLock<String>>,
+    failure: Arc<OnceLock<Fatal>>,
     durable_end: watch::Receiver<LogIndex>,
     /// None only while the state machine is dropped.
     jobs: Option<mpsc::Sender<Job>>,
@@ -65,7 +68,7 @@ pub struct StateMachine {
 pub struct StateHandle {
     store: Arc<StateStore>,
     counters: Arc<Counters>,
-    failure: Arc<OnceLock<String>>,
+    failure: Arc<OnceLock<Fatal>>,
 }
 
 impl StateHandle {
@@ -80,8 +83,15 @@ impl StateHandle {
     }
 
     /// The reason why an entry could not be applied or a snapshot could not be installed, if so.
-    pub(crate) fn failure(&self) -> Option<&str> {
-        self.failure.get().map(String::as_str)
+    pub(crate) fn failure(&self) -> Option<Fatal> {
+        self.failure.get().cloned()
+    }
+
+    /// Same as [`StateHandle::failure`], but only for an entry. The core would blame the storage
+    /// for it, and name the last entry of the run.
+    pub(crate) fn poisoned(&self) -> Option<Fatal> {
+        self.failure()
+            .filter(|fatal| matches!(fatal, Fatal::Poisoned { .. }))
     }
 }
 
@@ -139,7 +149,13 @@ impl StateMachine {
             .map_err(|_closed| StateMachineError::Stopped)?;
         let result = finished.await.unwrap_or(Err(StateMachineError::Stopped));
         result.inspect_err(|error| {
-            self.failure.get_or_init(|| error.to_string());
+            self.failure.get_or_init(|| match *error {
+                StateMachineError::Apply(ApplyFailure::Poisoned { index, .. }) => {
+                    let message = error.to_string();
+                    Fatal::Poisoned { index, message }
+                }
+                _ => Fatal::Storage(error.to_string()),
+            });
         })
     }
 }

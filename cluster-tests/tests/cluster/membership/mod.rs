@@ -4,6 +4,7 @@ mod addresses;
 mod catch_up;
 mod members;
 mod planned;
+mod poison;
 mod recover;
 mod snapshots;
 mod upgrade;

@@ -1,4 +1,5 @@
-//! `duet cluster recover`: starts a new cluster from one node after a quorum is lost for good.
+//! `duet cluster recover`: starts a new cluster from one node after a quorum is lost for good, or
+//! after an entry has stopped every node.
 //!
 //! This command changes the files of a stopped node and sends no requests. The new cluster has its
 //! own id, so members of the old cluster and of the new one refuse each other. If the old cluster
@@ -9,8 +10,11 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
-use raft::recover::{Remains, StoppedNode};
+use raft::recover::{Remains, Replayed, StoppedNode};
+use raft::{Fatal, StartError};
+use types::ids::LogIndex;
 
+use crate::backup::load::failed;
 use crate::cli::ask::confirm;
 use crate::cli::error::CliError;
 use crate::cli::new_cluster;
@@ -26,6 +30,14 @@ pub struct RecoverArgs {
         default_value = "./duet-data"
     )]
     data_dir: PathBuf,
+
+    /// Leave out the write that cannot be applied in the log entry with this index; can be repeated
+    #[arg(long, value_name = "N")]
+    skip_entry: Vec<LogIndex>,
+
+    /// Go on although the check after --skip-entry finds violations
+    #[arg(long, requires = "skip_entry")]
+    accept_violations: bool,
 }
 
 /// Turns the node of a data directory into the only member of a new cluster.
@@ -44,9 +56,19 @@ pub async fn run(args: &RecoverArgs, yes: bool) -> Result<(), CliError> {
             "{dir} belongs to no cluster, so there is nothing to recover"
         ))
     })?;
-    let unusable = |error: raft::StartError| CliError::Files(format!("{dir}: {error}"));
+    let unusable = |error: StartError| CliError::Files(format!("{dir}: {error}"));
     let node = StoppedNode::open(&data.raft()).await.map_err(unusable)?;
     eprintln!("{}", warning(&identity, node.remains()));
+    let node = node.replay(identity.node_id, &args.skip_entry).await;
+    let node = node.map_err(|error| match error {
+        StartError::Core(Fatal::Poisoned { index, message }) => CliError::Files(format!(
+            "{message}. Nothing was changed; to go on without this write, add --skip-entry {index}"
+        )),
+        other => unusable(other),
+    })?;
+    if !args.skip_entry.is_empty() {
+        review(&node, args.accept_violations).await?;
+    }
     confirm("Start a new cluster from this node?", yes)?;
 
     // Change the identity first. If the command is interrupted after that, the members of the old
@@ -62,6 +84,28 @@ pub async fn run(args: &RecoverArgs, yes: bool) -> Result<(), CliError> {
         new.cluster_id
     )?;
     Ok(())
+}
+
+/// Lists the lost writes, and checks the state without them.
+async fn review(node: &Replayed, accepts_violations: bool) -> Result<(), CliError> {
+    for (index, write) in &node.lost.skipped {
+        eprintln!("lost: entry {index}, {write}");
+    }
+    for (index, write) in &node.lost.rejected {
+        eprintln!("rejected afterwards: entry {index}, {write}");
+    }
+    let state = node.state();
+    let checked = tokio::task::spawn_blocking(|| service::check::state(state)).await;
+    let violations = checked.map_err(failed)?.map_err(failed)?;
+    for violation in &violations {
+        eprintln!("violation: {}", violation.replace(char::is_control, "?"));
+    }
+    eprintln!("The check found {} violation(s).", violations.len());
+    if violations.is_empty() || accepts_violations {
+        return Ok(());
+    }
+    let advice = "nothing was changed; try another node or a backup, or add --accept-violations";
+    Err(CliError::Files(advice.to_owned()))
 }
 
 fn warning(identity: &Identity, remains: &Remains) -> String {

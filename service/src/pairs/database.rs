@@ -1,32 +1,34 @@
 //! The planner, apply and a state in memory, without a log and without threads.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::executor::block_on;
 use prost::Message;
-use raft::apply::{all_hold, apply_entry};
+use raft::apply::{all_hold, apply_entry, check_form};
 use sql::statement::{Consume, Isolation};
 use sql::{
-    Catalog, Entropy, Failure, Inject, PasswordHasher, Planner, QueryEngine, SequenceSession,
-    Session, Statement, Transaction, Uploads,
+    Answer, Catalog, Entropy, Failure, Found, Inject, PasswordHasher, Planner, QueryEngine,
+    SequenceSession, Session, Statement, Transaction, Uploads,
 };
 use storage::keys::{Kind, meta, topics as topic_keys};
 use storage::memory::MemoryEngine;
 use storage::{Batch, Direction, Durability, Engine, KeyRange, Op, Snapshot};
 use types::ErrorCode;
+use types::cell::to_text;
 use types::command::{
-    APPLY_VERSION, Ack, Claim, CommandKind, Entry, Envelope, Expectation, Position,
+    APPLY_VERSION, Ack, Claim, Command, CommandKind, Entry, Envelope, Expectation, Position,
 };
 use types::file::{FileId, FileRecord};
 use types::ids::{JobId, LeaseTimeMs, LogIndex, WallTimeUs};
 use types::outcome::{CommandResult, Outcome, Rejection};
-use types::schema::{Role, ScramVerifier, Topic};
+use types::schema::{Namespace, Role, ScramVerifier, Topic};
 use types::state_time::StateTime;
 
 use super::script::{Action, Case};
-use super::steps::{envelope, job_step};
+use super::steps::{envelope, job_step, of_plan};
 use super::summary::content;
 use crate::inject::{ClusterFacts, Ids};
 
@@ -59,6 +61,13 @@ impl Planned {
     }
 }
 
+/// An envelope that apply has accepted.
+pub struct Commit {
+    pub commands: Vec<(Command, CommandResult)>,
+    pub before: Arc<dyn Snapshot>,
+    pub after: Arc<dyn Snapshot>,
+}
+
 pub struct Database {
     storage: MemoryEngine,
     planner: Planner,
@@ -70,6 +79,13 @@ pub struct Database {
     granted: String,
     /// A planted bug: plans expect nothing of this kind of record.
     pub forgets: Option<Kind>,
+    /// The distance of the wall clock from the right time, in µs.
+    clock_error: i64,
+    apply_version: u32,
+    /// The commits that nobody has taken yet, if they are wanted.
+    pub commits: Option<Vec<Commit>>,
+    /// The message of the last error that a client has got.
+    pub last_error: RefCell<String>,
 }
 
 /// Real hashes are slow, and differ each time.
@@ -105,6 +121,10 @@ impl Database {
             lease: String::new(),
             granted: String::new(),
             forgets: None,
+            clock_error: 0,
+            apply_version: APPLY_VERSION,
+            commits: None,
+            last_error: RefCell::default(),
         }
     }
 
@@ -122,6 +142,8 @@ impl Database {
             inject: self.inject.clone(),
             lease: self.granted.clone(),
             granted: self.granted.clone(),
+            commits: None,
+            last_error: RefCell::default(),
             ..*self
         }
     }
@@ -151,7 +173,7 @@ impl Database {
     }
 
     pub fn now(&self) -> WallTimeUs {
-        BEGAN + i64::try_from(self.lease_time).unwrap() * 1_000
+        BEGAN + self.clock_error + i64::try_from(self.lease_time).unwrap() * 1_000
     }
 
     /// Returns the value of `$lease`.
@@ -176,6 +198,13 @@ impl Database {
         let planned = match case.action(self.lease()) {
             Action::Sql(statements) => match &statements[..] {
                 [Statement::Consume(consume)] => self.plan_consume(consume),
+                [query @ (Statement::Select(_) | Statement::Explain(..))] => {
+                    let rows = self.select(self.state(), &case.user, query);
+                    rows.map(|answer| Planned {
+                        answer,
+                        ..Planned::default()
+                    })
+                }
                 [Statement::Begin(_), inner @ .., Statement::Commit] => {
                     self.plan_sql(&case.user, inner, true)
                 }
@@ -185,15 +214,52 @@ impl Database {
                 envelope: envelope.unwrap_or_default(),
                 ..Planned::default()
             }),
-            Action::Wait(_) | Action::Drain(_) => panic!("{case} has no plan"),
+            _ => panic!("{case} has no plan"),
         };
         match planned {
             Ok(planned) => Ok(Ok(planned)),
             Err(Failure::Refused(error)) if error.code != ErrorCode::InternalError => {
-                Ok(Err(error.code))
+                Ok(Err(self.refusal(error)))
             }
             Err(fault) => Err(format!("{case}: {fault}")),
         }
+    }
+
+    fn refusal(&self, error: types::Error) -> ErrorCode {
+        self.last_error.replace(error.message);
+        error.code
+    }
+
+    /// Returns the rows of a query as `(1, a) (2, b)`. The user needs no account and no privileges.
+    pub fn select(
+        &self,
+        state: Arc<dyn Snapshot>,
+        user: &str,
+        query: &Statement,
+    ) -> sql::Result<String> {
+        let temporary = self.temporary(user)?;
+        let session = Session {
+            namespace: Some("s"),
+            temporary: temporary.as_ref(),
+            ..Session::new(user, Role::System, self.now())
+        };
+        let Answer::Rows(result) = block_on(self.planner.read(state, query, &session, &[]))? else {
+            panic!("a query returns rows");
+        };
+        let cells = result
+            .rows
+            .iter()
+            .map(|row| row.iter().map(to_text).collect::<Vec<_>>());
+        Ok(cells
+            .map(|row| format!("({})", row.join(", ")))
+            .collect::<Vec<_>>()
+            .join(" "))
+    }
+
+    fn temporary(&self, user: &str) -> storage::Result<Option<Arc<Found<Namespace>>>> {
+        let mut all = self.catalog().temporary_namespaces(&*self.state())?;
+        all.retain(|of| of.record.session.as_ref().is_some_and(|of| of.user == user));
+        Ok(all.pop().map(Arc::new))
     }
 
     /// Returns true if committing an earlier plan is the same as running its case now.
@@ -219,7 +285,9 @@ impl Database {
             return Err(types::Error::new(ErrorCode::PermissionDenied, "no such user").into());
         };
         let (sequences, uploads) = (Arc::<SequenceSession>::default(), uploads());
+        let temporary = self.temporary(user)?;
         let session = Session {
+            temporary: temporary.as_ref(),
             namespace: Some("s"),
             sequences: Some(&sequences),
             uploads: Some(&uploads),
@@ -235,9 +303,16 @@ impl Database {
                 .planner
                 .plan(Arc::clone(&state), statement, &session, &[], is_open);
             let plan = block_on(plan)?;
+            if plan.job.is_some() && !plan.writes {
+                return Ok(Planned {
+                    job: plan.job,
+                    continues: true,
+                    ..Planned::default()
+                });
+            }
             planned.answer += &format!("{:?}", plan.answer);
             planned.job = planned.job.or(plan.job);
-            planned.continues |= plan.continues || (plan.job.is_some() && !plan.writes);
+            planned.continues |= plan.continues;
             let mut after = Batch::new(state);
             sql::overlay(&mut after, &plan, &mut ordinal)?;
             state = Arc::new(after);
@@ -282,14 +357,21 @@ impl Database {
 
     pub fn run(&mut self, case: &Case) -> Checked<Reply> {
         match case.action(self.lease()) {
-            Action::Wait(seconds) => {
-                self.lease_time += seconds * 1_000;
-                self.apply(Envelope::default())?;
-                Ok(Ok(String::new()))
+            Action::Wait(seconds) => self.lease_time += seconds * 1_000,
+            Action::Clock(seconds) => self.clock_error = seconds * 1_000_000,
+            Action::Version(version) => self.apply_version = version,
+            Action::Session => {
+                let (state, now) = (self.state(), self.now());
+                let planned = self
+                    .planner
+                    .create_temporary_namespace(&*state, self.index, &case.user, now);
+                self.apply(of_plan(planned.unwrap().1))?;
             }
-            Action::Drain(group) => self.drain(&group),
-            Action::Sql(_) | Action::Step(_) => self.commit(case, self.plan(case)?),
+            Action::Drain(group) => return self.drain(&group),
+            Action::Sql(_) | Action::Step(_) => return self.commit(case, self.plan(case)?),
         }
+        self.apply(Envelope::default())?;
+        Ok(Ok(String::new()))
     }
 
     /// Applies a plan and waits for its job. Plans the case again if the leader would.
@@ -298,14 +380,22 @@ impl Database {
             Ok(planned) => planned,
             Err(code) => return Ok(Err(code)),
         };
+        if planned.envelope.apply_version() > self.apply_version {
+            return Ok(Err(ErrorCode::Conflict));
+        }
         if planned.writes() {
             let was_current = all_hold(&*self.state(), &planned.envelope.expectations).unwrap();
             let expectations = planned.envelope.expectations.clone();
             match self.apply(planned.envelope)? {
                 Outcome::Applied(applied) => {
                     planned.answer += &self.granted(&applied.results).join(", ");
+                    if let [CommandResult::Step(step)] = &applied.results[..] {
+                        planned.answer += &format!("{:?}", step.state());
+                    }
                 }
-                Outcome::Rejected(Rejection::Refused { error, .. }) => return Ok(Err(error.code)),
+                Outcome::Rejected(Rejection::Refused { error, .. }) => {
+                    return Ok(Err(self.refusal(error)));
+                }
                 Outcome::Rejected(Rejection::Stale { .. }) if !was_current => {
                     return match self.plan(case)? {
                         Ok(again) if again.envelope.expectations == expectations => {
@@ -394,9 +484,11 @@ impl Database {
     }
 
     fn apply(&mut self, envelope: Envelope) -> Checked<Outcome> {
+        check_form(&envelope).map_err(|error| error.to_string())?;
+        let before = self.commits.is_some().then(|| self.state());
         self.index = LAST_INDEX.fetch_add(1, Ordering::Relaxed) + 1;
-        let entry = Entry {
-            apply_version: APPLY_VERSION,
+        let mut entry = Entry {
+            apply_version: self.apply_version,
             lease_time: self.lease_time,
             wall_time: self.now(),
             envelopes: vec![envelope],
@@ -414,6 +506,16 @@ impl Database {
         self.storage
             .write(&batch.into_ops(), Durability::Flushed)
             .unwrap();
+        if let (Some(commits), Some(before), Outcome::Applied(applied)) =
+            (&mut self.commits, before, &outcome)
+        {
+            let commands = entry.envelopes.remove(0).commands.into_iter();
+            commits.push(Commit {
+                commands: commands.zip(applied.results.clone()).collect(),
+                before,
+                after: self.storage.snapshot(),
+            });
+        }
         Ok(outcome)
     }
 }

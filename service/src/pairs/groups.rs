@@ -72,9 +72,9 @@ groups! {
         DeadLetters: Redrive;
     }
     steps {
-        Jobs: RunJob;
+        Jobs: RunJob, Repair;
         Expiry: ExpireRows;
-        Schedules: SendDue, FireSchedules;
+        Schedules: SendDue, FireSchedules, RewindSchedules;
         Messages: Retain;
         Leases: Release;
         Groups: RemoveIdleGroups;
@@ -94,6 +94,6 @@ pub fn kinds_of(action: &Action) -> Vec<Kind> {
     match action {
         Action::Sql(statements) => statements.iter().filter_map(of_statement).collect(),
         Action::Step(step) => vec![of_step(*step)],
-        Action::Wait(_) | Action::Drain(_) => Vec::new(),
+        _ => Vec::new(),
     }
 }

@@ -9,6 +9,7 @@
 mod database;
 mod groups;
 mod script;
+mod sequences;
 mod steps;
 mod summary;
 

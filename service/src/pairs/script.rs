@@ -39,12 +39,20 @@ pub enum Action {
     Wait(u64),
     /// Consumes and acknowledges everything that a group delivers.
     Drain(String),
+    /// Sets the wall clock this many seconds ahead of the right time.
+    Clock(i64),
+    /// Gives the next entries this version of apply.
+    Version(u32),
+    /// Gives the user a namespace for temporary tables.
+    Session,
 }
 
 /// A step that the leader takes in the background.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     RunJob,
+    Repair,
+    RewindSchedules,
     ExpireRows,
     SendDue,
     FireSchedules,
@@ -62,6 +70,8 @@ impl Step {
     pub fn named(name: &str) -> Step {
         match name {
             "run_job" => Step::RunJob,
+            "repair" => Step::Repair,
+            "rewind_schedules" => Step::RewindSchedules,
             "expire_rows" => Step::ExpireRows,
             "send_due" => Step::SendDue,
             "fire_schedules" => Step::FireSchedules,
@@ -140,6 +150,9 @@ impl Case {
         match command.split_once(' ') {
             Some(("wait", seconds)) => Action::Wait(seconds.parse().unwrap()),
             Some(("drain", group)) => Action::Drain(group.to_owned()),
+            Some(("clock", seconds)) => Action::Clock(seconds.parse().unwrap()),
+            Some(("version", version)) => Action::Version(version.parse().unwrap()),
+            None if command == "session" => Action::Session,
             _ => Action::Step(Step::named(command)),
         }
     }

@@ -20,6 +20,11 @@ impl Step {
                 Some(job) => job_step(database, *job)?,
                 None => None,
             },
+            Step::Repair => database.planner().next_repair(&state, now)?.map(of_plan),
+            Step::RewindSchedules => database
+                .planner()
+                .rewind_schedules(&state, now)?
+                .map(of_plan),
             Step::ExpireRows => expiry(database)?,
             Step::SendDue => due_messages(database)?,
             Step::FireSchedules => {
@@ -94,28 +99,23 @@ fn due_messages(database: &Database) -> sql::Result<Option<Envelope>> {
     let state = database.state();
     for table in database.catalog().all_tables(&*state)? {
         let record = Arc::clone(&table.record);
-        let Some(route) = record
-            .routes
-            .iter()
-            .find(|route| route.deliver_at.is_some())
-        else {
-            continue;
-        };
-        let search = DueSearch {
-            table,
-            topic: route.topic_id,
-            now: database.now(),
-            from: Vec::new(),
-            is_contended: false,
-        };
-        if let Some(plan) = database.planner().due_messages(&state, &search)?.plan {
-            return Ok(Some(of_plan(plan)));
+        for route in record.routes.iter().filter(|of| of.deliver_at.is_some()) {
+            let search = DueSearch {
+                table: database.catalog().table_by_id(&*state, record.id)?.unwrap(),
+                topic: route.topic_id,
+                now: database.now(),
+                from: Vec::new(),
+                is_contended: false,
+            };
+            if let Some(plan) = database.planner().due_messages(&state, &search)?.plan {
+                return Ok(Some(of_plan(plan)));
+            }
         }
     }
     Ok(None)
 }
 
-fn of_plan(plan: Plan) -> Envelope {
+pub fn of_plan(plan: Plan) -> Envelope {
     Envelope {
         expectations: plan.expectations,
         commands: plan.commands,

@@ -1,0 +1,277 @@
+//! The promises to workers: a finished message stays finished unless RESET or REDRIVE asks for it,
+//! a step commits once, and a signal reaches the job that waits for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use storage::Read;
+use storage::keys::topics as keys;
+use topics::{fetch, groups};
+use types::command::{CommandKind, LeasedMessage, Notify, Position, Redrive, ResetGroup};
+use types::ids::{Offset, PartitionId, TopicId};
+use types::outcome::{CommandResult, Grant};
+use types::pending::{PendingMessage, PendingState};
+use types::steps::StepState;
+
+use crate::pairs::database::Commit;
+
+/// A message of a group.
+type Id = (TopicId, String, PartitionId, Offset);
+
+#[derive(Default)]
+struct Job {
+    /// The last lease, until its worker lets the message go.
+    lease: Option<String>,
+    is_finished: bool,
+    steps: BTreeSet<String>,
+    /// The signal of a wait that has no result yet.
+    awaited: Option<String>,
+}
+
+#[derive(Default)]
+pub struct Ledger {
+    jobs: BTreeMap<Id, Job>,
+    /// The messages that have begun again, so that a dead letter may have other steps.
+    repeated: BTreeSet<Id>,
+    /// The group of the last lease.
+    pub last_group: String,
+}
+
+impl Ledger {
+    pub fn add(&mut self, commit: &Commit) -> Result<(), String> {
+        for (command, result) in &commit.commands {
+            self.command(commit, command.kind.as_ref().unwrap(), result)?;
+        }
+        let is_dropped = |id: &Id, _: &mut Job| {
+            groups::position(&*commit.after, id.0, &id.1, id.2)
+                .unwrap()
+                .is_none()
+        };
+        self.repeated
+            .extend(self.jobs.extract_if(.., is_dropped).map(|(id, _)| id));
+        Ok(())
+    }
+
+    fn command(
+        &mut self,
+        commit: &Commit,
+        kind: &CommandKind,
+        result: &CommandResult,
+    ) -> Result<(), String> {
+        match (kind, result) {
+            (CommandKind::Claim(claim), CommandResult::Granted(grant)) => {
+                return self.grant(&*commit.after, (claim.topic_id, &claim.group), grant);
+            }
+            // It can be about the messages of several leases.
+            (CommandKind::Ack(ack), _) if ack.upto_offset.is_some() => {
+                for (id, job) in &mut self.jobs {
+                    if id.1 == ack.group && id.2 == ack.partition && Some(id.3) <= ack.upto_offset {
+                        job.steps.clear();
+                        job.lease = None;
+                    }
+                }
+            }
+            (CommandKind::Ack(ack), _) => {
+                for job in self.held(&ack.lease_id, &ack.offsets) {
+                    *job = Job::finished();
+                }
+            }
+            (CommandKind::Nack(nack), _) => {
+                for job in self.held(&nack.lease_id, &nack.offsets) {
+                    job.lease = None;
+                    job.is_finished |= nack.rejects;
+                }
+            }
+            (CommandKind::StoreStep(step), _) => {
+                if let [job] =
+                    &mut self.held(&step.message.lease_id, step.message.offset.as_slice())[..]
+                    && !job.steps.insert(step.name.clone())
+                {
+                    return Err(format!("step {} commits twice", step.name));
+                }
+            }
+            (CommandKind::Wait(wait), CommandResult::Step(step)) => {
+                let waits = step.state() == StepState::Waiting;
+                for job in self.held(&wait.message.lease_id, wait.message.offset.as_slice()) {
+                    job.awaited = waits.then(|| step.signal.clone());
+                    job.lease.take_if(|_| waits);
+                }
+            }
+            (CommandKind::Notify(notify), _) => return self.notify(commit, notify),
+            (CommandKind::Reset(reset), _) => self.reset(&*commit.before, reset),
+            (CommandKind::Redrive(redrive), _) => self.redrive(&*commit.before, redrive),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the jobs of a lease that have these offsets, or all if there are none.
+    fn held(&mut self, lease: &str, offsets: &[Offset]) -> Vec<&mut Job> {
+        let named = self
+            .jobs
+            .iter_mut()
+            .filter(|(id, _)| offsets.is_empty() || offsets.contains(&id.3));
+        named
+            .map(|(_, job)| job)
+            .filter(|job| job.lease.as_deref() == Some(lease))
+            .collect()
+    }
+
+    fn grant(
+        &mut self,
+        state: &dyn Read,
+        (topic_id, group): (TopicId, &str),
+        grant: &Grant,
+    ) -> Result<(), String> {
+        group.clone_into(&mut self.last_group);
+        for offset in grant.ranges.iter().flat_map(|range| range.start..range.end) {
+            let job = self
+                .jobs
+                .entry((topic_id, group.to_owned(), grant.partition, offset))
+                .or_default();
+            if job.is_finished {
+                return Err(format!("group {group} gets the finished offset {offset}"));
+            }
+            job.lease = Some(grant.lease_id.clone());
+            let message = LeasedMessage {
+                topic_id,
+                group: group.to_owned(),
+                lease_id: grant.lease_id.clone(),
+                offset: Some(offset),
+            };
+            let stored = groups::steps(state, &message).unwrap().unwrap();
+            if !job
+                .steps
+                .is_subset(&stored.into_iter().map(|step| step.name).collect())
+            {
+                return Err(format!("offset {offset} of group {group} has lost steps"));
+            }
+        }
+        Ok(())
+    }
+
+    fn notify(&mut self, commit: &Commit, notify: &Notify) -> Result<(), String> {
+        let (before, after) = (
+            pending(&*commit.before, notify.topic_id),
+            pending(&*commit.after, notify.topic_id),
+        );
+        // For each group, true if the signal has reached a job that waits for it, or need not.
+        let mut is_received: BTreeMap<&str, bool> = BTreeMap::new();
+        for (id, message) in &before {
+            let options = groups::options(&*commit.before, id.0, &id.1)
+                .unwrap()
+                .unwrap();
+            if (&message.key, &message.user)
+                != (&notify.key, &notify.user.clone().unwrap_or_default())
+                || !options.ordered_by_key
+                || (notify.needs_user_signals && !options.user_signals)
+                || storage::purges::is_unfinished(&*commit.before, &notify.sender).unwrap()
+            {
+                continue;
+            }
+            let job = self.jobs.entry(id.clone()).or_default();
+            match &notify.signal {
+                None => job.is_finished = true,
+                Some(signal) if job.awaited.as_ref() == Some(&signal.name) => {
+                    let waits = after
+                        .get(id)
+                        .is_some_and(|of| of.state == PendingState::Waiting);
+                    *is_received.entry(&id.1).or_default() |= !waits;
+                }
+                Some(_) => {}
+            }
+        }
+        match is_received.iter().find(|(_, is_received)| !**is_received) {
+            Some((group, _)) => Err(format!("the job of group {group} misses its signal")),
+            None => Ok(()),
+        }
+    }
+
+    fn reset(&mut self, before: &dyn Read, reset: &ResetGroup) {
+        let (topic, open) = (reset.topic_id, pending(before, reset.topic_id));
+        let is_queue = groups::options(before, topic, &reset.group)
+            .unwrap()
+            .is_some();
+        for partition in
+            (0..reset.partitions).filter(|at| reset.partition.is_none_or(|one| one == *at))
+        {
+            let tail = fetch::tail(before, topic, partition).unwrap();
+            let position = match reset.to.as_ref().unwrap().get() {
+                Position::Earliest(_) => tail.earliest,
+                Position::Latest(_) => tail.next,
+                Position::Offset(offset) => offset,
+                Position::Timestamp(at) => fetch::offset_at(before, topic, partition, at).unwrap(),
+            };
+            for offset in 0..tail.next {
+                let id = (topic, reset.group.clone(), partition, offset);
+                let job = self.jobs.entry(id.clone()).or_default();
+                let is_open = if is_queue {
+                    open.contains_key(&id)
+                } else {
+                    !job.is_finished
+                };
+                job.lease = None;
+                if offset < position || !is_open {
+                    *job = Job {
+                        is_finished: offset < position,
+                        ..Job::default()
+                    };
+                    self.repeated.insert(id);
+                }
+            }
+        }
+    }
+
+    fn redrive(&mut self, before: &dyn Read, redrive: &Redrive) {
+        for letter in &redrive.letters {
+            let key = keys::message(redrive.topic_id, letter.partition, letter.offset);
+            if let Some(stored) = before.get(&key).unwrap()
+                && let Some(origin) = topics::message::decode(&key, &stored)
+                    .unwrap()
+                    .notes()
+                    .unwrap()
+                    .origin
+            {
+                let id = (
+                    origin.topic_id,
+                    origin.group,
+                    origin.partition,
+                    origin.offset,
+                );
+                let job = self.jobs.entry(id.clone()).or_default();
+                job.is_finished = false;
+                if self.repeated.contains(&id) {
+                    job.steps.clear();
+                }
+            }
+        }
+    }
+}
+
+impl Job {
+    fn finished() -> Job {
+        Job {
+            is_finished: true,
+            ..Job::default()
+        }
+    }
+}
+
+/// Returns the unfinished messages in the indexes of a topic's groups.
+fn pending(state: &dyn Read, topic: TopicId) -> BTreeMap<Id, PendingMessage> {
+    let mut all = BTreeMap::new();
+    for at in groups::positions(state, Some(topic)).map(Result::unwrap) {
+        let found = groups::pending(
+            state,
+            (topic, &at.group, at.partition),
+            0..Offset::MAX,
+            true,
+        );
+        for message in found.unwrap().map(Result::unwrap) {
+            all.insert(
+                (topic, at.group.clone(), at.partition, message.offset),
+                message,
+            );
+        }
+    }
+    all
+}

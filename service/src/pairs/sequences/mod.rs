@@ -1,0 +1,246 @@
+//! Random sequences of statements and background steps, on the real planner and apply.
+//!
+//! Some lines are planned early and applied late. After each one, the checker, [`states`] and the
+//! [`ledger`] must accept the result. A sequence that fails is shrunk, and printed in the format of
+//! `examples.txt`. The other text files are the themes of the [`grammar`].
+
+mod grammar;
+mod ledger;
+mod states;
+
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::{Duration, Instant};
+
+use self::grammar::{Line, Theme};
+use self::ledger::Ledger;
+use self::states::States;
+use super::database::{Attempt, Database, Reply};
+use super::groups;
+use super::script::{Action, Case};
+
+/// A theme can take this many times its number of seeds until each option has succeeded.
+const PATIENCE: u64 = 5;
+
+struct Run {
+    database: Database,
+    ledger: Ledger,
+    states: States,
+}
+
+/// Gets each line with its answer or error, and true if it has succeeded and written something.
+type Observer<'a> = &'a mut dyn FnMut(&Line, &Result<String, String>, bool);
+
+impl Run {
+    /// Runs a sequence on a copy of an empty database. Returns the first broken promise.
+    fn all(empty: &Database, lines: &[Line], observer: Observer<'_>) -> Result<(), String> {
+        let mut run = Run {
+            database: empty.copy(),
+            ledger: Ledger::default(),
+            states: States::default(),
+        };
+        run.database.replace_planner();
+        run.database.commits = Some(Vec::new());
+        let result = catch_unwind(AssertUnwindSafe(|| run.lines(lines, observer)));
+        result.unwrap_or_else(|_| Err("a panic".to_owned()))
+    }
+
+    fn lines(&mut self, lines: &[Line], observer: Observer<'_>) -> Result<(), String> {
+        let mut planned: Vec<(usize, &Line, Case, Attempt)> = Vec::new();
+        for (at, line) in lines.iter().enumerate() {
+            let (group, lease) = (&self.ledger.last_group, self.database.lease());
+            let text = line.text.replace("$group", group).replace("$lease", lease);
+            let case = Case::parse("", &text);
+            if line.delay > 0 && matches!(case.action(""), Action::Sql(_) | Action::Step(_)) {
+                let attempt = self.database.plan(&case)?;
+                planned.push(((at + line.delay).min(lines.len() - 1), line, case, attempt));
+            } else {
+                let reply = self.database.run(&case)?;
+                self.check(line, reply, observer)?;
+            }
+            for (_, line, case, attempt) in planned.extract_if(.., |of| of.0 == at) {
+                let reply = self.database.commit(&case, attempt)?;
+                self.check(line, reply, observer)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, line: &Line, reply: Reply, observer: Observer<'_>) -> Result<(), String> {
+        let commits = self.database.commits.replace(Vec::new()).unwrap();
+        let reply = reply.map_err(|code| format!("{code:?}: {}", self.database.last_error.take()));
+        observer(line, &reply, reply.is_ok() && !commits.is_empty());
+        for commit in &commits {
+            self.ledger.add(commit)?;
+            states::check_purge(commit)?;
+        }
+        if line.is_optional && !commits.is_empty() {
+            self.database
+                .check()
+                .map_err(|found| format!("the checker finds: {found}"))?;
+            self.states.check(&self.database)?;
+        }
+        Ok(())
+    }
+}
+
+/// Removes lines and delays for as long as the sequence fails. Returns the report.
+fn shrink(empty: &Database, mut lines: Vec<Line>, mut problem: String) -> String {
+    let mut fails = |lines: &[Line]| {
+        Run::all(empty, lines, &mut |_, _, _| {})
+            .map_err(|new| problem = new)
+            .is_err()
+    };
+    for size in [16, 4, 1, 1] {
+        for end in (size..=lines.len()).rev().step_by(size) {
+            let shorter = [&lines[..end - size], &lines[end..]].concat();
+            if lines[end - size].is_optional && fails(&shorter) {
+                lines = shorter;
+            }
+        }
+        for at in 0..lines.len() {
+            let delay = std::mem::take(&mut lines[at].delay);
+            if delay > 0 && !fails(&lines) {
+                lines[at].delay = delay;
+            }
+        }
+    }
+    let shown = lines.iter().map(|line| match line.delay {
+        0 => line.text.clone(),
+        delay => format!("^{delay} {}", line.text),
+    });
+    format!("{problem:.600}\n{}", shown.collect::<Vec<_>>().join("\n"))
+}
+
+fn variable(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap())
+}
+
+/// Runs this many sequences, and more until each option has succeeded. The variables in
+/// docs/testing/sequences.md select other seeds and a duration.
+fn explore(name: &str, seeds: u64) {
+    let (theme, empty, began) = (Theme::read(name), Database::new(), Instant::now());
+    let (first, duration) = (
+        variable("SEQUENCES_SEED").unwrap_or(0),
+        variable("SEQUENCES_SECONDS"),
+    );
+    // For each option, the number of successes and the last other result.
+    let mut counts = vec![(0, String::new()); theme.options.len()];
+    let mut done = 0;
+    while match duration {
+        Some(seconds) => began.elapsed() < Duration::from_secs(seconds),
+        None => done < seeds || (done < PATIENCE * seeds && counts.iter().any(|of| of.0 == 0)),
+    } {
+        let (seed, lines) = (first + done, theme.generate(first + done));
+        let result = Run::all(&empty, &lines, &mut |line, reply, has_written| {
+            for option in &line.options {
+                match has_written {
+                    true => counts[*option].0 += 1,
+                    false => counts[*option].1 = format!("{reply:?}"),
+                }
+            }
+        });
+        if let Err(problem) = result {
+            panic!("seed {seed}: {}", shrink(&empty, lines, problem));
+        }
+        done += 1;
+    }
+    let mut never = Vec::new();
+    for (option, (count, other)) in theme.options.iter().zip(counts) {
+        println!("{count:6} {option}");
+        never.extend((count == 0).then(|| format!("{option}: {other:.200}")));
+    }
+    println!("{done} sequences of {name}");
+    assert!(never.is_empty(), "never succeeded:\n{}", never.join("\n"));
+}
+
+macro_rules! themes {
+    ($($name:ident: $seeds:literal,)*) => {
+        const THEMES: &[&str] = &[$(stringify!($name)),*];
+        $(
+            #[test]
+            fn $name() {
+                explore(stringify!($name), $seeds);
+            }
+        )*
+    };
+}
+
+themes! {
+    jobs: 500,
+    operators: 400,
+    sources: 300,
+    tables: 80,
+    objects: 100,
+}
+
+/// Version 12 of apply has these faults, and old entries keep their meaning.
+#[test]
+fn the_faults_of_an_earlier_version_are_found() {
+    let (theme, mut empty) = (Theme::read("operators"), Database::new());
+    empty.run(&Case::parse("", "!version 12")).unwrap().unwrap();
+    let mut faults = vec![
+        ("has lost steps", "REDRIVE"),
+        ("gets the finished offset", "CANCEL"),
+        ("misses its signal", "RESET"),
+    ];
+    for lines in (0..400).map(|seed| theme.generate(seed)) {
+        // Each is found without the statement that could be another cause.
+        faults.retain(|(fault, other)| {
+            let lines: Vec<Line> = lines
+                .iter()
+                .filter(|of| !of.text.starts_with(other))
+                .cloned()
+                .collect();
+            !Run::all(&empty, &lines, &mut |_, _, _| {}).is_err_and(|found| found.contains(fault))
+        });
+    }
+    assert_eq!(faults, []);
+}
+
+#[test]
+fn every_kind_of_write_is_in_a_theme() {
+    let mut kinds = BTreeSet::new();
+    for theme in THEMES.iter().map(|name| Theme::read(name)) {
+        for line in (0..50).flat_map(|seed| theme.generate(seed)) {
+            kinds.extend(groups::kinds_of(&Case::parse("", &line.text).action("")));
+        }
+    }
+    let missing = &groups::all_kinds() - &kinds;
+    assert!(missing.is_empty(), "no theme has {missing:?}");
+}
+
+#[test]
+fn the_examples_have_their_results() {
+    let (empty, mut failures) = (Database::new(), Vec::new());
+    for example in grammar::read("examples").chunk_by(|a, b| a.0 == b.0) {
+        let (mut lines, mut expected) = (Vec::new(), Vec::new());
+        for text in ["CREATE NAMESPACE s"]
+            .into_iter()
+            .chain(example.iter().map(|of| &*of.1))
+        {
+            let (text, result) = text.split_once(" => ").unwrap_or((text, "Ok("));
+            let delayed = text.strip_prefix('^').and_then(|text| text.split_once(' '));
+            let (delay, text) = delayed.unwrap_or(("0", text));
+            lines.push(Line {
+                text: text.to_owned(),
+                delay: delay.parse().unwrap(),
+                options: vec![expected.len()],
+                is_optional: true,
+            });
+            expected.push(result);
+        }
+        let name = &example[0].0;
+        let result = Run::all(&empty, &lines, &mut |line, reply, _| {
+            if !format!("{reply:?}").contains(expected[line.options[0]]) {
+                failures.push(format!("{name}: {} returns {reply:?}", line.text));
+            }
+        });
+        let is_expected = match (name.split_once(" => "), &result) {
+            (Some((_, expected)), Err(problem)) => problem.contains(expected),
+            (expected, _) => expected.is_none() && result.is_ok(),
+        };
+        failures.extend((!is_expected).then(|| format!("{name}: {result:?}")));
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}

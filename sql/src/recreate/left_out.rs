@@ -6,13 +6,18 @@
 
 use sql_catalog::failure::Result;
 use types::ids::TableId;
-use types::schema::{Table, Topic};
+use types::schema::{Index, Staleness, Table, Topic};
 
 use super::objects::Objects;
 
 /// Reason for leaving out indexes and constraints that existing rows may violate: those that were
 /// still being built or checked at the time of the backup, and those that are NOT VALID.
 const UNFINISHED: &str = "existing rows were not checked at the time of the backup";
+
+/// Returns true unless the rows may violate an index: it is unfinished, or its rebuild has failed.
+pub(super) fn is_restored(index: &Index) -> bool {
+    index.is_complete() && index.staleness != Some(Staleness::Failed)
+}
 
 impl Objects<'_> {
     /// Returns a description and the reason for each object that is left out.
@@ -29,7 +34,7 @@ impl Objects<'_> {
 
     fn left_out_of_table(&self, table: &Table, left_out: &mut Vec<String>) -> Result<()> {
         let name = table.qualified_name();
-        let indexes = table.indexes.iter().filter(|index| !index.is_complete());
+        let indexes = table.indexes.iter().filter(|index| !is_restored(index));
         let indexes = indexes.map(|index| format!("index {}", index.name));
         let columns = table.columns.iter().filter(|c| c.checked_by.is_some());
         let columns = columns.map(|column| format!("NOT NULL of {}", column.name));

@@ -14,6 +14,7 @@ use types::sequence::Sequence;
 use types::user_type::{Attribute, UserType};
 use types::value::Value;
 
+use super::left_out::is_restored;
 use super::objects::{NewTable, Objects};
 
 impl Objects<'_> {
@@ -194,7 +195,7 @@ impl Objects<'_> {
         // Foreign keys create their own indexes, and only they have indexes over all owners.
         let indexes = table.indexes.iter().enumerate().filter(|(_, index)| {
             let is_of_key = index.all_owners || is_internal_index(table, index);
-            index.is_complete() && !is_of_key && !is_declared(index)
+            is_restored(index) && !is_of_key && !is_declared(index)
         });
         let create = |(at, index): (usize, &Index)| {
             let keys = index_keys(table, Some(at)).into_iter();
@@ -245,7 +246,7 @@ impl Objects<'_> {
 
 /// Returns true for the index of a UNIQUE constraint, which CREATE TABLE declares.
 fn is_declared(index: &Index) -> bool {
-    index.is_constraint() && index.is_complete() && !index.all_owners
+    index.is_constraint() && is_restored(index) && !index.all_owners
 }
 
 /// Returns the options of a sequence as SQL, without its type and its position.

@@ -4,7 +4,10 @@ use sql_catalog::failure::Failure;
 use sql_query::definitions::names::FullName;
 use storage::Engine;
 use types::ErrorCode;
+use types::ids::Version;
+use types::schema::{Staleness, Table};
 
+use crate::plan::draft::{Draft, json};
 use crate::plan::tests::fixture::{Database, assert_error};
 use crate::recreate::{Recreation, Selection, recreate};
 
@@ -315,4 +318,23 @@ fn a_check_of_the_time_does_not_refuse_restored_rows() {
         let error = database.refused("root", &format!("INSERT INTO {to} VALUES ('1960-01-01')"));
         assert_error(&error, ErrorCode::CheckViolation, "leases_until_check");
     }
+}
+
+#[test]
+fn an_index_whose_rebuild_has_failed_is_left_out() {
+    let schema = "CREATE TABLE t (n INT); CREATE UNIQUE INDEX odd ON t ((n % 2))";
+    let database = Database::with(&["CREATE NAMESPACE demo", schema]);
+    let (key, stored) = database
+        .under(&storage::keys::Kind::Table.prefix())
+        .remove(0);
+    let mut record: Table = serde_json::from_slice(&stored[Version::LEN..]).unwrap();
+    record.indexes[0].staleness = Some(Staleness::Failed);
+    let mut draft = Draft::default();
+    draft.put(key, json(&record));
+    let plan = draft.into_plan(crate::Answer::done("")).unwrap();
+    database.apply(&[], &plan.commands).unwrap();
+
+    let left_out = create(&database, &table("t", "again")).left_out;
+    assert!(left_out[0].starts_with("index odd of table demo.t"));
+    database.ok("root", "INSERT INTO again VALUES (1), (3)");
 }

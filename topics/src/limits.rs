@@ -51,7 +51,7 @@ pub const ARRANGE_MAX: usize = 50_000;
 pub const STEPS_MAX: usize = 1_000;
 /// Size of their results together. Beyond: 400 `VALUE_TOO_LARGE`.
 pub const STEPS_MAX_BYTES: usize = 8 * MIB;
-/// Size of the steps that one nack can move to dead letters, or one reset copy from them.
+/// Size of the steps that one nack can move to dead letters, or one reset take from them.
 /// Beyond: 400 `INVALID_INPUT`.
 pub const NACK_STEPS_MAX_BYTES: usize = 64 * MIB;
 /// Maximum number of a message's signals that no wait has used. Beyond: 400 `VALUE_TOO_LARGE`.

@@ -14,7 +14,7 @@ pub(super) mod expiry;
 mod index_steps;
 pub(super) mod job_steps;
 mod purge;
-mod repairs;
+pub(super) mod repairs;
 pub(super) mod rewrite;
 pub(super) mod whole;
 

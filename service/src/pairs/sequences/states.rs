@@ -160,8 +160,10 @@ fn in_order(table: &Table, index: &Index) -> String {
     format!("SELECT {values} FROM {name} WHERE {condition} ORDER BY {orders} LIMIT 50")
 }
 
-/// Returns the number of scheduled messages, each of which must have its row.
+/// Returns the number of scheduled messages. After the search for leftovers, each has its row.
 fn count_scheduled(state: &dyn Read, table: &Table, keys: ScheduleKeys) -> Result<usize, String> {
+    let position = state.get(&meta::repaired()).unwrap();
+    let is_searched = position.is_some_and(|of| of[Version::LEN..] == meta::ALL_REPAIRED[..]);
     let prefix = keys.pending(&[]);
     for (key, _) in all(state, &prefix) {
         let row = [
@@ -169,8 +171,7 @@ fn count_scheduled(state: &dyn Read, table: &Table, keys: ScheduleKeys) -> Resul
             &key[prefix.len()..],
         ]
         .concat();
-        // Before its search for leftovers has begun, a state may be that of an earlier release.
-        if state.get(&row).unwrap().is_none() && state.get(&meta::repaired()).unwrap().is_some() {
+        if is_searched && state.get(&row).unwrap().is_none() {
             return Err(format!("a scheduled message of {} has no row", table.name));
         }
     }

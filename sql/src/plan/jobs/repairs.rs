@@ -49,8 +49,9 @@ impl Planner {
     }
 }
 
-/// Lets the search read the scheduled messages of a table again, whose rows a job has deleted.
-pub(super) fn revisit_schedules(
+/// Lets the search read the scheduled messages of a table again, after a copy of the table that
+/// may have left out rows.
+pub(in crate::plan) fn revisit_schedules(
     read: &dyn Read,
     draft: &mut Draft,
     table: TableId,

@@ -32,7 +32,7 @@ use super::{column_sequences, foreign_keys};
 use crate::limits::JOB_STATEMENT_MAX_BYTES;
 use crate::plan::context::{Context, failed, no_column};
 use crate::plan::draft::{Draft, json};
-use crate::plan::jobs::{self, rewrite};
+use crate::plan::jobs::{self, repairs, rewrite};
 use crate::plan::messages::conversions;
 use crate::plan::user_types::type_users::{set_type, with_namespaces};
 
@@ -163,6 +163,10 @@ impl Retyping {
         let copied = rewrite::copy(context, before, &target, &self.rewrite, rows, &mut false)?;
         draft.append(copied.draft);
         remove_storage(draft, before, before.storage_id());
+        // The rows that have expired are not copied. A transaction may add a source again.
+        if before.ttl_seconds.is_some() && (before.schedules_messages() || context.in_transaction) {
+            repairs::revisit_schedules(context.snapshot(), draft, before.id)?;
+        }
         after.storage_id = Some(storage_id);
         Ok(is_used)
     }

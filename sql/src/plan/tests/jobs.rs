@@ -611,8 +611,7 @@ fn a_rebuild_restores_missing_entries_and_removes_stray_ones() {
     );
     let entries = || {
         let all = [Kind::Index, Kind::UniqueIndex].map(|kind| database.under(&kind.prefix()));
-        let bare = |(key, value): storage::Pair| (key, value[types::ids::Version::LEN..].to_vec());
-        all.concat().into_iter().map(bare).collect::<Vec<_>>()
+        all.concat()
     };
     let whole = entries();
     let mut damage = crate::plan::draft::Draft::default();
@@ -635,8 +634,8 @@ fn a_rebuild_restores_missing_entries_and_removes_stray_ones() {
         .unwrap();
 
     let job = start(&database, "REINDEX TABLE t");
-    let refused = database.refused("root", "INSERT INTO t VALUES (-1, 'a7')");
-    assert_eq!(refused.code, ErrorCode::UniqueViolation);
+    let refused = database.run("root", "INSERT INTO t VALUES (-1, 'a7')");
+    assert_eq!(refused.unwrap_err().code, ErrorCode::UniqueViolation);
     database.end_job(job).unwrap();
     assert!(entries() == whole);
 }

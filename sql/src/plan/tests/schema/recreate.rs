@@ -4,7 +4,6 @@ use sql_catalog::failure::Failure;
 use sql_query::definitions::names::FullName;
 use storage::Engine;
 use types::ErrorCode;
-use types::ids::Version;
 use types::schema::{Staleness, Table};
 
 use crate::plan::draft::{Draft, json};
@@ -327,7 +326,7 @@ fn an_index_whose_rebuild_has_failed_is_left_out() {
     let (key, stored) = database
         .under(&storage::keys::Kind::Table.prefix())
         .remove(0);
-    let mut record: Table = serde_json::from_slice(&stored[Version::LEN..]).unwrap();
+    let mut record: Table = serde_json::from_slice(&stored).unwrap();
     record.indexes[0].staleness = Some(Staleness::Failed);
     let mut draft = Draft::default();
     draft.put(key, json(&record));

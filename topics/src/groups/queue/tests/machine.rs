@@ -211,6 +211,7 @@ impl Machine {
         self.check_turns(&ready, &granted);
         for (offset, deliveries) in granted {
             assert!(ready.contains(&offset), "{offset} is not in {ready:?}");
+            self.model.granted_end = self.model.granted_end.max(offset + 1);
             let open = self.model.get(offset);
             open.deliveries += 1;
             assert_eq!(deliveries, open.deliveries);

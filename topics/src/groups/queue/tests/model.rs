@@ -26,6 +26,8 @@ pub struct Model {
     /// The user and the key of every message, by offset.
     pub senders: Vec<Sender>,
     pub floor: Offset,
+    /// The offset after the highest that was delivered.
+    pub granted_end: Offset,
     /// The open messages, in the order that their keys must keep.
     pub open: Vec<Open>,
     /// Offset, deliveries and error of each dead letter.
@@ -95,8 +97,14 @@ impl Model {
     }
 
     /// Sets the options. A new index learns the key of a message that retention has removed only
-    /// from its chain.
+    /// from its chain. The first message of a key stays the first if deliveries have reached it.
     pub fn arrange(&mut self, options: GroupOptions) {
+        let mut seen = BTreeSet::new();
+        let offsets = self.open.iter().map(|open| open.offset);
+        let first: BTreeSet<Offset> = offsets
+            .filter(|at| seen.insert(self.sender(*at)) && *at < self.granted_end)
+            .filter(|_| self.options.ordered_by_key)
+            .collect();
         let keeps_chains = self.options.ordered_by_key && options.ordered_by_key;
         for open in self.open.clone() {
             if !self.exists(&open) && !keeps_chains {
@@ -104,8 +112,13 @@ impl Model {
             }
         }
         self.options = options;
-        self.open
-            .sort_by_key(|open| (open.leased_until.is_none(), open.offset));
+        self.open.sort_by_key(|open| {
+            (
+                open.leased_until.is_none(),
+                !first.contains(&open.offset),
+                open.offset,
+            )
+        });
     }
 
     /// Forgets the turns of lanes that have nothing ready.

@@ -433,8 +433,8 @@ impl<'a> RowWriter<'a> {
                 .iter()
                 .map(|new| new.as_ref().map(|new| &new.key[..]));
             let changes: Vec<_> = changes.iter().copied().zip(keys).collect();
-            self.follow_dropped_sources(&changes)?;
-            self.update_schedules(&changes)?;
+            let moved = self.follow_dropped_sources(&changes)?;
+            self.update_schedules(&changes, moved)?;
         }
         self.remove_old(&changes, &old_rows, &new_rows, &sets)?;
         for ((change, old_row), new_row) in changes.iter().zip(&old_rows).zip(new_rows) {

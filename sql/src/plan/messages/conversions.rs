@@ -12,6 +12,7 @@ use types::command::Change;
 use types::schema::{Route, RowOp, Table};
 use types::value::Value;
 
+use super::schedules::Moved;
 use crate::plan::draft::Draft;
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
@@ -74,7 +75,8 @@ pub(in crate::plan) fn add_messages(
             put.event = new.event(RowOp::Update, values, None, &put.key)?;
             // Only this branch schedules, because the keys of such a table cannot change.
             if before.schedules_messages() {
-                new.update_schedules(&[(&as_update(row, values, &put.key), Some(&put.key))])?;
+                let update = as_update(row, values, &put.key);
+                new.update_schedules(&[(&update, Some(&put.key))], Moved::new())?;
             }
         }
     }

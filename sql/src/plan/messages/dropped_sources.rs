@@ -21,7 +21,7 @@ use types::command::CANCELS_SCHEDULED;
 use types::ids::TopicId;
 use types::schema::Table;
 
-use super::schedules::{self, Pending, keys_of, row_of, scheduled_route};
+use super::schedules::{self, Moved, Pending, keys_of, row_of, scheduled_route};
 use crate::plan::context::{Context, Planner};
 use crate::plan::draft::{Draft, Plan, json};
 use crate::plan::rows::RowWriter;
@@ -126,23 +126,24 @@ pub(super) fn resume(context: &Context<'_>, draft: &mut Draft, table: &Table) ->
 }
 
 impl RowWriter<'_> {
-    /// Same as [`RowWriter::update_schedules`], for the sources that the transaction has dropped.
+    /// Prepares [`RowWriter::update_schedules`] for the sources that the transaction has dropped.
     pub fn follow_dropped_sources(
         &mut self,
         changes: &[(&RowChange, Option<&[u8]>)],
-    ) -> Result<()> {
+    ) -> Result<Moved> {
+        let mut moved = Moved::new();
         // A writer of copies does not know their old keys, so its caller does this.
         if !self.is_redefined || self.copies_rows {
-            return Ok(());
+            return Ok(moved);
         }
         let table = Arc::clone(&self.prepared.table);
         for topic in topics(self.context, &table)? {
             let before = changes.iter().map(|(change, _)| change.before());
             let before = before.map(|row| row.map(|row| row.key.as_slice()));
             let keys: Vec<_> = before.zip(changes.iter().map(|(_, key)| *key)).collect();
-            self.follow_without_source(&table, topic, &keys)?;
+            moved.extend(self.follow_without_source(&table, topic, &keys)?);
         }
-        Ok(())
+        Ok(moved)
     }
 
     /// Same as [`RowWriter::follow_dropped_sources`], after this writer has copied the rows of
@@ -152,7 +153,8 @@ impl RowWriter<'_> {
             let copies: Vec<_> = self.draft.new_rows().map(|put| put.key.clone()).collect();
             let pairs = keys.iter().zip(&copies);
             let pairs = pairs.map(|(key, copy)| (Some(&key[..]), Some(&copy[..])));
-            self.follow_without_source(table, topic, &pairs.collect::<Vec<_>>())?;
+            let moved = self.follow_without_source(table, topic, &pairs.collect::<Vec<_>>())?;
+            self.update_schedules(&[], moved)?;
         }
         Ok(())
     }
@@ -164,13 +166,13 @@ impl RowWriter<'_> {
         table: &Table,
         topic: TopicId,
         changes: &[KeyChange<'_>],
-    ) -> Result<()> {
+    ) -> Result<Moved> {
         let keys = keys_of(table, topic);
         let waiting = |writer: &Self, key: &[u8]| -> storage::Result<Option<Pending>> {
             let pending = writer.pending(keys, row_of(key))?;
             Ok(pending.filter(|of| scheduled_route(table, topic, of.op).is_none()))
         };
-        let mut arrivals = Vec::new();
+        let mut moved = Moved::new();
         for (before, after) in changes.iter().copied() {
             let has_moved = before.map(row_of) != after.map(row_of);
             for key in before.into_iter().chain(after).filter(|_| has_moved) {
@@ -182,16 +184,14 @@ impl RowWriter<'_> {
                 && let Some(pending) = waiting(self, before)?
             {
                 self.push(keys.changed(row_of(after)), Some(Vec::new()), None)?;
-                arrivals.extend(has_moved.then_some((before, after, pending)));
+                if has_moved {
+                    let expected = unchanged(&keys.pending(row_of(before)), pending.version);
+                    self.draft.expect(expected);
+                    moved.insert((topic, after.to_vec()), (pending.due_at, pending.op));
+                }
             }
         }
-        // These come last, because they may have the keys that other rows had.
-        for (before, after, pending) in arrivals {
-            let expected = unchanged(&keys.pending(row_of(before)), pending.version);
-            self.draft.expect(expected);
-            self.reschedule(topic, after, Some((pending.due_at, pending.op)))?;
-        }
-        Ok(())
+        Ok(moved)
     }
 }
 

@@ -10,6 +10,7 @@
 //! of the row is gone by then, this key alone sends the message of the UPDATE, without a
 //! conflict.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::catalog::{PROVISIONAL_INDEX, corrupt, unchanged, versioned};
@@ -30,6 +31,9 @@ use crate::plan::rows::changes::RowChange;
 
 /// The start of the value of a key in the index by time whose message is also that of an UPDATE.
 pub(super) const SHARED_BY_UPDATE: [u8; 1] = [RowOp::Update as u8];
+
+/// The messages of dropped sources that have left their records, by the new keys of their rows.
+pub(in crate::plan) type Moved = BTreeMap<(TopicId, Vec<u8>), (WallTimeUs, RowOp)>;
 
 /// The scheduled message of a row.
 #[derive(Clone, Copy)]
@@ -116,7 +120,11 @@ impl RowWriter<'_> {
 
     /// Updates the records for the changes of a statement, each with the key of its new row. Must
     /// be called before the rows are added to the draft.
-    pub fn update_schedules(&mut self, changes: &[(&RowChange, Option<&[u8]>)]) -> Result<()> {
+    pub fn update_schedules(
+        &mut self,
+        changes: &[(&RowChange, Option<&[u8]>)],
+        mut moved: Moved,
+    ) -> Result<()> {
         let table = Arc::clone(&self.prepared.table);
         let scheduled = table.routes.iter().filter(|of| of.deliver_at.is_some());
         let mut topics: Vec<TopicId> = scheduled.map(|route| route.topic_id).collect();
@@ -159,10 +167,26 @@ impl RowWriter<'_> {
                 // A row without messages must still remove the record of an earlier row.
                 let next = next.filter(|_| !self.without_messages);
                 let next = next.map(|at| self.planned(at, values)).transpose()?;
-                self.reschedule(*topic, key, next.flatten())?;
+                match (next.flatten(), moved.remove(&(*topic, key.to_vec()))) {
+                    (Some((due_at, RowOp::Update)), Some((_, op))) => {
+                        self.reschedule(*topic, key, Some((due_at, op)))?;
+                        self.share(keys_of(&table, *topic).due(due_at, row_of(key)))?;
+                    }
+                    (next, kept) => self.reschedule(*topic, key, next.or(kept))?,
+                }
             }
         }
+        for ((topic, key), kept) in moved {
+            self.reschedule(topic, &key, Some(kept))?;
+        }
         Ok(())
+    }
+
+    /// Marks a key in the index by time with [`SHARED_BY_UPDATE`].
+    fn share(&mut self, key: Vec<u8>) -> types::Result<()> {
+        let traceparent = self.context.session.traceparent.as_bytes();
+        let value = [&SHARED_BY_UPDATE[..], traceparent].concat();
+        self.push(key, Some(value), None)
     }
 
     /// Removes the keys with [`SHARED_BY_UPDATE`] that this transaction has written for a row, if
@@ -214,9 +238,7 @@ impl RowWriter<'_> {
                 self.reschedule(*topic, &before.key, next)?;
             }
             if let Some((due_at, _)) = next.filter(|_| is_shared && (is_same || is_insert)) {
-                let traceparent = self.context.session.traceparent.as_bytes();
-                let value = [&SHARED_BY_UPDATE[..], traceparent].concat();
-                self.push(keys.due(due_at, row), Some(value), None)?;
+                self.share(keys.due(due_at, row))?;
             }
         }
         Ok(())

@@ -268,6 +268,27 @@ fn kept_messages_follow_rows_without_a_primary_key_and_obey_the_new_source() {
 }
 
 #[test]
+fn kept_messages_follow_new_keys_beside_another_source() {
+    let soon = "DELIVER AT (now() + interval '5 s')";
+    for (condition, end, sent) in [
+        ("n > 0", ADD, ["insert 2", "insert 3"]),
+        ("n < 0", ADD, ["insert 2", "insert 3"]),
+        (
+            "n > 0",
+            "DELETE FROM t WHERE id = 9",
+            ["update 2", "update 3"],
+        ),
+    ] {
+        let database = database(&format!(
+            "{ADD}; ALTER TOPIC e ADD SOURCE t ON UPDATE WHERE {condition} {soon}; {TWO_ROWS};
+             BEGIN; {DROP}; UPDATE t SET id = id + 1; {end}; COMMIT"
+        ));
+        assert_eq!(send(&database, 20), sent, "{condition} {end}");
+        assert!(has_no_records(&database));
+    }
+}
+
+#[test]
 fn a_source_that_does_not_return_cancels_its_messages() {
     for change in [
         DROP.to_owned(),

@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use sql::Firing;
-use types::command::Envelope;
 use types::outcome::Outcome;
 
 use super::{JobService, PROPOSE_TIMEOUT};
@@ -24,12 +23,7 @@ impl JobService {
         let Some(Firing { plan, stopped }) = self.planned(plan).await? else {
             return Ok(false);
         };
-        let envelope = Envelope {
-            term,
-            expectations: plan.expectations,
-            commands: plan.commands,
-            ..Envelope::default()
-        };
+        let envelope = plan.into_envelope(term);
         let (_, outcome) = self.consensus.propose(envelope, deadline).await?;
         if matches!(outcome, Outcome::Applied(_)) {
             for schedule in stopped {

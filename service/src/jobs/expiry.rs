@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use sql::{ExpirySearch, Found, NextExpiry};
-use types::command::Envelope;
 use types::ids::{TableId, Term};
 use types::outcome::Outcome;
 use types::schema::Table;
@@ -137,12 +136,7 @@ impl JobService {
                 Ok(Duration::from_micros(until).max(PAUSE))
             }
             NextExpiry::Now { plan, has_more } => {
-                let envelope = Envelope {
-                    term,
-                    expectations: plan.expectations,
-                    commands: plan.commands,
-                    ..Envelope::default()
-                };
+                let envelope = plan.into_envelope(term);
                 let (_, outcome) = self.consensus.propose(envelope, deadline).await?;
                 // If another write has changed one of the rows, the next round plans again.
                 if let Outcome::Applied(_) = outcome {

@@ -9,7 +9,6 @@ use sql::catalog::corrupt;
 use sql::{Catalog, DueMessages, DueSearch, Found};
 use storage::keys::schedules::ScheduleKeys;
 use storage::{Direction, KeyRange, Read};
-use types::command::Envelope;
 use types::ids::{TableId, TopicId, WallTimeUs};
 use types::outcome::Outcome;
 use types::schema::{Table, Topic};
@@ -204,12 +203,7 @@ impl JobService {
             place.from = reached;
             return Ok(false);
         };
-        let envelope = Envelope {
-            term,
-            expectations: plan.expectations,
-            commands: plan.commands,
-            ..Envelope::default()
-        };
+        let envelope = plan.into_envelope(term);
         let (_, outcome) = self.consensus.propose(envelope, deadline).await?;
         place.is_contended = !matches!(outcome, Outcome::Applied(_));
         if place.is_contended {

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use sql::{Plan, Planner};
 use storage::Snapshot;
-use types::command::Envelope;
 use types::ids::{Term, WallTimeUs};
 use types::schema::REBUILD_VERSION;
 
@@ -38,6 +37,9 @@ impl JobService {
                         // Leave at least half of the time to other writes.
                         Ok(true) => pause = began.elapsed(),
                         Ok(false) => {}
+                        Err(CallFailure::Error(error)) if !error.retryable() => {
+                            tracing::warn!(%error, "upkeep failed; trying again later");
+                        }
                         Err(failure) => {
                             tracing::debug!(?failure, "upkeep failed; trying again later");
                         }
@@ -75,14 +77,10 @@ impl JobService {
         let Some(plan) = planned.await? else {
             return Ok(false);
         };
-        let envelope = Envelope {
-            term,
-            expectations: plan.expectations,
-            commands: plan.commands,
-            ..Envelope::default()
-        };
+        let job = plan.job;
+        let envelope = plan.into_envelope(term);
         self.consensus.propose(envelope, deadline).await?;
-        if plan.job.is_some() {
+        if job.is_some() {
             self.wake();
         }
         Ok(true)

@@ -59,6 +59,16 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Returns the envelope for the server's own work, which it has planned in this term.
+    pub fn into_envelope(self, term: types::ids::Term) -> types::command::Envelope {
+        types::command::Envelope {
+            term,
+            expectations: self.expectations,
+            commands: self.commands,
+            ..Default::default()
+        }
+    }
+
     /// Returns a plan that changes nothing.
     pub fn nothing(answer: Answer) -> Plan {
         Plan {

@@ -21,6 +21,9 @@ use crate::limits::{LEASE_TIME_RECORD_MAX_MS, LEASE_TIME_RECORD_MS};
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A restart loses at most this part of the time that a long lease or delay has left.
 const LOST_PART: u64 = 50;
+/// The search for the next end reads the counts of all users. It takes at most this part of the
+/// time.
+const SEARCH_PART: u32 = 100;
 
 /// Results of earlier checks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,6 +35,8 @@ struct Known {
     /// The last term in which this leader has recorded the time since its election, or did not need
     /// to.
     recorded_in: Term,
+    /// The earliest time of the next search.
+    search_from: Option<Instant>,
 }
 
 /// Returns true if it is time to record the lease time `now`. `recorded` is the last one in the
@@ -71,14 +76,23 @@ impl TopicService {
         if !is_due(now, recorded, recorded, is_new_leader) {
             return Ok(());
         }
-        if known.index != index || known.next_deadline.is_some_and(|next| next <= recorded) {
+        let is_outdated =
+            known.index != index || known.next_deadline.is_some_and(|next| next <= recorded);
+        let began = Instant::now();
+        if is_outdated && known.search_from.is_some_and(|from| began < from) {
+            // An entry costs less than another search, so assume that an end is near.
+            known.next_deadline = Some(recorded);
+        } else if is_outdated {
             let find = move || -> storage::Result<_> {
                 let lease = topics::groups::next_deadline(&*state, recorded)?;
+                let began = Instant::now();
                 let count = topics::message_limits::next_end(&*state, recorded)?;
-                Ok(lease.into_iter().chain(count).min())
+                Ok((lease.into_iter().chain(count).min(), began.elapsed()))
             };
             let found = tokio::task::spawn_blocking(find).await;
-            known.next_deadline = self.consensus.stored(found.map_err(|_| stopping())?)?;
+            let (next, took) = self.consensus.stored(found.map_err(|_| stopping())?)?;
+            known.next_deadline = next;
+            known.search_from = Some(began + took * SEARCH_PART);
             known.index = index;
         }
         let is_needed = |next| is_due(now, recorded, next, is_new_leader);

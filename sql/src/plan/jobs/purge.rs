@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use prost::Message;
-use sql_catalog::catalog::{Found, corrupt, versioned};
+use sql_catalog::catalog::{Found, corrupt, unchanged, versioned};
 use sql_catalog::failure::Result;
 use sql_catalog::session::Session;
 use sql_catalog::unexpected::Reason;
@@ -21,14 +21,14 @@ use storage::{Direction, KeyRange, Read, Snapshot};
 use types::command::{CommandKind, Purge};
 use types::file::FileRecord;
 use types::ids::WallTimeUs;
-use types::job::Job;
+use types::job::{Job, JobState};
 use types::schema::Table;
 
 use super::StepResult;
 use crate::limits::{JOB_CHECK_ROWS, JOB_REWRITE_BYTES, JOB_STEP_BYTES, PURGE_STEP_MAX};
 use crate::plan::accounts::owned;
 use crate::plan::context::{Context, Planner};
-use crate::plan::draft::Draft;
+use crate::plan::draft::{Draft, json};
 use crate::plan::messages::schedules::Pending;
 use crate::plan::rows::RowWriter;
 use crate::plan::rows::changes::RowChange;
@@ -204,6 +204,11 @@ fn search(
         }
         result.rows += 1;
         bytes += key.len() + stored.len();
+        if let Erasure::Job = erasure {
+            found += 1;
+            erase_job((context, &mut result.draft), user, key, &stored)?;
+            continue;
+        }
         if !mentions(&key) && !mentions(&stored) {
             continue;
         }
@@ -244,7 +249,7 @@ fn delete_own(
     let prefix = rows::owner_prefix(0, Some(user));
     let owner = &prefix[rows::table_prefix(0).len()..];
     let is_own = match erasure {
-        Erasure::ByApply => false,
+        Erasure::ByApply | Erasure::Job => false,
         Erasure::RowTime => {
             let (_, row) = rows::split_row_time(&key).map_err(|error| damaged(&error))?;
             row.starts_with(owner)
@@ -269,14 +274,39 @@ fn delete_own(
             let file = FileRecord::decode(versioned(&key, stored)?.1);
             file.map_err(|error| damaged(&error))?.owner.as_deref() == Some(user)
         }
-        Erasure::Job => {
-            let job = serde_json::from_slice::<Job>(versioned(&key, stored)?.1);
-            let job = job.map_err(|error| damaged(&error))?;
-            job.started_by == user && !job.is_running()
-        }
     };
     if is_own {
         draft.delete(key);
+    }
+    Ok(())
+}
+
+/// Deletes a finished job of the user. The error of another job can quote a row without naming its
+/// owner, so its text goes too, unless its table has no owners.
+fn erase_job(
+    (context, draft): (&Context<'_>, &mut Draft),
+    user: &str,
+    key: Vec<u8>,
+    stored: &[u8],
+) -> storage::Result<()> {
+    let (version, record) = versioned(&key, stored)?;
+    let mut job: Job =
+        serde_json::from_slice(record).map_err(|error| corrupt(&key, &error.to_string()))?;
+    if job.started_by == user && !job.is_running() {
+        draft.delete(key);
+    } else if let JobState::Failed {
+        message, subject, ..
+    } = &mut job.state
+    {
+        let table = context
+            .catalog()
+            .table_by_id(&context.unexpected(Reason::Search), job.table_id)?;
+        if table.is_none_or(|of| of.record.kind.has_owner() || of.record.is_temporary()) {
+            "PURGE has erased the text of this error".clone_into(message);
+            subject.detail = None;
+            draft.expect(unchanged(&key, version));
+            draft.put(key, json(&job));
+        }
     }
     Ok(())
 }

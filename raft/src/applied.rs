@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use prost::Message;
 use storage::keys::meta;
 use storage::{Error, Read};
+use types::Feature;
 use types::command::APPLY_VERSION;
 use types::ids::{LeaseTimeMs, LogIndex, NodeId, WallTimeUs};
 
@@ -50,14 +51,11 @@ struct AppliedRecord {
     wall_time: WallTimeUs,
     #[prost(fixed64, tag = "5")]
     digest: u64,
-    /// 0 for versions below [`FIRST_STORED_VERSION`], because older builds do not store this field
+    /// 0 for versions below [`Feature::StoredVersion`], because older builds do not store this field
     /// and all builds must write the same record.
     #[prost(uint32, tag = "6")]
     apply_version: u32,
 }
-
-/// The first version of apply that is stored in the record.
-const FIRST_STORED_VERSION: u32 = 3;
 
 impl AppliedState {
     /// Reads the record from a state. Returns the default for an empty state.
@@ -107,9 +105,9 @@ impl AppliedState {
             lease_time: self.lease_time,
             wall_time: self.wall_time,
             digest: self.digest,
-            apply_version: match self.apply_version {
-                FIRST_STORED_VERSION.. => self.apply_version,
-                _ => 0,
+            apply_version: match Feature::StoredVersion.is_in(self.apply_version) {
+                true => self.apply_version,
+                false => 0,
             },
         }
         .encode_to_vec()

@@ -306,6 +306,12 @@ impl Raft {
         crate::consensus::common_apply_version(&self.replica.core)
     }
 
+    /// Returns true if all members support the feature.
+    pub fn supports(&self, feature: types::Feature) -> bool {
+        self.common_apply_version()
+            .is_some_and(|common| feature.is_in(common))
+    }
+
     /// The current leader as this node knows it.
     pub fn leadership(&self) -> Leadership {
         self.replica.leadership.borrow().clone()

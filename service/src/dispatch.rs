@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use tokio::sync::watch;
-use types::command::STAGES;
 use types::erased::Erased;
 use types::ids::{LogIndex, NodeId, Term};
 use types::limits::{BODY_MAX_BYTES, DEADLINE_DEFAULT_MS};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, Feature};
 
 use super::access::Accounts;
 use super::auth::AuthService;
@@ -307,7 +306,7 @@ impl Dispatcher {
     async fn forward(&self, leader: NodeId, rpc: &str, call: &Call) -> Result<Reply, CallFailure> {
         // An older leader would close the stream, with all other calls on it.
         if call.size() > BODY_MAX_BYTES
-            && self.consensus.raft().common_apply_version() < Some(STAGES)
+            && self.consensus.raft().common_apply_version() < Some(Feature::Staging.version())
         {
             let message = format!(
                 "the request is too large: the limit is {BODY_MAX_BYTES} bytes until all members \

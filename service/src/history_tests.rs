@@ -8,12 +8,12 @@ use storage::check::under;
 use storage::keys::Kind;
 use storage::keys::history::HistoryKeys;
 use storage::{Batch, Pair, Snapshot};
-use types::ErrorCode;
 use types::command::{Claim, CommandKind, Envelope, Position};
-use types::history::{Delivery, HISTORY_VERSION};
+use types::history::Delivery;
 use types::outcome::CommandResult;
 use types::schema::Role;
 use types::value::Value;
+use types::{ErrorCode, Feature};
 
 use crate::check::tests::rich::Database;
 use crate::counted::counted;
@@ -472,7 +472,7 @@ fn the_options_have_ranges_and_need_upgraded_members() {
     ] {
         let plan = chat.database.plan_as_ann(Role::Service, &alter(option));
         let mut kinds = plan.commands.into_iter().filter_map(|command| command.kind);
-        let needs_upgrade = kinds.any(|kind| kind.apply_version() >= HISTORY_VERSION);
+        let needs_upgrade = kinds.any(|kind| kind.apply_version() >= Feature::History.version());
         assert_eq!(needs_upgrade, is_new, "{option}");
     }
 }

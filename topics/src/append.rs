@@ -3,6 +3,7 @@
 use prost::Message as _;
 use storage::keys;
 use storage::{Batch, Error};
+use types::Feature;
 use types::command::{RouteTarget, RowEvent};
 use types::ids::{Offset, PartitionId, TopicId};
 use types::outcome::AppendedRange;
@@ -12,9 +13,6 @@ use crate::groups::queue::arrival;
 use crate::message::{Message, Notes};
 use crate::render::RENDERER_VERSION;
 use crate::{ApplyContext, Tail, owners};
-
-/// The version of apply since which a message keeps the writer and the trace of its event.
-const KEEPS_WRITER_AND_TRACE: u32 = 12;
 
 /// Appends one message for each target of a row change, and adds their offsets to `appended`. A
 /// target is a partition of a topic.
@@ -40,7 +38,7 @@ pub fn append(
             has_no_key: target.key.as_deref() == Some(""),
             ..Notes::default()
         };
-        if at.apply_version >= KEEPS_WRITER_AND_TRACE {
+        if Feature::WritersAndTraces.is_in(at.apply_version) {
             notes.writer.clone_from(&event.writer);
             notes.traceparent.clone_from(&event.traceparent);
         }

@@ -3,12 +3,10 @@
 
 use storage::keys::meta::last_owned;
 use storage::{Batch, Error, Read};
+use types::Feature;
 use types::ids::{Offset, PartitionId, TopicId};
 
 use crate::ApplyContext;
-
-/// The version of apply since which the state has these marks.
-const KEPT_SINCE: u32 = 12;
 
 /// Records that the message which was just appended at `offset` belongs to a user.
 pub fn mark(
@@ -17,7 +15,7 @@ pub fn mark(
     (topic, partition): (TopicId, PartitionId),
     offset: Offset,
 ) {
-    if at.apply_version >= KEPT_SINCE {
+    if Feature::OwnerMarks.is_in(at.apply_version) {
         batch.put(last_owned(topic, partition), offset.to_be_bytes().to_vec());
     }
 }

@@ -8,15 +8,13 @@
 
 use storage::keys;
 use storage::{Batch, Direction, Error, KeyRange, Read};
+use types::Feature;
 use types::command::{ClearTopic, PartitionSize, Retain};
 use types::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 
 use crate::groups::queue::removal;
 use crate::groups::steps::stored::clear as clear_steps;
 use crate::{ApplyContext, Tail, chain, message, owners};
-
-/// The version of apply since which [`Retain::seen`] counts.
-const COMPARES_SIZE_SINCE: u32 = 13;
 
 /// The retention limits of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,7 +104,7 @@ pub fn retain(batch: &mut Batch, at: ApplyContext, command: &Retain) -> storage:
         seen,
     } = *command;
     let tail = Tail::load(batch, topic_id, partition)?;
-    if let Some(seen) = seen.filter(|_| at.apply_version >= COMPARES_SIZE_SINCE) {
+    if let Some(seen) = seen.filter(|_| Feature::SeenSizes.is_in(at.apply_version)) {
         let key = |offset| keys::topics::message(topic_id, partition, offset);
         let mut expected = seen.bytes;
         for pair in batch.scan(

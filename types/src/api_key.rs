@@ -4,9 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::WallTimeUs;
 
-/// The first version of apply whose builds know API keys.
-pub const API_KEYS_VERSION: u32 = 11;
-
 /// An API key, as the record of its user has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiKey {

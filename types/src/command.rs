@@ -20,89 +20,22 @@ pub use self::groups::{
     Ack, Claim, ClearTopic, Extend, GroupId, Nack, PartitionSize, Position, Release, ResetGroup,
     Retain, StartAt, Undeliverable,
 };
-pub use self::purge::{PURGE_VERSION, Purge};
+pub use self::purge::Purge;
 pub use self::queues::{ArrangeGroup, DeadLetterId, Fence, Redrive, TendGroup};
 pub use self::relay::{Relay, RelayedRow};
 pub use self::steps::{LeasedMessage, Notify, Signal, StoreStep, Wait};
-pub use self::user_bytes::{COUNTS_BYTES, CountBytes, UseBytes};
+pub use self::user_bytes::{CountBytes, UseBytes};
+use crate::Feature;
 use crate::ids::{JobId, LeaseTimeMs, LogIndex, PartitionId, Term, TopicId, Version, WallTimeUs};
-use crate::message_limit::{CountMessages, MESSAGE_LIMITS_VERSION};
-use crate::queue::QUEUES_VERSION;
+use crate::message_limit::CountMessages;
 use crate::schema::{PayloadMode, RowOp};
-use crate::steps::STEPS_VERSION;
 
 /// The highest version of apply that this build supports. The leader stamps each entry with the
 /// highest version that all members support, and every node applies the entry by the rules of that
 /// version. Nodes of different builds therefore compute the same state during a rolling upgrade. A
 /// node that does not support an entry's version stops. CONTRIBUTING.md says how to change effects.
-///
-/// - 2 adds `CompareDigest`.
-/// - 3 adds `UseGroup` and `ExpireGroup`. Idempotency keys also expire by lease time. Since this
-///   version, entries are stamped with the highest version that all members support. Earlier
-///   entries have the lowest version that supports their commands.
-/// - 4 adds `JobStep`.
-/// - 5 adds `RequireVersion` and `AdvanceSequence`, and `Write` can have the keys of files.
-/// - 6 adds the expectation `RangeUnchanged`.
-/// - 7 adds no command. Builds that support it can read definitions with enum types, arrays,
-///   NUMERIC, the precision of times or expressions as defaults, and jobs that add a primary key or
-///   load a table. They also support temporary tables.
-/// - 8 adds no command. Builds that support it can read domains, the type INTERVAL, infinite dates,
-///   times and NUMERICs, NaN ([`crate::value::Value::apply_version`]), jobs with a time zone, and
-///   new options of constraints.
-/// - 9 lets the steps of an index build replace entries that exist already. Builds that support it
-///   can also read NULLS NOT DISTINCT, GIN indexes, `ON DELETE SET NULL (columns)`, arrays with
-///   several dimensions, and the types of network addresses.
-/// - 10 adds no command. Builds that support it can complete a job that changes the type of a
-///   column which foreign keys use. They also normalize the values of JSONB columns. In indexes,
-///   their EXTRACT returns a NUMERIC, and `->>` keeps the text of JSON. They can read composite
-///   types, arrays of enum types, WITH CHECK OPTION, TIME WITH TIME ZONE, and NUMERIC with a scale
-///   below 0 or above its precision. They keep comments when they change a definition, and
-///   support CHECK constraints that depend on the time.
-/// - 11 lets `Write` store the log index of the last write to each table. A cumulative `Ack`
-///   skips the messages that another consumer has released. Builds that support it can read
-///   files that belong to several tables. It adds groups with options (`ArrangeGroup`,
-///   `TendGroup`, `Redrive`), `Publish`, the keys of `RouteTarget` and the verdicts of `Nack`.
-///   Released messages do not count towards a group's limit of messages in flight. It adds
-///   `Fence` and the change logs of tables. Builds that support it keep the API keys of users,
-///   and can read the type VECTOR. It adds [`Staged`] Envelopes and the expectation `Value`.
-/// - 12 adds `max_bytes` of `Claim` and `undeliverable` of `Release`. Groups count the messages
-///   that are removed before they are done. `ArrangeGroup` puts a leased message first among those
-///   of its key, and `TendGroup` repairs options that refer to something dropped. The state marks
-///   the partitions that have messages of users. `Audit` stores its record in its `section`.
-///   Messages keep the `writer` and the `traceparent` of their `RowEvent`.
-///   It adds `CountMessages`.
-///   It adds `Purge`, and groups skip the messages that it has erased.
-///   It adds `UseBytes` and `CountBytes`, and `Write` counts the bytes of users if one has a limit.
-///   Builds that support it can read tables with `durable = false`, and the types of text search.
-///   They also know partial GIN indexes and JSONB in other indexes, and their jobs can change the
-///   type of a text column that foreign keys use.
-///   It adds `StoreStep`, `Wait` and `Notify`, and the group option `user_signals`.
-/// - 13 lets `Reset` keep the steps and cancels of unfinished messages, and a signal prefer the
-///   message that waits for it. `ArrangeGroup` keeps the first message of each key, and adds no
-///   finished ones. It adds `seen` of `Retain`. A `Write` that deletes a range of scheduled
-///   messages also deletes their times. Builds that support it know stale indexes, and accept the
-///   diff of an UPDATE without the old row.
+/// [`Feature`] lists what each version adds.
 pub const APPLY_VERSION: u32 = 13;
-
-/// The first version of apply whose builds accept the diff of an UPDATE without the old row. They
-/// do so in entries of any version, because earlier builds have proposed it and then stopped.
-const DIFFS_WITHOUT_OLD_ROW: u32 = 13;
-
-/// The version of apply since which the state has the log index of the last write to each table.
-pub const KEEPS_LAST_WRITES: u32 = 11;
-
-/// The version of apply since which a `Write` adds to the change logs of tables.
-pub const KEEPS_CHANGES: u32 = 11;
-
-/// The version of apply since which a `Write` that deletes the scheduled messages of an owner as a
-/// range also deletes their keys in the index by time.
-pub const CANCELS_SCHEDULED: u32 = 13;
-
-/// The version of apply since which an Envelope can be [`Staged`].
-pub const STAGES: u32 = 11;
-
-/// The version of apply that adds [`ExpectationKind::Value`].
-pub const EXPECTS_VALUES: u32 = 11;
 
 /// One entry of the log.
 #[derive(Clone, PartialEq, Message)]
@@ -172,7 +105,7 @@ impl Envelope {
             .filter_map(|command| command.kind.as_ref());
         let commands = kinds.map(CommandKind::apply_version);
         let expectations = self.expectations.iter().map(Expectation::apply_version);
-        let staged = self.staged.as_ref().map(|_| STAGES);
+        let staged = self.staged.as_ref().map(|_| Feature::Staging.version());
         commands
             .chain(expectations)
             .chain(staged)
@@ -291,8 +224,8 @@ impl Expectation {
     /// The lowest version of apply that supports this expectation.
     pub fn apply_version(&self) -> u32 {
         match ExpectationKind::try_from(self.kind) {
-            Ok(ExpectationKind::RangeUnchanged) => 6,
-            Ok(ExpectationKind::Value) => EXPECTS_VALUES,
+            Ok(ExpectationKind::RangeUnchanged) => Feature::ExpectedRanges.version(),
+            Ok(ExpectationKind::Value) => Feature::ExpectedValues.version(),
             _ => 1,
         }
     }
@@ -498,22 +431,26 @@ impl CommandKind {
                 && event.op() == RowOp::Update
                 && event.targets.iter().any(is_diff)
         }) {
-            return DIFFS_WITHOUT_OLD_ROW;
+            return Feature::DiffsWithoutOldRow.version();
         }
         match self {
-            Nack(nack) if nack.is_free || nack.rejects => QUEUES_VERSION,
-            Publish(_) | ArrangeGroup(_) | TendGroup(_) | Redrive(_) | Fence(_) => QUEUES_VERSION,
+            Nack(nack) if nack.is_free || nack.rejects => Feature::Queues.version(),
+            Publish(_) | ArrangeGroup(_) | TendGroup(_) | Redrive(_) | Fence(_) => {
+                Feature::Queues.version()
+            }
             Write(_) | Claim(_) | Ack(_) | Nack(_) | Extend(_) | Release(_) | Reset(_)
             | ClearTopic(_) | RegisterNode(_) | Audit(_) | Retain(_) => 1,
-            CompareDigest(_) => 2,
-            UseGroup(_) | ExpireGroup(_) => 3,
-            JobStep(_) => 4,
-            Purge(_) => PURGE_VERSION,
-            RequireVersion(required) => required.apply_version.max(5),
-            AdvanceSequence(_) => 5,
-            UseBytes(_) | CountBytes(_) => COUNTS_BYTES,
-            CountMessages(_) => MESSAGE_LIMITS_VERSION,
-            StoreStep(_) | Wait(_) | Notify(_) => STEPS_VERSION,
+            CompareDigest(_) => Feature::Digests.version(),
+            UseGroup(_) | ExpireGroup(_) => Feature::IdleGroups.version(),
+            JobStep(_) => Feature::Jobs.version(),
+            Purge(_) => Feature::Purge.version(),
+            RequireVersion(required) => required
+                .apply_version
+                .max(Feature::RequiredVersions.version()),
+            AdvanceSequence(_) => Feature::Sequences.version(),
+            UseBytes(_) | CountBytes(_) => Feature::UserBytes.version(),
+            CountMessages(_) => Feature::MessageLimits.version(),
+            StoreStep(_) | Wait(_) | Notify(_) => Feature::Steps.version(),
             Relay(_) => u32::MAX,
         }
     }

@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::TopicId;
 
-/// The version of apply that adds schedules.
-pub const SCHEDULES_VERSION: u32 = 12;
-
 /// A schedule. Its times have records of their own, so only statements change this one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {

@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{NamespaceId, TableId, TopicId, WallTimeUs};
 use crate::schema::Role;
 
-/// The first version of apply whose builds know closed namespaces and default privileges.
-pub const PRIVATE_DEFAULTS_VERSION: u32 = 12;
-
 /// The grantee that stands for all users.
 pub const PUBLIC: Grantee = Grantee::Role(Role::User);
 

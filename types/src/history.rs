@@ -6,9 +6,6 @@ use crate::histogram::Distribution;
 use crate::ids::{Offset, PartitionId, TopicId, WallTimeUs};
 use crate::steps::StepState;
 
-/// The version of apply since which groups keep a history, and count the times of their jobs.
-pub const HISTORY_VERSION: u32 = 12;
-
 /// The bounds of the buckets of [`Timings`], in µs. Their counts are on disks, so they must never
 /// change.
 pub const TIMING_BOUNDS_US: &[u64] = &[

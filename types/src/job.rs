@@ -7,14 +7,6 @@ use crate::ids::{ColumnId, JobId, TableId, WallTimeUs};
 use crate::schema::{Column, Role};
 use crate::{Error, ErrorCode, SqlState};
 
-/// The version of apply of the first build whose jobs have a time zone ([`Rewrite::time_zone`]).
-pub const TIME_ZONE_VERSION: u32 = 8;
-/// The version of apply of the first build whose jobs can change the type of a column that foreign
-/// keys use.
-pub const RETYPED_KEY_VERSION: u32 = 10;
-/// The same for a column of a text type, whose values the job must compare with the old ones.
-pub const RETYPED_TEXT_KEY_VERSION: u32 = 12;
-
 /// A background job: work on a table that is too large for one log entry. The leader does the work
 /// in steps, and each step is one entry. After a change of leader, the next leader continues from
 /// this record.

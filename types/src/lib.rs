@@ -10,6 +10,7 @@ pub mod cron;
 pub mod enum_type;
 pub mod erased;
 pub mod error;
+mod feature;
 pub mod file;
 pub mod grant;
 pub mod histogram;
@@ -41,4 +42,5 @@ pub mod user_type;
 pub mod value;
 
 pub use error::{Error, ErrorCode, Result};
+pub use feature::Feature;
 pub use sql_state::SqlState;

@@ -4,9 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::TopicId;
 
-/// The version of apply that adds these limits.
-pub const MESSAGE_LIMITS_VERSION: u32 = 12;
-
 /// The limit of a topic for every user, or for one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageLimit {

@@ -9,9 +9,6 @@ use crate::limits::{
 };
 use crate::steps::Step;
 
-/// The version of apply that adds queues, dead letters, scheduled and published messages.
-pub const QUEUES_VERSION: u32 = 11;
-
 /// The stored options of a consumer group. An option that is none has its default.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct GroupOptions {

@@ -18,18 +18,18 @@ use serde::{Deserialize, Serialize};
 
 pub use self::foreign_keys::{CheckTime, ForeignKey, ReferenceAction};
 pub use self::indexes::{
-    GIN, INDEXED_EXPRESSION, Index, Indexed, JSONB_INDEX_VERSION, KeyComments, KeyOrder,
-    REBUILD_VERSION, Staleness,
+    GIN, INDEXED_EXPRESSION, Index, Indexed, KeyComments, KeyOrder, Staleness,
 };
-pub use self::policies::{POLICY_VERSION, Policy, Predicate, Subquery, column_mark, marked_column};
+pub use self::policies::{Policy, Predicate, Subquery, column_mark, marked_column};
 pub use self::routes::{PayloadMode, Route, RowOp};
-pub use self::triggers::{TRIGGER_VERSION, Trigger, TriggerFunction};
+pub use self::triggers::{Trigger, TriggerFunction};
+use crate::Feature;
 use crate::enum_type::EnumType;
 use crate::ids::{ColumnId, JobId, LogIndex, NamespaceId, TableId, TopicId, WallTimeUs};
 use crate::row;
 use crate::temporary::{OnCommit, TemporarySession, is_temporary};
-use crate::user_type::{DOMAIN_VERSION, Domain};
-use crate::value::{DataType, INTERVAL_VERSION};
+use crate::user_type::Domain;
+use crate::value::DataType;
 
 /// The namespace that every new cluster has.
 pub const PUBLIC_NAMESPACE: &str = "public";
@@ -217,9 +217,6 @@ pub struct Column {
     pub comment: Option<String>,
 }
 
-/// The first version of apply whose builds know columns that are arrays of an enum type.
-const ENUM_ARRAYS_VERSION: u32 = 10;
-
 impl Column {
     /// Returns the length of a CHAR(n) column.
     pub fn char_length(&self) -> Option<u32> {
@@ -247,13 +244,20 @@ impl Column {
             Some(Ok((_, value))) => value.apply_version(),
             _ => 1,
         };
-        let of_domain = self.domain.as_ref().map_or(1, |_| DOMAIN_VERSION);
+        let of_domain = self
+            .domain
+            .as_ref()
+            .map_or(1, |_| Feature::Domains.version());
         let of_type = self.data_type.apply_version().max(of_domain);
         let of_type = match self.is_enum_array() {
-            true => of_type.max(ENUM_ARRAYS_VERSION),
+            true => of_type.max(Feature::EnumArrays.version()),
             false => of_type,
         };
-        let of_jsonb = if self.is_jsonb { JSONB_VERSION } else { 1 };
+        let of_jsonb = if self.is_jsonb {
+            Feature::Jsonb.version()
+        } else {
+            1
+        };
         of_type.max(of_missing).max(of_jsonb)
     }
 }
@@ -287,29 +291,8 @@ impl Check {
     }
 }
 
-/// The first version of apply whose builds support lengths of text, constraints, generated columns,
-/// views, rows that expire, and indexes with expressions, with an order or with a condition.
-const CONSTRAINTS_VERSION: u32 = 5;
 /// The first version of apply whose builds can read [`DefaultExpr::UuidV4`].
 const UUID_V4_VERSION: u32 = 6;
-/// The first version of apply whose builds can read enum types, arrays, NUMERIC, the precision of
-/// times, [`DefaultExpr::Expression`], jobs that add a primary key or load a table, and temporary
-/// tables.
-pub const ENUM_VERSION: u32 = 7;
-/// The first version of apply whose builds support MATCH FULL, DEFERRABLE and NOT VALID.
-const OPTIONS_VERSION: u32 = 8;
-/// The first version of apply whose builds support NULLS NOT DISTINCT, `ON DELETE SET NULL
-/// (columns)` and GIN indexes.
-const NULLS_VERSION: u32 = 9;
-/// The first version of apply whose builds normalize the values of JSONB columns, and in which
-/// EXTRACT returns a NUMERIC and `->>` keeps the text of JSON.
-const JSONB_VERSION: u32 = 10;
-/// The first version of apply whose builds enforce WITH CHECK OPTION.
-const CHECK_OPTION_VERSION: u32 = 10;
-/// The first version of apply whose builds support [`Check::depends_on_session`].
-const SESSION_CHECK_VERSION: u32 = 10;
-/// The first version of apply whose builds support tables with `durable = false`.
-pub const RELAY_VERSION: u32 = 12;
 
 /// A table. The record under its id is the current definition. Older definitions are stored under
 /// the id and the schema version, while rows or messages of that version exist.
@@ -466,45 +449,45 @@ impl Table {
                 || matches!(column.default, Some(DefaultExpr::Expression(_)))
         };
         if self.relayed {
-            return RELAY_VERSION;
+            return Feature::MemoryTables.version();
         }
         if !self.triggers.is_empty() {
-            return TRIGGER_VERSION;
+            return Feature::Triggers.version();
         }
         if self.row_security || !self.policies.is_empty() {
-            return POLICY_VERSION;
+            return Feature::Policies.version();
         }
         let needs_jsonb = |index: &Index| index.needs_jsonb_version(&self.columns);
         if self.indexes.iter().any(needs_jsonb) {
-            return JSONB_INDEX_VERSION;
+            return Feature::JsonbIndexes.version();
         }
         if self.view.iter().any(|view| view.check_option.is_some()) {
-            return CHECK_OPTION_VERSION;
+            return Feature::CheckOptions.version();
         }
         if self.checks.iter().any(|check| check.depends_on_session) {
-            return SESSION_CHECK_VERSION;
+            return Feature::SessionChecks.version();
         }
         let sets_some = |key: &ForeignKey| !key.delete_columns.is_empty();
         let has_new_values = |index: &Index| index.has_exact_extract || index.has_written_json;
         if self.indexes.iter().any(has_new_values) {
-            return JSONB_VERSION;
+            return Feature::Jsonb.version();
         }
         let is_newest = |index: &Index| index.nulls_not_distinct || !index.has_entries();
         if self.foreign_keys.iter().any(sets_some) || self.indexes.iter().any(is_newest) {
-            return NULLS_VERSION;
+            return Feature::NullOptions.version();
         }
         if self.indexes.iter().any(|index| index.has_interval) {
-            return INTERVAL_VERSION;
+            return Feature::Intervals.version();
         }
         if self.foreign_keys.iter().any(ForeignKey::has_options)
             || self.checks.iter().any(|check| check.not_valid)
             || self.indexes.iter().any(|index| index.deferrable)
         {
-            return OPTIONS_VERSION;
+            return Feature::ConstraintOptions.version();
         }
         let is_new_index = |index: &Index| index.has_numeric;
         if self.columns.iter().any(is_new) || self.indexes.iter().any(is_new_index) {
-            return ENUM_VERSION;
+            return Feature::EnumsAndArrays.version();
         }
         let has_uuid_v4 = |column: &Column| column.default == Some(DefaultExpr::UuidV4);
         if self.columns.iter().any(has_uuid_v4) {
@@ -519,7 +502,7 @@ impl Table {
             || self.ttl_seconds.is_some()
             || self.indexes.iter().any(|index| !index.is_plain());
         match is_newer {
-            true => CONSTRAINTS_VERSION,
+            true => Feature::Constraints.version(),
             false => 1,
         }
     }
@@ -715,7 +698,7 @@ pub struct User {
     /// Tokens issued before this time are invalid, in seconds since 1970. It never decreases, and
     /// each change of the role increases it. New tokens get at least this time of issue.
     pub tokens_valid_from: i64,
-    /// The API keys. Only builds that support [`crate::api_key::API_KEYS_VERSION`] keep them.
+    /// The API keys. Only builds that support [`Feature::ApiKeys`] keep them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub api_keys: Vec<crate::api_key::ApiKey>,
     /// Time of creation.

@@ -4,9 +4,6 @@ use prost::Message;
 
 use crate::ids::{LeaseTimeMs, WallTimeUs};
 
-/// The version of apply that adds steps, waits, signals and cancels.
-pub const STEPS_VERSION: u32 = 12;
-
 /// A step or a wait of a message, or a signal that no wait has used yet.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Step {

@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema::Role;
 
-/// The version of apply from which all members know the records of [`UserSettings`].
-pub const USER_SETTINGS_VERSION: u32 = 12;
-
 /// The settings of a name. A name with the default settings has no record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

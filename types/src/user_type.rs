@@ -8,11 +8,6 @@ use crate::enum_type::EnumType;
 use crate::ids::{NamespaceId, TableId, TypeId, WallTimeUs};
 use crate::schema::{Check, Column, DefaultExpr};
 
-/// The first version of apply whose builds can read domains.
-pub const DOMAIN_VERSION: u32 = 8;
-/// The first version of apply whose builds can read composite types.
-pub const COMPOSITE_VERSION: u32 = 10;
-
 /// A domain: another type with a default and constraints of its own. The definition of each column
 /// contains its domain, so a write needs no other record to check the constraints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

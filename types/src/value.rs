@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Feature;
 use crate::enum_type::EnumLabel;
 use crate::infinity;
 use crate::interval::Interval;
@@ -14,15 +15,6 @@ use crate::opaque::{self, OpaqueType, OpaqueValue};
 
 /// Maximum number of digits of a DECIMAL.
 pub const DECIMAL_PRECISION_MAX: u8 = 38;
-/// The first version of apply whose builds know the type INTERVAL, also as the type of an indexed
-/// expression.
-pub const INTERVAL_VERSION: u32 = 8;
-/// The first version of apply whose builds can read infinite dates, times and numbers, and NaN.
-const INFINITY_VERSION: u32 = 8;
-/// The first version of apply whose builds know arrays with several dimensions.
-pub const DIMENSIONS_VERSION: u32 = 9;
-/// The first version of apply whose builds know a scale below 0 or above the precision.
-const ANY_SCALE_VERSION: u32 = 10;
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -340,14 +332,14 @@ impl DataType {
             | DataType::Json
             | DataType::Bytes
             | DataType::File => 1,
-            DataType::Numeric(Some(digits)) if !digits.is_plain() => ANY_SCALE_VERSION,
-            DataType::Enum | DataType::Numeric(_) => 7,
-            DataType::Interval => INTERVAL_VERSION,
+            DataType::Numeric(Some(digits)) if !digits.is_plain() => Feature::AnyScale.version(),
+            DataType::Enum | DataType::Numeric(_) => Feature::EnumsAndArrays.version(),
+            DataType::Interval => Feature::Intervals.version(),
             DataType::Array(of) => {
                 let of_arrays = if of.dimensions() > 1 {
-                    DIMENSIONS_VERSION
+                    Feature::Dimensions.version()
                 } else {
-                    7
+                    Feature::EnumsAndArrays.version()
                 };
                 of.innermost().apply_version().max(of_arrays)
             }
@@ -470,7 +462,11 @@ impl Value {
             }
             _ => false,
         };
-        if is_infinite { INFINITY_VERSION } else { 1 }
+        if is_infinite {
+            Feature::Infinity.version()
+        } else {
+            1
+        }
     }
 
     /// Returns the memory that a value needs in addition to the `Value` itself, in bytes. Only

@@ -3,17 +3,15 @@
 use storage::Batch;
 use storage::keys::catalog;
 use topics::ApplyContext;
+use types::Feature;
 use types::command::{Audit, AuditSection};
 use types::outcome::CommandResult;
 
-/// The version of apply since which the audit log has several sections.
-const HAS_SECTIONS: u32 = 12;
-
 /// Writes a record under the position of its command in the log.
 pub(super) fn run(batch: &mut Batch, at: ApplyContext, audit: &Audit) -> CommandResult {
-    let section = match at.apply_version {
-        HAS_SECTIONS.. => audit.section(),
-        _ => AuditSection::Main,
+    let section = match Feature::AuditSections.is_in(at.apply_version) {
+        true => audit.section(),
+        false => AuditSection::Main,
     };
     let key = catalog::audit(section, at.version.index, at.version.ordinal);
     batch.put(key, audit.record.to_vec());

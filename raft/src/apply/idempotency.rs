@@ -14,6 +14,7 @@ use prost::Message;
 use storage::check::Fields;
 use storage::keys::{Kind, meta, topics as keys};
 use storage::{Batch, Direction, Error, KeyRange, Read};
+use types::Feature;
 use types::command::Idempotency;
 use types::ids::{LeaseTimeMs, LogIndex, WallTimeUs};
 use types::limits::IDEMPOTENCY_KEEP_MS;
@@ -42,13 +43,10 @@ pub struct StoredAnswer {
     #[prost(int64, tag = "5")]
     pub wall_time: WallTimeUs,
     /// Lease time of the entry that applied the request. 0 if the entry's version of apply was
-    /// below `KEEPS_LEASE_TIME`.
+    /// below `Feature::KeysByLeaseTime.version()`.
     #[prost(uint64, tag = "6")]
     pub lease_time: LeaseTimeMs,
 }
-
-/// The first version of apply that stores the lease time.
-const KEEPS_LEASE_TIME: u32 = 3;
 
 impl StoredAnswer {
     /// The outcome of a repeated request. It is rejected if its hash differs from the stored one.
@@ -128,9 +126,9 @@ pub(super) fn store(
         answer: answer.clone(),
         messages: results.iter().flat_map(written).cloned().collect(),
         wall_time: context.wall_time,
-        lease_time: match context.apply_version {
-            KEEPS_LEASE_TIME.. => context.lease_time,
-            _ => 0,
+        lease_time: match Feature::KeysByLeaseTime.is_in(context.apply_version) {
+            true => context.lease_time,
+            false => 0,
         },
     };
     batch.put(record_key, record.encode_to_vec());
@@ -270,7 +268,7 @@ mod tests {
         let mut batch = Batch::new(Arc::clone(&scans) as Arc<dyn Snapshot>);
         let mut store_all = |lease_time: LeaseTimeMs, records: usize| {
             let entry = Entry {
-                apply_version: KEEPS_LEASE_TIME,
+                apply_version: Feature::KeysByLeaseTime.version(),
                 lease_time,
                 wall_time: i64::try_from(lease_time).unwrap() * 1_000,
                 ..Entry::default()

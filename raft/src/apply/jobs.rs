@@ -6,15 +6,11 @@ use topics::ApplyContext;
 use types::command::{BuiltEntry, JobStep};
 use types::ids::Version;
 use types::outcome::CommandResult;
-use types::{Error as Refusal, ErrorCode};
+use types::{Error as Refusal, ErrorCode, Feature};
 
 use super::context::EntryContext;
 use super::starts_with_version;
 use super::write::versioned;
-
-/// The version of apply since which a step replaces the entries of an index that is not UNIQUE. In
-/// earlier versions it keeps entries that exist already, and has to look for each of them.
-const REPLACES_ENTRIES: u32 = 9;
 
 /// Adds the new index entries of a step, and stores the job's record. Skips the entries of rows
 /// that have changed since the step was planned. Refuses the step with `UNIQUE_VIOLATION` if
@@ -38,8 +34,8 @@ pub(super) fn step(
             continue;
         }
         // The key of an entry contains the key of its row, except in a UNIQUE index.
-        let replaces =
-            context.apply_version >= REPLACES_ENTRIES && Kind::of(&entry.key) == Some(Kind::Index);
+        let replaces = Feature::ReplacedEntries.is_in(context.apply_version)
+            && Kind::of(&entry.key) == Some(Kind::Index);
         if !replaces && let Some(stored) = batch.get(&entry.key)? {
             if primary_key(&stored)? != entry.primary_key {
                 let message = "another row has the same values in a UNIQUE index";

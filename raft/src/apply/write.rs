@@ -4,7 +4,8 @@ use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, meta, rows};
 use storage::{Batch, Direction, KeyRange, Read};
 use topics::changes::Recorder;
-use types::command::{CANCELS_SCHEDULED, Change, KEEPS_CHANGES, KEEPS_LAST_WRITES, Publish, Write};
+use types::Feature;
+use types::command::{Change, Publish, Write};
 use types::ids::{LogIndex, Version};
 use types::outcome::{AppendedRange, CommandResult};
 use types::planted;
@@ -20,7 +21,7 @@ pub(super) fn run(
     context: &mut EntryContext,
     write: &Write,
 ) -> storage::Result<CommandResult> {
-    let mut recorder = (context.apply_version >= KEEPS_CHANGES).then(Recorder::default);
+    let mut recorder = (Feature::ChangeLogs.is_in(context.apply_version)).then(Recorder::default);
     let mut counter = Counter::open(batch)?;
     for range in &write.delete_ranges {
         if let Some(recorder) = &mut recorder {
@@ -35,7 +36,7 @@ pub(super) fn run(
             topics::groups::forget_steps(batch, &range.start)?;
             topics::groups::forget_history(batch, &range.start)?;
         }
-        if context.apply_version >= CANCELS_SCHEDULED {
+        if Feature::ScheduledRanges.is_in(context.apply_version) {
             delete_due_times(batch, &range)?;
         }
         batch.delete_range(range);
@@ -53,7 +54,7 @@ pub(super) fn run(
     if let Some(counter) = counter {
         counter.finish(batch)?;
     }
-    if context.apply_version >= KEEPS_LAST_WRITES {
+    if Feature::LastWrites.is_in(context.apply_version) {
         record_last_writes(batch, context.index, write);
     }
     Ok(CommandResult::Written(appended))

@@ -4,13 +4,13 @@
 use api::{auth as wire, paths};
 use bytes::Bytes;
 use sql::Found;
-use types::api_key::{API_KEYS_VERSION, ApiKey};
+use types::api_key::ApiKey;
 use types::cell::timestamp_text;
 use types::command::{Audit, AuditSection, CommandKind, Envelope, Expectation, RequireVersion};
 use types::ids::{LogIndex, Term};
 use types::outcome::Outcome;
 use types::schema::{AuditRecord, Role, User};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Feature, Result};
 
 use super::key_texts::KeyText;
 use super::{AuthService, change, write};
@@ -206,7 +206,7 @@ impl AuthService {
             api_keys,
             ..User::clone(&user.record)
         };
-        let apply_version = API_KEYS_VERSION;
+        let apply_version = Feature::ApiKeys.version();
         let envelope = Envelope {
             staged: None,
             request_id: Bytes::copy_from_slice(&call.request),

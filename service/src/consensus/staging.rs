@@ -11,10 +11,10 @@ use storage::KeyRange;
 use storage::keys::{Kind, staged as keys};
 use tokio::task::block_in_place;
 use types::command::{
-    Change, Command, CommandKind, DeleteRange, Envelope, RequireVersion, STAGES, Staged, Write,
+    Change, Command, CommandKind, DeleteRange, Envelope, RequireVersion, Staged, Write,
 };
 use types::ids::Term;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, Feature};
 
 use super::{Consensus, disk_full, malformed};
 use crate::call::CallFailure;
@@ -100,7 +100,8 @@ impl Consensus {
             staged_bytes: 0,
         };
         let mut parts = spill.iter().flat_map(Spill::parts).chain([Ok(last)]);
-        let (mut number, mut files, mut version) = (0, Write::default(), STAGES);
+        let (mut number, mut files, mut version) =
+            (0, Write::default(), Feature::Staging.version());
         while let Some(part) = block_in_place(|| parts.next()) {
             let mut part = self.stored(part)?;
             block_in_place(|| raft::apply::check_form(&part)).map_err(|error| malformed(&error))?;
@@ -160,7 +161,10 @@ fn require(apply_version: u32) -> Command {
 fn writing(term: Term, write: Write) -> Envelope {
     Envelope {
         term,
-        commands: vec![require(STAGES), CommandKind::Write(write).into()],
+        commands: vec![
+            require(Feature::Staging.version()),
+            CommandKind::Write(write).into(),
+        ],
         ..Envelope::default()
     }
 }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use sql::{Plan, Planner};
 use storage::Snapshot;
+use types::Feature;
 use types::ids::{Term, WallTimeUs};
-use types::schema::REBUILD_VERSION;
 
 use super::{JobService, PROPOSE_TIMEOUT};
 use crate::call::CallFailure;
@@ -53,7 +53,7 @@ impl JobService {
     }
 
     async fn repair(&self) -> Result<bool, CallFailure> {
-        let is_upgraded = self.consensus.raft().common_apply_version() >= Some(REBUILD_VERSION);
+        let is_upgraded = self.consensus.raft().supports(Feature::StaleIndexes);
         Ok(is_upgraded && self.propose_plan(Planner::next_repair).await?)
     }
 

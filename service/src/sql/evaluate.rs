@@ -11,7 +11,7 @@ use sql::{
 use storage::Snapshot;
 use types::limits::{SQL_INLINE_MAX_BYTES, STATEMENT_INLINE_STEPS};
 use types::value::Value;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Feature, Result};
 
 use super::planning::StatementSession;
 use super::values::render;
@@ -47,8 +47,7 @@ pub(super) struct Evaluated {
 impl SqlService {
     /// Returns true if every member knows parameters that carry their type.
     pub fn carries_types(&self) -> bool {
-        const FIRST_VERSION: u32 = 11;
-        self.consensus.raft().common_apply_version() >= Some(FIRST_VERSION)
+        self.consensus.raft().supports(Feature::TypedParameters)
     }
 
     /// Parses a text, or returns its statements from the cache. A long text is parsed on its own

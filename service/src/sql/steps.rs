@@ -9,12 +9,11 @@ use sql::statement::ShowCancelled;
 use sql::{Answer, Plan, Statement};
 use storage::keys::steps::last_cancel;
 use topics::groups;
-use types::Result;
 use types::command::{Command, CommandKind};
 use types::limits::RESULT_MAX_BYTES;
 use types::outcome::CommandResult;
-use types::steps::STEPS_VERSION;
 use types::value::Value;
+use types::{Feature, Result};
 
 use super::batch::StatementBatch;
 use super::evaluate::Evaluated;
@@ -159,9 +158,9 @@ impl SqlService {
         };
         if statements.iter().any(is_new)
             && let Some(have) = self.consensus.raft().common_apply_version()
-            && have < STEPS_VERSION
+            && !Feature::Steps.is_in(have)
         {
-            let needs = STEPS_VERSION;
+            let needs = Feature::Steps.version();
             let too_old = ProposeError::NotAllCanApply { needs, have };
             self.consensus.outcome(Err(too_old))?;
         }

@@ -18,10 +18,10 @@ use futures::FutureExt;
 use sql::statement::Isolation;
 use sql::{RowLock, Spill, Statement};
 use storage::Snapshot;
-use types::command::{Change, Command, CommandKind, EXPECTS_VALUES, Envelope, Expectation};
+use types::command::{Change, Command, CommandKind, Envelope, Expectation};
 use types::ids::{JobId, LogIndex, TableId, Term};
 use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection};
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Feature, Result};
 
 use self::changes::UnitChanges;
 use self::contention::Turn;
@@ -204,8 +204,8 @@ impl StatementBatch<'_> {
                 turn = next.map_err(|error| (unit.last(), error.into()))?;
                 if let Some(turn) = &mut turn {
                     let version = service.consensus.raft().common_apply_version();
-                    turn.predicts =
-                        std::mem::take(&mut may_predict) && version >= Some(EXPECTS_VALUES);
+                    turn.predicts = std::mem::take(&mut may_predict)
+                        && version >= Some(Feature::ExpectedValues.version());
                 }
             }
         }

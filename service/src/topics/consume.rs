@@ -14,9 +14,8 @@ use api::workers::{ClaimIds, ConsumeBody, Deliveries, EarlierAck, PayloadFormat}
 use raft::Raft;
 use topics::fetch;
 use types::limits::{CONSUME_LIMIT_DEFAULT, CONSUME_LIMIT_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS};
-use types::queue::QUEUES_VERSION;
 use types::schema::Topic;
-use types::{Error, ErrorCode, Result};
+use types::{Error, ErrorCode, Feature, Result};
 
 use super::abandoned::check_ids;
 use super::acks::{Ack, AckAndClaim};
@@ -77,7 +76,9 @@ impl Handler for Consume {
         if let Some(ack) = body.ack {
             // Leaders of earlier releases only know the plain ack.
             let version = topics.consensus.raft().common_apply_version();
-            let next = claim.clone().filter(|_| version >= Some(QUEUES_VERSION));
+            let next = claim
+                .clone()
+                .filter(|_| version >= Some(Feature::Queues.version()));
             let acked = context
                 .calls
                 .serve(ack_call(&call, &request, ack, next)?)

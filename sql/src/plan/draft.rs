@@ -245,7 +245,12 @@ impl Draft {
         }
     }
 
-    /// Ensures that the plan is proposed only if all members support this version of apply.
+    /// Ensures that the plan is proposed only if all members support this feature.
+    pub fn require(&mut self, feature: types::Feature) {
+        self.require_version(feature.version());
+    }
+
+    /// The same for the features of a definition or a value, by their highest version.
     pub fn require_version(&mut self, apply_version: u32) {
         self.command(CommandKind::RequireVersion(RequireVersion {
             apply_version,

@@ -6,11 +6,11 @@ use sql_catalog::failure::{Failure, Result};
 use sql_catalog::work;
 use storage::keys::{meta, rows};
 use storage::{Direction, KeyRange, Read};
-use types::command::{Expectation, KEEPS_LAST_WRITES};
+use types::command::Expectation;
 use types::ids::TableId;
 use types::limits::ROWS_PER_STATEMENT_MAX;
 use types::state_time::StateTime;
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, Feature};
 
 /// Returns the version of apply that the state has reached. All later entries have at least this.
 pub(super) fn apply_version(read: &dyn Read) -> storage::Result<u32> {
@@ -63,7 +63,7 @@ pub(super) fn prefix_unchanged(read: &dyn Read, prefix: &[u8]) -> Result<Expecta
 /// # Errors
 /// `VALUE_TOO_LARGE` for a large table while some members keep no record of the last writes.
 pub(super) fn table_unchanged(read: &dyn Read, table: TableId) -> Result<Expectation> {
-    if apply_version(read)? >= KEEPS_LAST_WRITES {
+    if apply_version(read)? >= Feature::LastWrites.version() {
         return Ok(key_unchanged(read, meta::last_write(table).into())?);
     }
     if_few(read, &rows::table_prefix(table))?.ok_or_else(|| {

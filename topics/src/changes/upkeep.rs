@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use storage::keys::{Kind, changes as keys};
 use storage::{Direction, KeyRange, Read, Result};
+use types::Feature;
 use types::command::{
-    Change, CommandKind, DeleteRange, Envelope, Expectation, KEEPS_CHANGES, RequireVersion, Write,
+    Change, CommandKind, DeleteRange, Envelope, Expectation, RequireVersion, Write,
 };
 use types::ids::{TableId, WallTimeUs};
 
@@ -146,7 +147,7 @@ fn write(
         }],
     };
     let version = RequireVersion {
-        apply_version: KEEPS_CHANGES,
+        apply_version: Feature::ChangeLogs.version(),
     };
     Envelope {
         expectations: vec![expectation],

@@ -3,15 +3,13 @@
 use std::ops::Range;
 
 use storage::{Direction, KeyRange, Read, keys};
+use types::Feature;
 use types::command::Claim;
 use types::ids::{Offset, PartitionId};
 
 use super::queue::records::Place;
 use crate::limits::CLAIM_ERASED_MAX;
 use crate::{ApplyContext, fetch, message};
-
-/// The version of apply since which a claim obeys [`Claim::max_bytes`].
-const OBEYED_SINCE: u32 = 12;
 
 /// The space that is left in a lease. The first message always fits. Once a message has not fitted,
 /// no other one does, so that none overtakes it.
@@ -25,7 +23,7 @@ pub struct Budget<'a> {
 impl<'a> Budget<'a> {
     /// Returns the space for a claim in a partition.
     pub fn new(at: ApplyContext, command: &'a Claim, partition: PartitionId) -> Budget<'a> {
-        let applies = at.apply_version >= OBEYED_SINCE && command.limit > 1;
+        let applies = Feature::ClaimBytes.is_in(at.apply_version) && command.limit > 1;
         Budget {
             place: (command.topic_id, &command.group, partition),
             left: Some(command.max_bytes).filter(|max| applies && *max > 0),

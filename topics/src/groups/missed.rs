@@ -6,15 +6,13 @@
 use std::ops::Range;
 
 use storage::{Batch, Direction, KeyRange, Read, keys};
+use types::Feature;
 use types::ids::Offset;
 
 use super::queue::records::Place;
 use super::record::{self, Cursor};
 use super::segment::Segment;
 use crate::{ApplyContext, Tail};
-
-/// The version of apply since which groups count these messages.
-pub const COUNTED_SINCE: u32 = 12;
 
 /// Returns the number of messages below the floor that are neither done nor in the index of a
 /// queue. `window` has the cursor's `committed` and `next`. Readers do not count leased messages,
@@ -50,7 +48,7 @@ pub fn count_before_reset(
 ) -> storage::Result<()> {
     let (topic, group, partition) = place;
     let key = keys::topics::cursor(topic, group, partition);
-    if at.apply_version >= COUNTED_SINCE
+    if Feature::MissedMessages.is_in(at.apply_version)
         && let Some(mut cursor) = record::load::<Cursor>(batch, &key)?
     {
         let floor = Tail::load(batch, topic, partition)?.earliest;

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read};
+use types::Feature;
 use types::ids::{LeaseTimeMs, Offset, PartitionId, TopicId, WallTimeUs};
-use types::queue::QUEUES_VERSION;
 
 use super::holdings::Holdings;
 use super::lease_id::LeaseId;
@@ -213,12 +213,12 @@ impl<'b> GroupPartition<'b> {
 
     fn is_fresh(&self, state: SegmentState) -> bool {
         matches!(state, SegmentState::Ready { deliveries: 0, not_before, .. }
-            if not_before <= self.now || self.apply_version < QUEUES_VERSION)
+            if not_before <= self.now || !Feature::Queues.is_in(self.apply_version))
     }
 
     /// Counts deliveries of messages that had been delivered before.
     pub fn count_redelivered(&mut self, count: u64) {
-        if self.apply_version >= QUEUES_VERSION {
+        if Feature::Queues.is_in(self.apply_version) {
             self.cursor.redelivered += count;
         }
     }
@@ -234,7 +234,7 @@ impl<'b> GroupPartition<'b> {
         if floor <= self.cursor.committed {
             return Ok(());
         }
-        if self.apply_version >= missed::COUNTED_SINCE {
+        if Feature::MissedMessages.is_in(self.apply_version) {
             let place = (self.topic, self.group, self.partition);
             let window = self.cursor.committed..self.cursor.next;
             self.cursor.dropped += missed::uncounted(self.batch, place, window, floor, true)?;

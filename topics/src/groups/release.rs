@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use storage::{Batch, keys};
-use types::ErrorCode;
 use types::command::Release;
 use types::ids::Offset;
 use types::outcome::CommandResult;
+use types::{ErrorCode, Feature};
 
 use super::failure::{CommandFailure, into_result};
 use super::lease::{self, Lease, Selection};
@@ -15,9 +15,6 @@ use super::record::{self, LeaseRecord, RangeRecord};
 use super::releaser::Releaser;
 use super::segment::SegmentState;
 use crate::ApplyContext;
-
-/// The version of apply since which a release can count the failure of an undeliverable message.
-const COUNTS_FAILURES_SINCE: u32 = 12;
 
 /// Releases the offsets of a lease from `from_offset` on. They can be granted again at once, and
 /// the delivery does not count. Offsets at the end that were never delivered become fresh again.
@@ -51,7 +48,7 @@ fn run(
         return Ok(CommandResult::Done);
     }
     let failure = command.undeliverable.as_ref();
-    let failure = failure.filter(|_| at.apply_version >= COUNTS_FAILURES_SINCE);
+    let failure = failure.filter(|_| Feature::Undeliverable.is_in(at.apply_version));
     if let Some(options) = indexed_options(batch, command.topic_id, &command.group)? {
         let released = queue::settle::release(batch, at, &options, command, (&lease, failure))?;
         remove_from_lease(batch, command, &released)?;

@@ -2,11 +2,9 @@
 //! because they still wait for an attempt that succeeds.
 
 use storage::chain;
+use types::Feature;
 
 use crate::ApplyContext;
-
-/// The version of apply since which segments have a releaser.
-const KEPT_SINCE: u32 = 11;
 
 /// The consumer that has released offsets, as an odd hash of its name, or a constant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,9 +20,9 @@ impl Releaser {
 
     /// Returns the releaser to store for a consumer, or for the server if there is none.
     pub fn of(at: ApplyContext, consumer: Option<&str>) -> Releaser {
-        match at.apply_version {
-            KEPT_SINCE.. => consumer.map_or(Releaser::SERVER, Releaser::named),
-            _ => Releaser::ANYBODY,
+        match Feature::Releasers.is_in(at.apply_version) {
+            true => consumer.map_or(Releaser::SERVER, Releaser::named),
+            false => Releaser::ANYBODY,
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read};
+use types::Feature;
 use types::command::{ResetGroup, StartAt};
 use types::ids::{Offset, PartitionId};
 use types::limits;
@@ -13,7 +14,7 @@ use super::failure::{CommandFailure, into_result, invalid};
 use super::queue::{self, index::Index, options::options};
 use super::record::{self, Cursor, Group};
 use super::segment::Segment;
-use super::steps::kept::{self, KEPT_SINCE};
+use super::steps::kept::{self};
 use super::steps::stored::forget_under;
 use super::{missed, partition, position};
 use crate::ApplyContext;
@@ -91,7 +92,7 @@ fn run(
         (false, Some(one)) => cancel_leases(batch, command, one)?,
     }
     let options = options(batch, topic_id, &command.group)?;
-    if at.apply_version >= KEPT_SINCE
+    if Feature::KeptSteps.is_in(at.apply_version)
         && let Some(dead) = options.as_ref().and_then(|of| of.dead_letter)
     {
         queue::dead_letters::take_steps(
@@ -159,7 +160,7 @@ fn set(
     let place = (command.topic_id, command.group.as_str(), partition);
     let key = keys::topics::cursor(place.0, place.1, place.2);
     let before: Cursor = record::load(batch, &key)?.unwrap_or_default();
-    let mut cursor = if at.apply_version >= KEPT_SINCE {
+    let mut cursor = if Feature::KeptSteps.is_in(at.apply_version) {
         kept::move_to(batch, place, &before, offset)?
     } else {
         forget_under(batch, &key)?;

@@ -3,9 +3,6 @@
 use bytes::Bytes;
 use prost::Message;
 
-/// The version of apply that adds [`Purge`], and the jobs that propose it.
-pub const PURGE_VERSION: u32 = 12;
-
 /// Erases what belongs to a user from messages, change logs and stored responses.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Purge {

@@ -5,9 +5,6 @@ use prost::Message;
 use crate::ids::TableId;
 use crate::limits::{BYTE_COUNT_STEP_BYTES, BYTE_COUNT_STEP_RECORDS};
 
-/// The version of apply that counts the bytes of users.
-pub const COUNTS_BYTES: u32 = 12;
-
 /// States by how much a statement changes the bytes of a user. Before any command of an Envelope
 /// runs, apply adds these up, and refuses the Envelope if it grows beyond the limit.
 #[derive(Clone, PartialEq, Eq, Message)]

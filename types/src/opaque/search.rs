@@ -10,9 +10,6 @@ pub mod tsvector;
 
 pub use regconfig::{Config, REGCONFIG};
 
-/// The version of apply that adds these types.
-const APPLY_VERSION: u32 = 12;
-
 /// The reason why a text is not a value, or why a value cannot be created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Invalid {

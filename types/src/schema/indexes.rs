@@ -34,12 +34,6 @@ pub const INDEXED_EXPRESSION: ColumnId = 0;
 /// `'hnsw vector_l2_ops' IS NULL`, and a partial one has `'gin' IS NULL AND (…)`.
 pub const GIN: &str = "'gin' IS NULL";
 
-/// The first version of apply whose builds know partial GIN indexes, and JSONB in other indexes.
-pub const JSONB_INDEX_VERSION: u32 = 12;
-
-/// The first version of apply whose builds know [`Index::staleness`] and [`Index::rebuilt_by`].
-pub const REBUILD_VERSION: u32 = 13;
-
 /// The state of an index that has lost its entries, because a change of a definition gave its
 /// expressions other values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -302,7 +296,7 @@ impl Index {
         self.accepts(column.data_type) && !(is_json && self.has_entries())
     }
 
-    /// Returns true if the index needs [`JSONB_INDEX_VERSION`]. `columns` are those of its table.
+    /// Returns true if the index needs [`Feature::JsonbIndexes`]. `columns` are those of its table.
     /// The types of expressions are not known here.
     pub(super) fn needs_jsonb_version(&self, columns: &[Column]) -> bool {
         let is_json = |of: &Column| of.data_type == DataType::Json && self.columns.contains(&of.id);

@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 use crate::grant::{Grantee, Privilege};
 use crate::ids::{ColumnId, TableId};
 
-/// The first version of apply whose builds enforce policies.
-pub const POLICY_VERSION: u32 = 12;
-
 /// A policy of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {

@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 use super::Namespace;
 use crate::ids::ColumnId;
 
-/// The first version of apply whose builds run triggers.
-pub const TRIGGER_VERSION: u32 = 12;
-
 /// A function that triggers can execute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TriggerFunction {

@@ -2,7 +2,8 @@
 
 use storage::keys::rows;
 use topics::changes::{self, ChangeLog, upkeep};
-use types::command::{Fence, KEEPS_CHANGES};
+use types::Feature;
+use types::command::Fence;
 use types::value::Value;
 
 use super::*;
@@ -50,7 +51,7 @@ fn only_applied_changes_are_recorded_for_their_owner() {
 fn an_entry_of_an_earlier_version_records_no_change() {
     let mut state = followed();
     let mut old = entry(1, vec![put(&key("ann"), b"a")]);
-    old.apply_version = KEEPS_CHANGES - 1;
+    old.apply_version = Feature::ChangeLogs.version() - 1;
     state.try_apply(&old).unwrap();
     assert_eq!(changes_of(&state, "ann"), []);
 }

@@ -9,7 +9,7 @@ use sql_catalog::failure::Result;
 use sql_catalog::work;
 use sql_syntax::statement::{CreateTable, DefaultPrivileges};
 use storage::keys::catalog as keys;
-use types::grant::PRIVATE_DEFAULTS_VERSION;
+use types::Feature;
 use types::schema::{AccessLevel, Namespace, Role};
 
 use crate::plan::context::Context;
@@ -23,7 +23,7 @@ const STILL_PRIVATE: &str = "new tables stay private until you run the statement
 pub(in crate::plan) fn alter(context: &Context<'_>, change: &DefaultPrivileges) -> Result<Plan> {
     context.require(Role::Dba, ACTION)?;
     let mut draft = Draft::default();
-    draft.require_version(PRIVATE_DEFAULTS_VERSION);
+    draft.require(Feature::PrivateDefaults);
     let details = match change.is_grant {
         true => "GRANT SELECT ON TABLES TO PUBLIC",
         false => "REVOKE SELECT ON TABLES FROM PUBLIC",

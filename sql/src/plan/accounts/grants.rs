@@ -9,9 +9,9 @@ use sql_catalog::unexpected::Reason;
 use sql_catalog::work;
 use sql_syntax::statement::{ChangeGrants, GrantTargets};
 use storage::keys::catalog as keys;
-use types::grant::{Grant, GrantObject, Grantee, PRIVATE_DEFAULTS_VERSION, PUBLIC, Privilege};
+use types::grant::{Grant, GrantObject, Grantee, PUBLIC, Privilege};
 use types::schema::{AccessLevel, Role, Table, TableKind};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, Feature};
 
 use super::users::no_user;
 use crate::limits::GRANTS_MAX;
@@ -19,9 +19,6 @@ use crate::plan::context::{Context, failed, invalid, no_namespace};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;
 use crate::plan::schema::column_sequences;
-
-/// The first version of apply whose builds know grants.
-const GRANT_VERSION: u32 = 5;
 
 // Notices for a REVOKE that leaves the grantee a way to use a table.
 const STILL_PUBLIC: &str =
@@ -69,7 +66,7 @@ pub(in crate::plan) fn change(context: &Context<'_>, change: &ChangeGrants) -> R
     }
     context.require(Role::Dba, statement)?;
     let mut draft = Draft::default();
-    draft.require_version(GRANT_VERSION);
+    draft.require(Feature::Grants);
     let objects = objects(context, &mut draft, &change.targets)?;
     let grantees: BTreeSet<&Grantee> = change.grantees.iter().collect();
     for grantee in &grantees {
@@ -349,7 +346,7 @@ fn change_one(
         return Ok(false);
     }
     if has_usage.is_some() {
-        draft.require_version(PRIVATE_DEFAULTS_VERSION);
+        draft.require(Feature::PrivateDefaults);
     } else if privileges.is_empty() {
         draft.delete(keys::grant(object, grantee));
         return Ok(true);

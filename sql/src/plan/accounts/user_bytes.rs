@@ -5,7 +5,8 @@ use sql_catalog::answer::Answer;
 use sql_catalog::failure::Result;
 use storage::keys::{Kind, user_bytes as keys};
 use storage::user_bytes::ByteLimit;
-use types::command::{COUNTS_BYTES, CommandKind, CountBytes};
+use types::Feature;
+use types::command::{CommandKind, CountBytes};
 use types::schema::Role;
 
 use crate::plan::context::Context;
@@ -48,7 +49,7 @@ fn has_own_limits(context: &Context<'_>, except: Option<&str>) -> Result<bool> {
 
 /// Writes the record even if it stays the same, so that concurrent changes of limits conflict.
 fn store(draft: &mut Draft, record: Option<ByteLimit>) {
-    draft.require_version(COUNTS_BYTES);
+    draft.require(Feature::UserBytes);
     match record {
         Some(record) => {
             draft.put(keys::limit(), record.encode());

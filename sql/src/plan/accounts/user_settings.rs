@@ -2,7 +2,8 @@
 
 use sql_catalog::failure::Result;
 use storage::keys::catalog as keys;
-use types::user_settings::{USER_SETTINGS_VERSION, UserSettings};
+use types::Feature;
+use types::user_settings::UserSettings;
 
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, json};
@@ -21,7 +22,7 @@ pub(in crate::plan) fn change(
     if settings == before {
         return Ok(());
     }
-    draft.require_version(USER_SETTINGS_VERSION);
+    draft.require(Feature::UserSettings);
     match settings == UserSettings::default() {
         true => draft.delete(keys::user_settings(name)),
         false => draft.put(keys::user_settings(name), json(&settings)),

@@ -11,16 +11,15 @@ use sql_syntax::names::check_new;
 use sql_syntax::statement::{AlterUser, CreateUser, DropUsers, Given, UserChange};
 use storage::keys::{catalog as keys, meta};
 use storage::purges;
-use types::command::{NO_TABLE, PURGE_VERSION};
+use types::command::NO_TABLE;
 use types::grant::Grantee;
 use types::ids::WallTimeUs;
 use types::job::JobWork;
 use types::limits::{NAME_MAX_BYTES, PASSWORD_MAX_BYTES, PASSWORD_MIN_BYTES};
 use types::schema::{Role, User};
 use types::state_time::StateTime;
-use types::user_settings::USER_SETTINGS_VERSION;
 use types::value::Value;
-use types::{Error, ErrorCode, SqlState};
+use types::{Error, ErrorCode, Feature, SqlState};
 
 use super::{owned, purging, user_bytes, user_settings};
 use crate::plan::context::{Context, failed, invalid};
@@ -295,7 +294,7 @@ fn purge(context: &Context<'_>, name: &str) -> Result<Plan> {
         }
     }
     let mut draft = Draft::default();
-    draft.require_version(PURGE_VERSION);
+    draft.require(Feature::Purge);
     let role = match catalog.user(read, name)? {
         Some(_) => Some(remove_account(context, &mut draft, name)?.role),
         None => None,
@@ -336,7 +335,7 @@ fn remove_account(context: &Context<'_>, draft: &mut Draft, name: &str) -> Resul
 fn knows_settings(context: &Context<'_>) -> storage::Result<bool> {
     let applied = context.snapshot().get(&meta::applied())?;
     let applied = StateTime::of_record(&applied.unwrap_or_default());
-    Ok(applied.is_ok_and(|state| state.apply_version >= USER_SETTINGS_VERSION))
+    Ok(applied.is_ok_and(|state| Feature::UserSettings.is_in(state.apply_version)))
 }
 
 /// Returns an account that the caller may change. It must not have a higher role than the caller.

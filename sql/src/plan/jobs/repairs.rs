@@ -15,9 +15,10 @@ use storage::check::Fields;
 use storage::keys::schedules::ScheduleKeys;
 use storage::keys::{Kind, catalog, meta, rows};
 use storage::{Direction, KeyRange, Pair, Read, Snapshot};
+use types::Feature;
 use types::ids::{TableId, WallTimeUs};
 use types::job::{Job, JobWork};
-use types::schema::{REBUILD_VERSION, Role, Staleness, Table};
+use types::schema::{Role, Staleness, Table};
 
 use crate::limits::REPAIR_STEP_MAX;
 use crate::plan::context::{Context, Planner};
@@ -37,7 +38,7 @@ impl Planner {
         let context = Context::new(self, read, Session::new("", Role::System, now));
         let (tables, from) = (context.search_tables()?, position(&**read)?);
         let mut draft = Draft::default();
-        draft.require_version(REBUILD_VERSION);
+        draft.require(Feature::StaleIndexes);
         if !start_rebuild(&context, &mut draft, &tables)? {
             if from == meta::ALL_REPAIRED {
                 return Ok(None);

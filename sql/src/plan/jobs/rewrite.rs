@@ -26,11 +26,11 @@ use sqlparser::ast::Expr;
 use storage::keys::catalog as keys;
 use storage::user_bytes::ByteLimit;
 use types::ids::{ColumnId, TableId, WallTimeUs};
-use types::job::{Job, JobWork, Rewrite, TIME_ZONE_VERSION};
+use types::job::{Job, JobWork, Rewrite};
 use types::limits::DEADLINE_MAX_MS;
 use types::schema::{Column, KeyComments, Role, RowOp, Table, TableKind, TableRewrite};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode, row};
+use types::{Error, ErrorCode, Feature, row};
 
 use super::StepResult;
 use crate::limits::{
@@ -277,7 +277,7 @@ pub(in crate::plan) fn work(
 /// Ensures that the plan is proposed only if all members can run the job in its time zone.
 pub(in crate::plan) fn require_zone(draft: &mut Draft, rewrite: &Rewrite) {
     if rewrite.time_zone.is_some() {
-        draft.require_version(TIME_ZONE_VERSION);
+        draft.require(Feature::ZonesOfJobs);
     }
 }
 

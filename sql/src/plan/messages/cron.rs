@@ -21,10 +21,10 @@ use storage::Snapshot;
 use storage::check::under;
 use storage::keys::{Kind, cron as keys};
 use types::command::{CommandKind, Publish, Published};
-use types::cron::{SCHEDULES_VERSION, Schedule};
+use types::cron::Schedule;
 use types::ids::WallTimeUs;
 use types::schema::{PUBLIC_NAMESPACE, Role, Topic};
-use types::{Error, ErrorCode, SqlState};
+use types::{Error, ErrorCode, Feature, SqlState};
 
 use super::events::check_message_key;
 use super::publish;
@@ -212,7 +212,7 @@ fn finish(
     done: &str,
 ) -> Result<Plan> {
     let (name, target) = (&change.name.name, topic.qualified_name());
-    draft.require_version(SCHEDULES_VERSION);
+    draft.require(Feature::Schedules);
     draft.audit_object(&context.session, change.kind(), &target, name);
     Ok(draft.into_plan(Answer::done(format!("Schedule {name} of {target} {done}")))?)
 }

@@ -17,7 +17,7 @@ use sql_query::{RowAccess, SystemReason};
 use storage::keys::rows::{owner_prefix, table_prefix};
 use storage::keys::schedules::{ScheduleKeys, dropped_sources};
 use storage::{Direction, KeyRange, Read};
-use types::command::CANCELS_SCHEDULED;
+use types::Feature;
 use types::ids::TopicId;
 use types::schema::Table;
 
@@ -81,7 +81,7 @@ pub(in crate::plan) fn cancel_messages(
         let keys = keys_of(table, topic);
         if owner.is_none() {
             schedules::cancel_unless_scheduled(draft, keys, &[]);
-        } else if apply_version(context.snapshot())? >= CANCELS_SCHEDULED {
+        } else if apply_version(context.snapshot())? >= Feature::ScheduledRanges.version() {
             draft.delete_prefix(&keys.pending(row_of(&owner_prefix(0, owner))));
         }
     }

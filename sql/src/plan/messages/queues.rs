@@ -14,14 +14,12 @@ use sql_functions::values::cast;
 use sql_syntax::names::QualifiedName;
 use sql_syntax::statement::{DefineGroup, GroupChanges, Pause};
 use storage::keys::{queues as keys, topics as topic_keys};
-use types::SqlState;
 use types::command::{ArrangeGroup, CommandKind, TendGroup};
-use types::history::HISTORY_VERSION;
 use types::ids::WallTimeUs;
-use types::queue::{DeadLetterTopic, GroupOptions, QUEUES_VERSION};
+use types::queue::{DeadLetterTopic, GroupOptions};
 use types::schema::{Role, Topic};
-use types::steps::STEPS_VERSION;
 use types::value::{DataType, Value};
+use types::{Feature, SqlState};
 
 use super::groups::{end_dead_letters, name, no_group};
 use crate::limits::QUEUES_MAX;
@@ -72,7 +70,7 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
     draft.put(keys::options(id, &group), options.encode_to_vec());
     let layout = |options: &GroupOptions| (options.ordered_by_key, options.fair_by);
     match before.as_deref().map(layout) == Some(layout(&options)) {
-        true => draft.require_version(QUEUES_VERSION),
+        true => draft.require(Feature::Queues),
         false => draft.command(CommandKind::ArrangeGroup(ArrangeGroup {
             topic_id: id,
             group: group.clone(),
@@ -81,11 +79,11 @@ pub(in crate::plan) fn define(context: &Context<'_>, define: &DefineGroup) -> Re
         })),
     }
     if options.user_signals {
-        draft.require_version(STEPS_VERSION);
+        draft.require(Feature::Steps);
     }
     let history = |options: &GroupOptions| (options.history_seconds, options.history_max_bytes);
     if history(&options) != (None, None) {
-        draft.require_version(HISTORY_VERSION);
+        draft.require(Feature::History);
     }
     if before.is_some_and(|before| history(&before) != history(&options)) {
         // This trims the history now. An idle group may have no other command for a long time.

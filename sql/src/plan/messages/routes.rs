@@ -7,9 +7,8 @@ use sql_syntax::names::QualifiedName;
 use sql_syntax::parse;
 use sql_syntax::statement::{AddSource, DropSource};
 use sqlparser::ast::Expr;
-use types::queue::QUEUES_VERSION;
 use types::schema::{PayloadMode, Role, Route, RowOp, Table, Topic};
-use types::{ErrorCode, SqlState};
+use types::{ErrorCode, Feature, SqlState};
 
 use super::{backfill, dropped_sources, schedules};
 use crate::limits::{KEY_VALUES_MAX, ROUTES_MAX};
@@ -76,7 +75,7 @@ pub(in crate::plan) fn add(context: &Context<'_>, add: &AddSource) -> Result<Pla
     };
     let mut draft = Draft::default();
     if !route.key.is_empty() || route.deliver_at.is_some() || add.backfills {
-        draft.require_version(QUEUES_VERSION);
+        draft.require(Feature::Queues);
     }
     topic.has_queue_keys |= route.deliver_at.is_some();
     table.routes.push(route);

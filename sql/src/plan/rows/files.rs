@@ -26,17 +26,12 @@ use types::grant::Privilege;
 use types::ids::{TableId, Version};
 use types::schema::{Role, Table};
 use types::value::{DataType, Value};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, Feature};
 
 use super::changes::RowChange;
 use crate::limits::FILE_COPIES_MAX;
 use crate::plan::context::{Context, Planner, invalid, may_act_as};
 use crate::plan::draft::Draft;
-
-/// The first version of apply whose builds know the keys of files.
-const SUPPORTED_SINCE: u32 = 5;
-/// The first version of apply whose builds know [`FileRecord::copied_to`].
-const COPIES_SINCE: u32 = 11;
 
 /// A stored file that a row gets, and that the caller may use only if a visible row contains it.
 struct Copied {
@@ -158,7 +153,7 @@ fn refer_to(
             }
             record.copied_to.push(table.id);
             draft.put(key, record.encode_to_vec());
-            draft.require_version(COPIES_SINCE);
+            draft.require(Feature::CopiedFiles);
         }
         return Ok(tables.map(|tables| (id, Copied { reference, tables })));
     }
@@ -177,7 +172,7 @@ fn refer_to(
         ..uploaded.clone()
     };
     draft.put_new(key, record.encode_to_vec());
-    draft.require_version(SUPPORTED_SINCE);
+    draft.require(Feature::Files);
     Ok(None)
 }
 

@@ -16,13 +16,10 @@ use types::schema::{Column, DefaultExpr, Namespace, Role, Table};
 use types::sequence::{Sequence, SequenceOwner};
 use types::temporary::is_temporary;
 use types::value::DataType;
-use types::{Error, ErrorCode, SqlState};
+use types::{Error, ErrorCode, Feature, SqlState};
 
 use crate::plan::context::{Context, invalid};
 use crate::plan::draft::{Draft, json};
-
-/// The first version of apply that supports sequences.
-const SEQUENCE_VERSION: u32 = 5;
 
 /// Returns the key under which the last position of a sequence is stored.
 pub(super) fn position_key(sequence: &Sequence) -> Vec<u8> {
@@ -92,7 +89,7 @@ pub(super) fn put_new(draft: &mut Draft, sequence: &Sequence) {
     draft.put_new(key, json(sequence));
     // A transaction that was rolled back may have left a position under this name.
     draft.delete(position_key(sequence));
-    draft.require_version(SEQUENCE_VERSION);
+    draft.require(Feature::Sequences);
 }
 
 /// Applies the options of a statement to the sequence, with PostgreSQL's rules and errors.

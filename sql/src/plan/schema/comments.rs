@@ -14,7 +14,7 @@ use storage::keys::catalog as keys;
 use types::ids::NamespaceId;
 use types::schema::{Namespace, Role, Table};
 use types::user_type::{TypeRecord, UserType};
-use types::{Error, SqlState};
+use types::{Error, Feature, SqlState};
 
 use super::{column_sequences, indexes, temporary};
 use crate::limits::{COMMENT_MAX_BYTES, COMMENTED_RECORD_MAX_BYTES};
@@ -22,9 +22,6 @@ use crate::plan::context::{Context, invalid, no_column, not_found};
 use crate::plan::draft::{AuditEntry, Draft, Plan, json};
 use crate::plan::jobs;
 use crate::plan::user_types::type_users::{self, no_type};
-
-/// The first version of apply whose builds keep comments when they change a definition.
-const COMMENTS_VERSION: u32 = 10;
 
 const ACTION: &str = "COMMENT";
 
@@ -173,7 +170,7 @@ impl Edit<'_> {
     }
 
     fn finish(&self, mut draft: Draft, namespace: NamespaceId, target: &str) -> Result<Plan> {
-        draft.require_version(COMMENTS_VERSION);
+        draft.require(Feature::Comments);
         let entry = AuditEntry {
             action: ACTION,
             target,

@@ -8,8 +8,8 @@ use sql_catalog::catalog::Found;
 use sql_catalog::failure::{Failure, Result};
 use sql_syntax::names::{QualifiedName, check_new};
 use sql_syntax::statement::{CreateFunction, DropFunction};
-use types::schema::{Namespace, Role, TRIGGER_VERSION, Table, Trigger, TriggerFunction};
-use types::{Error, SqlState};
+use types::schema::{Namespace, Role, Table, Trigger, TriggerFunction};
+use types::{Error, Feature, SqlState};
 
 use crate::limits::NAMESPACE_FUNCTIONS_MAX_BYTES;
 use crate::plan::context::{Context, invalid};
@@ -58,7 +58,7 @@ pub(in crate::plan) fn create(context: &Context<'_>, create: &CreateFunction) ->
         );
         return Err(invalid(message).into());
     }
-    draft.require_version(TRIGGER_VERSION);
+    draft.require(Feature::Triggers);
     draft.expect_unchanged(&found);
     draft.put(found.key.clone(), json(&namespace));
     let target = format!("{}.{name}", namespace.name);

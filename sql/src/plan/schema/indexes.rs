@@ -18,11 +18,9 @@ use types::command::Expectation;
 use types::ids::{ColumnId, IndexId, JobId, TableId};
 use types::job::JobWork;
 use types::limits::ROWS_AT_ONCE_MAX;
-use types::schema::{
-    ForeignKey, INDEXED_EXPRESSION, Index, Indexed, JSONB_INDEX_VERSION, KeyOrder, Table,
-};
+use types::schema::{ForeignKey, INDEXED_EXPRESSION, Index, Indexed, KeyOrder, Table};
 use types::value::DataType;
-use types::{Error, ErrorCode, SqlState};
+use types::{Error, ErrorCode, Feature, SqlState};
 
 use super::constraints::free_index_name;
 use super::expressions::{compile, text_in};
@@ -248,7 +246,7 @@ pub(super) fn add(
         draft.require_version(version);
     }
     if builder.index.has_json() && table.indexes[number].has_entries() {
-        draft.require_version(JSONB_INDEX_VERSION);
+        draft.require(Feature::JsonbIndexes);
     }
     let rows = match rows {
         Some(rows) => Some(rows),

@@ -6,9 +6,9 @@ use sql_catalog::failure::{Failure, Result};
 use sql_query::StoredRow;
 use sql_syntax::statement::Reindex;
 use storage::keys::catalog as keys;
-use types::ErrorCode;
 use types::job::JobWork;
-use types::schema::{Index, REBUILD_VERSION, Table};
+use types::schema::{Index, Table};
+use types::{ErrorCode, Feature};
 
 use super::indexes::{self, IndexBuilder};
 use super::temporary;
@@ -90,9 +90,9 @@ pub(super) fn rows_unless_job(
     table: &Table,
     large: Large,
 ) -> Result<Option<Vec<StoredRow>>> {
-    match apply_version(context.snapshot())? {
-        REBUILD_VERSION.. => whole::all_rows(context, draft, table, large),
-        _ => whole::all_rows(context, draft, table, Large::AtOnce),
+    match Feature::StaleIndexes.is_in(apply_version(context.snapshot())?) {
+        true => whole::all_rows(context, draft, table, large),
+        false => whole::all_rows(context, draft, table, Large::AtOnce),
     }
 }
 
@@ -128,7 +128,7 @@ pub(in crate::plan) fn start_job(
         ),
         _ => format!("REINDEX TABLE {}", table.qualified_name()),
     };
-    draft.require_version(REBUILD_VERSION);
+    draft.require(Feature::StaleIndexes);
     let job = jobs::start(context, draft, table, statement, JobWork::RebuildIndexes)?;
     for &at in numbers {
         table.indexes[at].rebuilt_by = Some(job);

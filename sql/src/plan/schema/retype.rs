@@ -18,10 +18,10 @@ use sql_syntax::statement::TypeChange;
 use sqlparser::ast::{DataType as SqlType, Expr, Ident};
 use storage::keys::catalog as keys;
 use types::ids::ColumnId;
-use types::job::{AddedKey, JobWork, RETYPED_KEY_VERSION, RETYPED_TEXT_KEY_VERSION, Rewrite};
-use types::schema::{Column, ENUM_VERSION, Index, Route, Table, TableRewrite, TextLength};
+use types::job::{AddedKey, JobWork, Rewrite};
+use types::schema::{Column, Index, Route, Table, TableRewrite, TextLength};
 use types::value::DataType;
-use types::{Error, ErrorCode, SqlState};
+use types::{Error, ErrorCode, Feature, SqlState};
 
 use super::columns::check_column;
 use super::dependents::{first_obstacle, readers_of_column};
@@ -35,10 +35,6 @@ use crate::plan::draft::{Draft, json};
 use crate::plan::jobs::{self, repairs, rewrite};
 use crate::plan::messages::conversions;
 use crate::plan::user_types::type_users::{set_type, with_namespaces};
-
-/// The version of apply of the first build whose jobs can change types. An older leader would
-/// continue the job as an UPDATE, and lose the values that were copied before.
-const JOB_VERSION: u32 = 5;
 
 /// A change of a table's definition that copies all rows.
 pub(super) struct Retyping {
@@ -187,10 +183,10 @@ impl Retyping {
         last_step.into_plan(Answer::done(""))?;
         // Older builds would leave the old column ids in the foreign keys.
         if is_used || self.definition(&table).foreign_keys != table.foreign_keys {
-            draft.require_version(RETYPED_KEY_VERSION);
+            draft.require(Feature::RetypedKeys);
         }
         if !foreign_keys::retyped_texts(context, &table, self.columns())?.is_empty() {
-            draft.require_version(RETYPED_TEXT_KEY_VERSION);
+            draft.require(Feature::RetypedTextKeys);
         }
         let storage_id = draft.next_id(context.snapshot(), keys::COUNTER_TABLE)?;
         let changes = self.columns().iter();
@@ -217,8 +213,8 @@ impl Retyping {
             return Err(Error::new(ErrorCode::ValueTooLarge, message).into());
         }
         draft.require_version(match self.rewrite.added_key {
-            Some(_) => ENUM_VERSION,
-            None => JOB_VERSION,
+            Some(_) => Feature::EnumsAndArrays.version(),
+            None => Feature::RetypingJobs.version(),
         });
         rewrite::require_zone(draft, &self.rewrite);
         let work = JobWork::Rewrite(self.rewrite);

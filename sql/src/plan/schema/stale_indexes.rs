@@ -19,10 +19,10 @@ use sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Functio
 use storage::check::Fields;
 use storage::keys::Kind;
 use storage::{Batch, Snapshot};
-use types::ErrorCode;
 use types::command::{Command, CommandKind};
 use types::ids::{ColumnId, JobId};
-use types::schema::{Index, REBUILD_VERSION, Staleness, Table};
+use types::schema::{Index, Staleness, Table};
+use types::{ErrorCode, Feature};
 
 use super::{indexes, reindex};
 use crate::plan::context::Context;
@@ -180,7 +180,7 @@ fn is_outdated(
 /// Removes the entries of the index at position `at`, and leaves it to a job to add them again. The
 /// caller must store the table.
 pub(in crate::plan) fn mark(draft: &mut Draft, table: &mut Table, at: usize) {
-    draft.require_version(REBUILD_VERSION);
+    draft.require(Feature::StaleIndexes);
     indexes::remove_entries(draft, table, &table.indexes[at]);
     let index = &mut table.indexes[at];
     (index.staleness, index.rebuilt_by) = (Some(Staleness::Pending), None);

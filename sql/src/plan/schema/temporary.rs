@@ -21,11 +21,11 @@ use sql_syntax::statement::DropRelations;
 use storage::keys::{catalog as keys, rows};
 use storage::{Direction, KeyRange, Read, Snapshot};
 use types::ids::{LogIndex, NamespaceId, TableId, WallTimeUs};
-use types::schema::{ENUM_VERSION, Namespace, Role, Table};
+use types::schema::{Namespace, Role, Table};
 use types::temporary::{
     FIRST_TEMPORARY_ID, OnCommit, TEMPORARY_IDS, TemporarySession, is_temporary,
 };
-use types::{Error, ErrorCode, SqlState};
+use types::{Error, ErrorCode, Feature, SqlState};
 
 use super::dependents::drop_with_dependents;
 use super::edits::{Edits, remove_storage};
@@ -260,7 +260,7 @@ impl Planner {
             comment: None,
         };
         let mut draft = Draft::default();
-        draft.require_version(ENUM_VERSION);
+        draft.require(Feature::EnumsAndArrays);
         draft.put_new(keys::namespace(&name), json(&namespace));
         draft.put_new(keys::temporary_namespace(id), index.to_be_bytes().to_vec());
         Ok((name, draft.into_plan(Answer::done(""))?))

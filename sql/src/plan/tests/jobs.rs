@@ -8,11 +8,11 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::Engine;
 use storage::keys::Kind;
-use types::ErrorCode;
 use types::command::CommandKind;
 use types::ids::JobId;
 use types::job::JobState;
 use types::limits::{ROWS_AT_ONCE_MAX, ROWS_PER_STATEMENT_MAX};
+use types::{ErrorCode, Feature};
 
 use super::fixture::{Database, assert_error};
 use crate::limits::JOBS_ENDED_MAX;
@@ -622,7 +622,7 @@ fn a_rebuild_restores_missing_entries_and_removes_stray_ones() {
     database.apply(&[], &damage.commands).unwrap();
     let time = types::state_time::StateTime {
         wall_time: 0,
-        apply_version: types::schema::REBUILD_VERSION,
+        apply_version: Feature::StaleIndexes.version(),
     };
     let (key, value) = (storage::keys::meta::applied(), time.encode_to_vec());
     database

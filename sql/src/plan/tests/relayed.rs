@@ -10,9 +10,8 @@ use storage::{Batch, Engine};
 use types::command::{Command, CommandKind, RelayedRow, RequireVersion};
 use types::ids::Version;
 use types::limits::RELAYED_TRANSACTION_MAX_BYTES;
-use types::schema::RELAY_VERSION;
 use types::value::Value;
-use types::{Error, ErrorCode, SqlState};
+use types::{Error, ErrorCode, Feature, SqlState};
 
 use super::fixture::{Database, NOW, assert_error, rows_of, text};
 use crate::limits::RELAYED_ROW_MAX_BYTES;
@@ -81,7 +80,7 @@ fn the_definition_needs_a_ttl_and_the_newest_version() {
     let database = database();
     let create = format!("CREATE USER TABLE new (id INT) {IN_MEMORY}");
     let required = CommandKind::RequireVersion(RequireVersion {
-        apply_version: RELAY_VERSION,
+        apply_version: Feature::MemoryTables.version(),
     });
     let commands = database.plan("root", &create).unwrap().commands;
     assert!(commands.contains(&required.into()));

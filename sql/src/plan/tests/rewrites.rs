@@ -8,13 +8,13 @@ use sql_catalog::work;
 use sql_functions::time_zone::TimeZone;
 use storage::keys::{Kind, rows as keys};
 use storage::{Engine, Snapshot};
-use types::ErrorCode;
 use types::command::{CommandKind, RequireVersion};
 use types::ids::JobId;
 use types::interval::Interval;
-use types::job::{JobState, TIME_ZONE_VERSION};
+use types::job::JobState;
 use types::limits::STATEMENT_MEMORY_MAX_BYTES;
-use types::value::{INTERVAL_VERSION, Value};
+use types::value::Value;
+use types::{ErrorCode, Feature};
 
 use super::fixture::{Database, NOW, assert_error, text};
 
@@ -183,7 +183,7 @@ fn a_job_requires_that_all_members_can_read_its_parameters() {
     });
     let updated = database.run_with("root", "UPDATE t SET wide = $1::text", &[day]);
     updated.expect("a job changes the rows");
-    let apply_version = INTERVAL_VERSION;
+    let apply_version = Feature::Intervals.version();
     let required = CommandKind::RequireVersion(RequireVersion { apply_version });
     assert!(database.others().contains(&required));
 }
@@ -199,7 +199,7 @@ fn a_job_uses_the_time_zone_of_the_session() {
             "UPDATE t SET wide = wide || '2024-07-01'::timestamptz",
         )
     };
-    let apply_version = TIME_ZONE_VERSION;
+    let apply_version = Feature::ZonesOfJobs.version();
     let required = CommandKind::RequireVersion(RequireVersion { apply_version });
     assert!(database.others().contains(&required));
     database.end_job(job).unwrap();

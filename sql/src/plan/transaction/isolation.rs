@@ -7,13 +7,11 @@ use sql_functions::settings::DEFAULT_ISOLATION;
 use sql_syntax::statement::Isolation;
 use storage::Read;
 use storage::keys::meta;
+use types::Feature;
 use types::schema::Role;
 
 use crate::plan::context::Context;
 use crate::plan::draft::{Draft, Plan};
-
-/// The version of apply whose builds obey the setting.
-const APPLY_VERSION: u32 = 11;
 
 /// Returns the default isolation level of the cluster.
 ///
@@ -34,7 +32,7 @@ pub fn default_isolation(read: &dyn Read) -> storage::Result<Isolation> {
 pub(in crate::plan) fn set_default(context: &Context<'_>, level: Isolation) -> Result<Plan> {
     context.require(Role::Dba, "ALTER SYSTEM")?;
     let mut draft = Draft::default();
-    draft.require_version(APPLY_VERSION);
+    draft.require(Feature::DefaultIsolation);
     draft.put(meta::default_isolation(), level.name().into());
     draft.audit_object(
         &context.session,

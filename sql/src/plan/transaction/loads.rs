@@ -19,12 +19,13 @@ use sql_catalog::unexpected::Reason;
 use sql_syntax::names::QualifiedName;
 use storage::keys::{Kind, catalog as keys, rows};
 use storage::{Direction, KeyRange, Snapshot};
+use types::Feature;
 use types::command::{Change, Command, CommandKind, Expectation, Write};
 use types::grant::Privilege;
 use types::ids::{JobId, TableId};
 use types::job::{Job, JobState, JobWork};
 use types::limits::TRANSACTION_MAX_MS;
-use types::schema::{ENUM_VERSION, Table, TableKind};
+use types::schema::{Table, TableKind};
 
 use crate::plan::context::{Context, Planner, failed};
 use crate::plan::draft::{Draft, Plan, json};
@@ -169,7 +170,7 @@ impl Planner {
         }
         let statement = format!("COPY {} FROM STDIN WITH (FREEZE)", table.qualified_name());
         let mut draft = Draft::default();
-        draft.require_version(ENUM_VERSION);
+        draft.require(Feature::EnumsAndArrays);
         let job = jobs::start(&context, &mut draft, &table, statement, work)?;
         let plan = lookups.complete(draft.into_plan(Answer::done(""))?)?;
         Ok(Some((plan, Load { job })))

@@ -5,6 +5,7 @@
 
 use storage::keys::{self, Kind};
 use storage::{Batch, Read};
+use types::Feature;
 use types::command::ArrangeGroup;
 use types::ids::Offset;
 use types::outcome::CommandResult;
@@ -15,19 +16,12 @@ use super::options::options;
 use super::records::{Item, Place, Status, Summary};
 use super::removal;
 use crate::groups::failure::{CommandFailure, into_result, invalid};
-use crate::groups::missed;
 use crate::groups::partition::{self, GroupPartition};
 use crate::groups::record::{self, Cursor, Group};
 use crate::groups::segment::SegmentState;
 use crate::groups::steps::stored::head_key;
 use crate::limits::{ARRANGE_MAX, TEND_MAX};
 use crate::{ApplyContext, Tail, fetch};
-
-/// The version of apply since which a leased message holds up all others of its key in a new index.
-const LEASED_FIRST_SINCE: u32 = 12;
-/// The version of apply since which a new index keeps the first message of each key, and the
-/// position of a reset.
-const KEEPS_PLACES_SINCE: u32 = 13;
 
 /// Creates the group and its missing positions, and builds its index in all partitions.
 ///
@@ -81,7 +75,7 @@ fn run(
         };
         record::store(batch, key, &cursor);
         let mut index = Index::open(batch, at, place, &options)?;
-        if at.apply_version >= LEASED_FIRST_SINCE {
+        if Feature::LeasedFirst.is_in(at.apply_version) {
             // After REDRIVE, or in a group without order, an earlier message of a key may wait
             // while a later one is leased.
             items.sort_by_key(|(_, item)| item.status() != Status::Leased);
@@ -135,12 +129,12 @@ fn of_index(
     let mut index = Index::open(batch, at, place, options)?;
     let committed = index.cursor.committed;
     let mut end = index.summary.granted_end.max(committed);
-    if at.apply_version >= missed::COUNTED_SINCE {
+    if Feature::MissedMessages.is_in(at.apply_version) {
         // The new index must not count the removed messages that this one has counted.
         let floor = Tail::load(index.batch, place.0, place.2)?.earliest;
         end = end.max(floor.min(index.cursor.next));
     }
-    let keeps_places = at.apply_version >= KEEPS_PLACES_SINCE;
+    let keeps_places = Feature::KeptPlaces.is_in(at.apply_version);
     if keeps_places {
         // If REDRIVE has returned a message below the position of a reset, those between are done.
         let next = index.cursor.next;

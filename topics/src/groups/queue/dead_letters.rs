@@ -8,6 +8,7 @@ use prost::Message as _;
 use storage::check::{Fields, under};
 use storage::keys::Kind;
 use storage::{Batch, Read, keys, purges};
+use types::Feature;
 use types::command::{DeadLetterId, Redrive};
 use types::history::DeadLetterPlace;
 use types::ids::{Offset, PartitionId, TopicId};
@@ -19,7 +20,6 @@ use super::records::{Item, Place};
 use super::repair::indexed_options;
 use crate::groups::failure::{CommandFailure, invalid};
 use crate::groups::record;
-use crate::groups::steps::kept::KEPT_SINCE;
 use crate::groups::steps::stored::{Stored, head_key, without_sender};
 use crate::limits::NACK_STEPS_MAX_BYTES;
 use crate::message::{self, Message, Origin};
@@ -95,7 +95,7 @@ fn redrive_one(
         }
         index.add(origin.offset, copy.sender(), item)?;
         index.keep_in_new_index(origin.offset);
-    } else if at.apply_version >= KEPT_SINCE
+    } else if Feature::KeptSteps.is_in(at.apply_version)
         && !steps.is_empty()
         && index
             .get(origin.offset)?

@@ -5,7 +5,7 @@ use std::ops::Range;
 use sha2::{Digest, Sha256};
 use storage::keys::queues::Part;
 use storage::{Batch, Direction, KeyRange, Read, keys};
-use types::history::HISTORY_VERSION;
+use types::Feature;
 use types::ids::{LeaseTimeMs, Offset};
 use types::queue::{FairBy, GroupOptions};
 
@@ -84,7 +84,7 @@ impl<'b> Index<'b> {
 
     /// Returns true if this entry keeps the times of attempts.
     pub fn keeps_times(&self) -> bool {
-        self.at.apply_version >= HISTORY_VERSION
+        Feature::History.is_in(self.at.apply_version)
     }
 
     /// Returns a copy of an item, or none if the message is done or not indexed.

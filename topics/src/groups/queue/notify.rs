@@ -16,7 +16,7 @@ use types::outcome::CommandResult;
 use types::partition::partition_of;
 use types::queue::GroupOptions;
 use types::steps::{Step, StepState};
-use types::{Error, ErrorCode};
+use types::{Error, ErrorCode, Feature};
 
 use super::index::{Index, LetGo, lane_and_chain};
 use super::options;
@@ -26,7 +26,6 @@ use crate::groups::lease::{HoldsLeases, Lease};
 use crate::groups::lease_id::LeaseId;
 use crate::groups::record::{self, Cursor};
 use crate::groups::steps::commands::{check_name, check_size};
-use crate::groups::steps::kept::KEPT_SINCE;
 use crate::groups::steps::stored::{Head, Stored, head_key};
 use crate::limits::{
     CANCEL_GRACE_MS, NOTIFY_PASSED_MAX, NOTIFY_PASSED_MAX_BYTES, NOTIFY_READ_MAX,
@@ -97,7 +96,7 @@ fn run(
     at: ApplyContext,
     command: &Notify,
 ) -> Result<CommandResult, CommandFailure> {
-    let groups = search(batch, command, at.apply_version >= KEPT_SINCE)?;
+    let groups = search(batch, command, Feature::KeptSteps.is_in(at.apply_version))?;
     let count = count(&groups)?;
     match &command.signal {
         Some(signal) => send(batch, at, (command, signal), &groups)?,

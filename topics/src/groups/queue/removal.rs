@@ -5,7 +5,8 @@ use std::ops::Range;
 use storage::keys::encoding::take_name;
 use storage::keys::{self, Kind};
 use storage::{Batch, Direction, KeyRange, Read};
-use types::history::{DeliveryOutcome, HISTORY_VERSION};
+use types::Feature;
+use types::history::DeliveryOutcome;
 use types::ids::{Offset, PartitionId, TopicId};
 
 use super::index::Index;
@@ -13,8 +14,8 @@ use super::records::Place;
 use super::{due, options};
 use crate::groups::lease::Lease;
 use crate::groups::lease_id::LeaseId;
+use crate::groups::partition;
 use crate::groups::record::{self, Cursor, Group, LeaseRecord};
-use crate::groups::{missed, partition};
 use crate::{ApplyContext, Tail};
 
 /// Returns the leases that hold offsets of a partition, including expired ones.
@@ -89,7 +90,7 @@ fn end_attempts(
 ) -> storage::Result<()> {
     let key = keys::topics::cursor(place.0, place.1, place.2);
     let summary = record::required::<Cursor>(batch, &key)?.queue;
-    if at.apply_version >= HISTORY_VERSION
+    if Feature::History.is_in(at.apply_version)
         && summary.is_some_and(|summary| summary.leased > 0)
         && let Some(options) = options::options(batch, place.0, place.1)?
     {
@@ -121,7 +122,7 @@ pub fn clear(
             "the topic was cleared",
         )?;
         let end = Tail::load(batch, topic, partition)?.next;
-        if at.apply_version >= missed::COUNTED_SINCE {
+        if Feature::MissedMessages.is_in(at.apply_version) {
             cursor.dropped += cursor.open + end.saturating_sub(cursor.next);
         }
         record::store(batch, key, &cursor.moved_to(end));

@@ -11,6 +11,7 @@
 use prost::Message as _;
 use storage::keys::{self, Kind};
 use storage::{Batch, KeyRange, Read};
+use types::Feature;
 use types::command::TendGroup;
 use types::ids::TopicId;
 use types::queue::GroupOptions;
@@ -20,13 +21,10 @@ use crate::ApplyContext;
 use crate::groups::record::{self, Cursor};
 use crate::groups::{demand, partition};
 
-/// The version of apply since which `TendGroup` repairs options.
-const REPAIRED_SINCE: u32 = 12;
-
 /// Returns the commands that repair all groups, in entries with this version of apply.
 pub fn unrepaired(read: &dyn Read, apply_version: u32) -> storage::Result<Vec<TendGroup>> {
     let mut commands = Vec::new();
-    if apply_version < REPAIRED_SINCE {
+    if !Feature::RepairedOptions.is_in(apply_version) {
         return Ok(commands);
     }
     for (topic_id, group, options) in options::all(read, None)? {
@@ -48,7 +46,7 @@ pub fn repair(
     topic: TopicId,
     group: &str,
 ) -> storage::Result<()> {
-    if at.apply_version >= REPAIRED_SINCE
+    if Feature::RepairedOptions.is_in(at.apply_version)
         && let Some(mut options) = indexed_options(batch, topic, group)?
         && let Some(lost) = lost_topic(batch, topic, &options)?
     {

@@ -3,6 +3,7 @@
 
 use storage::keys::queues::Part;
 use storage::{Batch, KeyRange, Read, keys};
+use types::Feature;
 use types::command::TendGroup;
 use types::history::DeliveryOutcome::Expired;
 use types::ids::{LeaseTimeMs, Offset};
@@ -11,7 +12,7 @@ use super::index::{Index, LetGo};
 use super::records::Status;
 use super::{due, options, repair};
 use crate::groups::steps::kept;
-use crate::groups::{demand, history, missed};
+use crate::groups::{demand, history};
 use crate::limits::{TEND_MAX, TEND_MAX_BYTES};
 use crate::{ApplyContext, Tail, fetch};
 
@@ -170,7 +171,7 @@ impl Index<'_> {
     }
 
     fn count_missed(&mut self, count: u64) {
-        if self.at.apply_version >= missed::COUNTED_SINCE {
+        if Feature::MissedMessages.is_in(self.at.apply_version) {
             self.cursor.dropped += count;
         }
     }

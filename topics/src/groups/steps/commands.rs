@@ -6,10 +6,9 @@ use types::ids::LeaseTimeMs;
 use types::limits::{STEP_NAME_MAX_BYTES, STEP_RESULT_MAX_BYTES, WAIT_MAX_MS};
 use types::outcome::CommandResult;
 use types::steps::{Step, StepState};
-use types::{Error, ErrorCode, SqlState};
+use types::{Error, ErrorCode, Feature, SqlState};
 
 use super::held::Held;
-use super::kept::KEPT_SINCE;
 use super::stored::{self, Stored};
 use crate::ApplyContext;
 use crate::groups::failure::{CommandFailure, into_result, invalid, lease_lost};
@@ -111,7 +110,7 @@ fn run_wait(batch: &mut Batch, at: ApplyContext, command: &Wait) -> Result<Step,
             ..Step::default()
         },
     };
-    if at.apply_version >= KEPT_SINCE {
+    if Feature::KeptSteps.is_in(at.apply_version) {
         stored.head.awaited.clear();
     }
     let deadline = step.lease_time;

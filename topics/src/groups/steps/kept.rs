@@ -14,10 +14,6 @@ use super::stored::{Head, Stored, forget_range, head_key, offset_in};
 use crate::groups::queue::records::Place;
 use crate::groups::record::{self, Cursor};
 
-/// The version of apply since which a reset keeps steps, and a signal finds its wait behind the
-/// messages that are delivered again.
-pub const KEPT_SINCE: u32 = 13;
-
 /// Removes the steps below an offset, and keeps the other steps and cancels. Returns the cursor at
 /// that offset.
 pub fn move_to(batch: &mut Batch, place: Place<'_>, before: &Cursor, to: Offset) -> Result<Cursor> {

@@ -7,9 +7,10 @@
 
 use bytes::Buf;
 
+use super::Invalid;
 use super::lexemes::{self, WEIGHTS};
 use super::query_syntax::{self, Dialect};
-use super::{APPLY_VERSION, Invalid};
+use crate::Feature;
 use crate::limits::{
     LEXEME_DISTANCE_MAX, LEXEME_MAX_BYTES, SEARCH_VALUE_MAX_BYTES, TSQUERY_NODES_MAX,
 };
@@ -28,7 +29,7 @@ const TOO_FAR: Invalid = Invalid::Limit(
 /// A condition on the lexemes of a document.
 pub const TSQUERY: Definition = Definition {
     number: 7,
-    apply_version: APPLY_VERSION,
+    apply_version: Feature::TextSearch.version(),
     sql: "TSQUERY",
     postgres: "tsquery",
     oid: 3615,

@@ -9,8 +9,9 @@ use std::ops::Range;
 
 use bytes::Buf;
 
+use super::Invalid;
 use super::lexemes::{self, WEIGHTS};
-use super::{APPLY_VERSION, Invalid};
+use crate::Feature;
 use crate::limits::{
     LEXEME_MAX_BYTES, LEXEME_POSITION_MAX, LEXEME_POSITIONS_MAX, SEARCH_VALUE_MAX_BYTES,
 };
@@ -25,7 +26,7 @@ const SYNTAX: Invalid = Invalid::Syntax("syntax error in tsvector");
 /// A document that is prepared for searches.
 pub const TSVECTOR: Definition = Definition {
     number: 6,
-    apply_version: APPLY_VERSION,
+    apply_version: Feature::TextSearch.version(),
     sql: "TSVECTOR",
     postgres: "tsvector",
     oid: 3614,

@@ -5,7 +5,8 @@ use sql_syntax::names::fold;
 use sql_syntax::statement::TypeChange;
 use sqlparser::ast::{CharacterLength, DataType as SqlType, Expr};
 use storage::keys::catalog as keys;
-use types::schema::{Column, Index, JSONB_INDEX_VERSION, SECOND_DIGITS_MAX, TextLength};
+use types::Feature;
+use types::schema::{Column, Index, SECOND_DIGITS_MAX, TextLength};
 use types::value::DataType;
 
 use super::Edit;
@@ -70,7 +71,7 @@ impl Edit<'_> {
         let mut retyped = retyping.rewrite.retyped.iter();
         let is_computed = |index: &Index| index.has_entries() && !index.expressions.is_empty();
         if retyped.any(|(_, column)| column.is_jsonb) && after.indexes.iter().any(is_computed) {
-            self.draft.require_version(JSONB_INDEX_VERSION);
+            self.draft.require(Feature::JsonbIndexes);
         }
         let before = std::mem::replace(&mut self.table, after);
         self.check_routes(|part| {

@@ -1,10 +1,9 @@
 //! Domains, and the definitions that depend on them.
 
 use storage::keys::Kind;
-use types::ErrorCode;
 use types::command::{CommandKind, RequireVersion};
 use types::limits::ROWS_AT_ONCE_MAX;
-use types::user_type::DOMAIN_VERSION;
+use types::{ErrorCode, Feature};
 
 use crate::plan::tests::fixture::{Database, assert_error};
 
@@ -22,7 +21,7 @@ fn database() -> Database {
 #[test]
 fn domains_require_that_all_members_can_read_them() {
     let database = database();
-    let apply_version = DOMAIN_VERSION;
+    let apply_version = Feature::Domains.version();
     let required = CommandKind::RequireVersion(RequireVersion { apply_version });
     database.others();
     for sql in [

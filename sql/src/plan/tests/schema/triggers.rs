@@ -1,10 +1,9 @@
 //! Tests the parts of triggers that PostgreSQL does not have: roles, versions, limits, concurrent
 //! plans and restores.
 
-use types::ErrorCode;
 use types::command::{CommandKind, RequireVersion};
 use types::limits::FUNCTION_MAX_BYTES;
-use types::schema::TRIGGER_VERSION;
+use types::{ErrorCode, Feature};
 
 use crate::limits::{NAMESPACE_FUNCTIONS_MAX_BYTES, TRIGGERS_MAX};
 use crate::plan::tests::fixture::{Database, assert_error};
@@ -55,7 +54,7 @@ fn only_a_dba_changes_triggers_and_functions() {
 
 #[test]
 fn all_members_must_know_functions_and_triggers() {
-    let (database, apply_version) = (database(), TRIGGER_VERSION);
+    let (database, apply_version) = (database(), Feature::Triggers.version());
     let required = Some(CommandKind::RequireVersion(RequireVersion {
         apply_version,
     }));

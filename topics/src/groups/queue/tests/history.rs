@@ -4,8 +4,9 @@ use prost::Message as _;
 use storage::check::under;
 use storage::keys::history::HistoryKeys;
 use storage::keys::{self, Kind};
+use types::Feature;
 use types::command::{GroupId, Nack, Position, TendGroup};
-use types::history::{Delivery, HISTORY_VERSION};
+use types::history::Delivery;
 use types::outcome::Grant;
 use types::queue::GroupOptions;
 
@@ -307,14 +308,14 @@ fn an_error_is_kept_only_if_all_its_messages_belong_to_one_user() {
 #[test]
 fn entries_of_older_versions_record_nothing() {
     let mut queue = with_message(&ordered());
-    queue.world.apply_version = HISTORY_VERSION - 1;
+    queue.world.apply_version = Feature::History.version() - 1;
     let grant = queue.claim(1).unwrap();
     queue.nack(failure(&grant, 5)).unwrap();
     let grant = queue.at(10).claim(1).unwrap();
     let timings = groups::timings(&*queue.world.snapshot(), TOPIC, GROUP);
     assert_eq!(timings.unwrap(), None);
 
-    queue.world.apply_version = HISTORY_VERSION;
+    queue.world.apply_version = Feature::History.version();
     queue.at(20).nack(failure(&grant, 5)).unwrap();
     queue.at(30).claim(1).unwrap();
     assert_eq!(queue.history(), ["3 25 30 - running"]);

@@ -20,12 +20,13 @@ from ._errors import (
     WriteConflict,
 )
 from ._job import AsyncJob
+from ._json import Json
 from ._live import Change
 from ._sql import Result
 from ._steps import Signal
 from ._sync import Client, Job, Transaction, Worker
 from ._transaction import AsyncTransaction
-from ._values import File, Json, Row, Upload
+from ._values import File, Row, Upload
 from ._worker import AsyncWorker
 
 __all__ = [

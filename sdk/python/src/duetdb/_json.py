@@ -3,12 +3,20 @@
 import json
 import re
 import sys
+from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any
 
 _TOKEN = re.compile(r'[\[\]{}]|"[^"\\]*(?:\\.[^"\\]*)*"|[^\s\[\]{},:"]+')
 # The most digits of a NUMERIC. Converting more would block the event loop, so they are a Decimal.
 _INTEGER_DIGITS_MAX = 131_072
+
+
+@dataclass(frozen=True)
+class Json:
+    """A parameter that is sent as JSON. A dict is JSON anyway, but a list can be an SQL array."""
+
+    value: Any
 
 
 def loads(text: str) -> Any:
@@ -73,7 +81,11 @@ def from_numpy(value: object) -> Any:
     return array.astype(float).tolist()
 
 
-_encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, default=from_numpy).encode
+def _plain(value: object) -> Any:
+    return value.value if isinstance(value, Json) else from_numpy(value)
+
+
+_encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, default=_plain).encode
 
 
 def dumps(value: object) -> str:
@@ -102,6 +114,8 @@ def json_text(value: object, name: str) -> str:
 
 def _dump_without_limits(value: object) -> str:
     match value:
+        case Json():
+            return _dump_without_limits(value.value)
         case dict():
             # The encoder knows how to turn a key into a string.
             pairs = (_encode({key: 0})[1:-2] + _dump_without_limits(value[key]) for key in value)

@@ -13,18 +13,11 @@ from pathlib import Path
 from typing import Any, Literal, TypeAlias
 from uuid import UUID
 
-from ._json import dumps, from_numpy, loads
+from ._json import Json, dumps, from_numpy, loads
 
 Row: TypeAlias = dict[str, Any]
 Decoder: TypeAlias = Callable[[Any], Any]
 Vectors: TypeAlias = Literal["strings", "numbers"]
-
-
-@dataclass(frozen=True)
-class Json:
-    """A parameter that is sent as JSON. A dict is JSON anyway, but a list can be an SQL array."""
-
-    value: Any
 
 
 @dataclass(frozen=True)

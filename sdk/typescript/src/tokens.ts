@@ -6,7 +6,7 @@ import { LineWriter } from "./lines.js";
 import { ended, isChunk, type ChatMessage, type Part } from "./parts.js";
 import { PAUSE_SECONDS, type Sender } from "./sender.js";
 import { identifier, qualified, statement } from "./sql.js";
-import { encode, type Row } from "./values.js";
+import { encode, repaired, type Row } from "./values.js";
 import { abortable, now, pause } from "./waiting.js";
 
 /** The most characters in a cell, which is far below the limit of a row. */
@@ -116,7 +116,7 @@ export class Answer {
       });
     };
     await abortable(abortable(read(), failed), lost);
-    if (!this.#lines) return whole.toWellFormed();
+    if (!this.#lines) return repaired(whole);
     return this.lease.interrupted.aborted ? ended(this.#lines.message) : this.#lines.message;
   }
 
@@ -236,7 +236,7 @@ export class Answer {
       const cell = firstCell(lines);
       lines = lines.slice(cell.length);
       this.#text = this.#text.slice(next.length);
-      const [n, text] = [this.target.numbers.next++, next.toWellFormed()];
+      const [n, text] = [this.target.numbers.next++, repaired(next)];
       const chunks = this.#lines ? [cell] : [];
       const cells = [question, this.lease.id, n, text, ...further, ...chunks];
       const bytes = this.#rowBytes + (text.length + cell.length) * CHARACTER_BYTES;

@@ -26,11 +26,20 @@ export interface Column {
   pg_type?: number;
 }
 
+/** Matches half of a surrogate pair. Older browsers lack `isWellFormed` and `toWellFormed`. */
+const HALF = /\p{Surrogate}/gu;
+
+/** Returns a text with U+FFFD in the place of each unpaired surrogate. */
+export function repaired(text: string): string {
+  return text.replace(HALF, "\ufffd");
+}
+
 /** Returns a text that UTF-8 can encode, and throws a TypeError for any other. */
 export function wellFormed(text: string, subject = "a parameter"): string {
-  if (text.isWellFormed()) return text;
+  const at = text.search(HALF);
+  if (at < 0) return text;
   throw new TypeError(
-    `${subject} has half of a surrogate pair at index ${text.search(/\p{Surrogate}/u)}, ` +
+    `${subject} has half of a surrogate pair at index ${at}, ` +
       "as when an emoji is cut in two; cut between characters, or call toWellFormed()",
   );
 }
@@ -56,9 +65,7 @@ export function json(value: unknown): string {
   return JSON.stringify(value, jsonPart);
 }
 
-function jsonPart(name: string, part: unknown): unknown {
-  wellFormed(name);
-  if (typeof part === "string") return wellFormed(part);
+function jsonPart(_: string, part: unknown): unknown {
   return typeof part === "bigint" ? String(part) : (numbers(part) ?? part);
 }
 
@@ -68,7 +75,8 @@ const JSON_TYPES = ["Undefined", "Null", "Boolean", "Number", "String", "Array",
 export function strictJson(value: unknown, subject: string): string {
   try {
     return JSON.stringify(value ?? null, (name, given: unknown) => {
-      const part = jsonPart(name, given);
+      const part = jsonPart(wellFormed(name), given);
+      if (typeof part === "string") return wellFormed(part);
       if (typeof part === "number" && !Number.isFinite(part)) throw new Error(`it has ${part}`);
       if (!JSON_TYPES.includes(typeName(part))) throw new Error(`it has a ${typeName(part)}`);
       return part;
@@ -83,7 +91,9 @@ function element(value: unknown): unknown {
   const [cell] = encode(value);
   // Any other result of `toJSON` needs its text to be an element of a JSONB[].
   const isObject = typeName(value) === "Object" && typeof cell === "string" && cell[0] === "{";
-  return isObject ? JSON.parse(cell) : cell;
+  if (!isObject) return cell;
+  // Nodes refuse an array with half of a surrogate pair. `JSON.stringify` escapes only such halves.
+  return JSON.parse(cell.replace(/\\\\|\\ud[89a-f]../g, (it) => (it === "\\\\" ? it : "\ufffd")));
 }
 
 /** Returns a parameter as JSON, and its SQL type if the JSON does not show it. */

@@ -1,9 +1,11 @@
+import copy
 import json
 import math
+import pickle
 
 import numpy as np
 import pytest
-from helpers import job_rows, proxy, with_topic
+from helpers import Response, job_rows, proxy, with_topic
 
 import duetdb
 from duetdb import Client, Json
@@ -18,6 +20,10 @@ def test_a_list_of_objects_is_json(root):
     [row] = root.sql("SELECT *, cardinality(docs) AS n FROM t")
     assert row == {"doc": turns, "docs": turns, "nested": [*nested[:3], {"b": 2}], "n": 2}
     assert root.sql("SELECT $1::jsonb AS doc", [turns]) == [{"doc": turns}]
+    wrapped = {"a": Json("s"), "b": (Json([Json(None)]), Json(Json(10**5000)))}
+    plain = {"a": "s", "b": [[None], 10**5000]}
+    [row] = root.sql("SELECT $1::jsonb AS doc, $2::jsonb[] AS docs", [wrapped, [wrapped]])
+    assert row == {"doc": plain, "docs": [plain]}
 
 
 @pytest.mark.parametrize("payload", ["full", "diff"])
@@ -58,6 +64,26 @@ def test_a_used_up_limit_says_how_long_to_wait(root, alice, ns):
         alice.sql(ASK, ["b"])
     assert (refused.value.code, refused.value.retryable) == ("RATE_LIMIT_EXCEEDED", False)
     assert 3000 < refused.value.retry_after <= 3600
+
+
+@pytest.mark.parametrize("sent", [{"reason": "USER_BYTES_EXCEEDED"}, {}], ids=["new", "old"])
+def test_an_error_has_its_reason(sent):
+    fields = {"code": "LIMIT_EXCEEDED", "retryable": False, "maybe_applied": False, **sent}
+    flat = json.dumps({"error": "full", **fields}).encode()
+    nested = json.dumps({"error": {"message": "full", **fields}}).encode()
+
+    def refuses(path, body, forward):
+        if "/stream" in path:
+            return Response(200, "text/event-stream", [b"event: error\ndata: %b\n\n" % flat])
+        return Response(400, "application/json", [nested if path.endswith("/sql") else flat])
+
+    with proxy(refuses) as url, Client(url, token="any") as db, Client(url) as logs_in:
+        for call in [db.sql, logs_in.sql, lambda table: next(db.follow(table))]:
+            with pytest.raises(duetdb.Error) as refused:
+                call("a.b")
+            error = refused.value
+            for each in [error, copy.copy(error), pickle.loads(pickle.dumps(error))]:
+                assert (each.code, each.reason) == ("LIMIT_EXCEEDED", sent.get("reason"))
 
 
 def test_half_a_character_is_explained(root, alice):

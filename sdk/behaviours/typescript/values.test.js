@@ -62,11 +62,30 @@ describe("values", { concurrency: 3 }, () => {
     assert.ok(error.retryAfter > 3000 && error.retryAfter <= 3600);
   });
 
+  test("an_error_has_its_reason", async (t) => {
+    for (const reason of ["USER_BYTES_EXCEEDED", undefined]) {
+      const fields = { code: "LIMIT_EXCEEDED", reason, retryable: false, maybe_applied: false };
+      const flat = JSON.stringify({ error: "full", ...fields });
+      const nested = JSON.stringify({ error: { message: "full", ...fields } });
+      const { url } = await proxy(t, ({ url, response }) => {
+        if (url.includes("/stream")) response.end(`event: error\ndata: ${flat}\n\n`);
+        else response.writeHead(400).end(url.endsWith("/sql") ? nested : flat);
+      });
+      const [db, expected] = [new Client(url, { token: "any" }), { code: fields.code, reason }];
+      await assert.rejects(db.sql("SELECT 1"), expected);
+      await assert.rejects(db.follow("a.b").next(), expected);
+      await assert.rejects(new Client(url).login(), expected);
+    }
+  });
+
   test("half_a_character_is_explained", async () => {
     const db = new Client(URLS);
-    for (const half of ["a\ud83d", ["\ude00"], { a: "\ud83d" }, [{ "\ud83d": 1 }]]) {
+    for (const half of ["a\ud83d", ["\ude00"]]) {
       await assert.rejects(db.sql("SELECT $1", [half]), /half of a surrogate pair/);
     }
+    const cut = { "\ud83d": "\\ud83d 😀\ude00" };
+    const { rows } = await db.sql("SELECT $1::json AS one, $2::json AS list", [cut, [cut]]);
+    assert.deepEqual(rows, [{ one: cut, list: [{ "\ufffd": "\\ud83d 😀\ufffd" }] }]);
     assert.throws(() => db.live("t", { where: { a: "\ud83d" } }), /half of a surrogate pair/);
   });
 

@@ -1,6 +1,7 @@
 // Errors of requests and of waits, and errors with which a handler returns its message.
 
 interface Subject {
+  reason?: string;
   sqlstate?: string;
   table?: string;
   column?: string;
@@ -19,6 +20,8 @@ export class DuetError extends Error {
   override name = "DuetError";
   /** One of the codes in docs/errors.md. */
   readonly code: string;
+  /** Tells the cases of one code apart, such as "USER_BYTES_EXCEEDED", if the node has sent it. */
+  readonly reason?: string;
   /** True if the same request may succeed later. */
   readonly retryable: boolean;
   /** True if the request may have taken effect. */
@@ -39,6 +42,7 @@ export class DuetError extends Error {
   constructor(message: string, code = "", flags: Flags = {}) {
     super(message, flags.cause === undefined ? {} : { cause: flags.cause });
     this.code = code;
+    this.reason = flags.reason;
     this.retryable = flags.retryable ?? false;
     this.maybeApplied = flags.maybeApplied ?? false;
     this.details = flags.details ?? {};

@@ -59,7 +59,7 @@ export class Login {
       // An answer that is already on its way may be that of the previous user.
       return await (this.#asksForEachCall ? this.#renew().wait(waiter) : this.user(waiter));
     } catch (error) {
-      const isSignedOut = error instanceof NoToken && error.reason === "signedOut";
+      const isSignedOut = error instanceof NoToken && error.obstacle === "signedOut";
       throw isSignedOut ? withOutcome(error.cause, false) : error;
     }
   }
@@ -114,10 +114,10 @@ export class Login {
       throw isFinal ? error : new NoToken(error, "function");
     }
     if (token) return String(token);
-    const reason = this.#mayChangeUser(number) ? "signedOut" : "function";
+    const obstacle = this.#mayChangeUser(number) ? "signedOut" : "function";
     if (decides()) this.#replace(number, undefined);
     const message = "the token function has returned no token; sign in first";
-    throw new NoToken(new AuthenticationError(message, "MISSING_AUTHORIZATION"), reason);
+    throw new NoToken(new AuthenticationError(message, "MISSING_AUTHORIZATION"), obstacle);
   }
 
   async #logIn(signal: AbortSignal): Promise<string> {

@@ -16,7 +16,7 @@ export interface Waiter {
 export class NoToken extends Unavailable {
   constructor(
     cause: unknown,
-    readonly reason: "function" | "signedOut" | "cluster",
+    readonly obstacle: "function" | "signedOut" | "cluster",
   ) {
     super(`cannot get a token: ${describe(cause)}`, "NO_TOKEN", { retryable: true });
     this.cause = cause;
@@ -25,10 +25,11 @@ export class NoToken extends Unavailable {
 
 /** Returns the error of a renewal for one of the requests that share it. */
 export function withOutcome(error: unknown, maybeApplied: boolean): unknown {
-  if (error instanceof NoToken) return new NoToken(error.cause, error.reason);
+  if (error instanceof NoToken) return new NoToken(error.cause, error.obstacle);
   if (error instanceof DuetError) {
     const Class = error.constructor as typeof DuetError;
-    return new Class(error.message, error.code, { retryable: error.retryable, maybeApplied });
+    const { message, code, reason, retryable } = error;
+    return new Class(message, code, { reason, retryable, maybeApplied });
   }
   if (!maybeApplied) return error;
   const message = `cannot get a token: ${describe(error)}`;
@@ -41,6 +42,7 @@ const PATIENCE_MAX_SECONDS = 60;
 
 /** A renewal lasts until it has a result, or until no request waits for it. */
 export class Renewal {
+  isOver = false;
   readonly #end = new AbortController();
   readonly #result: Promise<User>;
   #start = (): void => undefined;
@@ -59,10 +61,6 @@ export class Renewal {
     this.#start();
   }
 
-  get isOver(): boolean {
-    return this.#end.signal.aborted;
-  }
-
   async wait({ signal, isBackground }: Waiter): Promise<User> {
     const timer = isBackground && this.mayHang ? setInterval(this.#insist, 250) : undefined;
     this.#waiters += 1;
@@ -73,7 +71,9 @@ export class Renewal {
       throw withOutcome(error, false);
     } finally {
       clearInterval(timer);
-      if (--this.#waiters === 0) this.#end.abort();
+      this.isOver = --this.#waiters === 0;
+      // Abort only what may still run. In older workerd, only the first request can abort.
+      if (this.isOver && (this.mayHang || signal?.aborted)) this.#end.abort();
     }
   }
 

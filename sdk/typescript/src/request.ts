@@ -84,7 +84,7 @@ export async function repeated<T>(
       const endsPass = lacksToken || failures % pass === 0;
       // If no node has ever responded, the URLs are probably wrong.
       const isHopeless =
-        !nodes.hasConnected && (lacksToken ? error.reason === "cluster" : endsPass);
+        !nodes.hasConnected && (lacksToken ? error.obstacle === "cluster" : endsPass);
       if (lacksToken && (isHopeless || !request.isBackground)) {
         throw withOutcome(error.cause, maybeApplied);
       }

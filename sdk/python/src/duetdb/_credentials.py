@@ -33,12 +33,12 @@ class Bearer:
 
 
 class TokenFailure(Unavailable):
-    """The token function has failed. `reason` is what a call of the program raises."""
+    """The token function has failed. `for_caller` is what a call of the program raises."""
 
     def __init__(self, reason: BaseException) -> None:
         message = f"the token function has failed: {describe(reason)}"
         super().__init__(message, retryable=True)
-        self.reason = reason if isinstance(reason, Exception) else self
+        self.for_caller = reason if isinstance(reason, Exception) else self
 
 
 def another_user(maybe_applied: bool) -> AuthenticationError:

@@ -13,6 +13,8 @@ _CAUSES_MAX = 8
 class Error(Exception):
     """A request has failed. `code` is one of the codes in docs/errors.md."""
 
+    #: Tells the cases of one code apart, such as "USER_BYTES_EXCEEDED", if the node has sent it.
+    reason: str | None = None
     #: PostgreSQL's code for the error of a statement, such as "23505".
     sqlstate: str | None = None
     #: The table, column and constraint that the error is about, as far as they are known.
@@ -162,6 +164,7 @@ def from_body(body: dict[str, Any]) -> Error:
         maybe_applied=fields["maybe_applied"],
         details=fields.get("details"),
     )
+    error.reason = fields.get("reason")
     error.sqlstate, error.table = fields.get("sqlstate"), fields.get("table")
     error.column, error.constraint = fields.get("column"), fields.get("constraint")
     return error

@@ -192,12 +192,12 @@ class Transport:
         else:
             self._has_reported_token = False
             return bearer
-        reason = failure.reason if isinstance(failure, TokenFailure) else None
+        reason = failure.for_caller if isinstance(failure, TokenFailure) else None
         if isinstance(reason, AuthenticationError) and self.credentials.has_forgotten:
             self._change_user(_NOBODY)
         if isinstance(failure, TokenFailure) and not request.is_background:
             if not request.is_in_doubt:
-                raise failure.reason
+                raise failure.for_caller
         elif isinstance(failure, TokenFailure) and not self._has_reported_token:
             self._has_reported_token = True
             log.warning("%s; trying again", failure)

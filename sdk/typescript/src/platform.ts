@@ -56,6 +56,11 @@ export function isBrowser(): boolean {
   return scope.document !== undefined || scope.importScripts !== undefined;
 }
 
+/** Returns true in Cloudflare's workerd, where timers and connections end with their request. */
+export function isWorkerd(): boolean {
+  return "WebSocketPair" in globalThis;
+}
+
 /** Calls a listener of the program. Its failure is logged, and does not reach the caller. */
 export function notify(listener: () => unknown): void {
   const call = async (): Promise<void> => void (await listener());

@@ -4,6 +4,7 @@ import type { EventSourceMessage } from "eventsource-parser";
 
 import { Connection, events } from "./connection.js";
 import { AuthenticationError, DuetError, fromBody, Unavailable } from "./errors.js";
+import { isWorkerd } from "./platform.js";
 import { LASTING } from "./request.js";
 import type { Event, Subscription } from "./subscription.js";
 import type { Stream, Transport } from "./transport.js";
@@ -36,6 +37,8 @@ export class Streams {
   ) {}
 
   static of(transport: Transport, user: User): Streams {
+    // The subscriptions may belong to different requests, which cannot share a connection.
+    if (isWorkerd()) return new Streams(transport, user);
     const streams = Streams.#all.get(user) ?? new Streams(transport, user);
     Streams.#all.set(user, streams);
     return streams;

@@ -17,14 +17,12 @@ export async function requireSupportedAi(): Promise<void> {
 async function takesBackText(): Promise<boolean> {
   let read;
   try {
-    const { readUIMessageStream } = await import("ai");
-    read = readUIMessageStream;
+    ({ read } = await import("./reader.js"));
   } catch {
     // Without the package, the program reads the chunks itself.
     return true;
   }
-  // Versions before 5 lack the function.
-  if (typeof read !== "function") return false;
+  if (!read) return false;
   const stream = new ReadableStream<UIMessageChunk>({
     start(output) {
       output.enqueue({ type: "text-start", id: "first" });

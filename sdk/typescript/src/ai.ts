@@ -3,7 +3,8 @@
 import type { ChatTransport, UIMessage, UIMessageChunk } from "ai";
 
 import type { TokenRow } from "./answers.js";
-import { completeAnswers, questionOf, toMessage, toQuestion } from "./chat/messages.js";
+import { dataUrls } from "./chat/files.js";
+import { completeAnswers, messageWithFile, questionOf, toQuestion } from "./chat/messages.js";
 import { writeAnswer, type AnswerSource } from "./chat/stream.js";
 import { ChatTable, isFinal, type Tables } from "./chat/table.js";
 import { requireSupportedAi } from "./chat/version.js";
@@ -93,7 +94,8 @@ export class DuetChatTransport implements Transport {
 
   /**
    * Returns the stored messages of a chat, for the option `messages` of `useChat`. With `last`, it
-   * returns only so many of the latest questions, at most 1,000, with their answers.
+   * returns only so many of the latest questions, at most 1,000, with their answers. Small
+   * attachments are file parts with `data:` URLs, and the others are only in `metadata.attachment`.
    */
   async history(chatId: string, options: { last?: number } = {}): Promise<UIMessage[]> {
     checked(options, { last: NUMBER });
@@ -102,10 +104,14 @@ export class DuetChatTransport implements Transport {
       throw new TypeError(`last must be an integer from 1 to ${LAST_QUESTIONS_MAX}, not ${last}`);
     }
     await requireSupportedAi();
-    const [questions, answers] = await this.#table(chatId).exchanges(last);
+    const table = this.#table(chatId);
+    const [questions, answers] = await table.exchanges(last);
+    const rows = questions.flatMap((question) => [question, answers.get(question.id) ?? []].flat());
+    const urls = await dataUrls(table, rows);
     const messages = questions.flatMap((question) => {
       const answer = answers.get(question.id);
-      return answer ? [toMessage(question), toMessage(answer, question)] : [toMessage(question)];
+      const asked = messageWithFile(question, urls.get(question));
+      return answer ? [asked, messageWithFile(answer, urls.get(answer), question)] : [asked];
     });
     const question = questions.at(-1)?.id;
     if (question !== undefined && !isFinal(answers.get(question))) {
@@ -134,7 +140,7 @@ export class DuetChatTransport implements Transport {
       const earlier = await table.find(this.#rowIds.get(asked.id) ?? asked.id);
       const isUnchanged = earlier !== undefined && trigger === "regenerate-message";
       const form = { hasMessages: table.hasMessages, isUnchanged };
-      const content = await toQuestion(asked, earlier?.attachment ?? null, form);
+      const content = await toQuestion(asked, earlier, form);
       // The job of a replaced question would hold up the new one, above all if it waits.
       if (earlier) {
         const waiting = await table.waiting();

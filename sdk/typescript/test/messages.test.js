@@ -13,7 +13,7 @@ import {
 } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
 import { textOf } from "duetdb";
-import { DuetChatTransport, waitForApprovals } from "duetdb/ai";
+import { DuetChatTransport, toMessage, waitForApprovals } from "duetdb/ai";
 
 import { gate, setUp, until, work } from "./harness.js";
 
@@ -151,12 +151,49 @@ test("a question keeps its parts and metadata, but cannot choose its role", asyn
   await chat.regenerate();
   const [{ parts, metadata }] = await transport.history("c");
   assert.deepEqual([parts.slice(1), metadata.mood], [rest, "good"]);
-  assert.equal(parts[0].url, `duet-file:${metadata.attachment.sha256}`);
+  assert.equal(parts[0].url, `data:text/plain;base64,${btoa("one")}`);
   assert.equal(await (await alice.download("messages", metadata.attachment)).text(), "one");
 
   const forged = { id: "x-answer", role: "assistant", parts: [] };
   await alice.sql("UPDATE messages SET ui_message = $1 WHERE author = 'user'", [forged]);
   assert.equal((await transport.history("c"))[0].role, "user");
+});
+
+test("a history has the content of its latest small attachments", async (t) => {
+  const { alice } = await setUp();
+  const transport = new DuetChatTransport(alice, TABLES);
+  const insert = `INSERT INTO messages (id, chat_id, author, body, attachment)
+                  VALUES ($1, $2, 'user', '', FILE('file'))`;
+  async function inlined(chat, sizes) {
+    for (const [at, size] of sizes.entries()) {
+      const file = new File([Buffer.alloc(size, 255)], "f");
+      await alice.sql(insert, [chat + (100 + at), chat], { files: { file } });
+    }
+    const history = await transport.history(chat);
+    assert(history.every(({ metadata }) => metadata.attachment));
+    return history.map(({ parts: [, file] }) => (file ? atob(file.url.split(",")[1]).length : 0));
+  }
+  const [mib, full] = [2 ** 20, Array(4).fill(2 ** 20)];
+  assert.deepEqual(await inlined("large", [1, ...full, mib + 1]), [0, ...full, 0]);
+  assert.deepEqual(await inlined("many", Array(33).fill(1)), [0, ...Array(32).fill(1)]);
+  t.mock.method(alice, "download", () => Promise.reject(new Error("unavailable")));
+  assert.deepEqual(await inlined("failed", [1]), [0]);
+});
+
+test("an attachment without a part outlives a regeneration and an edit", async (t) => {
+  const { root, alice } = await setUp(0, { policies: true });
+  agent(t, root);
+  const file = (text) => ({ type: "file", mediaType: "text/plain", url: `data:,${text}` });
+  const [size, rest] = [2 ** 20 + 1, [file("two"), { type: "text", text: "Hi" }]];
+  await (await load(alice)).chat.sendMessage({ parts: [file("x".repeat(size)), ...rest] });
+  const edit = (chat) => chat.sendMessage({ ...chat.messages[0], messageId: chat.messages[0].id });
+  for (const change of [() => {}, (chat) => chat.regenerate(), edit]) {
+    const { chat } = await load(alice);
+    await change(chat);
+    const { rows } = await alice.sql("SELECT * FROM messages WHERE author = 'user'");
+    const { parts, metadata } = toMessage(rows[0]);
+    assert.deepEqual([chat.status, parts, metadata.attachment.size], ["ready", rest, size]);
+  }
 });
 
 test("an approval outlives its tokens, and its tool writes once despite a failure", async (t) => {

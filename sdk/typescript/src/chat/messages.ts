@@ -7,7 +7,7 @@ import type { FileCell } from "../values.js";
 import { isFinal, type ChatTable, type MessageRow, type Question } from "./table.js";
 
 const ANSWER = "-answer";
-/** A download needs a token, so such a URL only names a file. Alone, it names the row's own. */
+/** Marks the place of the attachment in `ui_message`. A page may add the file's SHA-256. */
 const FILE = "duet-file:";
 /** The number of messages before a question in which missing parts are looked for. */
 const COMPLETED_MESSAGES = 20;
@@ -25,16 +25,25 @@ export function questionOf(id: string): string | undefined {
 /**
  * Returns the message of a row. Its id and role never come from `ui_message`, which a user writes
  * for a question. If the `question` of an answer was stopped, the answer asks for no approval.
+ * The attachment is only in `metadata.attachment`.
  */
 export function toMessage(row: MessageRow, question?: MessageRow): UIMessage {
+  return messageWithFile(row, undefined, question);
+}
+
+/** Same as `toMessage`, but with a `url` the attachment is also a file part. */
+export function messageWithFile(row: MessageRow, url?: string, question?: MessageRow): UIMessage {
   const { body: text, reply_to: answered, attachment, error, ui_message: whole } = row;
   const stored = Array.isArray(whole?.parts) ? whole : undefined;
   let parts: Part[] = stored?.parts ?? [{ type: "text", text }];
-  if (attachment) {
+  const at = parts.findIndex((part) => part.url === FILE);
+  if (attachment && url) {
     const { mime: mediaType, name: filename } = attachment;
-    const at = parts.findIndex(({ url }) => url === FILE);
-    const file = { type: "file", mediaType, filename, ...parts[at], url: urlOf(attachment) };
+    const file = { type: "file", mediaType, filename, ...parts[at], url };
     parts = at < 0 ? [...parts, file] : parts.with(at, file);
+  } else if (at >= 0) {
+    // The AI SDK refuses a question without parts.
+    parts = parts.length > 1 ? parts.toSpliced(at, 1) : [{ type: "text", text }];
   }
   let metadata = stored?.metadata ?? { attachment, error };
   if (isRecord(metadata)) {
@@ -50,20 +59,33 @@ function urlOf(file: FileCell): string {
   return FILE + file.sha256;
 }
 
+/** Returns the files that remain if each of `others` removes the last one with its URL. */
+function without(files: Part[], others: Part[]): Part[] {
+  return others.reduce((rest, { url }) => {
+    const same = rest.findLastIndex((file) => file.url === url);
+    return rest.filter((_, at) => at !== same);
+  }, files);
+}
+
 /**
- * Returns the columns of a question. Its first own file becomes the attachment, which is `stored`
- * if the question still names that. With `hasMessages`, further files stay in the message.
+ * Returns the columns of a question. Its first own file becomes the attachment, which is that of
+ * `earlier` if the question still names it. With `hasMessages`, further files stay in the message.
  */
 export async function toQuestion(
   asked: ChatMessage,
-  stored: FileCell | null,
+  earlier: MessageRow | undefined,
   { hasMessages, isUnchanged }: { hasMessages: boolean; isUnchanged: boolean },
 ): Promise<Question> {
   const { parts, metadata } = asked;
   const files = parts.filter(({ type }) => type === "file");
+  const stored = earlier?.attachment ?? null;
+  const named = (metadata as { attachment?: FileCell | null } | undefined)?.attachment;
+  const isKept = stored !== null && (isUnchanged || named?.sha256 === stored.sha256);
+  // The attachment may have no part, and a further file must not take its place then.
+  const candidates = earlier && isKept ? without(files, toMessage(earlier).parts) : files;
   const own =
     files.find(({ url }) => stored && url === urlOf(stored)) ??
-    files.find(({ url }) => /^(data|blob):/.test(url as string));
+    candidates.find(({ url }) => /^(data|blob):/.test(url as string));
   for (const { url } of files.filter((file) => file !== own)) {
     if (!hasMessages) {
       throw new TypeError(
@@ -75,10 +97,9 @@ export async function toQuestion(
       throw new TypeError(`only this page can load ${url as string}; pass a data: URL instead`);
     }
   }
-  const named = (metadata as { attachment?: FileCell | null } | undefined)?.attachment;
   let file: Question["file"] = stored;
   if (!own) {
-    if (!isUnchanged && named?.sha256 !== stored?.sha256) file = null;
+    if (!isKept) file = null;
   } else if (!stored || !(isUnchanged || own.url === urlOf(stored))) {
     const { url, filename = "attachment", mediaType: type } = own as Record<string, string>;
     file = new File([await (await fetch(url as string)).blob()], filename, { type });

@@ -12,7 +12,7 @@ use cluster_tests::{Cluster, ROOT_PASSWORD};
 use tokio::process::Command;
 
 use super::releases_with;
-use crate::sdk::{interpreter, root, run_with_cluster};
+use crate::sdk::{interpreter, root, run_with, run_with_cluster};
 
 #[tokio::test]
 async fn rust_of_5024a059() {
@@ -48,11 +48,16 @@ async fn typescript() {
         let status = compile.arg("--outDir").arg(compiled.path()).status().await;
         assert!(status.unwrap().success(), "{release:?} has type errors");
 
-        // A file in the temporary directory would not find the package.
-        let program = fs::read_to_string(compiled.path().join("program.js")).unwrap();
-        let mut node = Command::new("node");
-        node.args(["--input-type=module", "--eval", &program]);
-        node.current_dir(root());
-        run_with_cluster(node).await;
+        let mut cluster = Cluster::start(3).await;
+        for file in fs::read_dir(compiled.path()).unwrap() {
+            let path = file.unwrap().path();
+            println!("{release:?}: {}", path.display());
+            // A file in the temporary directory would not find the package.
+            let program = fs::read_to_string(path).unwrap();
+            let mut node = Command::new("node");
+            node.args(["--input-type=module", "--eval", &program]);
+            node.current_dir(root());
+            cluster = run_with(cluster, node).await;
+        }
     }
 }

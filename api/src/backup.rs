@@ -94,7 +94,7 @@ fn is_zero(number: &u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use types::{Error, ErrorCode};
+    use released::{Error, ErrorCode};
 
     use super::*;
     use crate::error::topic_error;

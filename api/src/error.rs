@@ -1,12 +1,11 @@
 //! Error bodies. SQL routes, auth routes and all other routes each have a form of their own, which
 //! existing clients depend on.
 //!
-//! The server converts a [`types::Error`] into one of the three forms. The client reads any of them
-//! into a [`ReceivedError`].
+//! The client reads any of them into a [`ReceivedError`].
 
+use released::error::Subject;
+use released::{Error, ErrorCode, SqlState};
 use serde::{Deserialize, Serialize};
-use types::error::Subject;
-use types::{Error, ErrorCode, SqlState};
 use utoipa::ToSchema;
 
 use crate::sql::{SqlResponse, Status};

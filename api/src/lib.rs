@@ -1,6 +1,7 @@
 //! The HTTP interface: paths, headers, and the bodies of requests, responses and errors.
 //!
-//! The server, the client and the tests share these serde types. Unit tests freeze the JSON of each
+//! The Rust client and the tests use these serde types; the server has its own in `wire`.
+//! Unit tests freeze the JSON of each
 //! type, because clients in other languages depend on it. Unknown request fields are ignored, and
 //! new fields are always optional.
 //!

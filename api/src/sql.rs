@@ -1,9 +1,9 @@
 //! Bodies of `POST /v1/api/sql`.
 
+use released::value::DataType as ColumnType;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
-use types::value::DataType as ColumnType;
 use utoipa::ToSchema;
 
 use crate::error::SqlError;

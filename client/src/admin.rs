@@ -125,7 +125,7 @@ impl Client {
     /// it has a timeout of ten minutes.
     pub async fn check_state(&self) -> Result<Answer<StateCheck>, Error> {
         let options = RequestOptions {
-            timeout: Some(Duration::from_millis(types::limits::DEADLINE_MAX_MS)),
+            timeout: Some(Duration::from_millis(released::limits::DEADLINE_MAX_MS)),
             ..RequestOptions::read()
         };
         self.get(paths::CLUSTER_CHECK, true, &options).await

@@ -5,9 +5,9 @@ use std::time::Duration;
 use api::backup::{BackupLine, BackupPart, BackupStart};
 use api::{ReceivedError, paths};
 use bytes::Bytes;
+use released::limits::BACKUP_PART_MAX_BYTES;
 use reqwest::Method;
 use tokio::sync::mpsc;
-use types::limits::BACKUP_PART_MAX_BYTES;
 
 use crate::options::RequestOptions;
 use crate::send::{Call, OpenResponse, receive};

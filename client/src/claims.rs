@@ -4,10 +4,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use api::paths;
+use released::limits::ABANDONED_CLAIMS_MAX;
 use reqwest::{Method, RequestBuilder};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use types::limits::ABANDONED_CLAIMS_MAX;
 
 use crate::lock::lock;
 use crate::send::Call;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use api::auth::{FileTicketRequest, TicketResponse};
 use api::{Param, SqlRequest, SqlResponse, paths};
 use bytes::Bytes;
+use released::file::FileReference;
 use reqwest::multipart::{Form, Part};
 use reqwest::{Body, Method, RequestBuilder};
-use types::file::FileReference;
 
 use crate::admin::query_value;
 use crate::options::{Answer, RequestOptions};

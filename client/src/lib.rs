@@ -48,9 +48,10 @@ pub use consumer::{Batch, Consumer, ConsumerOptions, Record};
 pub use error::{Error, UnknownCause};
 pub use files::{Download, Upload};
 pub use options::{Answer, RequestOptions, Safety};
+pub use released::file::FileReference;
+pub use released::{ErrorCode, SqlState};
 pub use reqwest::Body;
 pub use rows::{ArrowParts, RowLines};
-pub use types::file::FileReference;
 pub use worker::{Failure, Job, JobWrite, Signal, TokenWriter, WaitError, Worker, WorkerOptions};
 
 use std::sync::Arc;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use api::sql::RowFormat;
 use api::{ReceivedError, SqlRequest, SqlResponse, paths};
 use bytes::Bytes;
+use released::limits::{DEADLINE_MAX_MS, RESULT_ROW_MAX_BYTES};
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
-use types::limits::{DEADLINE_MAX_MS, RESULT_ROW_MAX_BYTES};
 
 use crate::options::RequestOptions;
 use crate::send::{Call, OpenResponse, json, receive};
@@ -167,13 +167,13 @@ fn failure(line: &[u8]) -> Option<ReceivedError> {
 
 #[cfg(test)]
 mod tests {
-    use types::ErrorCode;
+    use released::ErrorCode;
 
     use super::*;
 
     #[test]
     fn rows_are_no_errors() {
-        let error = types::Error::new(ErrorCode::SqlExecutionError, "division by zero");
+        let error = released::Error::new(ErrorCode::SqlExecutionError, "division by zero");
         let line = serde_json::to_vec(&api::error::sql_error(&error, 0.0)).unwrap();
         let found = failure(&line).expect("is an error");
         assert_eq!(found.known_code(), Some(ErrorCode::SqlExecutionError));

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use api::auth::{LoginRequest, LoginResponse};
 use api::{ReceivedError, headers, paths};
+use released::ErrorCode;
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use types::ErrorCode;
 
 use self::nodes::{Node, Nodes, REQUEST_SILENCE};
 pub(crate) use self::open::{OpenResponse, receive};

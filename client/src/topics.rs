@@ -134,6 +134,6 @@ mod tests {
     fn idempotency_keys_are_unique() {
         let (first, second) = (new_key(), new_key());
         assert_ne!(first, second);
-        assert!(first.len() <= types::limits::IDEMPOTENCY_KEY_MAX_BYTES);
+        assert!(first.len() <= released::limits::IDEMPOTENCY_KEY_MAX_BYTES);
     }
 }

@@ -10,10 +10,10 @@ use std::time::Duration;
 use client::api::SqlRequest;
 use client::api::topics::{AckRequest, ExtendRequest, NackRequest};
 use client::{Client, Consumer, ConsumerOptions, Error, RequestOptions, UnknownCause};
+use released::ErrorCode;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use types::ErrorCode;
 
 /// The scripted server's reaction to one request.
 #[derive(Clone)]

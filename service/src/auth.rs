@@ -17,8 +17,6 @@ pub mod tokens;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use api::auth as wire;
-use api::headers::Consistency;
 use bytes::Bytes;
 use sql::{Catalog, Found};
 use storage::keys;
@@ -29,6 +27,8 @@ use types::limits::NAME_MAX_BYTES;
 use types::outcome::{Outcome, Rejection};
 use types::schema::{Role, User};
 use types::{Error, ErrorCode, Result};
+use wire::auth as body;
+use wire::headers::Consistency;
 
 use self::founding::ROOT;
 use self::passwords::{Asker, Hashes, PasswordWork};
@@ -112,9 +112,9 @@ impl AuthService {
     /// password that was checked, so they are not valid in any state in which it has changed.
     async fn login(
         &self,
-        request: &wire::LoginRequest,
+        request: &body::LoginRequest,
         call: &Call,
-    ) -> Result<Reply<wire::LoginResponse>> {
+    ) -> Result<Reply<body::LoginResponse>> {
         let began = self.unix_seconds();
         // A node that has no accounts yet can only wait.
         let local = self.consensus.local_view();
@@ -143,7 +143,7 @@ impl AuthService {
     async fn verified(
         &self,
         view: &View,
-        request: &wire::LoginRequest,
+        request: &body::LoginRequest,
         call: &Call,
     ) -> Result<Option<Arc<User>>> {
         let found = self
@@ -172,12 +172,12 @@ impl AuthService {
         began: i64,
         index: LogIndex,
         deadline: Instant,
-    ) -> Result<Reply<wire::LoginResponse>> {
+    ) -> Result<Reply<body::LoginResponse>> {
         let tokens = self.tokens(deadline).await?;
         let now = issue_time(user, began);
         let (access_token, expires) = tokens.issue(user, TokenType::Access, now)?;
         let (refresh, refresh_expires) = tokens.issue(user, TokenType::Refresh, now)?;
-        let body = wire::LoginResponse {
+        let body = body::LoginResponse {
             user: user_info(user),
             admin_ui_access: user.role >= Role::Dba,
             expires_at: timestamp_text(expires * 1_000_000),
@@ -189,7 +189,7 @@ impl AuthService {
     }
 
     /// Issues new tokens. The HTTP server has already checked the refresh token.
-    async fn refresh(&self, call: &Call) -> Result<Reply<wire::LoginResponse>> {
+    async fn refresh(&self, call: &Call) -> Result<Reply<body::LoginResponse>> {
         let began = self.unix_seconds();
         let (user, index) = self.accounts.current(call.caller()?, call.deadline).await?;
         self.signed_in(&user, began, index, call.deadline).await
@@ -200,17 +200,17 @@ impl AuthService {
         &self,
         call: &Call,
         file: Option<FileAddress>,
-    ) -> Result<Reply<wire::TicketResponse>> {
+    ) -> Result<Reply<body::TicketResponse>> {
         let (caller, to) = (call.caller()?, "get a ticket");
         let account = self.accounts.require(caller, Role::User, to, call.deadline);
         let role = account.await?.role;
         let tokens = self.tokens(call.deadline).await?;
         let (ticket, expires) = tokens.ticket(caller, role, file, self.unix_seconds())?;
         let expires_at = timestamp_text(expires * 1_000_000);
-        Reply::json(&wire::TicketResponse { ticket, expires_at }, 0)
+        Reply::json(&body::TicketResponse { ticket, expires_at }, 0)
     }
 
-    async fn me(&self, call: &Call) -> Result<Reply<wire::MeResponse>> {
+    async fn me(&self, call: &Call) -> Result<Reply<body::MeResponse>> {
         let caller = call.caller()?;
         let (user, index) = match call.consistency {
             Consistency::Linearizable => self.accounts.current(caller, call.deadline).await?,
@@ -221,10 +221,10 @@ impl AuthService {
             }
         };
         let user = user_info(&user);
-        Reply::json(&wire::MeResponse { user }, index)
+        Reply::json(&body::MeResponse { user }, index)
     }
 
-    async fn status(&self, call: &Call) -> Result<Reply<wire::AuthStatusResponse>> {
+    async fn status(&self, call: &Call) -> Result<Reply<body::AuthStatusResponse>> {
         let view = self.consensus.linearizable_view(call.deadline).await?;
         let needs_setup = self
             .root(&view)?
@@ -234,7 +234,7 @@ impl AuthService {
             false => "the server is set up",
         };
         Reply::json(
-            &wire::AuthStatusResponse {
+            &body::AuthStatusResponse {
                 needs_setup,
                 message: message.into(),
             },
@@ -268,9 +268,9 @@ impl AuthService {
     /// server has been set up before.
     async fn setup(
         &self,
-        request: wire::SetupRequest,
+        request: body::SetupRequest,
         call: &Call,
-    ) -> HandlerResult<wire::SetupResponse> {
+    ) -> HandlerResult<body::SetupResponse> {
         if !(1..=NAME_MAX_BYTES).contains(&request.user.len()) || request.user == ROOT {
             let message = format!("user must have 1 to {NAME_MAX_BYTES} bytes and not be root");
             return Err(CallFailure::new(ErrorCode::InvalidInput, message));
@@ -323,7 +323,7 @@ impl AuthService {
         match self.consensus.propose(envelope, call.deadline).await? {
             (index, Outcome::Applied(_)) => {
                 let message = "set up; log in to begin".into();
-                let body = wire::SetupResponse {
+                let body = body::SetupResponse {
                     user: user_info(&user),
                     message,
                 };
@@ -373,8 +373,8 @@ pub fn write(changes: Vec<Change>) -> Command {
     .into()
 }
 
-fn user_info(user: &User) -> wire::UserInfo {
-    wire::UserInfo {
+fn user_info(user: &User) -> body::UserInfo {
+    body::UserInfo {
         id: user.name.clone(),
         role: user.role.as_str().into(),
         email: user.email.clone(),

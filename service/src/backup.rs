@@ -9,9 +9,6 @@ mod log;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::backup::{BackupLine, BackupPart, BackupStart, FinishedBackup, PartContent};
-use api::error::topic_error;
-use api::paths;
 use bytes::Bytes;
 use raft::AppliedState;
 use storage::Read;
@@ -28,6 +25,9 @@ use types::outcome::Outcome;
 use types::planted::{self, Bug};
 use types::schema::{BackupRecord, Role};
 use types::{Error, ErrorCode, Result};
+use wire::backup::{BackupLine, BackupPart, BackupStart, FinishedBackup, PartContent};
+use wire::error::topic_error;
+use wire::paths;
 
 use super::auth::{change, write};
 use super::call::{CallFailure, Reply};

@@ -6,15 +6,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::headers::Consistency;
 use bytes::Bytes;
 use raft::RequestId;
-use sql::Rows;
 use types::ids::{LogIndex, Term};
 use types::limits::DEADLINE_DEFAULT_MS;
 use types::sequence::TakenNumber;
 use types::trace::TraceParent;
 use types::{Error, ErrorCode};
+use wire::headers::Consistency;
+use wire::sql::{SqlResponse, Status};
 
 use super::operation::{ErrorShape, Operation, Retry};
 use super::sql::BoundStatement;
@@ -218,13 +218,53 @@ pub fn new_request() -> RequestId {
     ulid::Ulid::generate().to_bytes()
 }
 
+/// The body of a reply.
+#[derive(Debug)]
+pub enum Body {
+    /// JSON.
+    Json(Bytes),
+    /// The results of statements that this node has run.
+    Results(Box<SqlResponse>),
+}
+
+impl Body {
+    /// Returns the body for HTTP or for another node. It is empty for rows that are values, which
+    /// only a call with a [`Call::statement`] gets.
+    pub fn json(&self) -> Bytes {
+        match self {
+            Body::Json(json) => json.clone(),
+            Body::Results(response) => serde_json::to_vec(response).unwrap_or_default().into(),
+        }
+    }
+}
+
+/// Returns the size of a value's JSON in bytes, as far as it can be serialized.
+pub fn json_bytes(value: &impl serde::Serialize) -> usize {
+    struct Counter(usize);
+
+    impl std::io::Write for Counter {
+        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+            self.0 += bytes.len();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> std::io::Result<()> {
+            Ok(())
+        }
+    }
+
+    let mut counter = Counter(0);
+    drop(serde_json::to_writer(&mut counter, value));
+    counter.0
+}
+
 /// A finished reply. `T` is the type of its JSON body, or `()` if the type is not known.
 #[derive(Debug)]
 pub struct Reply<T = ()> {
     /// HTTP status.
     pub status: u16,
-    /// JSON.
-    pub body: Bytes,
+    /// The body.
+    pub body: Body,
     /// Log index that the reply reflects, or 0 if there is none.
     pub index: LogIndex,
     /// Delay before a retry makes sense, in seconds.
@@ -234,9 +274,6 @@ pub struct Reply<T = ()> {
     pub leases: Vec<ReleaseRequest>,
     /// Action to take if the client does not receive the reply.
     pub undelivered: Option<OnUndelivered>,
-    /// The rows of the result, if the call had a [`Call::statement`] and they are few. The body is
-    /// then empty.
-    pub rows: Option<Rows>,
     /// All numbers that the client's session has taken from sequences, or none if the call has
     /// taken none. Later calls need them in [`ClientSession::numbers`].
     pub numbers: Vec<TakenNumber>,
@@ -248,12 +285,11 @@ impl<T> Reply<T> {
     pub fn ok(body: impl Into<Bytes>, index: LogIndex) -> Reply<T> {
         Reply {
             status: 200,
-            body: body.into(),
+            body: Body::Json(body.into()),
             index,
             retry_after_seconds: None,
             leases: Vec::new(),
             undelivered: None,
-            rows: None,
             numbers: Vec::new(),
             content: PhantomData,
         }
@@ -268,7 +304,6 @@ impl<T> Reply<T> {
             retry_after_seconds: self.retry_after_seconds,
             leases: self.leases,
             undelivered: self.undelivered,
-            rows: self.rows,
             numbers: self.numbers,
             content: PhantomData,
         }
@@ -300,16 +335,22 @@ impl Reply {
         if self.status == 200 {
             return Ok(());
         }
-        Err(api::ReceivedError::read(self.status, &self.body).into_error())
+        Err(wire::error::read(&self.body.json()))
     }
 
     /// Returns the reply for an error, with the error's status and the operation's form of error
     /// bodies.
     pub fn error(error: &Error, shape: ErrorShape, took_ms: f64) -> Reply {
         let body = match shape {
-            ErrorShape::Sql => serde_json::to_vec(&api::error::sql_error(error, took_ms)),
-            ErrorShape::Plain => serde_json::to_vec(&api::error::topic_error(error)),
-            ErrorShape::Auth => serde_json::to_vec(&api::error::auth_error(error)),
+            ErrorShape::Sql => serde_json::to_vec(&SqlResponse {
+                status: Status::Error,
+                results: Vec::new(),
+                took: took_ms,
+                error: Some(wire::error::sql_error(error)),
+                next: None,
+            }),
+            ErrorShape::Plain => serde_json::to_vec(&wire::error::topic_error(error)),
+            ErrorShape::Auth => serde_json::to_vec(&wire::error::auth_error(error)),
         };
         let retry = matches!(
             error.code,
@@ -319,12 +360,11 @@ impl Reply {
             status: error.code.http_status(),
             // Serialization cannot fail, because these types have only plain fields and string
             // keys.
-            body: body.unwrap_or_default().into(),
+            body: Body::Json(body.unwrap_or_default().into()),
             index: 0,
             retry_after_seconds: error.retry_after_seconds().or(retry.then_some(1)),
             leases: Vec::new(),
             undelivered: None,
-            rows: None,
             numbers: Vec::new(),
             content: PhantomData,
         }
@@ -371,6 +411,7 @@ pub fn key_reused() -> Error {
         ErrorCode::InvalidInput,
         "this Idempotency-Key belongs to another request of the last 24 hours",
     )
+    .because(types::ErrorReason::KeyReused)
 }
 
 #[cfg(test)]
@@ -382,13 +423,13 @@ mod tests {
     #[test]
     fn a_list_is_refused_as_a_request_body() {
         let list = Call::new(Sql::OPERATION, Bytes::from_static(b" [\"DROP TABLE t\"]"));
-        let error = list.json::<api::SqlRequest>().expect_err("refused");
+        let error = list.json::<wire::sql::SqlRequest>().expect_err("refused");
         assert_eq!(error.code, ErrorCode::InvalidInput);
         let object = Call::new(
             Sql::OPERATION,
             Bytes::from_static(b"\n{\"sql\":\"SELECT 1\"}"),
         );
-        let request = object.json::<api::SqlRequest>().expect("reads");
-        assert_eq!(request.sql, "SELECT 1");
+        let request = object.json::<wire::sql::SqlRequest>().expect("reads");
+        assert_eq!(request.sql.unwrap(), "SELECT 1");
     }
 }

@@ -3,15 +3,15 @@
 mod readable;
 mod report;
 
-use api::cluster as wire;
-use api::paths;
-use api::status::{ClusterReport, DiagnosisReport};
 use raft::{MembershipError, Raft};
 use sql::Catalog;
 use types::cell::timestamp_text;
 use types::ids::NodeId;
 use types::schema::Role;
 use types::{Error, ErrorCode, Result};
+use wire::cluster as body;
+use wire::cluster::{ClusterReport, Diagnosis};
+use wire::paths;
 
 use super::call::{Call, CallFailure, Reply};
 use super::consensus::{Consensus, stopping, too_late};
@@ -71,13 +71,13 @@ impl Handler for ClusterHealth {
     };
     type Service = ClusterService;
     type Request = NoBody;
-    type Reply = wire::ClusterHealth;
+    type Reply = body::ClusterHealth;
 
     async fn run(
         service: &ClusterService,
         _: NoBody,
         _: CallContext<'_>,
-    ) -> HandlerResult<wire::ClusterHealth> {
+    ) -> HandlerResult<body::ClusterHealth> {
         let raft = service.raft();
         let status = raft.status().await;
         let leader = quorum::of_node(&status).leader_id;
@@ -88,7 +88,7 @@ impl Handler for ClusterHealth {
             (Some(_), false) => "degraded",
             (Some(_), true) => "healthy",
         };
-        let nodes = status.members.iter().map(|m| wire::ClusterHealthNode {
+        let nodes = status.members.iter().map(|m| body::ClusterHealthNode {
             node_id: m.node_id,
             role: m.role.as_str().into(),
             status: if m.role == raft::Role::Unreachable {
@@ -103,7 +103,7 @@ impl Handler for ClusterHealth {
             replication_lag: (m.role != raft::Role::Unreachable).then_some(m.lag),
             catchup_progress_pct: None,
         });
-        let body = wire::ClusterHealth {
+        let body = body::ClusterHealth {
             status: health.into(),
             version: env!("CARGO_PKG_VERSION").into(),
             is_cluster_mode: true,
@@ -136,27 +136,28 @@ impl Handler for Doctor {
     };
     type Service = ClusterService;
     type Request = NoBody;
-    type Reply = DiagnosisReport;
+    type Reply = Diagnosis;
 
     async fn run(
         service: &ClusterService,
         _: NoBody,
         _: CallContext<'_>,
-    ) -> HandlerResult<DiagnosisReport> {
+    ) -> HandlerResult<Diagnosis> {
         let findings = findings(&service.report(Role::Dba).await?, &[]);
         let view = service.consensus.local_view();
         let last = service
             .consensus
             .checked(crate::backup::last(&*view.state))?;
-        let last_backup = last.map(|record| wire::LastBackup {
+        let last_backup = last.map(|record| body::LastBackup {
             finished_at: timestamp_text(record.finished_at),
             log_index: record.log_index,
             bytes: record.bytes,
         });
-        let mut body = DiagnosisReport::from(wire::Diagnosis {
+        let mut body = Diagnosis {
             findings,
             last_backup,
-        });
+            provider_tables: None,
+        };
         if service.has_providers {
             let tables = readable::tables(&*view.state, &service.catalog);
             body.provider_tables = Some(service.consensus.stored(tables)?);
@@ -179,12 +180,12 @@ impl Handler for AddMember {
         retry: Retry::Always,
     };
     type Service = ClusterService;
-    type Request = Json<wire::AddMemberRequest>;
+    type Request = Json<body::AddMemberRequest>;
     type Reply = ClusterReport;
 
     async fn run(
         service: &ClusterService,
-        Json(request): Json<wire::AddMemberRequest>,
+        Json(request): Json<body::AddMemberRequest>,
         context: CallContext<'_>,
     ) -> HandlerResult<ClusterReport> {
         if request.node_id == Some(0) {
@@ -272,12 +273,12 @@ impl Handler for TransferLeader {
         retry: Retry::Always,
     };
     type Service = ClusterService;
-    type Request = Json<wire::TransferLeaderRequest>;
+    type Request = Json<body::TransferLeaderRequest>;
     type Reply = ClusterReport;
 
     async fn run(
         service: &ClusterService,
-        Json(request): Json<wire::TransferLeaderRequest>,
+        Json(request): Json<body::TransferLeaderRequest>,
         context: CallContext<'_>,
     ) -> HandlerResult<ClusterReport> {
         let raft = service.raft().clone();
@@ -300,12 +301,12 @@ impl Handler for Drain {
         retry: Retry::Always,
     };
     type Service = ClusterService;
-    type Request = Json<wire::DrainRequest>;
+    type Request = Json<body::DrainRequest>;
     type Reply = ClusterReport;
 
     async fn run(
         service: &ClusterService,
-        Json(request): Json<wire::DrainRequest>,
+        Json(request): Json<body::DrainRequest>,
         context: CallContext<'_>,
     ) -> HandlerResult<ClusterReport> {
         let raft = service.raft().clone();
@@ -335,13 +336,13 @@ impl Handler for Snapshot {
     };
     type Service = ClusterService;
     type Request = NoBody;
-    type Reply = wire::SnapshotResponse;
+    type Reply = body::SnapshotResponse;
 
     async fn run(
         service: &ClusterService,
         _: NoBody,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::SnapshotResponse> {
+    ) -> HandlerResult<body::SnapshotResponse> {
         let raft = service.raft();
         if raft.disk().full && !raft.snapshot_frees_log() {
             let message =
@@ -356,7 +357,7 @@ impl Handler for Snapshot {
                 return Err(error.maybe_applied().into());
             }
         };
-        let body = wire::SnapshotResponse {
+        let body = body::SnapshotResponse {
             node_id: raft.node_id(),
             snapshot_index,
         };
@@ -431,8 +432,8 @@ impl ClusterService {
 }
 
 /// Returns the health of a node that has not joined a cluster or not opened its state yet.
-pub fn health_before_start() -> Result<Reply<wire::ClusterHealth>> {
-    let body = wire::ClusterHealth {
+pub fn health_before_start() -> Result<Reply<body::ClusterHealth>> {
+    let body = body::ClusterHealth {
         status: "unhealthy".into(),
         version: env!("CARGO_PKG_VERSION").into(),
         is_cluster_mode: true,

@@ -63,8 +63,8 @@ impl Consensus {
     /// Returns a snapshot with the freshness that the call requires.
     pub async fn view_for(&self, call: &Call) -> Result<View, Error> {
         let index = match call.consistency {
-            api::headers::Consistency::Linearizable => self.read_index(call.deadline).await?,
-            api::headers::Consistency::Local => 0,
+            wire::headers::Consistency::Linearizable => self.read_index(call.deadline).await?,
+            wire::headers::Consistency::Local => 0,
         };
         self.view_at(index.max(call.min_index), call.deadline).await
     }
@@ -206,7 +206,8 @@ impl Consensus {
             )),
             Err(ProposeError::DiskFull) => Err(CallFailure::Error(disk_full())),
             Err(error @ ProposeError::NotAllCanApply { .. }) => {
-                Err(CallFailure::new(ErrorCode::Conflict, error.to_string()))
+                let error = Error::new(ErrorCode::Conflict, error.to_string());
+                Err(error.because(types::ErrorReason::UpgradePending).into())
             }
             Err(error @ ProposeError::Malformed(_)) => Err(malformed(&error)),
             Err(ProposeError::Unknown) => Err(CallFailure::Lost(lost())),

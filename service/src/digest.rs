@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use api::cluster::{DigestQuery, DigestResponse};
-use api::paths;
 use sql::{Catalog, Planner};
 use storage::keys::Kind;
 use storage::{Direction, KeyRange, Read, Snapshot, chain};
@@ -12,6 +10,8 @@ use types::ids::{LogIndex, NodeId};
 use types::limits::DIGEST_MARK_ENTRIES;
 use types::schema::Role;
 use types::{Error, ErrorCode, Result};
+use wire::cluster::{DigestQuery, DigestResponse};
+use wire::paths;
 
 use super::call::{Call, Reply};
 use super::consensus::{Consensus, View, too_late};

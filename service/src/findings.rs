@@ -5,10 +5,9 @@
 
 use std::ops::Range;
 
-use api::cluster::{Finding, Member};
-use api::status::{ClusterReport, MemberReport, Quorum};
 use types::ids::NodeId;
 use types::units::in_units;
+use wire::cluster::{ClusterReport, Finding, Member, Quorum};
 
 use crate::quorum;
 
@@ -42,8 +41,8 @@ fn finding(what: impl Into<String>, todo: impl Into<String>) -> Finding {
 pub fn findings(status: &ClusterReport, running: &[NodeId]) -> Vec<Finding> {
     let quorum = quorum::of_report(status);
     let can_write = quorum.leader_id.is_some();
-    let members = || status.members.iter().map(|report| &report.member);
-    let runs = |it: &MemberReport| it.connection_rejected || running.contains(&it.node_id);
+    let members = || status.members.iter();
+    let runs = |it: &Member| it.connection_rejected || running.contains(&it.node_id);
     let mut silent_voters = status
         .members
         .iter()
@@ -120,7 +119,7 @@ fn votes(quorum: &Quorum, silent_voter_runs: bool) -> Option<Finding> {
 }
 
 /// Returns the finding for a member that runs, but to which a node cannot connect.
-fn disconnected(member: &MemberReport) -> Finding {
+fn disconnected(member: &Member) -> Finding {
     let (node, error) = (named(member), after_colon(&member.connection_error));
     match member.connection_rejected {
         true => finding(
@@ -136,7 +135,7 @@ fn disconnected(member: &MemberReport) -> Finding {
 }
 
 /// Returns the finding for a member that does not respond and may have stopped.
-fn silent(status: &ClusterReport, member: &MemberReport, can_write: bool) -> Finding {
+fn silent(status: &ClusterReport, member: &Member, can_write: bool) -> Finding {
     let id = member.node_id;
     // Users other than administrators get no addresses.
     let mut others = status.members.iter().filter(|it| !it.rpc.is_empty());
@@ -181,7 +180,7 @@ fn after_colon(error: &Option<String>) -> String {
 /// refused.
 fn growth(status: &ClusterReport, quorum: &Quorum) -> Option<Finding> {
     let voters = quorum.voters;
-    let full = |member: &&MemberReport| member.voter && member.disk_full == Some(true);
+    let full = |member: &&Member| member.voter && member.disk_full == Some(true);
     let full = status.members.iter().filter(full).count();
     (full > 0 && voters.saturating_sub(full) < quorum.needed).then(|| {
         finding(
@@ -285,7 +284,7 @@ fn lagging_or_draining(member: &Member) -> Vec<Finding> {
     found
 }
 
-fn certificates(member: &MemberReport) -> Vec<Finding> {
+fn certificates(member: &Member) -> Vec<Finding> {
     let mut found = Vec::new();
     let id = member.node_id;
     if member.certificate_refused == Some(true) {

@@ -32,7 +32,7 @@ use crate::limits::{JOB_LOOK_INTERVAL_MS, JOB_TURN_MS, JOB_WAIT_INTERVAL_MS};
 pub use self::schedules::{Overdue, overdue};
 use super::call::CallFailure;
 use super::consensus::{Consensus, View, stopping, too_late};
-use super::sql::rendered;
+use super::sql::render;
 
 /// Timeout of a proposal. A step that is lost is planned again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -304,7 +304,12 @@ fn idempotency(job: &Job) -> Result<Option<Idempotency>> {
         return Ok(None);
     };
     let answer = match sql::job_answer(job) {
-        Some((answer, tag)) => rendered(&answer, tag, &job.started_by, RESULT_MAX_BYTES)?,
+        Some((answer, tag)) => render::stored(&[render::result(
+            &answer,
+            tag,
+            &job.started_by,
+            RESULT_MAX_BYTES,
+        )?]),
         None => request.answer.clone(),
     };
     Ok(Some(Idempotency {

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use api::status::{ClusterReport, Quorum};
 use raft::{LeaderClaim, Role};
 use types::ids::NodeId;
+use wire::cluster::{ClusterReport, Quorum};
 
 /// Returns the quorum in the status that this node has collected.
 pub fn of_node(status: &raft::Status) -> Quorum {
@@ -68,12 +68,11 @@ fn judge(
     responding: &BTreeSet<NodeId>,
     claim: Option<LeaderClaim>,
 ) -> Quorum {
-    let count = |voters: &BTreeSet<NodeId>| {
-        let mut quorum = Quorum::default();
-        quorum.voters = voters.len();
-        quorum.responding = voters.intersection(responding).count();
-        quorum.needed = voters.len() / 2 + 1;
-        quorum
+    let count = |voters: &BTreeSet<NodeId>| Quorum {
+        voters: voters.len(),
+        responding: voters.intersection(responding).count(),
+        needed: voters.len() / 2 + 1,
+        ..Quorum::default()
     };
     let weakest = voter_sets.iter().map(count).min_by_key(Quorum::spare);
     let mut quorum = weakest.unwrap_or_else(|| count(&BTreeSet::new()));

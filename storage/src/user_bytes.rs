@@ -62,7 +62,9 @@ pub fn exceeded(read: &dyn Read, user: &str, added: i128, limit: u64) -> Result<
         "user \"{user}\" has {used} bytes, and {added} more would exceed user_max_bytes of \
          {limit}; delete rows, or ask for a higher limit"
     );
-    Ok(Some(Error::new(ErrorCode::ValueTooLarge, message)))
+    Ok(Some(
+        Error::new(ErrorCode::ValueTooLarge, message).because(types::ErrorReason::UserMaxBytes),
+    ))
 }
 
 /// Decodes a count or a limit.

@@ -1,4 +1,4 @@
-//! Error codes, and the error that all layers return to clients.
+//! Error codes, and an error as the Rust client reports it.
 //!
 //! An error code determines the HTTP status, and whether the same request can be sent again.
 //! [`Error`] also says whether the failed request may have been applied, which depends on where the

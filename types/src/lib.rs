@@ -1,46 +1,12 @@
-//! Data types that all other crates share: ids, values, schemas, commands, outcomes, error codes,
-//! limits, and the encodings of rows and cells.
+//! The error and column types that programs reach through the Rust client. Releases have frozen
+//! them, so the server has its own in `types/server`.
 //!
-//! This crate does no IO, is not async, and uses no clocks or random numbers.
+//! The server must not use this crate (docs/adr/0069-wire-types.md).
 
-pub mod api_key;
-pub mod cell;
-pub mod command;
-pub mod cron;
-pub mod enum_type;
-pub mod erased;
 pub mod error;
-mod feature;
-pub mod file;
-pub mod grant;
-pub mod histogram;
-pub mod history;
-pub mod ids;
-pub mod infinity;
-pub mod interval;
-pub mod job;
-pub mod limits;
-pub mod message_limit;
-pub mod numeric;
-pub mod opaque;
-pub mod outcome;
-pub mod partition;
-pub mod pending;
-pub mod planted;
-pub mod queue;
-pub mod row;
-pub mod schema;
-pub mod sequence;
 mod sql_state;
-pub mod state_time;
-pub mod steps;
-pub mod temporary;
-pub mod trace;
-pub mod units;
-pub mod user_settings;
-pub mod user_type;
 pub mod value;
 
 pub use error::{Error, ErrorCode, Result};
-pub use feature::Feature;
 pub use sql_state::SqlState;
+pub use types_server::{file, limits, numeric, opaque};

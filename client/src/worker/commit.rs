@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use api::workers::{NextMessages, PayloadFormat, SqlBody, SqlStatement};
 use api::{SqlRequest, paths};
+use released::ErrorCode;
+use released::limits::DEADLINE_MAX_MS;
 use reqwest::{Method, RequestBuilder};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use types::ErrorCode;
-use types::limits::DEADLINE_MAX_MS;
 
 use super::lease::{Delivery, Lease, WORKER_NAME};
 use super::write::{Request, Write, requests};

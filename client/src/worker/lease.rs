@@ -10,14 +10,14 @@ use api::append::AppendFence;
 use api::topics::{ConsumeRequest, ExtendRequest, NackRequest, Op, StartPosition};
 use api::workers::{ConsumeBody, DeadLetter, NackBody, PayloadFormat, SqlBody, SqlStatement};
 use api::{SqlRequest, SqlResponse, paths};
+use released::ErrorCode;
+use released::limits::NACK_DELAY_MAX_MS;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use types::ErrorCode;
-use types::limits::NACK_DELAY_MAX_MS;
 
 use super::failure::Failure;
 use super::write::{Write, literal, qualified, statement};

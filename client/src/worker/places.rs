@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use released::ErrorCode;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use types::ErrorCode;
 
 use super::cancels::Cancels;
 use super::commit::{commit, roll_back};

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use api::SqlRequest;
 use api::workers::SqlStatement;
+use released::ErrorCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::{OnceCell, RwLock, watch};
-use types::ErrorCode;
 
 use super::commit::commit;
 use super::failure::Failure;

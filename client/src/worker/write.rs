@@ -2,8 +2,8 @@
 
 use api::Param;
 use api::workers::SqlStatement;
+use released::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 use serde_json::Value;
-use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 
 use crate::files::{FileInMemory, Upload};
 

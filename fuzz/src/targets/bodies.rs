@@ -1,13 +1,11 @@
 //! Parses request bodies and header values. The first byte of the input selects the type.
 
-use api::cluster::{AddMemberRequest, DigestQuery, DrainRequest, TransferLeaderRequest};
-use api::headers::Consistency;
-use api::sql::{SqlRequest, SqlResponse};
-use api::topics::{
-    AckRequest, ConsumeRequest, ConsumeResponse, ExtendRequest, LatestOffsetsRequest, NackRequest,
-};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use wire::cluster::{AddMemberRequest, DigestQuery, DrainRequest, TransferLeaderRequest};
+use wire::headers::Consistency;
+use wire::sql::{SqlRequest, SqlResponse};
+use wire::topics::{AckRequest, ConsumeRequest, ExtendRequest, LatestOffsetsRequest, NackRequest};
 
 /// Parses a body, serializes the result and parses it again, which must give the same value.
 pub fn run(data: &[u8]) {
@@ -26,8 +24,8 @@ pub fn run(data: &[u8]) {
         8 => comes_back::<DrainRequest>(body),
         9 => comes_back::<DigestQuery>(body),
         10 => {
-            comes_back::<SqlResponse>(body);
-            comes_back::<ConsumeResponse>(body);
+            drop(serde_json::from_slice::<SqlResponse>(body));
+            drop(wire::error::read(body));
         }
         _ => header(body),
     }

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use api::SqlRequest;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -16,8 +15,8 @@ use service::slots::Slot;
 use service::sql::{BoundStatement, Sql};
 use types::ids::LogIndex;
 use types::{Error, ErrorCode, Result, limits};
+use wire::sql::SqlRequest;
 
-use super::results::Response;
 use super::settings::PUBLIC;
 
 /// Creates the namespace `public`, which PostgreSQL clients expect, unless it exists.
@@ -31,7 +30,10 @@ pub async fn create_public(admission: &Admission) -> Result<()> {
 
 /// Runs a statement of the server itself, with the rights of `root`.
 pub async fn run_as_root(admission: &Admission, statement: String) -> Result<()> {
-    let request = SqlRequest::new(statement);
+    let request = SqlRequest {
+        sql: Some(statement),
+        ..SqlRequest::default()
+    };
     let call = Call {
         // The server acts for itself, so there is no token with credentials.
         caller: Some(Caller {
@@ -48,8 +50,7 @@ pub async fn run_as_root(admission: &Admission, statement: String) -> Result<()>
     let (edge, _slot) = admission
         .admit_in_session(Some(ROOT), local, call.deadline)
         .await?;
-    let _: Response = answer(&edge.dispatcher.serve(call).await)?;
-    Ok(())
+    edge.dispatcher.serve(call).await.check_status()
 }
 
 /// A user who has logged in.
@@ -138,7 +139,7 @@ pub fn sql_call(statement: BoundStatement) -> Result<Call> {
 /// Returns the body of a response, or its error.
 pub fn answer<T: DeserializeOwned>(reply: &Reply) -> Result<T> {
     reply.check_status()?;
-    serde_json::from_slice(&reply.body).map_err(|error| {
+    serde_json::from_slice(&reply.body.json()).map_err(|error| {
         let message = format!("cannot read a response: {error}");
         Error::new(ErrorCode::InternalError, message)
     })

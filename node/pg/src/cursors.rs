@@ -210,7 +210,8 @@ mod tests {
 
     fn rows() -> ResultRows {
         let json = r#"{"rows":[["a"],["b"],["c"]],"row_count":3}"#;
-        serde_json::from_str(json).expect("is a result")
+        let result: wire::results::ResultSet = serde_json::from_str(json).expect("is a result");
+        result.try_into().unwrap()
     }
 
     fn memory(limit: &Shares<String>) -> Memory {

@@ -153,6 +153,12 @@ mod tests {
             let is_listed = rows.iter().any(|row| row.starts_with(&start));
             assert!(is_listed, "docs/errors.md lacks the row {start}");
         }
+        for reason in types::ErrorReason::ALL {
+            assert!(
+                page.contains(&format!("| `{}` |", reason.as_str())),
+                "docs/errors.md lacks {reason:?}"
+            );
+        }
         let surplus = "docs/errors.md has an unknown or repeated code";
         assert_eq!(rows.len(), ErrorCode::ALL.len(), "{surplus}");
     }

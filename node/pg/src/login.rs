@@ -166,7 +166,7 @@ impl Login {
         password: String,
     ) -> Result<(Caller, LogIndex)> {
         let (user, ip) = (user(client), client.socket_addr().ip());
-        let request = api::auth::LoginRequest {
+        let request = wire::auth::LoginRequest {
             user: user.to_owned(),
             password,
         };
@@ -177,7 +177,7 @@ impl Login {
         let deadline = call.deadline;
         let (edge, _slot) = self.admission.admit_in_session(None, ip, deadline).await?;
         let reply = edge.dispatcher.serve(call).await;
-        let response: api::auth::LoginResponse = match answer(&reply) {
+        let response: wire::auth::LoginResponse = match answer(&reply) {
             Err(error) if error.code == ErrorCode::InvalidCredentials => {
                 return Err(wrong_password(user));
             }

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use api::sql::SchemaField;
 use bytes::BytesMut;
 use futures::stream;
 use pgwire::api::Type;
@@ -11,7 +10,6 @@ use pgwire::api::portal::Format;
 use pgwire::api::results::{FieldFormat, FieldInfo, QueryResponse, Tag};
 use pgwire::error::PgWireResult;
 use pgwire::messages::data::DataRow;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use service::sql::Described;
@@ -20,22 +18,14 @@ use types::cell::{JsonStyle, write_json};
 use types::interval::IntervalStyle;
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
+use wire::results::{Cells, ResultSet, SchemaField};
 
 use super::errors;
 use super::memory::{Held, Memory};
 use super::values::{self, ColumnType};
 
-/// Response of the SQL service.
-#[derive(Deserialize)]
-pub struct Response {
-    /// One result per statement.
-    pub results: Vec<ResultRows>,
-}
-
 /// The result of one statement.
-#[derive(Deserialize)]
 pub struct ResultRows {
-    #[serde(default)]
     schema: Vec<Column>,
     rows: Option<VecDeque<Row>>,
     row_count: u64,
@@ -43,25 +33,19 @@ pub struct ResultRows {
     message: Option<String>,
     /// The tag. Members with an apply version below 11 send none.
     tag: Option<String>,
-    #[serde(default)]
     notices: Vec<String>,
     /// True for rows of a BINARY cursor.
-    #[serde(skip)]
     pub is_binary: bool,
     /// The time zone in which the client sees times.
-    #[serde(skip)]
     pub time_zone: TimeZone,
     /// The format in which the client sees intervals.
-    #[serde(skip)]
     pub interval_style: IntervalStyle,
     /// The connection's memory for the rows. It is free again when they are dropped.
-    #[serde(skip)]
     held: Option<Arc<Held>>,
 }
 
 /// A column of a result.
-#[derive(Clone, Deserialize)]
-#[serde(from = "SchemaField")]
+#[derive(Clone)]
 struct Column {
     name: String,
     data_type: DataType,
@@ -103,8 +87,7 @@ impl From<ResultColumn> for Column {
 }
 
 /// A row of a result.
-#[derive(Clone, Deserialize)]
-#[serde(from = "Box<RawValue>")]
+#[derive(Clone)]
 enum Row {
     /// A JSON array. It is parsed when the row is sent, because values take several times as much
     /// memory.
@@ -117,12 +100,6 @@ enum Row {
 
 /// Size of [`Row::Shared`] with the counters of its `Arc`.
 const SHARED_ROW_BYTES: usize = size_of::<Row>() + size_of::<[usize; 2]>();
-
-impl From<Box<RawValue>> for Row {
-    fn from(row: Box<RawValue>) -> Row {
-        Row::Json(row)
-    }
-}
 
 impl Row {
     /// Returns about how much memory the row needs, in bytes.
@@ -162,6 +139,42 @@ pub enum Outcome {
     Noticed(Vec<String>, Tag),
     /// The prepared statement with this name must be removed, or all of them if there is no name.
     Deallocated(Option<String>, Tag),
+}
+
+impl TryFrom<ResultSet> for ResultRows {
+    type Error = Error;
+
+    fn try_from(result: ResultSet) -> Result<ResultRows> {
+        let mut schema: Vec<_> = result
+            .schema
+            .into_iter()
+            .flatten()
+            .map(Column::from)
+            .collect();
+        let rows = match result.rows {
+            None => None,
+            Some(Cells::Json(rows)) => {
+                let rows: Vec<_> =
+                    serde_json::from_str(rows.get()).map_err(|error| unreadable(&error))?;
+                Some(rows.into_iter().map(Row::Json).collect())
+            }
+            Some(Cells::Values(types, rows)) => {
+                for (column, exact) in schema.iter_mut().zip(types) {
+                    column.data_type = exact;
+                }
+                Some(rows.into_iter().map(Row::Values).collect())
+            }
+        };
+        Ok(ResultRows {
+            schema,
+            rows,
+            row_count: result.row_count,
+            message: result.message,
+            tag: result.tag,
+            notices: result.notices,
+            ..Rows::default().into()
+        })
+    }
 }
 
 impl From<Rows> for ResultRows {
@@ -451,7 +464,8 @@ mod tests {
     use super::*;
 
     fn result(json: &str) -> ResultRows {
-        serde_json::from_str(json).expect("is a result")
+        let result: wire::results::ResultSet = serde_json::from_str(json).expect("is a result");
+        result.try_into().unwrap()
     }
 
     #[test]

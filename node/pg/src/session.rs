@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use api::sql::OpenedTransaction;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pgwire::api::results::Tag;
@@ -37,13 +36,14 @@ use types::ids::LogIndex;
 use types::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
 use types::value::DataType;
 use types::{Error, ErrorCode, Result, SqlState};
+use wire::sql::OpenedTransaction;
 
 use super::calls::{Client, answer, call, sql_call};
 use super::errors;
 use super::listen::Listeners;
 use super::long_texts;
 use super::memory::Memory;
-use super::results::{Outcome, Response, ResultRows, outcome};
+use super::results::{Outcome, ResultRows, outcome};
 use super::session_state::SessionState;
 use super::sizes::Sizes;
 use super::socket::SocketWatch;
@@ -686,19 +686,20 @@ impl Session {
             ..statement
         })?;
         let reply = self.serve(state, call, deadline_ms).await?;
-        if let Some(rows) = reply.rows {
-            return Ok(rows.into());
-        }
-        let response: Response = answer(&reply)?;
+        let response = match reply.body {
+            service::call::Body::Results(response) => *response,
+            service::call::Body::Json(_) => answer(&reply)?,
+        };
         // The response is in memory now and is sent immediately, so its messages count as
         // delivered.
         if let Some(undelivered) = reply.undelivered {
             undelivered.disarm();
         }
-        response.results.into_iter().next().ok_or_else(|| {
+        let result = response.results.into_iter().next().ok_or_else(|| {
             let message = "the statement has no result";
             Error::new(ErrorCode::InternalError, message)
-        })
+        })?;
+        ResultRows::try_from(result)
     }
 
     /// Serves a call of the client's user and reads the response.

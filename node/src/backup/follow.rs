@@ -4,9 +4,9 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use client::ErrorCode;
 use client::api::backup::{FinishedBackup, PartContent};
 use tokio::time::Instant;
-use types::ErrorCode;
 
 use super::archive::{self, Archive, Segment};
 use super::create;

@@ -2,7 +2,6 @@
 
 use client::api::ReceivedError;
 use client::api::backup::FinishedBackup;
-use client::api::error::topic_error;
 use client::{BackupStream, Client, Error};
 use service::backup::BackupService;
 
@@ -53,7 +52,19 @@ impl Source {
         match self {
             Source::Remote(client) => client.record_backup(finished).await.map(drop),
             Source::Own(service) => {
-                let recorded = service.record_own(finished).await;
+                let FinishedBackup {
+                    log_index,
+                    log,
+                    bytes,
+                    duration_ms,
+                } = *finished;
+                let finished = wire::backup::FinishedBackup {
+                    log_index,
+                    log,
+                    bytes,
+                    duration_ms,
+                };
+                let recorded = service.record_own(&finished).await;
                 recorded.map_err(|error| received(&error))
             }
         }
@@ -63,6 +74,7 @@ impl Source {
 /// Returns an error of this process's node in the form in which a client would receive it.
 fn received(error: &types::Error) -> Error {
     let status = error.code.http_status();
-    let error = ReceivedError::of_topic(status, topic_error(error));
+    let body = serde_json::json!(wire::error::topic_error(error)).to_string();
+    let error = ReceivedError::read(status, body.as_bytes());
     Error::Refused(Box::new(error))
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use types::ErrorCode;
+use client::ErrorCode;
 use unicode_width::UnicodeWidthStr;
 
 use crate::backup::error::BackupError;

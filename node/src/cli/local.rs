@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use client::Builder;
-use types::ErrorCode;
+use client::ErrorCode;
 
 use super::connection::DEFAULT_USER;
 use super::error::CliError;

@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 
-use api::headers;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderValue, header};
@@ -13,6 +12,7 @@ use service::backup::{BACKUP, BackupRequest, BackupStream};
 use tokio_stream::wrappers::ReceiverStream;
 use types::ids::LogIndex;
 use types::{Error, ErrorCode, Result};
+use wire::headers;
 
 use super::call::Incoming;
 use super::front::{Edge, Front};

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use api::headers;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
@@ -20,6 +19,7 @@ use types::limits::{
 };
 use types::trace::TraceParent;
 use types::{Error, ErrorCode, Result};
+use wire::headers;
 
 use super::delivery::watch;
 use crate::limits;
@@ -324,7 +324,7 @@ pub fn closing(mut response: Response) -> Response {
 
 /// Converts a reply to an HTTP response. `node_id` is 0 if this node has no id yet.
 pub fn response(reply: Reply, node_id: u64) -> Response {
-    let mut response = Response::new(Body::from(reply.body));
+    let mut response = Response::new(Body::from(reply.body.json()));
     *response.status_mut() =
         StatusCode::from_u16(reply.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let map = response.headers_mut();

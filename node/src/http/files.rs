@@ -5,7 +5,6 @@ use std::fmt::Write;
 use std::net::SocketAddr;
 use std::ops::Range;
 
-use api::headers;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{ConnectInfo, Path, State};
@@ -19,6 +18,7 @@ use service::slots::Slot;
 use types::file::hex;
 use types::limits::FILE_CHUNK_BYTES;
 use types::{Error, ErrorCode, Result};
+use wire::headers;
 
 use super::call::Incoming;
 use super::front::Front;

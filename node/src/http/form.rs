@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use api::SqlRequest;
 use axum::body::{Body, Bytes};
 use futures::stream::try_unfold;
 use futures::{Stream, StreamExt};
@@ -23,6 +22,7 @@ use service::files::Upload;
 use service::slots::Slot;
 use types::limits::{BODY_MAX_BYTES, FILE_CHUNK_BYTES, FILE_UPLOAD_MAX_MS};
 use types::{Error, ErrorCode, Result};
+use wire::sql::SqlRequest;
 
 use super::call::Incoming;
 use crate::limits;
@@ -94,7 +94,10 @@ async fn read(
         ahead,
     };
     let mut form = Multipart::new(source, boundary);
-    let mut request = SqlRequest::default();
+    let mut request = SqlRequest {
+        sql: Some(String::new()),
+        ..SqlRequest::default()
+    };
     let mut upload: Option<Upload> = None;
     let mut text_bytes = 0;
     while let Some(mut part) = next(ahead, |cx| form.poll_next_field(cx)).await? {
@@ -144,7 +147,7 @@ async fn read(
     drop(form);
     read_rest(body).await?;
     if let Some(files) = &upload {
-        check_names(files, &request.sql).await?;
+        check_names(files, request.sql.as_deref().unwrap_or_default()).await?;
     }
     Ok((request, upload))
 }
@@ -153,7 +156,7 @@ async fn read(
 fn set_part(request: &mut SqlRequest, name: &str, text: String) -> Result<()> {
     let not_json = |error: serde_json::Error| malformed(&format!("the part {name}: {error}"));
     match name {
-        "sql" => request.sql = text,
+        "sql" => request.sql = Some(text),
         "namespace_id" => request.namespace_id = Some(text),
         "params" => request.params = serde_json::from_str(&text).map_err(not_json)?,
         "param_types" => request.param_types = serde_json::from_str(&text).map_err(not_json)?,

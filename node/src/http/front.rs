@@ -3,7 +3,6 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use api::headers::Consistency;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::HeaderValue;
@@ -18,6 +17,7 @@ use service::handler::Handler;
 use service::operation::{ErrorShape, QueryBody};
 use service::slots::Slot;
 use types::{Error, ErrorCode, limits};
+use wire::headers::Consistency;
 
 use super::call::{Incoming, closing, discard, read_body, response};
 use super::cors::origin_of;
@@ -332,11 +332,11 @@ enum Admitted {
 mod tests {
     use std::net::SocketAddr;
 
-    use api::headers;
     use axum::http::{HeaderMap, HeaderValue};
     use http_body_util::BodyExt;
     use service::auth::Login;
     use service::operation::Operation;
+    use wire::headers;
 
     use super::*;
 

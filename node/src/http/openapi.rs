@@ -3,12 +3,6 @@
 //! It is derived from the operations and from the types of their requests and responses. Routes
 //! that belong to no operation, such as `/health`, are described here.
 
-use api::cluster::{HealthResponse, ReadyResponse};
-use api::error::{AuthErrorBody, TopicErrorBody};
-use api::headers::{self, Consistency};
-use api::paths;
-use api::sql::RowFormat;
-use api::workers::{ClaimIds, ConsumeBody, NextClaimId, ResultFlags, SqlBody, SqlReply};
 use service::backup::BACKUP;
 use service::files::DOWNLOAD;
 use service::handler::{Handler, Schemas, schemas};
@@ -18,15 +12,19 @@ use service::operations::{self, Entry};
 use service::sql::Sql;
 use service::topics::STREAM;
 use types::limits;
-use utoipa::ToSchema;
 use utoipa::openapi::header::{Header, HeaderBuilder};
 use utoipa::openapi::path::{OperationBuilder, Parameter, ParameterBuilder, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
     ComponentsBuilder, Content, HttpMethod, InfoBuilder, LicenseBuilder, ObjectBuilder, OpenApi,
-    OpenApiBuilder, Paths, Ref, RefOr, Required, ResponseBuilder, Schema, Type,
+    OpenApiBuilder, Paths, Ref, Required, ResponseBuilder, Type,
 };
+use wire::cluster::{HealthResponse, ReadyResponse};
+use wire::error::{AuthErrorBody, TopicErrorBody};
+use wire::headers::{self, Consistency};
+use wire::paths;
+use wire::sql::{RowFormat, SqlResponse};
 
 /// Returns the document.
 pub fn document() -> OpenApi {
@@ -38,11 +36,6 @@ pub fn document() -> OpenApi {
     routes.add_backup();
     routes.add_download();
     routes.add_own();
-    routes.add_fields::<SqlBody, NextClaimId>();
-    routes.add_fields::<ConsumeBody, ClaimIds>();
-    routes.add_fields::<api::workers::Delivery, api::workers::MessageWriter>();
-    routes.add_fields::<api::workers::Delivery, api::workers::MessageTrace>();
-    routes.add_fields::<api::ResultSet, ResultFlags>();
     let token = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
         .bearer_format("JWT");
@@ -191,21 +184,6 @@ impl Routes {
         }
     }
 
-    /// Adds the fields of `More` to the schema of `T`, a released type that cannot gain fields.
-    fn add_fields<T: ToSchema, More: ToSchema>(&mut self) {
-        let RefOr::T(Schema::Object(more)) = More::schema() else {
-            return;
-        };
-        let named = self.schemas.iter_mut();
-        for (_, schema) in named.filter(|(name, _)| *name == T::name()) {
-            match schema {
-                RefOr::T(Schema::Object(own)) => own.properties.extend(more.properties.clone()),
-                RefOr::T(Schema::AllOf(own)) => own.items.push(More::schema()),
-                _ => {}
-            }
-        }
-    }
-
     /// Adds the routes that belong to no operation.
     fn add_own(&mut self) {
         let health = self.json("The process is running.", schemas::<HealthResponse>());
@@ -264,7 +242,7 @@ impl Routes {
         let (failed, error) = match ErrorShape::of_path(route.path) {
             ErrorShape::Sql => (
                 "A statement failed. Earlier statements of the request stay committed.",
-                schemas::<SqlReply>(),
+                schemas::<SqlResponse>(),
             ),
             ErrorShape::Auth => ("The request failed.", schemas::<AuthErrorBody>()),
             ErrorShape::Plain => ("The request failed.", schemas::<TopicErrorBody>()),
@@ -483,7 +461,7 @@ mod tests {
         let document = serde_json::to_value(document()).expect("is JSON");
         for (name, field) in [
             ("SqlRequest", "\"claim_id\":"),
-            ("ConsumeBody", "\"abandoned_claims\":"),
+            ("ConsumeRequest", "\"abandoned_claims\":"),
             ("ResultSet", "\"rolled_back\":"),
             ("Message", "\"traceparent\":"),
         ] {

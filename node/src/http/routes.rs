@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 
-use api::paths;
 use axum::Router;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{ConnectInfo, Path, Query, Request, State};
@@ -15,6 +14,7 @@ use axum::routing::{MethodFilter, MethodRouter, get, on, post};
 use service::operation::{BodyFrom, ErrorShape, Method, Operation, QueryBody, ReadQuery, Route};
 use service::operations;
 use types::{Error, ErrorCode};
+use wire::paths;
 
 use super::call::{Incoming, closing};
 use super::cors::Origins;
@@ -212,7 +212,7 @@ pub(super) fn bad_url(rejection: &dyn std::fmt::Display) -> Error {
 }
 
 async fn health() -> Response {
-    let body = api::cluster::HealthResponse {
+    let body = wire::cluster::HealthResponse {
         status: "healthy".into(),
         version: env!("CARGO_PKG_VERSION").into(),
         api_version: "v1".into(),
@@ -227,7 +227,7 @@ async fn ready(State(front): State<Front>) -> Response {
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    let body = api::cluster::ReadyResponse {
+    let body = wire::cluster::ReadyResponse {
         ready: reason.is_none(),
         reason,
     };

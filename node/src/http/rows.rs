@@ -6,8 +6,6 @@
 
 use std::time::Duration;
 
-use api::headers;
-use api::sql::RowFormat;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
@@ -19,6 +17,8 @@ use service::sql::{ResultPart, ResultStream, RowsRequest, Sql};
 use tokio::sync::{mpsc, oneshot};
 use types::limits::RESULT_STALL_MAX_MS;
 use types::{Error, ErrorCode};
+use wire::headers;
+use wire::sql::RowFormat;
 
 use super::call::Incoming;
 use super::front::{Content, Edge, Front};
@@ -92,7 +92,7 @@ fn response(result: ResultStream, format: RowFormat, edge: &Edge) -> Response {
 
 /// Returns the last line of an incomplete result, which describes the error.
 fn last_line(error: &Error) -> Vec<u8> {
-    let body = Reply::error(error, ErrorShape::Sql, 0.0).body;
+    let body = Reply::error(error, ErrorShape::Sql, 0.0).body.json();
     [&body[..], b"\n"].concat()
 }
 
@@ -219,7 +219,7 @@ mod tests {
         let failed = received(vec![rows(), ResultPart::Failed(error.clone())]).await;
         assert_eq!(failed.len(), 3);
         let line = failed[1].as_ref().expect("describes the error");
-        let line: api::SqlResponse = serde_json::from_slice(line).expect("is JSON");
+        let line: wire::sql::SqlResponse = serde_json::from_slice(line).expect("is JSON");
         assert_eq!(line.error.expect("an error").message, error.message);
         assert_eq!(failed[2], Err(error));
     }

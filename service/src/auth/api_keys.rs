@@ -1,7 +1,6 @@
 //! The operations that create, list and revoke API keys. A key is part of its user's record, so it
 //! ends with the user, and every request checks it in the state that it uses.
 
-use api::{auth as wire, paths};
 use bytes::Bytes;
 use sql::Found;
 use types::api_key::ApiKey;
@@ -11,6 +10,7 @@ use types::ids::{LogIndex, Term};
 use types::outcome::Outcome;
 use types::schema::{AuditRecord, Role, User};
 use types::{Error, ErrorCode, Feature, Result};
+use wire::{auth as body, paths};
 
 use super::key_texts::KeyText;
 use super::{AuthService, change, write};
@@ -36,14 +36,14 @@ impl Handler for CreateKey {
         retry: Retry::IfNotApplied,
     };
     type Service = AuthService;
-    type Request = Json<wire::NewKeyRequest>;
-    type Reply = wire::NewKeyResponse;
+    type Request = Json<body::NewKeyRequest>;
+    type Reply = body::NewKeyResponse;
 
     async fn run(
         service: &AuthService,
-        Json(request): Json<wire::NewKeyRequest>,
+        Json(request): Json<body::NewKeyRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::NewKeyResponse> {
+    ) -> HandlerResult<body::NewKeyResponse> {
         let call = context.call;
         sql::names::check_new("name of the key", &request.name)?;
         service.consensus.must_not_have_happened(call).await?;
@@ -69,7 +69,7 @@ impl Handler for CreateKey {
             if let Some(index) = stored.await? {
                 let info = info(&found.record, &key);
                 return Ok(Reply::json(
-                    &wire::NewKeyResponse { key: text, info },
+                    &body::NewKeyResponse { key: text, info },
                     index,
                 )?);
             }
@@ -92,20 +92,20 @@ impl Handler for ListKeys {
     };
     type Service = AuthService;
     type Request = NoBody;
-    type Reply = wire::KeysResponse;
+    type Reply = body::KeysResponse;
 
     async fn run(
         service: &AuthService,
         _: NoBody,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::KeysResponse> {
+    ) -> HandlerResult<body::KeysResponse> {
         let view = service.consensus.view_for(context.call).await?;
         let mut keys = Vec::new();
         for user in service.managed(&view, context.call)? {
             let user = &user.record;
             keys.extend(user.api_keys.iter().map(|key| info(user, key)));
         }
-        Ok(Reply::json(&wire::KeysResponse { keys }, view.index)?)
+        Ok(Reply::json(&body::KeysResponse { keys }, view.index)?)
     }
 }
 
@@ -135,13 +135,13 @@ impl Handler for RevokeKey {
     };
     type Service = AuthService;
     type Request = KeyInPath;
-    type Reply = wire::KeyInfo;
+    type Reply = body::KeyInfo;
 
     async fn run(
         service: &AuthService,
         KeyInPath(id): KeyInPath,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::KeyInfo> {
+    ) -> HandlerResult<body::KeyInfo> {
         let call = context.call;
         service.consensus.must_not_have_happened(call).await?;
         loop {
@@ -225,8 +225,8 @@ impl AuthService {
     }
 }
 
-fn info(user: &User, key: &ApiKey) -> wire::KeyInfo {
-    wire::KeyInfo {
+fn info(user: &User, key: &ApiKey) -> body::KeyInfo {
+    body::KeyInfo {
         id: key.id.clone(),
         user: user.name.clone(),
         name: key.name.clone(),

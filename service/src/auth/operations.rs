@@ -1,6 +1,6 @@
 //! The operations under `/v1/api/auth`.
 
-use api::{auth as wire, paths};
+use wire::{auth as body, paths};
 
 use super::AuthService;
 use super::tokens::FileAddress;
@@ -22,14 +22,14 @@ impl Handler for Login {
         retry: Retry::IfNotApplied,
     };
     type Service = AuthService;
-    type Request = Json<wire::LoginRequest>;
-    type Reply = wire::LoginResponse;
+    type Request = Json<body::LoginRequest>;
+    type Reply = body::LoginResponse;
 
     async fn run(
         service: &AuthService,
-        Json(request): Json<wire::LoginRequest>,
+        Json(request): Json<body::LoginRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::LoginResponse> {
+    ) -> HandlerResult<body::LoginResponse> {
         Ok(service.login(&request, context.call).await?)
     }
 }
@@ -49,13 +49,13 @@ impl Handler for Refresh {
     };
     type Service = AuthService;
     type Request = NoBody;
-    type Reply = wire::LoginResponse;
+    type Reply = body::LoginResponse;
 
     async fn run(
         service: &AuthService,
         _: NoBody,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::LoginResponse> {
+    ) -> HandlerResult<body::LoginResponse> {
         Ok(service.refresh(context.call).await?)
     }
 }
@@ -75,15 +75,15 @@ impl Handler for Logout {
     };
     type Service = AuthService;
     type Request = NoBody;
-    type Reply = wire::LogoutResponse;
+    type Reply = body::LogoutResponse;
 
     async fn run(
         _: &AuthService,
         _: NoBody,
         _: CallContext<'_>,
-    ) -> HandlerResult<wire::LogoutResponse> {
+    ) -> HandlerResult<body::LogoutResponse> {
         let message = "Logged out".into();
-        Ok(Reply::json(&wire::LogoutResponse { message }, 0)?)
+        Ok(Reply::json(&body::LogoutResponse { message }, 0)?)
     }
 }
 
@@ -102,13 +102,13 @@ impl Handler for Me {
     };
     type Service = AuthService;
     type Request = NoBody;
-    type Reply = wire::MeResponse;
+    type Reply = body::MeResponse;
 
     async fn run(
         service: &AuthService,
         _: NoBody,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::MeResponse> {
+    ) -> HandlerResult<body::MeResponse> {
         Ok(service.me(context.call).await?)
     }
 }
@@ -128,13 +128,13 @@ impl Handler for AuthStatus {
     };
     type Service = AuthService;
     type Request = NoBody;
-    type Reply = wire::AuthStatusResponse;
+    type Reply = body::AuthStatusResponse;
 
     async fn run(
         service: &AuthService,
         _: NoBody,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::AuthStatusResponse> {
+    ) -> HandlerResult<body::AuthStatusResponse> {
         Ok(service.status(context.call).await?)
     }
 }
@@ -153,14 +153,14 @@ impl Handler for Setup {
         retry: Retry::IfNotApplied,
     };
     type Service = AuthService;
-    type Request = Json<wire::SetupRequest>;
-    type Reply = wire::SetupResponse;
+    type Request = Json<body::SetupRequest>;
+    type Reply = body::SetupResponse;
 
     async fn run(
         service: &AuthService,
-        Json(request): Json<wire::SetupRequest>,
+        Json(request): Json<body::SetupRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::SetupResponse> {
+    ) -> HandlerResult<body::SetupResponse> {
         service.setup(request, context.call).await
     }
 }
@@ -180,13 +180,13 @@ impl Handler for Ticket {
     };
     type Service = AuthService;
     type Request = NoBody;
-    type Reply = wire::TicketResponse;
+    type Reply = body::TicketResponse;
 
     async fn run(
         service: &AuthService,
         _: NoBody,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::TicketResponse> {
+    ) -> HandlerResult<body::TicketResponse> {
         Ok(service.ticket(context.call, None).await?)
     }
 }
@@ -206,14 +206,14 @@ impl Handler for FileTicket {
         retry: Retry::Always,
     };
     type Service = AuthService;
-    type Request = Json<wire::FileTicketRequest>;
-    type Reply = wire::TicketResponse;
+    type Request = Json<body::FileTicketRequest>;
+    type Reply = body::TicketResponse;
 
     async fn run(
         service: &AuthService,
-        Json(file): Json<wire::FileTicketRequest>,
+        Json(file): Json<body::FileTicketRequest>,
         context: CallContext<'_>,
-    ) -> HandlerResult<wire::TicketResponse> {
+    ) -> HandlerResult<body::TicketResponse> {
         let names = [&file.namespace, &file.table, &file.sub, &file.id].map(String::as_str);
         let address = FileAddress::new(names, file.user_id.as_deref());
         Ok(service.ticket(context.call, Some(address)).await?)

@@ -1,6 +1,5 @@
 //! Sends the log after an entry, for the archive that `duet backup --follow` keeps.
 
-use api::backup::PartContent;
 use bytes::Bytes;
 use storage::keys::meta;
 use storage::parts::Part;
@@ -8,6 +7,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use types::ids::{LogIndex, Version};
 use types::{Error, ErrorCode, Result};
+use wire::backup::PartContent;
 
 use super::{BackupService, pass_part, send_files};
 use crate::consensus::{View, stopping};

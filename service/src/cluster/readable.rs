@@ -1,10 +1,10 @@
 //! Finds the tables that anybody can read who logs in with an identity provider.
 
-use api::status::ReadableTable;
 use sql::{Catalog, Permissions};
 use storage::Read;
 use types::grant::Privilege;
 use types::schema::Role;
+use wire::cluster::ReadableTable;
 
 /// Returns the SHARED tables that the role `user` can read without a grant by name, in order.
 /// Views are left out, because they show nothing that their tables do not.

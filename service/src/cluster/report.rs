@@ -1,52 +1,38 @@
 //! Converts the status that a node has collected into the response for a user.
 
-use api::cluster as wire;
-use api::status::{ClusterReport, MemberReport};
 use raft::MemberStatus;
 use types::schema::Role;
+use wire::cluster::{ClusterReport, Member, MemberRole};
 
 use crate::quorum;
 
 /// Returns the cluster's status as far as a user with this role may see it.
 pub fn of(status: &raft::Status, role: Role, archived_seconds_ago: Option<u64>) -> ClusterReport {
-    let mut report = ClusterReport::from(wire::ClusterStatus {
+    let member = match role {
+        Role::User | Role::Service => client_member,
+        Role::Dba | Role::System => member,
+    };
+    ClusterReport {
         cluster_id: status.cluster_id.clone(),
         leader_id: status.leader,
         term: status.term,
-        members: Vec::new(),
+        members: status.members.iter().map(member).collect(),
         archived_seconds_ago,
-    });
-    let members = status.members.iter();
-    report.members = members.map(|m| member_report(m, role)).collect();
-    report.quorum = Some(quorum::of_node(status));
-    report
+        quorum: Some(quorum::of_node(status)),
+    }
 }
 
-fn member_report(m: &MemberStatus, role: Role) -> MemberReport {
-    let error = m.connection_error.as_ref();
-    let mut report = match role {
-        Role::User | Role::Service => MemberReport::from(client_member(m)),
-        Role::Dba | Role::System => {
-            let mut report = MemberReport::from(member(m));
-            report.connection_error = error.map(|error| error.message.clone());
-            report.certificate_error = m.certificate_refusal.clone();
-            report
-        }
-    };
-    report.connection_rejected = error.is_some_and(|error| error.rejected);
-    report
-}
-
-fn member(m: &MemberStatus) -> wire::Member {
+fn member(m: &MemberStatus) -> Member {
     let role = match m.role {
-        raft::Role::Leader => wire::MemberRole::Leader,
-        raft::Role::Follower => wire::MemberRole::Follower,
-        raft::Role::Learner => wire::MemberRole::Learner,
-        raft::Role::Candidate => wire::MemberRole::Candidate,
-        raft::Role::Unreachable => wire::MemberRole::Unreachable,
+        raft::Role::Leader => MemberRole::Leader,
+        raft::Role::Follower => MemberRole::Follower,
+        raft::Role::Learner => MemberRole::Learner,
+        raft::Role::Candidate => MemberRole::Candidate,
+        raft::Role::Unreachable => MemberRole::Unreachable,
     };
+    let error = m.connection_error.as_ref();
     let there = m.role != raft::Role::Unreachable;
-    wire::Member {
+    Member {
         node_id: m.node_id,
         role,
         http: m.http.clone(),
@@ -67,13 +53,16 @@ fn member(m: &MemberStatus) -> wire::Member {
         missing_file_parts: Some(m.report.missing_chunks).filter(|count| *count > 0),
         backup_failure: m.report.backup_failure.clone(),
         archive_failure: m.report.archive_failure.clone(),
+        connection_error: error.map(|error| error.message.clone()),
+        connection_rejected: error.is_some_and(|error| error.rejected),
+        certificate_error: m.certificate_refusal.clone(),
     }
 }
 
 /// Returns only the fields of a member that clients need. The others are for operators, as in
 /// `system.cluster`.
-fn client_member(m: &MemberStatus) -> wire::Member {
-    wire::Member {
+fn client_member(m: &MemberStatus) -> Member {
+    Member {
         rpc: String::new(),
         version: None,
         disk_free_bytes: None,
@@ -85,6 +74,8 @@ fn client_member(m: &MemberStatus) -> wire::Member {
         missing_file_parts: None,
         backup_failure: None,
         archive_failure: None,
+        connection_error: None,
+        certificate_error: None,
         ..member(m)
     }
 }

@@ -274,7 +274,7 @@ fn no_room() -> Error {
         "the upload does not fit: a user's stored files may take {USER_FILES_FACTOR} times \
          user_max_bytes, and deleted files count until they are removed a few hours later"
     );
-    Error::new(ErrorCode::ValueTooLarge, message)
+    Error::new(ErrorCode::ValueTooLarge, message).because(types::ErrorReason::UserMaxBytes)
 }
 
 fn too_large(limit: u64) -> Error {

@@ -5,7 +5,6 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use api::headers::Consistency;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use raft::rpc::auth::Authenticator;
@@ -16,6 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use types::limits::{DEADLINE_MAX_MS, RPC_MESSAGE_MAX_BYTES};
 use types::trace::TraceParent;
+use wire::headers::Consistency;
 
 use super::frames::{ForwardedCall, Request, RequestKind, Response};
 use super::wire::forward_server::{Forward, ForwardServer};
@@ -214,7 +214,7 @@ async fn serve(dispatcher: &Dispatcher, forwarded: ForwardedCall) -> Answer {
     let response = Response {
         id,
         status: u32::from(reply.status),
-        body: reply.body,
+        body: reply.body.json(),
         index: reply.index,
         retry_after_seconds: reply.retry_after_seconds.unwrap_or(0),
         leases: reply.leases,

@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use api::append::{AppendFence, AppendRequest, AppendResponse, AppendWrite, FailedWrite};
 use parking_lot::Mutex;
 use sql::{Param, Parsed, Plan};
 use storage::keys::Kind;
@@ -16,6 +15,7 @@ use types::limits::{
 };
 use types::value::Value;
 use types::{Error, ErrorCode, Result};
+use wire::append::{AppendFence, AppendRequest, AppendResponse, AppendWrite, FailedWrite};
 
 use super::evaluate::Evaluation;
 use super::planning::{RequestState, StatementSession};
@@ -41,7 +41,7 @@ impl Handler for Append {
         number: 71,
         name: "append",
         summary: "Add rows to tables in memory",
-        routes: &[Route::post(api::paths::TABLE_APPEND).reads()],
+        routes: &[Route::post(wire::paths::TABLE_APPEND).reads()],
         access: Access::AnyUser,
         served_by: ServedBy::ThisNode,
         retry: Retry::Always,
@@ -63,7 +63,9 @@ impl Handler for Append {
             );
             return Err(invalid(message).into());
         }
-        let shown = Arc::new(BoundStatement::of_text(api::paths::TABLE_APPEND.to_owned()));
+        let shown = Arc::new(BoundStatement::of_text(
+            wire::paths::TABLE_APPEND.to_owned(),
+        ));
         let now = service.consensus.raft().now().wall_time;
         let running = (service.activity).begin(call, &shown, &Parsed::default(), now)?;
         // `Duet-Consistency: local` must not let a write pass with outdated rights.
@@ -130,10 +132,11 @@ impl<'a> Appending<'a> {
             match commands.and_then(|commands| check.rows(commands).map_err(|(_, error)| error)) {
                 Ok(checked) => rows.extend(checked),
                 Err(error) => {
-                    let (status, body) =
-                        (error.code.http_status(), api::error::sql_error(&error, 0.0));
-                    let failed = body.error.map(|error| FailedWrite::new(at, error, status));
-                    response.failed.extend(failed);
+                    response.failed.push(FailedWrite {
+                        write: at,
+                        status: error.code.http_status(),
+                        error: wire::error::sql_error(&error),
+                    });
                 }
             }
         }
@@ -211,7 +214,11 @@ impl<'a> Appending<'a> {
     }
 
     /// Plans the INSERT of some rows of a write.
-    async fn insert(&mut self, write: &'a AppendWrite, rows: &[Vec<api::Param>]) -> Result<Plan> {
+    async fn insert(
+        &mut self,
+        write: &'a AppendWrite,
+        rows: &[Vec<wire::sql::Param>],
+    ) -> Result<Plan> {
         let (table, columns) = (write.table.as_str(), write.columns.as_slice());
         let shape = (table, columns, rows.len(), write.user.is_some());
         let statements = match self.inserts.get(&shape) {

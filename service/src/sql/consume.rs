@@ -3,24 +3,22 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use api::headers::Consistency;
-use api::workers::Payload;
 use sql::permissions::NO_GROUPS;
 use sql::query::params;
 use sql::statement::{Consume, Given};
 use sql::{Answer, Param, Permissions, ResultColumn, Rows};
 use topics::fetch::{self, Fetched};
-use types::cell::push_json_string;
 use types::command::{Position, Undeliverable};
 use types::ids::{Offset, PartitionId};
 use types::limits::{CONSUME_LIMIT_MAX, RESULT_MAX_BYTES};
 use types::schema::{Role, Topic, User};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result, SqlState};
+use wire::headers::Consistency;
+use wire::topics::Payload;
 
-use super::batch::StatementBatch;
-use super::values::render;
-use super::{Fragment, invalid};
+use super::context::{RequestContext, StatementResult};
+use super::invalid;
 use crate::call::CallFailure;
 use crate::consensus::View;
 use crate::limits::{
@@ -69,276 +67,271 @@ impl Wanted {
     }
 }
 
-impl StatementBatch<'_> {
-    /// Reads messages, or leases them if the statement has a GROUP.
-    pub(super) async fn consume(
-        &mut self,
-        at: usize,
-        consume: &Consume,
-    ) -> Result<Fragment, CallFailure> {
-        let view = self.view().await?;
-        let caller = self.caller()?;
-        let user = self.service.account(&view, caller)?;
-        let topic = self.topic_name(consume);
-        let found = match &topic {
-            Ok(topic) => {
-                let found = self.service.catalog.topic_qualified(&*view.state, topic);
-                self.service.consensus.stored(found)?
-            }
-            Err(_) => None,
-        };
-        if !self.may_consume(&view, &user, found.as_ref().map(|found| &*found.record))? {
-            return Err(CallFailure::new(
-                ErrorCode::PermissionDenied,
-                "permission denied: CONSUME requires role service or the privilege CONSUME on the \
+/// Reads messages, or leases them if the statement has a GROUP.
+pub(super) async fn run(
+    cx: &mut RequestContext<'_>,
+    at: usize,
+    consume: &Consume,
+) -> Result<StatementResult, CallFailure> {
+    let view = cx.view().await?;
+    let caller = cx.caller()?;
+    let user = cx.service.account(&view, caller)?;
+    let topic = topic_name(cx, consume);
+    let found = match &topic {
+        Ok(topic) => {
+            let found = cx.service.catalog.topic_qualified(&*view.state, topic);
+            cx.service.consensus.stored(found)?
+        }
+        Err(_) => None,
+    };
+    if !may_consume(cx, &view, &user, found.as_ref().map(|found| &*found.record))? {
+        return Err(CallFailure::new(
+            ErrorCode::PermissionDenied,
+            "permission denied: CONSUME requires role service or the privilege CONSUME on the \
                  topic",
-            ));
-        }
-        let topic = topic?;
-        let params = self.params(at);
-        params::check_count(self.statements[at].highest_given(), params)?;
-        let wanted = Wanted::new(consume, params)?;
-        let Some(found) = found else {
-            let message = format!("topic \"{topic}\" does not exist");
-            return Err(CallFailure::new(ErrorCode::TableNotFound, message));
-        };
-        match &consume.group {
-            None => self.consume_alone(wanted, topic, &user.name).await,
-            Some(group) => {
-                let catalog = &self.service.catalog;
-                let may_use = Permissions::of_user(&*view.state, catalog, &user.name, user.role)
-                    .may_use_groups(&found.record);
-                if !self.service.consensus.stored(may_use)? {
-                    return Err(CallFailure::new(ErrorCode::PermissionDenied, NO_GROUPS));
-                }
-                let group = group.get(params, "group name")?;
-                self.consume_as(wanted, topic, group, &user.name).await
+        ));
+    }
+    let topic = topic?;
+    let params = cx.params(at);
+    params::check_count(cx.statements[at].highest_given(), params)?;
+    let wanted = Wanted::new(consume, params)?;
+    let Some(found) = found else {
+        let message = format!("topic \"{topic}\" does not exist");
+        return Err(CallFailure::new(ErrorCode::TableNotFound, message));
+    };
+    match &consume.group {
+        None => consume_alone(cx, wanted, topic).await,
+        Some(group) => {
+            let catalog = &cx.service.catalog;
+            let may_use = Permissions::of_user(&*view.state, catalog, &user.name, user.role)
+                .may_use_groups(&found.record);
+            if !cx.service.consensus.stored(may_use)? {
+                return Err(CallFailure::new(ErrorCode::PermissionDenied, NO_GROUPS));
             }
-        }
-    }
-
-    /// Returns true if the user may consume from this topic. If there is no such topic, returns
-    /// true if the user may know that.
-    fn may_consume(&self, view: &View, user: &User, topic: Option<&Topic>) -> Result<bool> {
-        let catalog = &self.service.catalog;
-        let permissions = Permissions::of_user(&*view.state, catalog, &user.name, user.role);
-        let Some(topic) = topic else {
-            return Ok(user.role >= Role::Service);
-        };
-        self.service
-            .consensus
-            .stored(permissions.may_consume(topic))
-    }
-
-    fn topic_name(&self, consume: &Consume) -> Result<String> {
-        let namespace = consume
-            .topic
-            .namespace
-            .as_deref()
-            .or(self.state.namespace.as_deref());
-        let namespace =
-            namespace.ok_or_else(|| invalid("no namespace: write the topic as namespace.topic"))?;
-        Ok(format!("{namespace}.{}", consume.topic.name))
-    }
-
-    async fn consume_alone(
-        &self,
-        wanted: Wanted,
-        topic: String,
-        user: &str,
-    ) -> Result<Fragment, CallFailure> {
-        let request = ReadRequest {
-            topic,
-            partition: wanted.partition.unwrap_or(0),
-            start: wanted.start,
-            limit: wanted.limit,
-            max_bytes: CONSUME_MAX_BYTES,
-            wait_until: self.service.topics.wait_until(self.call, wanted.wait),
-            local: self.call.consistency == Consistency::Local,
-        };
-        let reading = self.service.topics.read(&request, self.call).await?;
-        let rows = self.rows(
-            (&reading.topic, reading.partition),
-            (wanted.shape, "", SQL_CONSUME_MAX_BYTES),
-            &reading.messages,
-            &reading.view,
-        )?;
-        let rows = rows.map_err(|too_large| too_large.error())?;
-        Ok(self.fragment(wanted.shape.answer(rows), user, &reading.view)?)
-    }
-
-    /// Leases messages. One that fits into no response counts a failed attempt and is delayed, so
-    /// the next claim gets those behind it. Its error is returned if there are none.
-    async fn consume_as(
-        &mut self,
-        wanted: Wanted,
-        topic: String,
-        group: String,
-        user: &str,
-    ) -> Result<Fragment, CallFailure> {
-        let request = ClaimRequest {
-            topic,
-            group,
-            partition: wanted.partition,
-            start: wanted.start,
-            consumer_id: String::new(),
-            limit: wanted.limit,
-            lease_ms: lease_ms(wanted.lease_seconds)?,
-            has_default_lease: wanted.lease_seconds.is_none(),
-            max_bytes: Some(SQL_CLAIM_MAX_BYTES as u64),
-            id: None,
-            abandoned: Vec::new(),
-        };
-        let (service, deadline) = (self.service, self.call.deadline);
-        let mut wait_until = service.topics.wait_until(self.call, wanted.wait);
-        let (mut failed, mut first_error) = (BTreeSet::new(), None);
-        loop {
-            let topics = &service.topics;
-            let claimed = topics.claim_at_leader(&request, self.caller()?, wait_until, deadline);
-            let Claimed { reply, held } = claimed.await?;
-            let view = service.consensus.view_at(reply.index, deadline).await?;
-            let (Some(grant), Some(held)) = (reply.grant, held) else {
-                let rows = first_error.map_or(Ok(Vec::new()), Err::<_, Error>)?;
-                return Ok(self.fragment(wanted.shape.answer(rows), user, &view)?);
-            };
-            let leased = (&grant, &held.lease);
-            let too_large = match self.leased_rows(&request, leased, wanted.shape, &view)? {
-                Err(too_large) => too_large,
-                Ok((rows, surplus)) => {
-                    let count = rows.len();
-                    let mut fragment = self.fragment(wanted.shape.answer(rows), user, &view)?;
-                    self.keep(held, surplus).await?;
-                    fragment.json.push_str(",\"lease_id\":");
-                    push_json_string(&mut fragment.json, &grant.lease_id);
-                    service.metrics.delivered(count);
-                    return Ok(fragment);
-                }
-            };
-            let error = too_large.error();
-            let failure = Undeliverable {
-                error: error.message.clone(),
-                delay_ms: grant.remaining_ms,
-            };
-            if !topics.give_back_after(held.lease, Some(failure)).await {
-                return Err(error.into());
-            }
-            held.undelivered.disarm();
-            if !failed.insert((too_large.partition, too_large.offset)) {
-                return Err(error.into());
-            }
-            (wait_until, first_error) = (Instant::now(), first_error.or(Some(error)));
+            let group = group.get(params, "group name")?;
+            consume_as(cx, wanted, topic, group).await
         }
     }
+}
 
-    /// Keeps a lease for the response, after releasing its messages from the offset `surplus` on.
-    /// The claim has limited their stored size, but a few grow far more than others as JSON.
-    async fn keep(&mut self, held: Held, surplus: Option<Offset>) -> Result<()> {
-        if let Some(from_offset) = surplus {
-            let rest = ReleaseRequest {
-                from_offset,
-                ..held.lease.clone()
-            };
-            if !self.service.topics.give_back(rest).await {
-                return Err(still_held());
-            }
-        }
-        self.held.push(held);
-        Ok(())
-    }
+/// Returns true if the user may consume from this topic. If there is no such topic, returns
+/// true if the user may know that.
+fn may_consume(
+    cx: &RequestContext<'_>,
+    view: &View,
+    user: &User,
+    topic: Option<&Topic>,
+) -> Result<bool> {
+    let catalog = &cx.service.catalog;
+    let permissions = Permissions::of_user(&*view.state, catalog, &user.name, user.role);
+    let Some(topic) = topic else {
+        return Ok(user.role >= Role::Service);
+    };
+    cx.service.consensus.stored(permissions.may_consume(topic))
+}
 
-    fn fragment(&self, answer: Answer, user: &str, view: &View) -> Result<Fragment> {
-        Ok(Fragment {
-            json: render::result(&answer, "SELECT", user, self.room())?,
-            receipt: None,
-            index: view.index,
-        })
-    }
+fn topic_name(cx: &RequestContext<'_>, consume: &Consume) -> Result<String> {
+    let namespace = consume
+        .topic
+        .namespace
+        .as_deref()
+        .or(cx.state.namespace.as_deref());
+    let namespace =
+        namespace.ok_or_else(|| invalid("no namespace: write the topic as namespace.topic"))?;
+    Ok(format!("{namespace}.{}", consume.topic.name))
+}
 
-    /// Returns the rows of a lease that fit into the response, and the first offset that does not.
-    fn leased_rows(
-        &self,
-        request: &ClaimRequest,
-        (grant, lease): (&GrantWire, &ReleaseRequest),
-        shape: Shape,
-        view: &View,
-    ) -> Result<Result<(MessageRows, Option<Offset>), TooLarge>> {
-        let (state, consensus) = (&*view.state, &self.service.consensus);
-        // Look the topic up by the id in the lease, because another topic may have its name by now.
-        let found = self.service.catalog.topic_by_id(state, lease.topic_id);
-        let Some(found) = consensus.stored(found)? else {
-            let message = format!("topic \"{}\" does not exist", request.topic);
-            return Err(Error::new(ErrorCode::TableNotFound, message));
+async fn consume_alone(
+    cx: &RequestContext<'_>,
+    wanted: Wanted,
+    topic: String,
+) -> Result<StatementResult, CallFailure> {
+    let request = ReadRequest {
+        topic,
+        partition: wanted.partition.unwrap_or(0),
+        start: wanted.start,
+        limit: wanted.limit,
+        max_bytes: CONSUME_MAX_BYTES,
+        wait_until: cx.service.topics.wait_until(cx.call, wanted.wait),
+        local: cx.call.consistency == Consistency::Local,
+    };
+    let reading = cx.service.topics.read(&request, cx.call).await?;
+    let rows = message_rows(
+        cx,
+        (&reading.topic, reading.partition),
+        (wanted.shape, "", SQL_CONSUME_MAX_BYTES),
+        &reading.messages,
+        &reading.view,
+    )?;
+    let rows = rows.map_err(|too_large| too_large.error())?;
+    Ok(cx.result(&wanted.shape.answer(rows), "SELECT", reading.view.index)?)
+}
+
+/// Leases messages. One that fits into no response counts a failed attempt and is delayed, so
+/// the next claim gets those behind it. Its error is returned if there are none.
+async fn consume_as(
+    cx: &RequestContext<'_>,
+    wanted: Wanted,
+    topic: String,
+    group: String,
+) -> Result<StatementResult, CallFailure> {
+    let request = ClaimRequest {
+        topic,
+        group,
+        partition: wanted.partition,
+        start: wanted.start,
+        consumer_id: String::new(),
+        limit: wanted.limit,
+        lease_ms: lease_ms(wanted.lease_seconds)?,
+        has_default_lease: wanted.lease_seconds.is_none(),
+        max_bytes: Some(SQL_CLAIM_MAX_BYTES as u64),
+        id: None,
+        abandoned: Vec::new(),
+    };
+    let (service, deadline) = (cx.service, cx.call.deadline);
+    let mut wait_until = service.topics.wait_until(cx.call, wanted.wait);
+    let (mut failed, mut first_error) = (BTreeSet::new(), None);
+    loop {
+        let topics = &service.topics;
+        let claimed = topics.claim_at_leader(&request, cx.caller()?, wait_until, deadline);
+        let Claimed { reply, held } = claimed.await?;
+        let view = service.consensus.view_at(reply.index, deadline).await?;
+        let (Some(grant), Some(held)) = (reply.grant, held) else {
+            let rows = first_error.map_or(Ok(Vec::new()), Err::<_, Error>)?;
+            return Ok(cx.result(&wanted.shape.answer(rows), "SELECT", view.index)?);
         };
-        let group = (lease.topic_id, lease.group.as_str());
-        let granted = fetch::fetch_granted(state, group, &grant.grant(), SQL_CLAIM_MAX_BYTES);
-        let (messages, left) = consensus.stored(granted)?;
-        let place = (&*found.record, grant.partition);
-        let form = (shape, grant.lease_id.as_str(), SQL_MESSAGE_MAX_BYTES);
-        Ok(self.rows(place, form, &messages, view)?.map(|rows| {
-            let unshown = messages.get(rows.len()).map(|message| message.offset);
-            (rows, unshown.or(left))
-        }))
-    }
-
-    /// Returns the messages as rows: as many as fit into `max_bytes` and into the response, but at
-    /// least one, unless that one fits into no response.
-    fn rows(
-        &self,
-        (topic, partition): (&Topic, u32),
-        (shape, lease_id, max_bytes): (Shape, &str, usize),
-        messages: &[Fetched],
-        view: &View,
-    ) -> Result<Result<MessageRows, TooLarge>> {
-        let consensus = &self.service.consensus;
-        let mut renderer = self.service.topics.renderer(view);
-        let mut rows = Vec::with_capacity(messages.len());
-        let used = RESULT_MAX_BYTES - self.room();
-        let max_bytes = max_bytes.min(SQL_MESSAGE_MAX_BYTES.saturating_sub(used));
-        let mut bytes = 0;
-        for fetched in messages {
-            let message = consensus.stored(fetched.message())?;
-            let payload = consensus.stored(renderer.payload(&message))?;
-            let key = consensus.stored(renderer.key(&message))?;
-            let payload = match shape.has_json_payloads {
-                true => json(&Payload::json(payload))?,
-                false => Value::Bytes(payload.into_bytes()),
-            };
-            let texts = message.key.len() + message.user.len() + message.notes.len();
-            bytes += ROW_BYTES + ESCAPED_MAX * texts + rendered_bytes(&payload);
-            if bytes > max_bytes && !rows.is_empty() {
-                break;
+        let leased = (&grant, &held.lease);
+        let too_large = match leased_rows(cx, &request, leased, wanted.shape, &view)? {
+            Err(too_large) => too_large,
+            Ok((rows, surplus)) => {
+                let count = rows.len();
+                let mut result = cx.result(&wanted.shape.answer(rows), "SELECT", view.index)?;
+                release_surplus(cx, &held, surplus).await?;
+                result.set.lease_id = Some(grant.lease_id);
+                result.held = Some(Box::new(held));
+                service.metrics.delivered(count);
+                return Ok(result);
             }
-            if bytes > SQL_MESSAGE_MAX_BYTES {
-                let offset = fetched.offset;
-                return Ok(Err(TooLarge { partition, offset }));
-            }
-            let user = match message.user {
-                "" => Value::Null,
-                user => Value::Text(user.to_owned()),
-            };
-            let mut row = vec![
-                Value::Text(topic.qualified_name()),
-                Value::Int(i32::try_from(partition).map_err(|_| too_large())?),
-                Value::BigInt(i64::try_from(fetched.offset).map_err(|_| too_large())?),
-                key.map_or(Value::Null, |key| Value::Text(key.to_owned())),
-                payload,
-                Value::BigInt(message.timestamp_ms()),
-                user,
-                Value::Text(message.op.as_lower_str().to_owned()),
-            ];
-            if shape.has_group {
-                row.push(Value::Text(lease_id.to_owned()));
-            }
-            if shape.has_details {
-                let deliveries = i32::try_from(fetched.deliveries).unwrap_or(i32::MAX);
-                row.extend(shape.has_group.then_some(Value::Int(deliveries)));
-                let origin = consensus.stored(dead_letter(&message))?;
-                row.push(origin.as_ref().map_or(Ok(Value::Null), json)?);
-            }
-            rows.push(row);
+        };
+        let error = too_large.error();
+        let failure = Undeliverable {
+            error: error.message.clone(),
+            delay_ms: grant.remaining_ms,
+        };
+        if !topics.give_back_after(held.lease, Some(failure)).await {
+            return Err(error.into());
         }
-        Ok(Ok(rows))
+        held.undelivered.disarm();
+        if !failed.insert((too_large.partition, too_large.offset)) {
+            return Err(error.into());
+        }
+        (wait_until, first_error) = (Instant::now(), first_error.or(Some(error)));
     }
+}
+
+/// Releases the messages of a lease from the offset `surplus` on.
+/// The claim has limited their stored size, but a few grow far more than others as JSON.
+async fn release_surplus(
+    cx: &RequestContext<'_>,
+    held: &Held,
+    surplus: Option<Offset>,
+) -> Result<()> {
+    if let Some(from_offset) = surplus {
+        let rest = ReleaseRequest {
+            from_offset,
+            ..held.lease.clone()
+        };
+        if !cx.service.topics.give_back(rest).await {
+            return Err(still_held());
+        }
+    }
+    Ok(())
+}
+
+/// Returns the rows of a lease that fit into the response, and the first offset that does not.
+fn leased_rows(
+    cx: &RequestContext<'_>,
+    request: &ClaimRequest,
+    (grant, lease): (&GrantWire, &ReleaseRequest),
+    shape: Shape,
+    view: &View,
+) -> Result<Result<(MessageRows, Option<Offset>), TooLarge>> {
+    let (state, consensus) = (&*view.state, &cx.service.consensus);
+    // Look the topic up by the id in the lease, because another topic may have its name by now.
+    let found = cx.service.catalog.topic_by_id(state, lease.topic_id);
+    let Some(found) = consensus.stored(found)? else {
+        let message = format!("topic \"{}\" does not exist", request.topic);
+        return Err(Error::new(ErrorCode::TableNotFound, message));
+    };
+    let group = (lease.topic_id, lease.group.as_str());
+    let granted = fetch::fetch_granted(state, group, &grant.grant(), SQL_CLAIM_MAX_BYTES);
+    let (messages, left) = consensus.stored(granted)?;
+    let place = (&*found.record, grant.partition);
+    let form = (shape, grant.lease_id.as_str(), SQL_MESSAGE_MAX_BYTES);
+    Ok(message_rows(cx, place, form, &messages, view)?.map(|rows| {
+        let unshown = messages.get(rows.len()).map(|message| message.offset);
+        (rows, unshown.or(left))
+    }))
+}
+
+/// Returns the messages as rows: as many as fit into `max_bytes` and into the response, but at
+/// least one, unless that one fits into no response.
+fn message_rows(
+    cx: &RequestContext<'_>,
+    (topic, partition): (&Topic, u32),
+    (shape, lease_id, max_bytes): (Shape, &str, usize),
+    messages: &[Fetched],
+    view: &View,
+) -> Result<Result<MessageRows, TooLarge>> {
+    let consensus = &cx.service.consensus;
+    let mut renderer = cx.service.topics.renderer(view);
+    let mut rows = Vec::with_capacity(messages.len());
+    let used = RESULT_MAX_BYTES - cx.room;
+    let max_bytes = max_bytes.min(SQL_MESSAGE_MAX_BYTES.saturating_sub(used));
+    let mut bytes = 0;
+    for fetched in messages {
+        let message = consensus.stored(fetched.message())?;
+        let payload = consensus.stored(renderer.payload(&message))?;
+        let key = consensus.stored(renderer.key(&message))?;
+        let payload = match shape.has_json_payloads {
+            true => json(&Payload::json(payload))?,
+            false => Value::Bytes(payload.into_bytes()),
+        };
+        let texts = message.key.len() + message.user.len() + message.notes.len();
+        bytes += ROW_BYTES + ESCAPED_MAX * texts + rendered_bytes(&payload);
+        if bytes > max_bytes && !rows.is_empty() {
+            break;
+        }
+        if bytes > SQL_MESSAGE_MAX_BYTES {
+            let offset = fetched.offset;
+            return Ok(Err(TooLarge { partition, offset }));
+        }
+        let user = match message.user {
+            "" => Value::Null,
+            user => Value::Text(user.to_owned()),
+        };
+        let mut row = vec![
+            Value::Text(topic.qualified_name()),
+            Value::Int(i32::try_from(partition).map_err(|_| too_large())?),
+            Value::BigInt(i64::try_from(fetched.offset).map_err(|_| too_large())?),
+            key.map_or(Value::Null, |key| Value::Text(key.to_owned())),
+            payload,
+            Value::BigInt(message.timestamp_ms()),
+            user,
+            Value::Text(message.op.as_lower_str().to_owned()),
+        ];
+        if shape.has_group {
+            row.push(Value::Text(lease_id.to_owned()));
+        }
+        if shape.has_details {
+            let deliveries = i32::try_from(fetched.deliveries).unwrap_or(i32::MAX);
+            row.extend(shape.has_group.then_some(Value::Int(deliveries)));
+            let origin = consensus.stored(dead_letter(&message))?;
+            row.push(origin.as_ref().map_or(Ok(Value::Null), json)?);
+        }
+        rows.push(row);
+    }
+    Ok(Ok(rows))
 }
 
 type MessageRows = Vec<Vec<Value>>;

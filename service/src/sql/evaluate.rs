@@ -12,6 +12,7 @@ use storage::Snapshot;
 use types::limits::{SQL_INLINE_MAX_BYTES, STATEMENT_INLINE_STEPS};
 use types::value::Value;
 use types::{Error, ErrorCode, Feature, Result};
+use wire::results::ResultSet;
 
 use super::planning::StatementSession;
 use super::values::render;
@@ -38,10 +39,7 @@ pub(super) struct Evaluation<'a> {
 pub(super) struct Evaluated {
     /// The plan. Its answer is empty, except for a query for advisory locks.
     pub plan: Plan,
-    /// The result as JSON, without the closing brace and the receipt.
-    pub json: String,
-    /// The result, if it is not JSON.
-    pub rows: Option<Rows>,
+    pub result: ResultSet,
 }
 
 impl SqlService {
@@ -150,9 +148,8 @@ impl Evaluation<'_> {
             && are_few(rows)
         {
             return Ok(Evaluated {
-                rows: Some(std::mem::take(rows)),
+                result: render::values(std::mem::take(rows)),
                 plan,
-                json: String::new(),
             });
         }
         let user;
@@ -163,7 +160,7 @@ impl Evaluation<'_> {
             }
             _ => session.user.name.as_str(),
         };
-        let json = render::result(
+        let result = render::result(
             &plan.answer,
             plan.answer.tag(statement),
             acting_as,
@@ -173,11 +170,7 @@ impl Evaluation<'_> {
         if !matches!(statement, Statement::AdvisoryLocks(_)) {
             plan.answer = Answer::done("");
         }
-        Ok(Evaluated {
-            plan,
-            json,
-            rows: None,
-        })
+        Ok(Evaluated { plan, result })
     }
 
     /// Returns the same evaluation as a future that owns its inputs.

@@ -4,17 +4,17 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use api::workers::{SqlBody, SqlReply};
 use serde::Deserialize;
 use sql::names::QualifiedName;
 use sql::{Parsed, Statement, Uploads};
-use types::limits::NAME_MAX_BYTES;
+use types::limits::{NAME_MAX_BYTES, RESULT_MAX_BYTES};
 use types::{ErrorCode, Result, SqlState};
+use wire::sql::{SqlRequest, SqlResponse};
 
-use super::batch::StatementBatch;
+use super::context::RequestContext;
 use super::planning::RequestState;
 use super::values::params;
-use super::{BoundStatement, SqlService, invalid};
+use super::{BoundStatement, SqlService, batch, invalid};
 use crate::call::{Call, CallFailure};
 use crate::files;
 use crate::handler::{
@@ -30,20 +30,20 @@ impl Handler for Sql {
         number: 1,
         name: "sql",
         summary: "Run SQL statements",
-        routes: &[Route::post(api::paths::SQL).reads()],
+        routes: &[Route::post(wire::paths::SQL).reads()],
         access: Access::AnyUser,
         served_by: ServedBy::Any,
         retry: Retry::WithKey,
     };
     type Service = SqlService;
     type Request = Arc<BoundStatement>;
-    type Reply = SqlReply;
+    type Reply = SqlResponse;
 
     async fn run(
         service: &SqlService,
         request: Arc<BoundStatement>,
         context: CallContext<'_>,
-    ) -> HandlerResult<SqlReply> {
+    ) -> HandlerResult<SqlResponse> {
         let state = RequestState {
             namespace: request.namespace.clone(),
             uploads: service.uploads(context.call)?.map(Arc::new),
@@ -76,7 +76,7 @@ impl Request for Arc<BoundStatement> {
 
 impl ClientRequest for Arc<BoundStatement> {
     fn schemas() -> Schemas {
-        schemas::<SqlBody>()
+        schemas::<SqlRequest>()
     }
 }
 
@@ -197,10 +197,10 @@ impl SqlService {
     /// [`CallFailure::NotLeader`] if only the leader can run them. Nothing has been committed then.
     async fn execute(
         &self,
-        mut state: RequestState,
+        state: RequestState,
         request: &Arc<BoundStatement>,
         call: &Call,
-    ) -> HandlerResult<SqlReply> {
+    ) -> HandlerResult<SqlResponse> {
         let statements = self.statements_of(request, call).await?;
         if !request.params.is_empty() && statements.len() > 1 {
             return Err(CallFailure::new(
@@ -235,9 +235,19 @@ impl SqlService {
         }
         let now = self.consensus.raft().now().wall_time;
         let running = self.activity.begin(call, request, &statements, now)?;
-        let mut batch = StatementBatch::new(self, call, &statements, request, &running, &mut state);
-        batch.stays_here = stays_here;
-        batch.run().await
+        let cx = RequestContext {
+            service: self,
+            call,
+            statements: &statements,
+            request,
+            running: &running,
+            state,
+            stays_here,
+            fresh_from: None,
+            index: 0,
+            room: RESULT_MAX_BYTES,
+        };
+        batch::run(cx).await
     }
 }
 

@@ -156,7 +156,7 @@ async fn answer(question: Question, raft: Raft, calls: Arc<dyn Calls>) {
         && let Some(reply) = replies.next().await
     {
         if let Ok(reply) = reply
-            && let Ok(one) = serde_json::from_slice::<Inspected>(&reply.body)
+            && let Ok(one) = serde_json::from_slice::<Inspected>(&reply.body.json())
         {
             all.rows.extend(one.rows);
             all.is_cancelled = one.is_cancelled;

@@ -5,9 +5,8 @@
 //! waits: apply checks that the rows of a transaction are unchanged. An advisory lock belongs to a
 //! transaction or a session, and both can only write while this node leads in the same term.
 
-mod advisory;
 pub(super) mod hold_session;
-mod row_locks;
+pub(super) mod row_locks;
 pub(super) mod sessions;
 mod takeover;
 mod writers;
@@ -187,7 +186,7 @@ impl Locks {
     ///
     /// # Errors
     /// Those of [`Locks::take`] and [`Locks::wait_in`].
-    async fn take_in(
+    pub(in crate::sql) async fn take_in(
         &self,
         call: &Call,
         (client, owner): (&Client, &Arc<str>),

@@ -7,22 +7,30 @@
 //! while its query runs (`streamed.rs`). In all these cases, `planning.rs` checks the client's
 //! account and passes the statement to the planner.
 //!
+//! A request runs in layers, and each uses only those after it: `batch.rs`, `open/run.rs`,
+//! `direct.rs`, `write.rs`, and `context.rs`, which has what all of them need.
+//!
 //! INSERTs into tables in memory bypass the log, and need no leader (`relayed.rs`, `append.rs`).
 
 mod activity;
+mod advisory;
 mod append;
 mod batch;
 mod consume;
+mod context;
 mod describe;
+mod direct;
 mod evaluate;
 mod execute;
 mod hold_temporary;
 mod inspect;
+mod json_arrays;
 mod lock_outs;
 mod locks;
 mod open;
 mod planning;
 mod relayed;
+mod rounds;
 mod step_rows;
 mod steps;
 mod stored_answers;
@@ -38,7 +46,6 @@ use std::sync::Arc;
 use futures::FutureExt;
 use sql::shares::Shares;
 use sql::{Catalog, StatementCache};
-use types::ids::LogIndex;
 use types::limits::STATEMENT_MEMORY_MAX_BYTES;
 use types::schema::User;
 use types::{Error, ErrorCode, Result};
@@ -48,7 +55,7 @@ use self::locks::Locks;
 use self::locks::sessions::LockSessions;
 use self::open::OpenTransactions;
 pub(crate) use self::threads::StatementThreads;
-pub use self::values::render::result as rendered;
+pub(crate) use self::values::render;
 use self::write::contention::Contention;
 use super::access::Accounts;
 use super::call::Caller;
@@ -163,15 +170,6 @@ pub(crate) async fn catch_panic<T>(run: impl Future<Output = sql::Result<T>>) ->
         let message = "the server failed while it ran the statement; nothing was changed";
         Err(Error::new(ErrorCode::InternalError, message).into())
     })
-}
-
-/// The result of one statement, as JSON without the closing brace and the receipt.
-struct Fragment {
-    json: String,
-    /// Set if the statement committed something.
-    receipt: Option<String>,
-    /// Log index that the result reflects.
-    index: LogIndex,
 }
 
 /// Returns INVALID_SQL.

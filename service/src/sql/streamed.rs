@@ -7,8 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::SqlRequest;
-use api::sql::RowFormat;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql::{ArrowWriter, Param, Parsed, Portion, ResultColumn, RowStream, Statement};
@@ -18,11 +16,12 @@ use types::cell::{JsonStyle, push_json_string, write_json};
 use types::ids::LogIndex;
 use types::limits::{RESULT_PART_BYTES, RESULT_STALL_MAX_MS};
 use types::{Error, ErrorCode, Result};
+use wire::sql::{RowFormat, SqlRequest};
 
 use super::execute::Sql;
 use super::planning::{RequestState, StatementSession};
 use super::threads::Running;
-use super::values::bound::JsonArray;
+use super::values::bound::{JsonArray, missing_sql};
 use super::values::params;
 use super::{BoundStatement, SqlService, activity, catch_panic, invalid};
 use crate::call::Call;
@@ -88,15 +87,14 @@ impl SqlService {
     ) -> Result<ResultStream> {
         let rows_timeout = call.deadline.saturating_duration_since(Instant::now());
         let request: SqlRequest = call.json()?;
-        let statements = self
-            .parse(&request.sql, &call.caller()?.user, call.deadline)
-            .await;
+        let text = request.sql.ok_or_else(missing_sql)?;
+        let statements = self.parse(&text, &call.caller()?.user, call.deadline).await;
         let statements = statements?;
         streamable(call, &statements)?;
         let given = request.params.as_deref().unwrap_or_default();
         let mut params = params::read(given, &request.param_types)?;
         let arrays = Vec::from_iter(JsonArray::all(0, given, &request.param_types));
-        let text = Arc::new(BoundStatement::of_text(request.sql));
+        let text = Arc::new(BoundStatement::of_text(text));
         let now = self.consensus.raft().now().wall_time;
         let listed = self.activity.begin(call, &text, &statements, now)?;
         let view = self.consensus.view_for(call).await?;

@@ -6,12 +6,13 @@ pub(super) mod contention;
 mod idempotency;
 mod prediction;
 mod relayed;
-mod rounds;
 pub(super) mod spills;
 mod transaction;
+mod waits;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -22,19 +23,20 @@ use types::command::{Change, Command, CommandKind, Envelope, Expectation};
 use types::ids::{JobId, LogIndex, TableId, Term};
 use types::outcome::{AppendedRange, Applied, CommandResult, Outcome, Rejection};
 use types::{Error, ErrorCode, Feature, Result};
+use wire::results::{MessageRange, Receipt, ResultSet};
 
 use self::changes::UnitChanges;
 use self::contention::Turn;
 use self::prediction::{Conditions, Prediction};
-use super::batch::StatementBatch;
+use super::context::{RequestContext, StatementResult};
 use super::evaluate::{Evaluated, Evaluation};
-use super::locks::Written;
+use super::locks::{OwnedLocks, Written};
 use super::planning::StatementSession;
-use super::values::render::{self, ReceiptRange};
-use super::{Fragment, SqlService};
-use crate::call::{CallFailure, key_reused};
+use super::{SqlService, rounds, steps};
+use crate::call::{CallFailure, json_bytes, key_reused};
 use crate::consensus::View;
 use crate::limits::REPLAN_MAX;
+use crate::topics::{ClaimRequest, Claimed};
 
 /// Statements that are committed together.
 pub struct Unit<'a> {
@@ -83,8 +85,8 @@ pub(super) struct Planned {
     commands: Vec<Command>,
     /// For each statement, the number of commands up to and including its own.
     commands_upto: Vec<usize>,
-    /// The results as JSON, without the closing brace and the receipt.
-    results: Vec<String>,
+    /// The results, without the receipt.
+    results: Vec<ResultSet>,
     /// Commands that write EXECUTE AS USER to the audit log. They are kept even if the unit is
     /// rolled back.
     audits: Vec<Command>,
@@ -157,7 +159,7 @@ impl Planned {
 enum Attempt {
     /// The unit is done: this attempt or an earlier request has committed it, or there was nothing
     /// to commit.
-    Done(Vec<Fragment>),
+    Done(Vec<StatementResult>),
     /// The unit has had no effect yet, and must be planned again on a later state.
     Outdated,
     /// Another write has changed this key after the unit was planned, so nothing was committed.
@@ -166,7 +168,45 @@ enum Attempt {
     Contended { key: Bytes },
 }
 
-impl StatementBatch<'_> {
+/// Commits one unit of a request.
+pub(super) struct Committer<'c, 'a> {
+    cx: &'c mut RequestContext<'a>,
+    /// The claim that commits with the unit's ACK, and the messages that it has got.
+    pub next: Option<&'c ClaimRequest>,
+    pub claimed: Option<Claimed>,
+    /// The unit's locks, if it has had to wait for other writers, and the time after which it waits
+    /// no more.
+    write_locks: Option<(OwnedLocks, Instant)>,
+}
+
+impl<'c, 'a> Committer<'c, 'a> {
+    pub(super) fn new(cx: &'c mut RequestContext<'a>) -> Committer<'c, 'a> {
+        Committer {
+            cx,
+            next: None,
+            claimed: None,
+            write_locks: None,
+        }
+    }
+
+    /// Commits the statement at `at` on its own.
+    pub(super) async fn write(&mut self, at: usize) -> Result<StatementResult, CallFailure> {
+        let unit = Unit {
+            first: at,
+            statements: &self.cx.statements[at..=at],
+            transaction: false,
+            commits: true,
+            serializable: false,
+        };
+        let mut results = self.commit(&unit).await.map_err(|(_, failure)| failure)?;
+        results.pop().ok_or_else(|| {
+            CallFailure::new(
+                ErrorCode::InternalError,
+                "a committed statement has no result",
+            )
+        })
+    }
+
     /// Commits a unit. The receipt is in its last result. An error names its statement.
     ///
     /// If another write changes what the plan relies on, the unit is planned again. Writers that
@@ -174,20 +214,20 @@ impl StatementBatch<'_> {
     pub(super) async fn commit(
         &mut self,
         unit: &Unit<'_>,
-    ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
-        if self.stays_here {
+    ) -> Result<Vec<StatementResult>, (usize, CallFailure)> {
+        if self.cx.stays_here {
             return Box::pin(self.relay_on_follower(unit)).await;
         }
-        let service = self.service;
+        let service = self.cx.service;
         let mut turn = None;
         let mut conflicts = 0;
         // After a wrong prediction, a writer keeps its turn until it commits, so it cannot starve.
         let mut may_predict = !unit.serializable;
         loop {
             let key = match self.attempt(unit, &mut turn).await? {
-                Attempt::Done(fragments) => {
+                Attempt::Done(results) => {
                     self.write_locks = None;
-                    return Ok(fragments);
+                    return Ok(results);
                 }
                 Attempt::Outdated => continue,
                 Attempt::Contended { key } => key,
@@ -200,7 +240,7 @@ impl StatementBatch<'_> {
                 return Err((unit.last(), conflict().into()));
             }
             if turn.is_none() {
-                let next = service.contention.turn(key, self.call.deadline).await;
+                let next = service.contention.turn(key, self.cx.call.deadline).await;
                 turn = next.map_err(|error| (unit.last(), error.into()))?;
                 if let Some(turn) = &mut turn {
                     let version = service.consensus.raft().common_apply_version();
@@ -220,16 +260,16 @@ impl StatementBatch<'_> {
     ) -> Result<Attempt, (usize, CallFailure)> {
         let last = unit.last();
         let at_end = |failure: CallFailure| (last, failure);
-        let service = self.service;
+        let service = self.cx.service;
         let predicted = match turn {
-            Some(turn) => turn.predict_or_wait(self.call.deadline).await,
+            Some(turn) => turn.predict_or_wait(self.cx.call.deadline).await,
             None => None,
         };
-        let view = service.consensus.planning_view_for(self.call).await;
+        let view = service.consensus.planning_view_for(self.cx.call).await;
         let (view, term) = view.map_err(at_end)?;
         let replay = self.replay(&view, last, unit.statements.len());
-        if let Some(fragments) = replay.map_err(|e| at_end(e.into()))? {
-            return Ok(Attempt::Done(fragments));
+        if let Some(results) = replay.map_err(|e| at_end(e.into()))? {
+            return Ok(Attempt::Done(results));
         }
         let mut planned = match predicted {
             None => self.plan(&view, unit).await,
@@ -268,13 +308,9 @@ impl StatementBatch<'_> {
             return Ok(Attempt::Outdated);
         }
         if !proposes && !self.is_remembered(unit) {
-            let fragment = |json| Fragment {
-                json,
-                receipt: None,
-                index: view.index,
-            };
-            let fragments = planned.results.into_iter().map(fragment).collect();
-            return Ok(Attempt::Done(fragments));
+            let result = |set| StatementResult::new(set, view.index);
+            let results = planned.results.into_iter().map(result).collect();
+            return Ok(Attempt::Done(results));
         }
         if turn.is_none()
             && let Some(key) = service.contention.first_contended(planned.changed_keys())
@@ -295,9 +331,9 @@ impl StatementBatch<'_> {
         (index, outcome): (LogIndex, Outcome),
         turn: &mut Option<Turn<'_>>,
     ) -> Result<Attempt, (usize, CallFailure)> {
-        let (service, last) = (self.service, unit.last());
+        let (service, last) = (self.cx.service, unit.last());
         let at_end = |failure: CallFailure| (last, failure);
-        let fragments = match outcome {
+        let results = match outcome {
             Outcome::Applied(applied) => {
                 // Release the turn: writers that wait for the same contended key need not wait for
                 // a job.
@@ -307,7 +343,8 @@ impl StatementBatch<'_> {
                     prepared.map_err(|error| at_end(error.into()))?;
                     return Ok(Attempt::Outdated);
                 }
-                let filled = self.fill_in(unit.first, &applied.results, &mut planned.results);
+                let filled =
+                    steps::fill_in(self.cx, unit.first, &applied.results, &mut planned.results);
                 filled.map_err(|error| at_end(error.maybe_applied().into()))?;
                 self.applied(planned, &applied).await
             }
@@ -324,7 +361,7 @@ impl StatementBatch<'_> {
                 return Ok(Attempt::Conflict { key });
             }
         };
-        fragments
+        results
             .map(Attempt::Done)
             .map_err(|error| at_end(error.into()))
     }
@@ -342,10 +379,10 @@ impl StatementBatch<'_> {
             .and_then(|turn| turn.value_in(planned.changes()));
         let value = value.filter(|_| planned.is_plain_write());
         let envelope = self.envelope(planned, term, last)?;
-        self.running.begin_commit();
-        let (topics, spill) = (&self.service.topics, planned.spill.take());
-        let next = self.next.as_ref();
-        let mut proposed = pin!(topics.propose_with_next(spill, envelope, next, self.call));
+        self.cx.running.begin_commit();
+        let (topics, spill) = (&self.cx.service.topics, planned.spill.take());
+        let next = self.next;
+        let mut proposed = pin!(topics.propose_with_next(spill, envelope, next, self.cx.call));
         // The first poll queues the envelope, which must come before that of the next writer.
         let ended = value
             .as_ref()
@@ -364,47 +401,47 @@ impl StatementBatch<'_> {
 
     /// Returns the results of a unit that was applied. If it has started a background job, this
     /// waits for the job first.
-    async fn applied(&self, planned: Planned, applied: &Applied) -> Result<Vec<Fragment>> {
+    async fn applied(&self, planned: Planned, applied: &Applied) -> Result<Vec<StatementResult>> {
         let messages = appended(&applied.results);
         let (index, results) = match planned.job {
             Some(job) => self.finish_job(job, planned.results).await?,
             None => (applied.index, planned.results),
         };
-        self.fragments(results, index, &messages)
+        self.with_receipt(results, index, &messages)
     }
 
     /// Plans a unit that will be rolled back, and returns its results or its error.
     pub(super) async fn rehearse(
         &mut self,
         unit: &Unit<'_>,
-    ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
+    ) -> Result<Vec<StatementResult>, (usize, CallFailure)> {
         let at_first = |failure: CallFailure| (unit.first, failure);
-        let consensus = &self.service.consensus;
+        let consensus = &self.cx.service.consensus;
         let (_, term) = consensus
-            .planning_view_for(self.call)
+            .planning_view_for(self.cx.call)
             .await
             .map_err(at_first)?;
         // The snapshot must include everything that earlier leaders have committed.
-        let view = self.view().await.map_err(|e| at_first(e.into()))?;
+        let view = self.cx.view().await.map_err(|e| at_first(e.into()))?;
         let planned = self.plan(&view, unit).await;
         let planned = self.audited(planned, term).await?;
         if planned.waits_for.is_some() {
             return Err(at_first(conflict().into()));
         }
-        self.audit(planned.audits, term).await.map_err(at_first)?;
+        self.cx
+            .audit(planned.audits, term)
+            .await
+            .map_err(at_first)?;
         let in_memory = (&planned.expectations[..], &planned.commands[..]);
         let (expectations, numbers) = after_rollback(planned.spill.as_ref(), in_memory);
         // The expectations include the definitions of the sequences, because the numbers are of no
         // use if a sequence was altered meanwhile.
-        self.commit_alone(expectations, numbers, term)
+        self.cx
+            .commit_alone(expectations, numbers, term)
             .await
             .map_err(at_first)?;
-        let fragment = |json| Fragment {
-            json,
-            receipt: None,
-            index: view.index,
-        };
-        Ok(planned.results.into_iter().map(fragment).collect())
+        let result = |set| StatementResult::new(set, view.index);
+        Ok(planned.results.into_iter().map(result).collect())
     }
 
     /// Returns the plan. If planning failed, writes the audit log first and then returns the error.
@@ -416,7 +453,8 @@ impl StatementBatch<'_> {
         match planned {
             Ok(planned) => Ok(planned),
             Err(Unplanned { at, error, audits }) => {
-                self.audit(audits, term)
+                self.cx
+                    .audit(audits, term)
                     .await
                     .map_err(|failure| (at, failure))?;
                 Err((at, error.into()))
@@ -424,47 +462,17 @@ impl StatementBatch<'_> {
         }
     }
 
-    /// Commits lines of the audit log on their own.
-    pub(super) async fn audit(&self, audits: Vec<Command>, term: Term) -> Result<(), CallFailure> {
-        self.commit_alone(Vec::new(), audits, term).await
-    }
-
-    /// Commits commands apart from the unit. Does nothing if an expectation does not hold.
-    pub(super) async fn commit_alone(
-        &self,
-        expectations: Vec<Expectation>,
-        commands: Vec<Command>,
-        term: Term,
-    ) -> Result<(), CallFailure> {
-        if commands.is_empty() {
-            return Ok(());
-        }
-        let envelope = Envelope {
-            staged: None,
-            request_id: Bytes::copy_from_slice(&self.call.request),
-            term,
-            actor: self.caller()?.user.clone(),
-            expectations,
-            commands,
-            idempotency: None,
-        };
-        let proposed = self.service.consensus.propose(envelope, self.call.deadline);
-        match proposed.await? {
-            (_, Outcome::Rejected(Rejection::Refused { error, .. })) => Err(error.into()),
-            _ => Ok(()),
-        }
-    }
-
     /// Returns true if the snapshot includes every write that was acknowledged before this request
     /// arrived.
     async fn is_fresh(&mut self, view: &View) -> Result<bool> {
-        let from = self.fresh_from().await?;
+        let from = self.cx.fresh_from().await?;
         if view.index >= from {
             return Ok(true);
         }
-        self.service
+        self.cx
+            .service
             .consensus
-            .view_at(from, self.call.deadline)
+            .view_at(from, self.cx.call.deadline)
             .await?;
         Ok(false)
     }
@@ -508,46 +516,41 @@ impl StatementBatch<'_> {
         planned: &mut Planned,
     ) -> Result<(), (usize, Error)> {
         let at_first = |error| (unit.first, error);
-        let mut session = self.session(view).map_err(at_first)?;
-        let (mut room, deadline) = (self.room(), self.call.deadline);
+        let mut session = self.cx.session(view).map_err(at_first)?;
+        let (mut room, deadline) = (self.cx.room, self.cx.call.deadline);
         let transaction = unit.begin(Arc::clone(&view.state));
-        let user = &self.caller().map_err(at_first)?.user;
-        let mut changes = UnitChanges::new(transaction, &self.service.spills, user);
+        let user = &self.cx.caller().map_err(at_first)?.user;
+        let mut changes = UnitChanges::new(transaction, &self.cx.service.spills, user);
         for (offset, statement) in unit.statements.iter().enumerate() {
-            let at_this = |error| (unit.first + offset, error);
-            let audit = session.audit(&*changes.state, statement, self.params(unit.first + offset));
-            let audit = self.service.checked(audit).map_err(at_this)?;
+            let at = unit.first + offset;
+            let at_this = |error| (at, error);
+            let audit = session.audit(&*changes.state, statement, self.cx.params(at));
+            let audit = self.cx.service.checked(audit).map_err(at_this)?;
             planned.audits.extend(audit);
             let locks = statement.locks_rows();
-            session.locking = locks.then(|| self.service.row_locks(&self.client(None), view));
+            session.locking = locks.then(|| self.cx.service.row_locks(&self.client(), view));
             let evaluation = Evaluation {
-                state: Arc::clone(&changes.state),
-                statements: self.statements,
-                at: unit.first + offset,
-                params: self.params(unit.first + offset),
-                session: &session,
                 in_transaction: unit.transaction,
                 room,
-                as_values: false,
+                ..self.cx.evaluation(at, Arc::clone(&changes.state), &session)
             };
-            let evaluated = self.service.evaluate(evaluation, deadline);
+            let evaluated = self.cx.service.evaluate(evaluation, deadline);
             let mut evaluated = evaluated.await.map_err(at_this)?;
             if let Some(first) = evaluated.plan.next_round.take() {
                 if unit.commits && !self.has_locked(&first.prefix) {
                     planned.needs_lock = Some(first.prefix);
                     return Ok(());
                 }
-                let place = (unit.first + offset, unit.transaction);
-                let rounds = self.in_rounds(place, *first, session.clone(), &mut changes);
+                let place = (at, unit.transaction);
+                let rounds = rounds::run(self.cx, place, *first, session.clone(), &mut changes);
                 evaluated = Box::pin(rounds).await.map_err(at_this)?;
             } else if statement.notifies() {
-                let at = unit.first + offset;
-                let count = self.count_reached(at, &mut evaluated, unit.transaction);
+                let count = steps::count_reached(self.cx, at, &mut evaluated, unit.transaction);
                 Box::pin(count).await.map_err(at_this)?;
             }
-            let Evaluated { plan, json, .. } = evaluated;
-            room = room.saturating_sub(json.len());
-            planned.results.push(json);
+            let Evaluated { plan, result } = evaluated;
+            room = room.saturating_sub(json_bytes(&result));
+            planned.results.push(result);
             if let Some(locking) = session.locking.take() {
                 planned.locked.extend(locking.take());
             }
@@ -555,7 +558,7 @@ impl StatementBatch<'_> {
                 session.namespace = Some(namespace.clone());
             }
             let is_last = offset + 1 == unit.statements.len();
-            let has_end = || self.call.session.temporary.is_some() || unit.may_drop_sources();
+            let has_end = || self.cx.call.session.temporary.is_some() || unit.may_drop_sources();
             let is_needed = !is_last || has_end() || changes.transaction.defers_with(&plan);
             let job = match plan.writes {
                 true => &mut planned.job,
@@ -564,7 +567,7 @@ impl StatementBatch<'_> {
             *job = job.or(plan.job);
             planned.continues |= plan.continues;
             planned.whole_tables.extend(&plan.locked_tables);
-            let added = self.service.checked(changes.add(plan, is_needed));
+            let added = self.cx.service.checked(changes.add(plan, is_needed));
             added.map_err(at_this)?;
             let UnitChanges {
                 transaction, state, ..
@@ -572,6 +575,7 @@ impl StatementBatch<'_> {
             planned.commands_upto.push(transaction.command_count());
             let due = transaction.due(false);
             let checked = self
+                .cx
                 .service
                 .check_references(&session, state, due, deadline);
             checked.await.map_err(at_this)?;
@@ -591,27 +595,28 @@ impl StatementBatch<'_> {
         let at_last = |error| (unit.last(), error);
         if unit.commits && planned.waits_for.is_none() {
             let due = transaction.due(true);
-            let checked = self
-                .service
-                .check_references(session, &state, due, self.call.deadline);
+            let checked =
+                self.cx
+                    .service
+                    .check_references(session, &state, due, self.cx.call.deadline);
             if let Some(checked) = checked.await.map_err(at_last)? {
-                let pushed = self.service.checked(transaction.push(checked.plan));
+                let pushed = self.cx.service.checked(transaction.push(checked.plan));
                 pushed.map_err(at_last)?;
             }
         }
         if unit.may_drop_sources() {
             let ended = session.end_dropped_sources(&*state);
             let pushed = ended.and_then(|end| end.map_or(Ok(()), |plan| transaction.push(plan)));
-            self.service.checked(pushed).map_err(at_last)?;
+            self.cx.service.checked(pushed).map_err(at_last)?;
         }
-        let ended = self.service.checked(session.on_commit(state));
+        let ended = self.cx.service.checked(session.on_commit(state));
         if let Some(plan) = ended.map_err(at_last)? {
-            let pushed = self.service.checked(transaction.push(plan));
+            let pushed = self.cx.service.checked(transaction.push(plan));
             pushed.map_err(at_last)?;
         }
-        let reads = self.service.checked(transaction.read_expectations());
+        let reads = self.cx.service.checked(transaction.read_expectations());
         let reads = reads.map_err(at_last)?;
-        let tables = self.service.checked(transaction.whole_tables(None));
+        let tables = self.cx.service.checked(transaction.whole_tables(None));
         planned.whole_tables.extend(tables.map_err(at_last)?);
         planned.spill = transaction.spilled().cloned();
         (planned.expectations, planned.commands) = transaction.into_parts();
@@ -635,9 +640,9 @@ impl StatementBatch<'_> {
             }
         }
         Ok(Envelope {
-            request_id: Bytes::copy_from_slice(&self.call.request),
+            request_id: Bytes::copy_from_slice(&self.cx.call.request),
             term,
-            actor: self.caller()?.user.clone(),
+            actor: self.cx.caller()?.user.clone(),
             expectations: std::mem::take(&mut planned.expectations),
             commands,
             idempotency,
@@ -646,32 +651,31 @@ impl StatementBatch<'_> {
     }
 
     /// Returns the results of a committed unit. The last one has the receipt.
-    fn fragments(
+    fn with_receipt(
         &self,
-        results: Vec<String>,
+        results: Vec<ResultSet>,
         index: LogIndex,
         messages: &[AppendedRange],
-    ) -> Result<Vec<Fragment>> {
-        let receipt = self.service.receipt(index, messages)?;
-        let fragment = |json| Fragment {
-            json,
-            receipt: None,
-            index,
-        };
-        let mut fragments: Vec<_> = results.into_iter().map(fragment).collect();
-        if let Some(last) = fragments.last_mut() {
-            last.receipt = Some(receipt);
+    ) -> Result<Vec<StatementResult>> {
+        let receipt = self.cx.service.receipt(index, messages)?;
+        let result = |set| StatementResult::new(set, index);
+        let mut results: Vec<_> = results.into_iter().map(result).collect();
+        if let Some(last) = results.last_mut() {
+            last.set.receipt = Some(receipt);
         }
-        Ok(fragments)
+        Ok(results)
     }
 }
 
 impl SqlService {
     /// Returns the receipt of an envelope with the names of the topics. Dropped topics are left
     /// out.
-    pub(super) fn receipt(&self, index: LogIndex, messages: &[AppendedRange]) -> Result<String> {
+    pub(super) fn receipt(&self, index: LogIndex, messages: &[AppendedRange]) -> Result<Receipt> {
         if messages.is_empty() {
-            return Ok(render::receipt(index, &[]));
+            return Ok(Receipt {
+                index,
+                messages: Vec::new(),
+            });
         }
         let view = self.consensus.local_view();
         // The stored result of a repeated request has a range for each command, so merge them.
@@ -681,15 +685,18 @@ impl SqlService {
         for range in &merged {
             let topic = self.catalog.topic_by_id(&*view.state, range.topic_id);
             if let Some(topic) = self.consensus.stored(topic)? {
-                ranges.push(ReceiptRange {
-                    topic: topic.record.qualified_name(),
-                    partition: range.partition,
+                ranges.push(MessageRange {
+                    topic_id: topic.record.qualified_name(),
+                    partition_id: range.partition,
                     first_offset: range.first_offset,
                     count: range.count,
                 });
             }
         }
-        Ok(render::receipt(index, &ranges))
+        Ok(Receipt {
+            index,
+            messages: ranges,
+        })
     }
 }
 

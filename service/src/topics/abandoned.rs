@@ -8,7 +8,6 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::workers::ClaimIds;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
@@ -133,7 +132,7 @@ impl RecentClaims {
 }
 
 /// Returns INVALID_INPUT if an id is empty or too long, or if there are too many.
-pub fn check_ids(ids: &ClaimIds) -> Result<()> {
+pub fn check_ids(ids: &wire::topics::ConsumeRequest) -> Result<()> {
     if ids.abandoned_claims.len() > ABANDONED_CLAIMS_MAX {
         return Err(bad_input(format!(
             "abandoned_claims can have at most {ABANDONED_CLAIMS_MAX} ids"

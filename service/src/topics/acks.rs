@@ -1,8 +1,5 @@
 //! Acks, nacks and lease extensions. Each is one command, proposed at the leader.
 
-use api::paths;
-use api::topics::{AckRequest, AckResponse, ExtendRequest, ExtendResponse, NackResponse};
-use api::workers::NackBody;
 use bytes::Bytes;
 use raft::apply::{all_hold, idempotency};
 use serde::Serialize;
@@ -13,6 +10,10 @@ use types::command::{self, Command, CommandKind, Envelope, Expectation, Idempote
 use types::limits::{ACK_OFFSETS_MAX, NACK_DELAY_MAX_MS};
 use types::outcome::{Outcome, Rejection};
 use types::schema::Topic;
+use wire::paths;
+use wire::topics::{
+    AckRequest, AckResponse, ExtendRequest, ExtendResponse, NackRequest, NackResponse,
+};
 
 use super::consume::{lease_ms, unix_ms};
 use super::grants::Claimed;
@@ -104,13 +105,12 @@ impl Handler for Nack {
         retry: Retry::WithKey,
     };
     type Service = TopicService;
-    type Request = Json<NackBody>;
+    type Request = Json<NackRequest>;
     type Reply = NackResponse;
 
-    fn topics(Json(body): &Json<NackBody>) -> Result<Vec<&str>> {
-        let request = &body.request;
-        let comes_again = request.delay_ms.unwrap_or(0) > 0 || body.count_attempt == Some(false);
-        if body.reject == Some(true) && comes_again {
+    fn topics(Json(request): &Json<NackRequest>) -> Result<Vec<&str>> {
+        let comes_again = request.delay_ms.unwrap_or(0) > 0 || request.count_attempt == Some(false);
+        if request.reject == Some(true) && comes_again {
             let message = "rejected messages are not delivered again; leave out delay_ms and \
                            count_attempt";
             return Err(bad_input(message));
@@ -126,7 +126,7 @@ impl Handler for Nack {
 
     async fn run(
         topics: &TopicService,
-        Json(request): Json<NackBody>,
+        Json(request): Json<NackRequest>,
         context: CallContext<'_>,
     ) -> HandlerResult<NackResponse> {
         topics.nack(request, context.call).await
@@ -176,8 +176,7 @@ impl TopicService {
         self.command(call, &request.topic_id, &answer, build).await
     }
 
-    async fn nack(&self, body: NackBody, call: &Call) -> HandlerResult<NackResponse> {
-        let request = &body.request;
+    async fn nack(&self, request: NackRequest, call: &Call) -> HandlerResult<NackResponse> {
         let delay_ms = request.delay_ms.unwrap_or(0);
         let answer = NackResponse { success: true };
         self.command(call, &request.topic_id, &answer, |topic| {
@@ -189,9 +188,9 @@ impl TopicService {
                 offsets: request.offsets.clone().unwrap_or_default(),
                 delay_ms,
                 strict: false,
-                error: command::Nack::kept_error(body.error.as_deref().unwrap_or_default()),
-                is_free: body.count_attempt == Some(false),
-                rejects: body.reject == Some(true),
+                error: command::Nack::kept_error(request.error.as_deref().unwrap_or_default()),
+                is_free: request.count_attempt == Some(false),
+                rejects: request.reject == Some(true),
             }))
         })
         .await
@@ -250,7 +249,7 @@ impl TopicService {
                 actor: call.caller()?.user.clone(),
                 expectations: self.consumer_expectations(call, &topic)?,
                 commands: vec![Command::from(build(&topic)?)],
-                idempotency: idempotency_of(call, &reply.body),
+                idempotency: idempotency_of(call, &reply.body.json()),
             };
             let proposed = self.propose_with_next(None, envelope, next, call);
             let (index, outcome, claimed) = proposed.await?;

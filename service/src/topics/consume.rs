@@ -4,18 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::headers::Consistency;
-use api::paths;
-use api::topics::{
-    AckRequest, ConsumeRequest, LatestOffsetsRequest, LatestOffsetsResponse, PartitionEnd,
-    StartPosition,
-};
-use api::workers::{ClaimIds, ConsumeBody, Deliveries, EarlierAck, PayloadFormat};
 use raft::Raft;
 use topics::fetch;
 use types::limits::{CONSUME_LIMIT_DEFAULT, CONSUME_LIMIT_MAX, LEASE_DEFAULT_MS, LEASE_MAX_MS};
 use types::schema::Topic;
 use types::{Error, ErrorCode, Feature, Result};
+use wire::headers::Consistency;
+use wire::paths;
+use wire::topics::{
+    AckRequest, ConsumeRequest, Deliveries, EarlierAck, LatestOffsetsRequest,
+    LatestOffsetsResponse, PartitionEnd, PayloadFormat, StartPosition,
+};
 
 use super::abandoned::check_ids;
 use super::acks::{Ack, AckAndClaim};
@@ -23,7 +22,6 @@ use super::claim::Claim;
 use super::query::{MessagesQuery, messages_query};
 use super::read::{ReadRequest, Reading};
 use super::release::{LeaseReturn, still_held};
-use super::render::RenderedBatch;
 use super::wire::{AckAndClaimRequest, ClaimReply, ClaimRequest, GrantWire, ReleaseRequest, Start};
 use super::{TopicService, bad_input, check_name, check_partition, max_bytes};
 use crate::call::{Call, Reply};
@@ -57,23 +55,23 @@ impl Handler for Consume {
         retry: Retry::IfNotApplied,
     };
     type Service = TopicService;
-    type Request = Json<ConsumeBody>;
+    type Request = Json<ConsumeRequest>;
     type Reply = Deliveries;
 
-    fn topics(Json(body): &Json<ConsumeBody>) -> Result<Vec<&str>> {
-        Ok(vec![body.request.topic_id.as_str()])
+    fn topics(Json(body): &Json<ConsumeRequest>) -> Result<Vec<&str>> {
+        Ok(vec![body.topic_id.as_str()])
     }
 
     async fn run(
         topics: &TopicService,
-        Json(body): Json<ConsumeBody>,
+        Json(mut request): Json<ConsumeRequest>,
         context: CallContext<'_>,
     ) -> HandlerResult<Deliveries> {
-        let (request, format) = (body.request, body.payload_format.unwrap_or_default());
-        let claim = topics.claim_wanted(&request, context.call.json()?)?;
+        let format = request.payload_format.unwrap_or_default();
+        let claim = topics.claim_wanted(&request)?;
         let mut call = context.call.clone();
         let mut granted = None;
-        if let Some(ack) = body.ack {
+        if let Some(ack) = request.ack.take() {
             // Leaders of earlier releases only know the plain ack.
             let version = topics.consensus.raft().common_apply_version();
             let next = claim
@@ -181,16 +179,12 @@ impl TopicService {
     }
 
     /// Returns the claim for the leader, or none for a consume without a group.
-    fn claim_wanted(
-        &self,
-        request: &ConsumeRequest,
-        ids: ClaimIds,
-    ) -> Result<Option<ClaimRequest>> {
+    fn claim_wanted(&self, request: &ConsumeRequest) -> Result<Option<ClaimRequest>> {
         let Some(group) = &request.group_id else {
             return Ok(None);
         };
         check_name("group_id", group)?;
-        check_ids(&ids)?;
+        check_ids(request)?;
         let consumer_id = request.consumer_id.clone().unwrap_or_default();
         if !consumer_id.is_empty() {
             check_name("consumer_id", &consumer_id)?;
@@ -205,8 +199,8 @@ impl TopicService {
             lease_ms: lease_ms(request.lease_seconds)?,
             has_default_lease: request.lease_seconds.is_none(),
             max_bytes: request.max_bytes,
-            id: ids.claim_id,
-            abandoned: ids.abandoned_claims,
+            id: request.claim_id.clone(),
+            abandoned: request.abandoned_claims.clone(),
         };
         Ok(Some(claim))
     }
@@ -235,14 +229,14 @@ impl TopicService {
         let reading = self.read(&read, call).await?;
         let messages = self.render(&reading, format)?;
         self.metrics.delivered(messages.len());
-        let body = RenderedBatch {
+        let body = Deliveries {
             messages,
             next_offset: reading.next_offset,
             has_more: reading.has_more,
             lease_id: None,
             lease_expires_ms: None,
         };
-        Ok(Reply::json(&body, reading.view.index)?.cast())
+        Reply::json(&body, reading.view.index)
     }
 
     /// Reads the messages that the leader has granted. Releases them if the client does not receive
@@ -254,7 +248,8 @@ impl TopicService {
         granted: Reply,
         lease_return: LeaseReturn,
     ) -> Result<Reply<Deliveries>> {
-        let reply: ClaimReply = serde_json::from_slice(&granted.body).map_err(|e| odd(&e))?;
+        let reply: ClaimReply =
+            serde_json::from_slice(&granted.body.json()).map_err(|e| odd(&e))?;
         let Some(grant) = reply.grant else {
             let body = Deliveries {
                 next_offset: reply.next_offset,
@@ -273,7 +268,7 @@ impl TopicService {
             .await?;
         Ok(Reply {
             undelivered: granted.undelivered,
-            ..Reply::json(&body, index)?.cast()
+            ..Reply::json(&body, index)?
         })
     }
 
@@ -285,7 +280,7 @@ impl TopicService {
         (grant, lease): (GrantWire, &ReleaseRequest),
         (format, max_bytes): (PayloadFormat, usize),
         give_back: impl FnOnce(ReleaseRequest) -> F,
-    ) -> Result<RenderedBatch> {
+    ) -> Result<Deliveries> {
         let (messages, left) = self.consensus.stored(fetch::fetch_granted(
             &*view.state,
             (topic.id, &lease.group),
@@ -314,7 +309,7 @@ impl TopicService {
         };
         let messages = self.render(&reading, format)?;
         self.metrics.delivered(messages.len());
-        Ok(RenderedBatch {
+        Ok(Deliveries {
             messages,
             next_offset,
             has_more,

@@ -59,7 +59,7 @@ pub use self::next::next_claim;
 pub use self::query::stream_query;
 pub use self::read::ReadRequest;
 pub use self::release::{Held, LeaseReturn, Release, still_held};
-pub use self::render::{Rendered, dead_letter};
+pub use self::render::dead_letter;
 pub use self::stream::{MessageStream, STREAM, StreamRequest};
 pub use self::wire::{ClaimRequest, GrantWire, ReleaseRequest, Start};
 #[cfg(test)]

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use api::workers::{NextClaimId, NextMessages};
 use prost::Message;
 use sql::Spill;
 use types::Result;
@@ -13,6 +12,8 @@ use types::command::{Claim, CommandKind, Envelope};
 use types::ids::LogIndex;
 use types::outcome::Outcome;
 use types::schema::Topic;
+use wire::sql::NextMessages;
+use wire::topics::Deliveries;
 
 use super::claim::Outlook;
 use super::consume::{lease_ms, limit};
@@ -20,18 +21,21 @@ use super::grants::Claimed;
 use super::release::Held;
 use super::wire::{ClaimRequest, Start};
 use super::{TopicService, check_name};
-use crate::call::{Call, CallFailure};
+use crate::call::{Call, CallFailure, json_bytes};
 use crate::limits::{CONSUME_MAX_BYTES, ENVELOPE_MAX_BYTES};
 
 /// Returns the claim for the field `next` of a request, without a topic and a group.
 ///
 /// # Errors
 /// INVALID_INPUT if a number or the length of an id is out of its bounds.
-pub fn next_claim(next: &NextMessages, named: NextClaimId) -> Result<ClaimRequest> {
-    if let Some(id) = &named.claim_id {
+pub fn next_claim(
+    next: &NextMessages,
+    [claim_id, consumer_id]: [Option<String>; 2],
+) -> Result<ClaimRequest> {
+    if let Some(id) = &claim_id {
         check_name("claim_id", id)?;
     }
-    let consumer_id = named.consumer_id.unwrap_or_default();
+    let consumer_id = consumer_id.unwrap_or_default();
     if !consumer_id.is_empty() {
         check_name("consumer_id", &consumer_id)?;
     }
@@ -45,7 +49,7 @@ pub fn next_claim(next: &NextMessages, named: NextClaimId) -> Result<ClaimReques
         lease_ms: lease_ms(next.lease_seconds)?,
         has_default_lease: next.lease_seconds.is_none(),
         max_bytes: None,
-        id: named.claim_id,
+        id: claim_id,
         abandoned: Vec::new(),
     })
 }
@@ -114,20 +118,20 @@ impl TopicService {
         Ok(Some((topic.record, claim)))
     }
 
-    /// Returns the JSON of the messages that were leased for `next`, with their lease. Releases
+    /// Returns the messages that were leased for `next`, with their lease. Releases
     /// them if they cannot be read, or need more than `room` bytes.
     pub async fn next_messages(
         &self,
         Claimed { reply, held }: Claimed,
         next: &NextMessages,
         room: usize,
-    ) -> Option<(String, Held)> {
+    ) -> Option<(Deliveries, Held)> {
         let (view, held) = (self.consensus.local_view(), held?);
         let topic = self.topic_by_id(&view, held.lease.topic_id, "").ok()?;
         let form = (next.payload_format.unwrap_or_default(), CONSUME_MAX_BYTES);
         let granted = (reply.grant?, &held.lease);
         let read = self.read_granted((view, topic), granted, form, |rest| self.give_back(rest));
-        let json = serde_json::to_string(&read.await.ok()?).ok()?;
-        (json.len() <= room).then_some((json, held))
+        let messages = read.await.ok()?;
+        (json_bytes(&messages) <= room).then_some((messages, held))
     }
 }

@@ -1,9 +1,8 @@
 //! Queries of `GET /v1/api/topics/{topic}/messages` and `…/stream`.
 
-use api::topics::{ConsumeRequest, StartPosition};
-use api::workers::{ConsumeBody, PayloadFormat};
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
+use wire::topics::{ConsumeRequest, PayloadFormat, StartPosition};
 
 use super::bad_input;
 use super::event_id::EventId;
@@ -42,22 +41,18 @@ pub fn messages_query(topic: String, query: &[(String, String)]) -> Result<Query
         }
     }
     let from = asked.from.map(StartPosition::Offset);
-    let request = ConsumeRequest {
-        topic_id: topic,
-        start: Some(from.unwrap_or(StartPosition::Earliest)),
-        limit: asked.limit,
-        partition_id: asked.partition,
-        ..ConsumeRequest::default()
-    };
     let payload_format = asked.payload_format.map(|format| match format.as_str() {
         "base64" => Ok(PayloadFormat::Base64),
         "json" => Ok(PayloadFormat::Json),
         _ => Err(bad_input("payload_format must be base64 or json")),
     });
-    let body = ConsumeBody {
-        request,
+    let body = ConsumeRequest {
+        topic_id: topic,
+        start: Some(from.unwrap_or(StartPosition::Earliest)),
+        limit: asked.limit,
+        partition_id: asked.partition,
         payload_format: payload_format.transpose()?,
-        ack: None,
+        ..ConsumeRequest::default()
     };
     let body = serde_json::to_vec(&body).map_err(|e| {
         Error::new(

@@ -1,45 +1,19 @@
 //! Converts stored messages to the form for consumers.
 
-use api::topics::Op;
-use api::workers::{DeadLetter, Delivery, Payload, PayloadFormat};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde::Serialize;
 use topics::fetch::Fetched;
 use topics::message::Message;
 use topics::render::Renderer;
 use types::Result;
 use types::schema::RowOp;
+use wire::topics::{DeadLetter, Delivery, Op, Payload, PayloadFormat};
 
 use super::TopicService;
 use super::read::Reading;
 
-/// A [`Delivery`] with the fields of [`api::workers::MessageWriter`] and
-/// [`api::workers::MessageTrace`].
-#[derive(Serialize)]
-pub struct Rendered {
-    #[serde(flatten)]
-    pub(super) delivery: Delivery,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    writer: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    traceparent: String,
-}
-
-/// The same as [`api::workers::Deliveries`], with all fields of the messages.
-#[derive(Serialize)]
-pub(super) struct RenderedBatch {
-    pub messages: Vec<Rendered>,
-    pub next_offset: u64,
-    pub has_more: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lease_id: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lease_expires_ms: Option<u64>,
-}
-
 impl TopicService {
-    pub(super) fn render(&self, reading: &Reading, format: PayloadFormat) -> Result<Vec<Rendered>> {
+    pub(super) fn render(&self, reading: &Reading, format: PayloadFormat) -> Result<Vec<Delivery>> {
         let mut renderer = self.renderer(&reading.view);
         let topic_id = reading.topic.qualified_name();
         let place = (topic_id.as_str(), reading.partition);
@@ -54,10 +28,11 @@ fn rendered(
     (topic_id, partition_id): (&str, u32),
     fetched: &Fetched,
     format: PayloadFormat,
-) -> storage::Result<Rendered> {
+) -> storage::Result<Delivery> {
     let message = fetched.message()?;
     let payload = renderer.payload(&message)?;
-    let delivery = Delivery {
+    let notes = message.notes()?;
+    Ok(Delivery {
         topic_id: topic_id.to_owned(),
         partition_id,
         offset: fetched.offset,
@@ -76,12 +51,8 @@ fn rendered(
         deliveries: Some(fetched.deliveries).filter(|n| *n > 0),
         index: Some(message.version.index),
         dead_letter: dead_letter(&message)?,
-    };
-    let notes = message.notes()?;
-    Ok(Rendered {
-        delivery,
-        writer: notes.writer,
-        traceparent: notes.traceparent,
+        writer: Some(notes.writer).filter(|writer| !writer.is_empty()),
+        traceparent: Some(notes.traceparent).filter(|trace| !trace.is_empty()),
     })
 }
 

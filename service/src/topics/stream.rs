@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use api::workers::PayloadFormat;
 use raft::new_cluster::foundings;
 use tokio::sync::watch;
 use topics::fetch;
@@ -12,11 +11,11 @@ use types::ids::{LogIndex, Offset, PartitionId, TopicId};
 use types::schema::Topic;
 use types::{Error, ErrorCode, Result};
 use utoipa::IntoParams;
+use wire::topics::{Delivery, PayloadFormat};
 
 use super::TopicService;
 use super::event_id::{EventId, Resumption};
 use super::read::ReadRequest;
-use super::render::Rendered;
 use super::wire::Start;
 use crate::call::Call;
 use crate::consensus::stopping;
@@ -30,7 +29,7 @@ pub const STREAM: &Operation = &Operation {
     number: 30,
     name: "stream",
     summary: "Stream messages as server-sent events",
-    routes: &[Route::get(api::paths::TOPIC_STREAM)
+    routes: &[Route::get(wire::paths::TOPIC_STREAM)
         .reads()
         .query::<StreamQuery>()],
     access: Access::Consumer,
@@ -93,7 +92,7 @@ pub struct MessageStream {
     next: Offset,
     opened_at: LogIndex,
     /// Messages that have been read and not returned yet.
-    ready: VecDeque<Rendered>,
+    ready: VecDeque<Delivery>,
     /// Changes of the topic.
     changes: watch::Receiver<LogIndex>,
     _place: Share<String>,
@@ -114,7 +113,7 @@ impl TopicService {
             limit: STREAM_READ_MAX,
             max_bytes: STREAM_READ_MAX_BYTES,
             wait_until: Instant::now(),
-            local: call.consistency == api::headers::Consistency::Local,
+            local: call.consistency == wire::headers::Consistency::Local,
         };
         let foundings = foundings(&*self.consensus.local_view().state);
         let foundings = self.consensus.stored(foundings)?;
@@ -191,8 +190,7 @@ impl TopicService {
 
 impl MessageStream {
     /// Returns the id of a message's event. A client can resume the stream with it.
-    pub fn event_id(&self, message: &Rendered) -> String {
-        let message = &message.delivery;
+    pub fn event_id(&self, message: &Delivery) -> String {
         let id = EventId {
             partition: message.partition_id,
             offset: message.offset,
@@ -210,7 +208,7 @@ impl MessageStream {
     /// Waits for the next message. Returns NOT_FOUND if the topic was dropped, OFFSET_OUT_OF_RANGE
     /// if retention deleted the next message, FORBIDDEN or TOKEN_EXPIRED if the user has lost
     /// access, and CLUSTER_UNAVAILABLE if this node receives no more messages.
-    pub async fn next(&mut self) -> Result<Rendered> {
+    pub async fn next(&mut self) -> Result<Delivery> {
         loop {
             if let Some(message) = self.ready.pop_front() {
                 self.service.metrics.delivered(1);

@@ -1,6 +1,7 @@
 //! Parsed statements. The names in them have not been looked up yet.
 
 mod advisory;
+mod class;
 mod comments;
 mod composite_types;
 mod cron;
@@ -34,6 +35,7 @@ use types::message_limit::MessageLimit;
 use types::schema::{PayloadMode, Role, RowOp};
 
 pub use self::advisory::*;
+pub use self::class::{Class, Control, Direct};
 pub use self::comments::*;
 pub use self::composite_types::*;
 pub use self::cron::*;

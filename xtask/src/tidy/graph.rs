@@ -4,10 +4,12 @@ use super::{File, Finding};
 
 /// The directory of each crate with the crates that it may use, as in ARCHITECTURE.md, lowest layer
 /// first. The name of a crate is its directory, with `-` for `/`; `sdk/rust` is `duetdb`.
+/// Other crates use `types/server` as `types`, and `types` as `released`.
 const LAYERS: &[(&str, &str)] = &[
     ("features", ""),
     ("heap", ""),
-    ("types", ""),
+    ("types/server", ""),
+    ("types", "types-server"),
     ("storage", "types"),
     ("topics", "types storage"),
     ("sql/syntax", "heap types"),
@@ -25,18 +27,19 @@ const LAYERS: &[(&str, &str)] = &[
         "heap types storage sql-syntax sql-catalog sql-functions sql-query",
     ),
     ("raft", "types storage topics"),
-    ("api", "types"),
-    ("client", "types api"),
+    ("api", "released"),
+    ("wire", "types api"),
+    ("client", "released api"),
     ("sdk/rust", "client"),
-    ("service", "types storage topics sql raft api"),
-    ("node/pg", "types sql api service"),
+    ("service", "types storage topics sql raft wire"),
+    ("node/pg", "types sql wire service"),
     (
         "node",
-        "heap types storage topics sql raft api client service node-pg",
+        "heap types storage topics sql raft wire client service node-pg",
     ),
     ("cluster-tests", "api client"),
     ("bench", "api client"),
-    ("fuzz", "types storage topics sql raft api"),
+    ("fuzz", "types storage topics sql raft wire"),
     ("xtask", ""),
 ];
 
@@ -61,7 +64,7 @@ const CONFINED: &[(&str, &[&str])] = &[
 ];
 
 /// Crates that must be synchronous and deterministic.
-const PURE: &[&str] = &["types", "storage", "topics"];
+const PURE: &[&str] = &["types/server", "storage", "topics"];
 /// Libraries that these crates must not use.
 const IMPURE: &[&str] = &["tokio", "futures", "async-trait", "tonic", "hyper", "rand"];
 
@@ -72,6 +75,7 @@ pub fn check(files: &[File]) -> Vec<Finding> {
             manifest(file, &mut findings);
         } else if file.is_rust() {
             uses(file, &mut findings);
+            frozen_types(file, &mut findings);
         }
     }
     findings
@@ -89,7 +93,8 @@ fn manifest(file: &File, findings: &mut Vec<Finding>) {
     for (line, dependency) in dependencies(file) {
         let name_of = |layer: &str| layer.replace("sdk/rust", "duetdb").replace('/', "-");
         let is_named = |(layer, _): &(&str, &str)| name_of(layer) == dependency;
-        if LAYERS.iter().any(is_named) && !allowed.split(' ').any(|used| used == dependency) {
+        let is_ours = dependency == "released" || LAYERS.iter().any(is_named);
+        if is_ours && !allowed.split(' ').any(|used| used == dependency) {
             let message = format!("`{name}` must not depend on `{dependency}`");
             findings.push(file.finding(line, message));
         }
@@ -176,6 +181,29 @@ fn uses(file: &File, findings: &mut Vec<Finding>) {
     }
 }
 
+/// Finds the client's frozen types in the two crates of the server that could reach them. The CLI
+/// and the commands for backups are clients.
+fn frozen_types(file: &File, findings: &mut Vec<Finding>) {
+    let is_client = ["node/src/cli/", "node/src/backup/"]
+        .iter()
+        .any(|of| file.path.starts_with(of));
+    let library = match file.crate_directory() {
+        "wire" => "api",
+        "node" if !is_client => "client",
+        _ => return,
+    };
+    let end = file.test_start().unwrap_or(usize::MAX);
+    for (number, line) in file.lines().take_while(|(number, _)| *number < end) {
+        let code = line
+            .replace("rustls::client", "")
+            .replace("api::{headers, paths}", "");
+        if mentions_path(&code, library) {
+            let message = format!("the types of `{library}` are frozen; use those of `wire`");
+            findings.push(file.finding(number, message));
+        }
+    }
+}
+
 /// Returns true if the line contains `library::` and not just a longer name that ends with it.
 fn mentions_path(line: &str, library: &str) -> bool {
     let path = format!("{}::", library.replace('-', "_"));
@@ -205,6 +233,27 @@ mod tests {
         let says = ["3: `cluster-tests` must not depend on `node`"];
         let text = format!("[package]\n{text}");
         assert_findings(&check_one("cluster-tests/Cargo.toml", &text), &says);
+    }
+
+    #[test]
+    fn the_server_cannot_use_the_frozen_types() {
+        let text = "[dependencies]\napi.workspace = true\nreleased.workspace = true\n";
+        assert_findings(
+            &check_one("service/Cargo.toml", text),
+            &["on `api`", "on `released`"],
+        );
+        assert_findings(
+            &check_one("wire/src/sql.rs", "use api::Param;"),
+            &["frozen"],
+        );
+        assert_findings(
+            &check_one("node/src/http/form.rs", "use client::api::Param;"),
+            &["frozen"],
+        );
+        assert_findings(
+            &check_one("node/src/cli/mod.rs", "use client::api::Param;"),
+            &[],
+        );
     }
 
     #[test]

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use client::ErrorCode;
 use client::api::SqlRequest;
 use client::{Client, RequestOptions};
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use tokio::time::Instant;
-use types::ErrorCode;
 
 use crate::cli::error::{CliError, is_temporary};
 use crate::cli::terminal::report;

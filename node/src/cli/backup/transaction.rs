@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use client::ErrorCode;
 use client::api::SqlRequest;
 use client::{Client, RequestOptions};
-use types::ErrorCode;
 
 use super::requests::Attempts;
 

@@ -3,10 +3,10 @@
 use std::io::Write;
 use std::time::Duration;
 
-use client::api::cluster::{Finding, Member};
-use client::api::status::{ClusterReport, ReadableTable};
+use client::api::status::ReadableTable;
 use client::{Client, Error};
 use service::findings::findings;
+use wire::cluster::{ClusterReport, Finding, Member};
 
 use super::screen;
 use crate::cli::error::CliError;
@@ -18,7 +18,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Runs all checks. Returns an error if there is a problem. `authorities` are the trusted
 /// certificates for nodes with TLS.
 pub async fn run(client: &Client, authorities: Option<Vec<u8>>) -> Result<(), CliError> {
-    let status = client.cluster_report().await?.body;
+    let status = super::report::ask(client).await?;
     let ((not_ready, mut notes), running, diagnosed) = tokio::join!(
         readiness(&status, authorities.as_ref()),
         running(&status, authorities.as_ref()),
@@ -52,7 +52,7 @@ fn is_complete(status: &ClusterReport) -> bool {
 
 /// Lists the subjects about which the status says enough for a check.
 fn checked(status: &ClusterReport) -> String {
-    let known = |has: fn(&Member) -> bool| status.members.iter().all(|it| has(&it.member));
+    let known = |has: fn(&Member) -> bool| status.members.iter().all(has);
     let has_certificates = known(|it| it.certificate_expires_in_seconds.is_some());
     let subjects = [
         ("disks", known(|it| it.disk_free_bytes.is_some())),

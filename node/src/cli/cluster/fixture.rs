@@ -1,16 +1,16 @@
 //! Sample clusters for the tests of this module.
 
-use client::api::cluster::{ClusterStatus, Member, MemberRole};
-use client::api::status::ClusterReport;
+use wire::cluster::{ClusterReport, Member, MemberRole};
 
 pub fn cluster(members: Vec<Member>) -> ClusterReport {
-    ClusterReport::from(ClusterStatus {
+    ClusterReport {
         cluster_id: "C".into(),
         leader_id: Some(1),
         term: 4,
         members,
         archived_seconds_ago: None,
-    })
+        quorum: None,
+    }
 }
 
 pub fn voter(node_id: u64) -> Member {
@@ -38,6 +38,9 @@ pub fn voter(node_id: u64) -> Member {
         missing_file_parts: None,
         backup_failure: None,
         archive_failure: None,
+        connection_error: None,
+        connection_rejected: false,
+        certificate_error: None,
     }
 }
 

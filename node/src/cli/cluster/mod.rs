@@ -5,6 +5,7 @@ mod doctor;
 mod fixture;
 mod recover;
 mod replace;
+mod report;
 mod screen;
 
 use std::io::{self, Write};
@@ -12,8 +13,8 @@ use std::io::{self, Write};
 use clap::{Args, Subcommand};
 use client::Client;
 use client::api::cluster::{AddMemberRequest, ClusterStatus};
-use client::api::status::ClusterReport;
 use serde::Serialize;
+use wire::cluster::ClusterReport;
 
 use self::recover::RecoverArgs;
 use self::replace::ReplaceArgs;
@@ -104,7 +105,7 @@ pub async fn run(args: ClusterArgs) -> Result<(), CliError> {
         return recover::run(args, yes).await;
     }
     let client = args.connection.builder()?.without_quorum().build()?;
-    let changed = |status: ClusterStatus| show(&ClusterReport::from(status), json, members);
+    let changed = |status: ClusterStatus| show(&report::of(status), json, members);
     match args.command {
         ClusterCommand::Status { watch: true } => screen::watch(&client).await,
         ClusterCommand::Status { watch: false } => {
@@ -133,7 +134,7 @@ pub async fn run(args: ClusterArgs) -> Result<(), CliError> {
         ClusterCommand::Replace(args) => changed(replace::run(&client, &args, yes).await?),
         ClusterCommand::TransferLeader { id } => {
             let status = client.transfer_leader(id).await?.body;
-            show(&ClusterReport::from(status), json, heading)
+            show(&report::of(status), json, heading)
         }
         ClusterCommand::Drain { id } => changed(client.drain(id).await?.body),
         ClusterCommand::Doctor => {
@@ -165,7 +166,7 @@ async fn check(client: &Client, json: bool) -> Result<(), CliError> {
 }
 
 async fn status(client: &Client) -> Result<ClusterReport, CliError> {
-    Ok(client.cluster_report().await?.body)
+    Ok(report::ask(client).await?)
 }
 
 /// Asks for confirmation, naming the node. Does not ask if the node is no member. The server then

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use clap::Args;
 use client::Client;
-use client::api::cluster::{ClusterStatus, Member, MemberRole};
-use client::api::status::ClusterReport;
+use client::api::cluster::ClusterStatus;
 use service::quorum;
 use tokio::time::Instant;
+use wire::cluster::{ClusterReport, Member, MemberRole};
 
 use crate::cli::ask::confirm;
 use crate::cli::error::CliError;
@@ -41,7 +41,7 @@ pub async fn run(
 ) -> Result<ClusterStatus, CliError> {
     let old = args.old;
     let deadline = Instant::now() + Duration::from_secs(args.timeout);
-    let status = client.cluster_report().await?.body;
+    let status = super::report::ask(client).await?;
     if args.new == Some(old) {
         return Err(CliError::Usage("a node cannot replace itself".into()));
     }
@@ -78,7 +78,7 @@ async fn wait_for_vote(
 ) -> Result<u64, CliError> {
     let mut said = String::new();
     loop {
-        let status = client.cluster_report().await?.body;
+        let status = super::report::ask(client).await?;
         let has_quorum = quorum::of_report(&status).reached;
         let progress = match successor(&status, args)? {
             _ if !has_quorum => NO_QUORUM.to_owned(),
@@ -136,7 +136,7 @@ async fn promote(client: &Client, learner: &Member) -> Result<(), CliError> {
     }
     match client.promote_member(learner.node_id).await {
         Ok(_) => Ok(()),
-        Err(error) if error.code() == Some(types::ErrorCode::Conflict) => Ok(()),
+        Err(error) if error.code() == Some(client::ErrorCode::Conflict) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
@@ -178,7 +178,7 @@ fn find(status: &ClusterReport, node_id: u64) -> Option<&Member> {
 }
 
 fn members(status: &ClusterReport) -> impl Iterator<Item = &Member> {
-    status.members.iter().map(|report| &report.member)
+    status.members.iter()
 }
 
 fn is_permanent_learner(member: &Member) -> bool {

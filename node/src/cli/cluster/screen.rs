@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use client::Client;
-use client::api::status::{ClusterReport, MemberReport};
 use service::findings::findings;
 use service::quorum;
+use wire::cluster::{ClusterReport, Member};
 
 use crate::cli::error::CliError;
 use crate::cli::output::{Cell, in_units, table};
@@ -22,7 +22,7 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 pub async fn watch(client: &Client) -> Result<(), CliError> {
     loop {
         let mut screen = Vec::new();
-        match client.cluster_report().await {
+        match super::report::ask(client).await {
             Ok(status) => show(&mut screen, &status)?,
             Err(error) => writeln!(screen, "{error}")?,
         }
@@ -90,7 +90,7 @@ pub fn members(out: &mut dyn Write, status: &ClusterReport) -> io::Result<()> {
     table(out, &headers.map(Cell::left), &rows)
 }
 
-fn member(member: &MemberReport) -> Vec<Cell> {
+fn member(member: &Member) -> Vec<Cell> {
     let number =
         |value: Option<u64>| Cell::right(value.map_or_else(|| "?".into(), |n| n.to_string()));
     let role = match member.draining {

@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
+use client::ErrorCode;
 use serde_json::Value;
-use types::ErrorCode;
 
 use super::session::Session;
 use super::split;

@@ -359,7 +359,7 @@ fn value_type(column: &SchemaField) -> Option<DataType> {
         Some(Type::INTERVAL_ARRAY) => DataType::Interval,
         Some(Type::JSON_ARRAY | Type::JSONB_ARRAY) => DataType::Json,
         _ if column.data_type == ApiType::Array => return None,
-        _ => column.data_type.column_type(),
+        _ => column.data_type.column_type().into(),
     })
 }
 

@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::headers::Consistency;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
 use bytes::Bytes;
 use futures::SinkExt;
@@ -21,6 +20,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 use types::limits::{LIVE_STALL_MAX_MS, NAME_MAX_BYTES};
 use types::{Error, ErrorCode};
+use wire::headers::Consistency;
 
 use super::messages::{self, Request, Wanted};
 use super::subscription::{self, Client, End, Link, Report};
@@ -144,7 +144,7 @@ async fn log_in(
         .slots()
         .of_socket(admitted.slot.user())?;
     let me = admitted.node.dispatcher.serve(call).await.into_result()?;
-    let me: Value = serde_json::from_slice(&me.body).unwrap_or_default();
+    let me: Value = serde_json::from_slice(&me.body.json()).unwrap_or_default();
     let welcome = messages::auth_success(&me["user"]["id"], &me["user"]["role"]);
     send(socket, [Message::text(welcome.clone())]).await?;
     Ok(Session {

@@ -1,7 +1,7 @@
 //! `POST /v1/api/transactions`: begins a transaction.
 
-use api::sql::OpenedTransaction;
 use types::cell::timestamp_text;
+use wire::sql::OpenedTransaction;
 
 use crate::call::Reply;
 use crate::consensus::too_late;
@@ -18,7 +18,7 @@ impl Handler for BeginTransaction {
         number: 33,
         name: "begin_transaction",
         summary: "Begin a transaction that stays open between requests",
-        routes: &[Route::post(api::paths::TRANSACTIONS)],
+        routes: &[Route::post(wire::paths::TRANSACTIONS)],
         access: Access::AnyUser,
         served_by: ServedBy::Leader,
         // A retry may begin a second transaction. Nobody uses the first one then, so it expires.

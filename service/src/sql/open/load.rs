@@ -11,12 +11,12 @@ use types::ids::Term;
 use types::outcome::{Outcome, Rejection};
 use types::{Error, ErrorCode, Result};
 
+use super::entered::InTransaction;
 use super::{OpenTransaction, not_open};
 use crate::call::{Call, CallFailure, Reply};
 use crate::handler::{CallContext, Handler, HandlerResult, Json};
 use crate::limits::REPLAN_MAX;
 use crate::operation::{Access, Operation, Retry, ServedBy};
-use crate::sql::batch::StatementBatch;
 use crate::sql::planning::RequestState;
 use crate::sql::{SqlService, invalid};
 
@@ -151,7 +151,7 @@ impl SqlService {
     }
 }
 
-impl StatementBatch<'_> {
+impl InTransaction<'_, '_> {
     /// Writes the rows of the current load in a plan, and returns the rest of the plan for the
     /// transaction.
     pub(super) async fn write_ahead(
@@ -171,13 +171,13 @@ impl StatementBatch<'_> {
         }
         let envelope = Envelope {
             term: open.term,
-            actor: self.caller()?.user.clone(),
+            actor: self.cx.caller()?.user.clone(),
             expectations: ahead.expectations,
             commands: ahead.commands,
             ..Envelope::default()
         };
-        let consensus = &self.service.consensus;
-        let proposed = consensus.propose(envelope, self.call.deadline).await;
+        let consensus = &self.cx.service.consensus;
+        let proposed = consensus.propose(envelope, self.cx.call.deadline).await;
         let (_, outcome) = proposed.map_err(hidden)?;
         match outcome {
             Outcome::Applied(_) => {
@@ -194,7 +194,7 @@ impl StatementBatch<'_> {
     /// Removes the rows that a transaction has written ahead, because it has not committed. If that
     /// fails, a background job removes them later.
     pub(super) async fn remove_ahead(&self, loads: Vec<Command>, term: Term) {
-        if let Err(failure) = self.commit_alone(Vec::new(), loads, term).await {
+        if let Err(failure) = self.cx.commit_alone(Vec::new(), loads, term).await {
             tracing::debug!(?failure, "cannot remove the rows of COPY yet");
         }
     }

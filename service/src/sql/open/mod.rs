@@ -10,6 +10,7 @@
 //! SERIALIZABLE transaction, this includes everything that it has read.
 
 mod begin;
+pub(super) mod entered;
 mod idle;
 mod load;
 mod moves;

@@ -9,16 +9,19 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use raft::apply::all_hold;
-use sql::statement::Isolation;
+use sql::statement::{AdvisoryLocks, Isolation};
 use sql::{Plan, RowLock, Statement};
 use types::command::Expectation;
 use types::limits::STATEMENT_INLINE_STEPS;
 use types::{Error, ErrorCode, Result};
 
 use super::OpenTransaction;
+use super::entered::InTransaction;
+use crate::call::CallFailure;
 use crate::consensus::View;
 use crate::limits::STATEMENT_MOVES_MAX;
-use crate::sql::batch::StatementBatch;
+use crate::sql::advisory;
+use crate::sql::context::StatementResult;
 use crate::sql::evaluate::{Evaluated, Evaluation};
 use crate::sql::locks::{Written, writer_deadline};
 use crate::sql::planning::StatementSession;
@@ -35,7 +38,7 @@ fn is_plain_insert(statement: &Statement) -> bool {
         && !sql::runs_query(statement)
 }
 
-impl StatementBatch<'_> {
+impl InTransaction<'_, '_> {
     /// Evaluates a statement, and takes its locks. `is_first` is true if the transaction has done
     /// nothing before, and `is_latest` if it has just taken its snapshot.
     ///
@@ -49,11 +52,11 @@ impl StatementBatch<'_> {
         mut session: StatementSession,
         (is_first, is_latest): (bool, bool),
     ) -> Result<Evaluated> {
-        let (service, statement) = (self.service, &self.statements[at]);
-        let client = self.client(Some(&*open));
-        let (mut moves, deadline) = (0, writer_deadline(self.call));
+        let (service, statement) = (self.cx.service, &self.cx.statements[at]);
+        let client = self.cx.client(Some(&open.locks));
+        let (mut moves, deadline) = (0, writer_deadline(self.cx.call));
         open.changes.end_statement();
-        let stays = is_latest || self.call.session.continues_statement;
+        let stays = is_latest || self.cx.call.session.continues_statement;
         let mut is_behind = open.changes.isolation() == Isolation::ReadCommitted && !stays;
         if is_behind && !is_plain_insert(statement) {
             self.see_committed(open).await?;
@@ -68,16 +71,11 @@ impl StatementBatch<'_> {
                 session.locking = Some(service.row_locks(&client, &current));
             }
             let evaluation = Evaluation {
-                state: open.state(),
-                statements: self.statements,
-                at,
-                params: self.params(at),
-                session: &session,
                 in_transaction: true,
-                room: self.room(),
-                as_values: self.takes_values(),
+                as_values: self.cx.takes_values(),
+                ..self.cx.evaluation(at, open.state(), &session)
             };
-            let evaluated = match service.evaluate(evaluation, self.call.deadline).await {
+            let evaluated = match service.evaluate(evaluation, self.cx.call.deadline).await {
                 Ok(evaluated) => evaluated,
                 Err(error) if !is_behind || error.retryable() => return Err(error),
                 Err(error) => {
@@ -91,7 +89,7 @@ impl StatementBatch<'_> {
             let locking = session.locking.take();
             let rows = locking.map(|locking| locking.take()).unwrap_or_default();
             let own = (&client, &open.locks);
-            if !rows.is_empty() && !service.lock_rows(own, &rows, self.call).await? {
+            if !rows.is_empty() && !service.lock_rows(own, &rows, self.cx.call).await? {
                 continue;
             }
             let plan = &evaluated.plan;
@@ -112,6 +110,44 @@ impl StatementBatch<'_> {
         }
     }
 
+    /// Runs a query for advisory locks.
+    pub(super) async fn advisory_in(
+        &self,
+        at: usize,
+        locks: &AdvisoryLocks,
+        open: &mut OpenTransaction,
+    ) -> Result<StatementResult, CallFailure> {
+        let service = self.cx.service;
+        service.sessions.forget_before(open.term);
+        open.take_snapshot(&service.consensus, self.cx.call.deadline)
+            .await?;
+        let current = service.consensus.local_view();
+        let session = open.session(self.cx, &current)?;
+        open.grants.update(current.state);
+        let keys = advisory::keys(self.cx, at, locks, open.state(), &session).await?;
+        let client = self.cx.client(Some(&open.locks));
+        let outcome = advisory::call_all(self.cx, locks, keys, &client).await?;
+        if !outcome.taken.is_empty() {
+            let view = self.cx.latest(open.term).await?;
+            let was_held = outcome
+                .taken
+                .iter()
+                .any(|(_, _, key)| service.locks.released_at(*key) > open.index);
+            if !open.has_run {
+                open.renew(view);
+            } else if was_held && !self.move_between_statements(open, view).await? {
+                for (owner, wanted, _) in &outcome.taken {
+                    service.locks.release(owner, wanted);
+                }
+                let message = "could not serialize access: another client has had the advisory \
+                               lock since this transaction began; take the lock before any \
+                               other statement";
+                return Err(CallFailure::new(ErrorCode::WriteConflict, message));
+            }
+        }
+        advisory::shown(self.cx, locks, outcome, open.index)
+    }
+
     /// Takes the locks for the writes of a plan. Returns the latest state if the plan could not be
     /// committed in it.
     async fn lock_and_check(
@@ -121,7 +157,7 @@ impl StatementBatch<'_> {
         locked: &[RowLock],
         deadline: Instant,
     ) -> Result<Option<View>> {
-        let service = self.service;
+        let service = self.cx.service;
         let mut written = Written::of(&plan.expectations, &plan.commands, locked);
         written.whole_tables = service.checked(open.changes.whole_tables(Some(plan)))?;
         written.whole_tables.extend(&plan.locked_tables);
@@ -135,7 +171,7 @@ impl StatementBatch<'_> {
         if is_load || (!plan.has_effect() && written.whole_tables.is_empty()) {
             return Ok(None);
         }
-        let client = self.client(Some(&*open));
+        let client = self.cx.client(Some(&open.locks));
         open.locks.take_for(&client, &written, deadline).await;
         let latest = service.consensus.local_view();
         if latest.index == open.index {
@@ -149,9 +185,10 @@ impl StatementBatch<'_> {
     /// already.
     pub(super) async fn see_committed(&self, open: &mut OpenTransaction) -> Result<bool> {
         let latest = self
+            .cx
             .service
             .consensus
-            .linearizable_view(self.call.deadline)
+            .linearizable_view(self.cx.call.deadline)
             .await?;
         let is_later = latest.index != open.index;
         if is_later && !self.move_forward(open, latest).await? {
@@ -160,7 +197,7 @@ impl StatementBatch<'_> {
         Ok(is_later)
     }
 
-    /// Same as [`StatementBatch::move_forward`], if no statement runs again.
+    /// Same as [`InTransaction::move_forward`], if no statement runs again.
     pub(in crate::sql) async fn move_between_statements(
         &self,
         open: &mut OpenTransaction,
@@ -173,8 +210,8 @@ impl StatementBatch<'_> {
     /// Moves the transaction to a later state, and forgets the reads of the current statement.
     /// Returns false if its isolation level or its changes do not allow that.
     pub(super) async fn move_forward(&self, open: &mut OpenTransaction, to: View) -> Result<bool> {
-        open.settle(self.call.deadline).await?;
-        let Some(conditions) = self.service.checked(open.changes.conditions_to_move())? else {
+        open.settle(self.cx.call.deadline).await?;
+        let Some(conditions) = self.cx.service.checked(open.changes.conditions_to_move())? else {
             return Ok(false);
         };
         let can_move =
@@ -190,7 +227,7 @@ impl StatementBatch<'_> {
         let Some(spill) = open.changes.spilled().cloned() else {
             return Ok(true);
         };
-        let (service, state) = (self.service, Arc::clone(&view.state));
+        let (service, state) = (self.cx.service, Arc::clone(&view.state));
         let check = async move {
             for part in spill.parts() {
                 if !all_hold(&*state, &part?.expectations)? {
@@ -199,21 +236,27 @@ impl StatementBatch<'_> {
             }
             Ok(true)
         };
-        let user = &self.caller()?.user;
-        let held = service.threads.run(user, self.call.deadline, check).await?;
+        let user = &self.cx.caller()?.user;
+        let held = service
+            .threads
+            .run(user, self.cx.call.deadline, check)
+            .await?;
         service.consensus.stored(held)
     }
 
     /// Returns true if all conditions hold in a state. Many are checked on a thread of their own.
     pub(super) async fn all_hold(&self, view: &View, conditions: Vec<Expectation>) -> Result<bool> {
         let keys: u64 = conditions.iter().map(|condition| condition.count + 1).sum();
-        let (service, state) = (self.service, Arc::clone(&view.state));
+        let (service, state) = (self.cx.service, Arc::clone(&view.state));
         let check = async move { all_hold(&*state, &conditions) };
         let held = match keys < STATEMENT_INLINE_STEPS as u64 {
             true => check.await,
             false => {
-                let user = &self.caller()?.user;
-                service.threads.run(user, self.call.deadline, check).await?
+                let user = &self.cx.caller()?.user;
+                service
+                    .threads
+                    .run(user, self.cx.call.deadline, check)
+                    .await?
             }
         };
         service.consensus.stored(held)

@@ -7,12 +7,12 @@ use sql::statement::Isolation;
 use types::{Error, ErrorCode, Result};
 
 use super::OpenTransaction;
-use crate::sql::batch::StatementBatch;
+use super::entered::InTransaction;
 
 /// See [`sql::CheckedReferences::violations`].
 pub(super) type Violations = BTreeMap<Bytes, Error>;
 
-impl StatementBatch<'_> {
+impl InTransaction<'_, '_> {
     /// Checks the references that are due. At the end of the transaction, all of them are due, and
     /// its commit expects what the check has found.
     ///
@@ -27,8 +27,8 @@ impl StatementBatch<'_> {
         if due.is_empty() {
             return Ok(Violations::new());
         }
-        let (service, deadline) = (self.service, self.call.deadline);
-        let session = self.session_in(open, &service.consensus.local_view())?;
+        let (service, deadline) = (self.cx.service, self.cx.call.deadline);
+        let session = open.session(self.cx, &service.consensus.local_view())?;
         let (session, due) = (&session, &due);
         let check = |state| async move {
             let checked = service.check_references(session, &state, due.clone(), deadline);
@@ -58,7 +58,7 @@ impl StatementBatch<'_> {
         let Some(violation) = known.remove(key) else {
             return Ok(None);
         };
-        let consensus = &self.service.consensus;
+        let consensus = &self.cx.service.consensus;
         let parent = consensus.stored(consensus.local_view().state.get(key))?;
         Ok(parent.is_none().then_some(violation))
     }

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft::apply::idempotency::{self, StoredAnswer};
-use sql::statement::Consume;
-use sql::{Answer, Round, Statement};
+use sql::statement::{Class, Control, Direct};
+use sql::{Round, Statement};
 use storage::keys::Kind;
 use types::command::{AuditSection, Command, CommandKind, Envelope, Expectation, Idempotency};
 use types::ids::{LogIndex, Term};
@@ -14,17 +14,17 @@ use types::limits::DEADLINE_MAX_MS;
 use types::outcome::{AppendedRange, Outcome, Rejection};
 use types::{Error, ErrorCode, Result, SqlState};
 
+use super::entered::InTransaction;
 use super::references::Violations;
 use super::{Held, OpenTransaction, not_open};
 use crate::call::CallFailure;
 use crate::consensus::{View, too_late};
-use crate::sql::Fragment;
-use crate::sql::batch::StatementBatch;
+use crate::sql::context::StatementResult;
 use crate::sql::evaluate::Evaluated;
 use crate::sql::locks::ended_by_dba;
 use crate::sql::planning::StatementSession;
-use crate::sql::values::render;
 use crate::sql::write::{after_rollback, appended};
+use crate::sql::{direct, invalid, rounds, steps};
 
 /// PostgreSQL's text for statements after an error (SQLSTATE 25P02).
 const ABORTED: &str =
@@ -45,7 +45,7 @@ fn commit_key(id: &str) -> String {
     format!("transaction {id}")
 }
 
-impl StatementBatch<'_> {
+impl InTransaction<'_, '_> {
     /// Takes the open transaction that the call names. If it was committed before and the first
     /// statement is COMMIT, returns the result of that statement instead.
     ///
@@ -54,21 +54,25 @@ impl StatementBatch<'_> {
     pub(in crate::sql) async fn enter(
         &mut self,
         id: &str,
-    ) -> Result<Option<Fragment>, CallFailure> {
-        if self.call.idempotency_key.is_some() {
+    ) -> Result<Option<StatementResult>, CallFailure> {
+        if self.cx.call.idempotency_key.is_some() {
             // A client may repeat a request with such a key, but then the statement would run twice
             // in the transaction.
             let message = "a request in an open transaction cannot have an Idempotency-Key; COMMIT \
                            can be repeated without a key";
             return Err(CallFailure::new(ErrorCode::InvalidInput, message));
         }
-        let service = self.service;
-        let (_, term) = service.consensus.planning_view_for(self.call).await?;
-        let user = &self.caller()?.user;
-        let held = service.open.hold(id, user, term, self.call.deadline).await;
-        let asks = matches!(self.statements.first(), Some(Statement::Commit));
+        let service = self.cx.service;
+        let (_, term) = service.consensus.planning_view_for(self.cx.call).await?;
+        let user = &self.cx.caller()?.user;
+        let held = service
+            .open
+            .hold(id, user, term, self.cx.call.deadline)
+            .await;
+        let asks = matches!(self.cx.statements.first(), Some(Statement::Commit));
         // An earlier request with COMMIT may still hold the transaction, or may have ended it.
         let commits = self
+            .cx
             .statements
             .iter()
             .any(|statement| matches!(statement, Statement::Commit));
@@ -76,8 +80,8 @@ impl StatementBatch<'_> {
             CallFailure::Error(error) if commits => error.maybe_applied().into(),
             other => other,
         };
-        self.open = held.map_err(|error| unknown(error.into()))?;
-        if self.open.is_none() {
+        self.entered.held = held.map_err(|error| unknown(error.into()))?;
+        if self.entered.held.is_none() {
             let Some(stored) = self.stored_commit(term).await.map_err(unknown)? else {
                 return Err(service.open.not_open(id).into());
             };
@@ -88,117 +92,109 @@ impl StatementBatch<'_> {
             }
             return self.committed(stored.index, &stored.messages).map(Some);
         }
-        if !service.locks.enter(id, self.running.canceller()) {
+        if !service.locks.enter(id, self.cx.running.canceller()) {
             return Err(ended_by_dba().into());
         }
-        if let Some(open) = self.open.as_deref_mut().and_then(Option::as_mut) {
-            open.last_query = self.running.text();
-            open.sequences.remember(&self.call.session.numbers);
-            self.state.sequences = Arc::clone(&open.sequences);
+        if let Some(open) = self.entered.held.as_deref_mut().and_then(Option::as_mut) {
+            open.last_query = self.cx.running.text();
+            open.sequences.remember(&self.cx.call.session.numbers);
+            self.cx.state.sequences = Arc::clone(&open.sequences);
         }
         Ok(None)
     }
 
     /// Runs a statement in the open transaction.
-    pub(in crate::sql) async fn in_open(
-        &mut self,
-        at: usize,
-        mut held: Held,
-    ) -> Result<Fragment, CallFailure> {
+    pub(in crate::sql) async fn run(&mut self, at: usize) -> Result<StatementResult, CallFailure> {
+        let Some(mut held) = self.entered.held.take() else {
+            let message =
+                "the transaction has ended; send the statements after it in another request";
+            return Err(invalid(message).into());
+        };
         let Some(open) = held.as_mut() else {
             return Err(not_open().into());
         };
-        open.settle(self.call.deadline).await?;
-        let statement = &self.statements[at];
-        if statement.bypasses_transaction() {
-            let namespace = self.state.namespace.take();
-            self.state.namespace = namespace.or_else(|| open.namespace.clone());
+        open.settle(self.cx.call.deadline).await?;
+        let class = self.cx.statements[at].class();
+        if let Class::Direct(_) = class {
+            let namespace = self.cx.state.namespace.take();
+            self.cx.state.namespace = namespace.or_else(|| open.namespace.clone());
         }
         // If this request is cancelled, its client does not know which changes were made. The
         // transaction therefore counts as failed until the statement has ended.
         let has_failed = std::mem::replace(&mut open.failed, true);
-        let result = match statement {
-            Statement::Commit => return self.commit_open(held, has_failed).await,
-            Statement::Rollback => return self.roll_back_open(held).await,
-            Statement::RollbackTo(name) => match self.service.checked(open.roll_back_to(name)) {
-                Ok(()) => {
-                    // This also undoes a USE in this request. If there was none, the namespace that
-                    // the request names still takes precedence.
-                    let is_use = |statement: &Statement| matches!(statement, Statement::Use(_));
-                    if self.statements[..at].iter().any(is_use) {
-                        self.state.namespace = None;
+        let result = match class {
+            Class::Control(Control::Commit) => return self.commit_open(held, has_failed).await,
+            Class::Control(Control::Rollback) => return self.roll_back_open(held).await,
+            Class::Control(Control::RollbackTo(name)) => {
+                match self.cx.service.checked(open.roll_back_to(name)) {
+                    Ok(()) => {
+                        // This also undoes a USE in this request. If there was none, the
+                        // namespace that the request names still takes precedence.
+                        let is_use = |statement: &Statement| matches!(statement, Statement::Use(_));
+                        if self.cx.statements[..at].iter().any(is_use) {
+                            self.cx.state.namespace = None;
+                        }
+                        self.cx.done("ROLLBACK", open.index)
                     }
-                    self.done("ROLLBACK", open.index)
-                }
-                Err(error) => Err(error.into()),
-            },
-            _ if has_failed => Err(SqlState::FailedTransaction.failed(ABORTED).into()),
-            // As in PostgreSQL, a second BEGIN has no effect, except for its isolation level.
-            Statement::Begin(modes) => match modes.isolation.map(|level| open.set_isolation(level))
-            {
-                Some(Err(error)) => Err(error.into()),
-                _ => self.done("BEGIN", open.index),
-            },
-            Statement::Savepoint(name) => {
-                let namespace = self.state.namespace.as_ref().or(open.namespace.as_ref());
-                let namespace = namespace.cloned();
-                match open.set_savepoint(name, namespace) {
-                    Ok(()) => self.done("SAVEPOINT", open.index),
                     Err(error) => Err(error.into()),
                 }
             }
-            Statement::ReleaseSavepoint(name) => match open.release_savepoint(name) {
-                Ok(()) => self.done("RELEASE", open.index),
+            _ if has_failed => Err(SqlState::FailedTransaction.failed(ABORTED).into()),
+            // As in PostgreSQL, a second BEGIN has no effect, except for its isolation level.
+            Class::Control(Control::Begin(modes)) => {
+                match modes.isolation.map(|level| open.set_isolation(level)) {
+                    Some(Err(error)) => Err(error.into()),
+                    _ => self.cx.done("BEGIN", open.index),
+                }
+            }
+            Class::Control(Control::Savepoint(name)) => {
+                let namespace = self.cx.state.namespace.as_ref().or(open.namespace.as_ref());
+                let namespace = namespace.cloned();
+                match open.set_savepoint(name, namespace) {
+                    Ok(()) => self.cx.done("SAVEPOINT", open.index),
+                    Err(error) => Err(error.into()),
+                }
+            }
+            Class::Control(Control::Release(name)) => match open.release_savepoint(name) {
+                Ok(()) => self.cx.done("RELEASE", open.index),
                 Err(error) => Err(error.into()),
             },
-            Statement::Consume(consume) => Box::pin(self.consume_in(at, consume, open)).await,
-            Statement::Extend(_) => Box::pin(self.write(at)).await,
-            Statement::AdvisoryLocks(locks) => self.advisory_in(at, locks, open).await,
-            _ if statement.runs_alone() => Box::pin(self.run_alone(at)).await,
-            _ => self.evaluate_in(at, open).await,
+            Class::Direct(direct) => Box::pin(self.direct(at, direct, open)).await,
+            Class::Advisory(locks) => self.advisory_in(at, locks, open).await,
+            Class::Read | Class::Write | Class::Use(_) | Class::OfSession => {
+                self.evaluate_in(at, open).await
+            }
         };
         open.failed = result.is_err();
         if open.failed {
             open.release_failed();
         }
-        if let (Statement::Use(namespace), Ok(_)) = (statement, &result) {
-            open.namespace = Some(namespace.clone());
-            self.state.namespace = Some(namespace.clone());
+        if let (Class::Use(namespace), Ok(_)) = (class, &result) {
+            open.namespace = Some(namespace.to_owned());
+            self.cx.state.namespace = Some(namespace.to_owned());
         }
-        self.open = Some(held);
+        self.entered.held = Some(held);
         result
     }
 
-    /// Returns the session of a statement in an open transaction, where `NOW()` is the time of
-    /// BEGIN. `current` is the latest state.
-    pub(in crate::sql) fn session_in(
-        &self,
-        open: &OpenTransaction,
-        current: &View,
-    ) -> Result<StatementSession> {
-        let mut session = self.session(current)?;
-        session.now = open.now;
-        // A namespace in the request takes precedence over that of an earlier USE.
-        session.namespace = session.namespace.or_else(|| open.namespace.clone());
-        Ok(session)
-    }
-
-    /// Runs CONSUME. Like EXTEND, it takes effect at once, and a rollback does not undo it. The
-    /// transaction then moves on if it can, so that it sees the rows of the messages.
-    async fn consume_in(
+    /// Runs a statement that takes effect at once. After CONSUME, the transaction moves on if it
+    /// can, so that it sees the rows of the messages.
+    async fn direct(
         &mut self,
         at: usize,
-        consume: &Consume,
+        direct: Direct<'_>,
         open: &mut OpenTransaction,
-    ) -> Result<Fragment, CallFailure> {
-        let fragment = self.consume(at, consume).await?;
-        let latest = self.service.consensus.local_view();
-        if !open.has_run {
-            open.renew(latest);
-        } else {
-            self.move_between_statements(open, latest).await?;
+    ) -> Result<StatementResult, CallFailure> {
+        let result = direct::run(self.cx, at, direct).await?;
+        if let Direct::Consume(_) = direct {
+            let latest = self.cx.service.consensus.local_view();
+            if open.has_run {
+                self.move_between_statements(open, latest).await?;
+            } else {
+                open.renew(latest);
+            }
         }
-        Ok(fragment)
+        Ok(result)
     }
 
     /// Evaluates a statement on the transaction's state and adds its changes.
@@ -206,10 +202,10 @@ impl StatementBatch<'_> {
         &mut self,
         at: usize,
         open: &mut OpenTransaction,
-    ) -> Result<Fragment, CallFailure> {
-        let (service, statement) = (self.service, &self.statements[at]);
+    ) -> Result<StatementResult, CallFailure> {
+        let (service, statement) = (self.cx.service, &self.cx.statements[at]);
         let (is_first, is_latest) = (!open.has_run, !open.has_snapshot);
-        open.take_snapshot(&service.consensus, self.call.deadline)
+        open.take_snapshot(&service.consensus, self.cx.call.deadline)
             .await?;
         // As in PostgreSQL, these statements leave the snapshot to the next one.
         let prepares = matches!(
@@ -219,15 +215,15 @@ impl StatementBatch<'_> {
         open.has_snapshot = !(is_latest && prepares);
         open.has_run |= !matches!(statement, Statement::Use(_));
         let current = service.consensus.local_view();
-        let session = self.session_in(open, &current)?;
+        let session = open.session(self.cx, &current)?;
         open.grants.update(Arc::clone(&current.state));
         // An INSERT into a table in memory writes no line, but needs the same rights.
-        let names = (self.call, session.namespace.as_deref());
+        let names = (self.cx.call, session.namespace.as_deref());
         let is_relayed = matches!(statement, Statement::ExecuteAs(_))
-            && service.only_relays(&*open.state(), &self.statements[at..=at], names);
+            && service.only_relays(&*open.state(), &self.cx.statements[at..=at], names);
         let is_audited = match is_relayed {
             true => {
-                let line = session.audit(&*current.state, statement, self.params(at));
+                let line = session.audit(&*current.state, statement, self.cx.params(at));
                 service.checked(line).map(|_| false)?
             }
             false => self.audit_in(at, (&session, &current), open.term).await?,
@@ -237,13 +233,9 @@ impl StatementBatch<'_> {
         if let Some(first) = evaluated.plan.next_round.take() {
             evaluated = Box::pin(self.rounds_in(at, *first, open)).await?;
         } else if statement.notifies() {
-            Box::pin(self.count_reached(at, &mut evaluated, true)).await?;
+            Box::pin(steps::count_reached(self.cx, at, &mut evaluated, true)).await?;
         }
-        let Evaluated {
-            mut plan,
-            json,
-            rows,
-        } = evaluated;
+        let Evaluated { mut plan, result } = evaluated;
         if plan.job.is_some() {
             let message = if plan.writes {
                 "this statement needs a background job, which cannot start in a transaction; run \
@@ -267,12 +259,7 @@ impl StatementBatch<'_> {
             self.check_references(open, false).await?;
         }
         open.check_reads()?;
-        self.rows = rows;
-        Ok(Fragment {
-            json,
-            receipt: None,
-            index: open.index,
-        })
+        Ok(StatementResult::new(result, open.index))
     }
 
     /// Commits a statement's line of the audit log, and returns true if it has one. The result may
@@ -284,38 +271,43 @@ impl StatementBatch<'_> {
         (session, current): (&StatementSession, &View),
         term: Term,
     ) -> Result<bool, CallFailure> {
-        let line = |at| session.audit(&*current.state, &self.statements[at], self.params(at));
-        let Some(first) = self.service.checked(line(at))? else {
+        let line = |at| session.audit(&*current.state, &self.cx.statements[at], self.cx.params(at));
+        let Some(first) = self.cx.service.checked(line(at))? else {
             return Ok(false);
         };
-        if at >= self.audited_until {
+        if at >= self.entered.audited_until {
             // A statement that is refused reports that when it runs.
-            let following = (at + 1..self.statements.len()).map_while(|at| line(at).ok());
+            let following = (at + 1..self.cx.statements.len()).map_while(|at| line(at).ok());
             let lines: Vec<_> = [Some(first)].into_iter().chain(following).collect();
             let until = at + lines.len();
             let lines = lines.into_iter().flatten().collect();
-            self.audit(lines, term).await?;
-            self.audited_until = until;
+            self.cx.audit(lines, term).await?;
+            self.entered.audited_until = until;
         }
         Ok(true)
     }
 
-    /// Locks the rows of a large statement, and runs it as [`StatementBatch::in_rounds`] does.
+    /// Locks the rows of a large statement, and runs it as [`rounds::run`] does.
     async fn rounds_in(
         &self,
         at: usize,
         first: Round,
         open: &mut OpenTransaction,
     ) -> Result<Evaluated> {
-        let (client, prefix) = (self.client(Some(&*open)), first.prefix.clone().into());
-        open.locks.take_prefix(&client, prefix, self.call).await?;
+        let (client, prefix) = (
+            self.cx.client(Some(&open.locks)),
+            first.prefix.clone().into(),
+        );
+        open.locks
+            .take_prefix(&client, prefix, self.cx.call)
+            .await?;
         // If the transaction cannot move, COMMIT finds the rows that others have changed.
-        let latest = self.service.consensus.local_view();
+        let latest = self.cx.service.consensus.local_view();
         self.move_forward(open, latest.clone()).await?;
-        open.settle(self.call.deadline).await?;
+        open.settle(self.cx.call.deadline).await?;
         open.load = None;
-        let session = self.session_in(open, &latest)?;
-        self.in_rounds((at, true), first, session, open).await
+        let session = open.session(self.cx, &latest)?;
+        rounds::run(self.cx, (at, true), first, session, open).await
     }
 
     /// Adds the effects of DROP SOURCE and ON COMMIT to a transaction before its commit.
@@ -323,8 +315,8 @@ impl StatementBatch<'_> {
     /// # Errors
     /// If the account or the temporary tables of the client were dropped since the last statement.
     fn before_commit(&self, open: &mut OpenTransaction) -> Result<()> {
-        let service = self.service;
-        let session = self.session_in(open, &service.consensus.local_view())?;
+        let service = self.cx.service;
+        let session = open.session(self.cx, &service.consensus.local_view())?;
         let ended = session.end_dropped_sources(&*open.state());
         if let Some(plan) = service.checked(ended)? {
             service.checked(open.add(plan))?;
@@ -337,13 +329,17 @@ impl StatementBatch<'_> {
 
     /// Commits the transaction. After a failed statement it is rolled back instead, and the result
     /// says so, as in PostgreSQL.
-    async fn commit_open(&self, mut held: Held, has_failed: bool) -> Result<Fragment, CallFailure> {
+    async fn commit_open(
+        &self,
+        mut held: Held,
+        has_failed: bool,
+    ) -> Result<StatementResult, CallFailure> {
         if has_failed {
             return self.roll_back_instead(held).await;
         }
         let id = self.transaction_id().to_owned();
-        let service = self.service;
-        let caller = self.caller()?;
+        let service = self.cx.service;
+        let caller = self.cx.caller()?;
         // Do this before the transaction is taken from its slot, because the client may cancel the
         // request meanwhile.
         let open = held.as_mut().ok_or_else(not_open)?;
@@ -366,7 +362,7 @@ impl StatementBatch<'_> {
         // A transaction that has only locked rows is checked too: its client may rely on them.
         if commands.is_empty() && expectations.is_empty() && spill.is_none() {
             service.open.remove(&id);
-            return self.done("COMMIT", index);
+            return self.cx.done("COMMIT", index);
         }
         expectations.extend(reads);
         expectations.extend(grants.expectations());
@@ -376,7 +372,7 @@ impl StatementBatch<'_> {
         }
         let envelope = Envelope {
             staged: None,
-            request_id: Bytes::copy_from_slice(&self.call.request),
+            request_id: Bytes::copy_from_slice(&self.cx.call.request),
             term,
             actor: caller.user.clone(),
             expectations,
@@ -391,7 +387,7 @@ impl StatementBatch<'_> {
         // This task outlives the request. Until the outcome is known, it holds the transaction, and
         // a second COMMIT waits for it. Other transactions wait for its locks.
         let (consensus, open) = (service.consensus.clone(), service.open.clone());
-        self.running.begin_commit();
+        self.cx.running.begin_commit();
         let committing = tokio::spawn(async move {
             let deadline = Instant::now() + Duration::from_millis(DEADLINE_MAX_MS);
             let outcome = consensus
@@ -418,7 +414,8 @@ impl StatementBatch<'_> {
             }
             outcome
         });
-        let outcome = match tokio::time::timeout_at(self.call.deadline.into(), committing).await {
+        let outcome = match tokio::time::timeout_at(self.cx.call.deadline.into(), committing).await
+        {
             Ok(Ok(outcome)) => outcome?.1,
             Ok(Err(panic)) => {
                 let message = format!("the commit failed: {panic}");
@@ -439,7 +436,7 @@ impl StatementBatch<'_> {
         outcome: Outcome,
         (loads, term): (Vec<Command>, Term),
         violations: Violations,
-    ) -> Result<Fragment, CallFailure> {
+    ) -> Result<StatementResult, CallFailure> {
         match outcome {
             Outcome::Applied(applied) => self.committed(applied.index, &appended(&applied.results)),
             Outcome::Replayed(replayed) => self.committed(replayed.index, &replayed.messages),
@@ -467,32 +464,32 @@ impl StatementBatch<'_> {
         expectations: Vec<Expectation>,
         commands: Vec<Command>,
         (index, term): (LogIndex, Term),
-    ) -> Result<Fragment, CallFailure> {
-        let latest = self.latest(term).await?;
+    ) -> Result<StatementResult, CallFailure> {
+        let latest = self.cx.latest(term).await?;
         let holds = self.all_hold(&latest, expectations).await?;
-        let rows = self.service.relay_check().rows(commands);
+        let rows = self.cx.service.relay_check().rows(commands);
         let rows = rows.map_err(|(_, error)| error)?;
         if !holds {
             return Err(conflict(&[]));
         }
-        self.service.planning.relay().insert(index, rows);
+        self.cx.service.planning.relay().insert(index, rows);
         self.committed(latest.index, &[])
     }
 
     /// Rolls the transaction back for a COMMIT, whose result says so.
-    async fn roll_back_instead(&self, held: Held) -> Result<Fragment, CallFailure> {
-        let mut fragment = self.roll_back_open(held).await?;
-        fragment.json.push_str(render::ROLLED_BACK);
-        Ok(fragment)
+    async fn roll_back_instead(&self, held: Held) -> Result<StatementResult, CallFailure> {
+        let mut result = self.roll_back_open(held).await?;
+        result.set.rolled_back = true;
+        Ok(result)
     }
 
     /// Rolls the transaction back. Its client has seen the numbers that it took from sequences, so
     /// these are committed on their own.
-    async fn roll_back_open(&self, mut held: Held) -> Result<Fragment, CallFailure> {
+    async fn roll_back_open(&self, mut held: Held) -> Result<StatementResult, CallFailure> {
         let Some(open) = held.take() else {
             return Err(not_open().into());
         };
-        self.service.open.remove(self.transaction_id());
+        self.cx.service.open.remove(self.transaction_id());
         let (index, term) = (open.index, open.term);
         let loads = open.remove_loads()?;
         let (changes, _locks) = open.into_changes();
@@ -500,17 +497,17 @@ impl StatementBatch<'_> {
         let spill = changes.spilled().cloned();
         let (expectations, commands) = changes.into_parts();
         let (expectations, numbers) = after_rollback(spill.as_ref(), (&expectations, &commands));
-        self.commit_alone(expectations, numbers, term).await?;
-        self.done("ROLLBACK", index)
+        self.cx.commit_alone(expectations, numbers, term).await?;
+        self.cx.done("ROLLBACK", index)
     }
 
     /// Returns the record of the commit of a transaction that this node does not have in `term`.
     /// Without a record, it was not committed and never will be.
     async fn stored_commit(&self, term: Term) -> Result<Option<StoredAnswer>, CallFailure> {
-        let service = self.service;
+        let service = self.cx.service;
         // A former leader knows neither the commits nor the open transactions of later ones.
-        let view = self.latest(term).await?;
-        let (caller, now) = (self.caller()?, service.consensus.raft().now());
+        let view = self.cx.latest(term).await?;
+        let (caller, now) = (self.cx.caller()?, service.consensus.raft().now());
         let key = commit_key(self.transaction_id());
         let found = idempotency::lookup(&*view.state, &caller.user, &key, 0, now);
         let Some(stored) = service.consensus.stored(found)? else {
@@ -524,26 +521,20 @@ impl StatementBatch<'_> {
         &self,
         index: LogIndex,
         messages: &[AppendedRange],
-    ) -> Result<Fragment, CallFailure> {
-        let receipt = self.service.receipt(index, messages)?;
-        let fragment = self.done("COMMIT", index)?;
-        Ok(Fragment {
-            receipt: Some(receipt),
-            ..fragment
-        })
-    }
-
-    fn done(&self, text: &str, index: LogIndex) -> Result<Fragment, CallFailure> {
-        let json = render::result(&Answer::done(text), text, &self.caller()?.user, self.room())?;
-        Ok(Fragment {
-            json,
-            receipt: None,
-            index,
-        })
+    ) -> Result<StatementResult, CallFailure> {
+        let receipt = self.cx.service.receipt(index, messages)?;
+        let mut result = self.cx.done("COMMIT", index)?;
+        result.set.receipt = Some(receipt);
+        Ok(result)
     }
 
     /// Returns the id of the transaction in the call, or an empty string if there is none.
     fn transaction_id(&self) -> &str {
-        self.call.session.transaction.as_deref().unwrap_or_default()
+        self.cx
+            .call
+            .session
+            .transaction
+            .as_deref()
+            .unwrap_or_default()
     }
 }

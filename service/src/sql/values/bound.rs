@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use api::SqlRequest;
-use api::workers::{NextMessages, SqlBody};
 use serde_json::Value as Json;
 use sql::values::cast;
 use sql::{Param, Parsed, Statement};
@@ -12,6 +10,7 @@ use types::erased::Erased;
 use types::limits::{SQL_MAX_BYTES, STATEMENTS_MAX};
 use types::value::{DataType, Value};
 use types::{Error, ErrorCode, Result};
+use wire::sql::{NextMessages, SqlRequest};
 
 use super::params;
 
@@ -33,6 +32,8 @@ pub struct BoundStatement {
     pub arrays: Vec<JsonArray>,
     /// The messages to lease with the ACK in the last part.
     pub next: Option<NextMessages>,
+    /// The ids of their claim and their consumer.
+    pub next_ids: [Option<String>; 2],
 }
 
 /// A statement of a list that is committed together.
@@ -79,12 +80,12 @@ impl BoundStatement {
     /// # Errors
     /// INVALID_PARAMETER if there are too many parameters or if one is malformed. Also the errors
     /// of converting a parameter to the type that the request gives for it.
-    pub fn read(request: SqlBody) -> Result<BoundStatement> {
+    pub fn read(request: SqlRequest) -> Result<BoundStatement> {
         let wrong = |message: String| Err(Error::new(ErrorCode::InvalidInput, message));
         let params = request.params.as_deref().unwrap_or_default();
         let (text, statements) = match (request.sql, request.statements) {
             (Some(text), None) => (text, Vec::new()),
-            (None, None) => return wrong("invalid request body: missing field `sql`".into()),
+            (None, None) => return Err(missing_sql()),
             (None, Some(statements)) if statements.is_empty() => {
                 return Err(Error::new(ErrorCode::EmptySql, "statements is empty"));
             }
@@ -113,7 +114,19 @@ impl BoundStatement {
                 text: part.sql,
             })
         });
+        let id = |given: Option<wire::sql::Param>| {
+            let id = given
+                .filter(|_| request.next.is_some())
+                .map(|id| serde_json::from_str(id.json()));
+            id.transpose().map_err(|_| {
+                Error::new(
+                    ErrorCode::InvalidInput,
+                    "claim_id and consumer_id must be strings",
+                )
+            })
+        };
         Ok(BoundStatement {
+            next_ids: [id(request.claim_id)?, id(request.consumer_id)?],
             params: params::read(params, &request.param_types)?,
             text,
             namespace: request.namespace_id,
@@ -130,7 +143,7 @@ impl BoundStatement {
     }
 
     /// Same as [`BoundStatement::params_of`].
-    pub(super) fn params_of_mut(&mut self, at: usize) -> &mut [Param] {
+    pub(in crate::sql) fn params_of_mut(&mut self, at: usize) -> &mut [Param] {
         match self.parts.get_mut(at) {
             Some(part) => &mut part.params,
             None => &mut self.params,
@@ -146,7 +159,9 @@ impl BoundStatement {
         SqlRequest {
             param_types: types,
             namespace_id: self.namespace.clone(),
-            ..SqlRequest::with_params(self.text.clone(), values)
+            sql: Some(self.text.clone()),
+            params: Some(values.into_iter().map(Into::into).collect()),
+            ..SqlRequest::default()
         }
     }
 
@@ -158,6 +173,14 @@ impl BoundStatement {
         });
         self.text.len() + size_of_val(self.params.as_slice()) + texts.sum::<usize>()
     }
+}
+
+/// Returns the error for a request without statements.
+pub fn missing_sql() -> Error {
+    Error::new(
+        ErrorCode::InvalidInput,
+        "invalid request body: missing field `sql`",
+    )
 }
 
 /// Converts a parameter to JSON and its entry in `param_types`, see [`params::read`].
@@ -204,13 +227,13 @@ impl JsonArray {
     /// Returns the arrays without a type in the parameters of a statement.
     pub fn all(
         statement: usize,
-        params: &[api::Param],
+        params: &[wire::sql::Param],
         types: &[Option<String>],
     ) -> impl Iterator<Item = JsonArray> {
         let untyped = |(at, _): &(usize, _)| types.get(*at).is_none_or(Option::is_none);
         let params = params
             .iter()
-            .map(api::Param::json)
+            .map(wire::sql::Param::json)
             .enumerate()
             .filter(untyped);
         let arrays = params.filter(|(_, json)| json.starts_with('['));

@@ -9,7 +9,7 @@ use types::{Error, ErrorCode, Result, limits};
 /// Reads null, booleans, numbers, strings and arrays, and converts them to their `types`. A type
 /// such as `JSON::JSONB` or `::INT[]` ends with the one that the parameter carries. Returns
 /// INVALID_PARAMETER with the number of the parameter for an object, and for invalid Unicode.
-pub fn read(params: &[api::Param], types: &[Option<String>]) -> Result<Vec<Param>> {
+pub fn read(params: &[wire::sql::Param], types: &[Option<String>]) -> Result<Vec<Param>> {
     check_count(params.len())?;
     params
         .iter()
@@ -169,7 +169,7 @@ mod tests {
     }
 
     fn read(params: &str) -> Result<Vec<Value>> {
-        let params: Vec<api::Param> = serde_json::from_str(params).expect("JSON");
+        let params: Vec<wire::sql::Param> = serde_json::from_str(params).expect("JSON");
         super::read(&params, &[]).map(values)
     }
 
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_parameter_is_converted_to_its_type() {
-        let params: Vec<api::Param> =
+        let params: Vec<wire::sql::Param> =
             serde_json::from_str(r#"["1.500", "2026-04-18", 7, null, "x"]"#).expect("JSON");
         let types = ["numeric", "DATE", "INT", "UUID"].map(|name| Some(name.to_owned()));
         let exact = Numeric::parse("1.500").expect("is a number");

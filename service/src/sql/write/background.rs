@@ -5,14 +5,14 @@ use std::time::Instant;
 use sql::Statement;
 use types::Result;
 use types::ids::{JobId, LogIndex, WallTimeUs};
+use wire::results::ResultSet;
 
 use super::contention::Turn;
-use super::{Planned, Unit, Unplanned};
+use super::{Committer, Planned, Unit, Unplanned};
 use crate::consensus::View;
-use crate::sql::batch::StatementBatch;
 use crate::sql::values::render;
 
-impl StatementBatch<'_> {
+impl Committer<'_, '_> {
     /// Waits for the background job that must end before `unit` can be planned. Returns false if
     /// there is none. `view` is the state that the unit was planned on.
     pub(super) async fn wait_for_job(
@@ -22,7 +22,7 @@ impl StatementBatch<'_> {
         last: usize,
         turn: &mut Option<Turn<'_>>,
     ) -> Result<bool> {
-        let jobs = &self.service.jobs;
+        let jobs = &self.cx.service.jobs;
         let starts_job = |statement: &Statement| {
             matches!(
                 statement,
@@ -39,7 +39,7 @@ impl StatementBatch<'_> {
             false => None,
         };
         let own = match once {
-            Some(once) => jobs.of_request(view, &self.caller()?.user, &once)?,
+            Some(once) => jobs.of_request(view, &self.cx.caller()?.user, &once)?,
             None => None,
         };
         let other = planned.as_ref().ok().and_then(|planned| planned.waits_for);
@@ -48,7 +48,7 @@ impl StatementBatch<'_> {
         };
         // Release the turn: writers that wait for the same contended key need not wait for the job.
         *turn = None;
-        let ended = jobs.wait_for_end(job, self.call.deadline).await;
+        let ended = jobs.wait_for_end(job, self.cx.call.deadline).await;
         ended.map(|_| true).map_err(|mut error| {
             error.maybe_applied = own.is_some();
             error
@@ -60,17 +60,17 @@ impl StatementBatch<'_> {
     pub(super) async fn finish_job(
         &self,
         job: JobId,
-        results: Vec<String>,
-    ) -> Result<(LogIndex, Vec<String>)> {
-        let jobs = &self.service.jobs;
+        results: Vec<ResultSet>,
+    ) -> Result<(LogIndex, Vec<ResultSet>)> {
+        let jobs = &self.cx.service.jobs;
         jobs.wake();
-        let done = jobs.wait_for_success(job, self.call.deadline).await?;
+        let done = jobs.wait_for_success(job, self.cx.call.deadline).await?;
         let results = match sql::job_answer(&done.record) {
             Some((answer, tag)) => vec![render::result(
                 &answer,
                 tag,
-                &self.caller()?.user,
-                self.room(),
+                &self.cx.caller()?.user,
+                self.cx.room,
             )?],
             None => results,
         };
@@ -80,9 +80,13 @@ impl StatementBatch<'_> {
     /// Returns the call's deadline as wall time, by the clock that also gives log entries their
     /// times.
     pub(super) fn deadline_by_wall_clock(&self) -> WallTimeUs {
-        let left = self.call.deadline.saturating_duration_since(Instant::now());
+        let left = self
+            .cx
+            .call
+            .deadline
+            .saturating_duration_since(Instant::now());
         let left = i64::try_from(left.as_micros()).unwrap_or(i64::MAX);
-        let now = self.service.consensus.raft().now().wall_time;
+        let now = self.cx.service.consensus.raft().now().wall_time;
         now.saturating_add(left)
     }
 }

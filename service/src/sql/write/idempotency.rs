@@ -7,36 +7,33 @@ use sql::{Answer, Statement};
 use types::Result;
 use types::command::Idempotency;
 use types::outcome::{Outcome, Replayed};
+use wire::results::ResultSet;
 
-use super::Unit;
+use super::{Committer, Unit};
 use crate::call::key_reused;
 use crate::consensus::View;
 use crate::limits::{IDEMPOTENCY_ANSWER_FREE_BYTES, IDEMPOTENCY_ANSWER_MAX_BYTES};
-use crate::sql::Fragment;
-use crate::sql::batch::StatementBatch;
+use crate::sql::context::StatementResult;
 use crate::sql::values::render;
 
-/// Separates the stored results of a unit. JSON text never contains it.
-const SEPARATOR: char = '\u{1e}';
-
-impl StatementBatch<'_> {
+impl Committer<'_, '_> {
     /// Returns true if the result must be stored even if there is nothing to commit. Otherwise a
     /// retry with the same idempotency key could change something later. Reads are not stored.
     pub(super) fn is_remembered(&self, unit: &Unit<'_>) -> bool {
-        self.call.idempotency_key.is_some() && !unit.statements.iter().all(Statement::is_read)
+        self.cx.call.idempotency_key.is_some() && !unit.statements.iter().all(Statement::is_read)
     }
 
     pub(in crate::sql) fn idempotency(
         &self,
-        results: &[String],
+        results: &[ResultSet],
         last: usize,
     ) -> Option<Idempotency> {
-        let key = self.call.idempotency_key.clone()?;
+        let key = self.cx.call.idempotency_key.clone()?;
         // Only apply knows the result of WAIT, and a repeated one has no further effect.
-        if matches!(self.statements.get(last), Some(Statement::Wait(_))) {
+        if matches!(self.cx.statements.get(last), Some(Statement::Wait(_))) {
             return None;
         }
-        let answer = results.join(&SEPARATOR.to_string());
+        let answer = render::stored(results);
         let fits = self.may_store(answer.len());
         Some(Idempotency {
             key,
@@ -48,7 +45,7 @@ impl StatementBatch<'_> {
 
     /// Returns true if a response of this size can be stored with its idempotency key.
     fn may_store(&self, bytes: usize) -> bool {
-        let (service, Some(caller)) = (self.service, &self.call.caller) else {
+        let (service, Some(caller)) = (self.cx.service, &self.cx.call.caller) else {
             return false;
         };
         if bytes <= IDEMPOTENCY_ANSWER_FREE_BYTES || bytes > IDEMPOTENCY_ANSWER_MAX_BYTES {
@@ -69,11 +66,11 @@ impl StatementBatch<'_> {
     /// Returns a hash that distinguishes requests with the same idempotency key.
     fn request_hash(&self) -> Bytes {
         // The hash is stored, and is so fast that a password could be guessed from it.
-        let mut hash = match self.request.without_passwords(self.statements) {
+        let mut hash = match self.cx.request.without_passwords(self.cx.statements) {
             Some(rest) => Sha256::new_with_prefix(rest),
-            None => Sha256::new_with_prefix(self.call.encoded_body()),
+            None => Sha256::new_with_prefix(self.cx.call.encoded_body()),
         };
-        if let Some(uploads) = &self.state.uploads {
+        if let Some(uploads) = &self.cx.state.uploads {
             hash.update(uploads.content());
         }
         Bytes::copy_from_slice(&hash.finalize())
@@ -85,14 +82,14 @@ impl StatementBatch<'_> {
         view: &View,
         last: usize,
         statements: usize,
-    ) -> Result<Option<Vec<Fragment>>> {
-        let Some(key) = &self.call.idempotency_key else {
+    ) -> Result<Option<Vec<StatementResult>>> {
+        let Some(key) = &self.cx.call.idempotency_key else {
             return Ok(None);
         };
-        let service = self.service;
+        let service = self.cx.service;
         let ordinal = u32::try_from(last).unwrap_or(u32::MAX);
         let now = service.consensus.raft().now();
-        let caller = self.caller()?;
+        let caller = self.cx.caller()?;
         let found = idempotency::lookup(&*view.state, &caller.user, key, ordinal, now);
         let Some(record) = service.consensus.stored(found)? else {
             return Ok(None);
@@ -106,15 +103,25 @@ impl StatementBatch<'_> {
 
     /// Returns the stored results. If they were too large to be stored, each statement gets a
     /// result that says so.
-    pub(super) fn replayed(&self, replayed: &Replayed, statements: usize) -> Result<Vec<Fragment>> {
+    pub(super) fn replayed(
+        &self,
+        replayed: &Replayed,
+        statements: usize,
+    ) -> Result<Vec<StatementResult>> {
         let stored = String::from_utf8(replayed.answer.to_vec()).unwrap_or_default();
         let results = if stored.is_empty() {
             let answer = Answer::done("Already done; the result was too large to be stored");
-            let result = render::result(&answer, "DONE", &self.caller()?.user, self.room())?;
-            vec![result + render::RESULT_LOST; statements]
+            let result = render::result(&answer, "DONE", &self.cx.caller()?.user, self.cx.room)?;
+            vec![
+                ResultSet {
+                    result_lost: true,
+                    ..result
+                };
+                statements
+            ]
         } else {
-            stored.split(SEPARATOR).map(str::to_owned).collect()
+            render::from_stored(&stored).map_err(types::Error::maybe_applied)?
         };
-        self.fragments(results, replayed.index, &replayed.messages)
+        self.with_receipt(results, replayed.index, &replayed.messages)
     }
 }

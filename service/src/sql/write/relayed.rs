@@ -5,13 +5,12 @@ use types::Result;
 use types::command::Command;
 use types::ids::Term;
 
-use super::{Attempt, Planned, Unit, Unplanned};
+use super::{Attempt, Committer, Planned, Unit, Unplanned};
 use crate::call::CallFailure;
 use crate::consensus::View;
-use crate::sql::Fragment;
-use crate::sql::batch::StatementBatch;
+use crate::sql::context::StatementResult;
 
-impl StatementBatch<'_> {
+impl Committer<'_, '_> {
     /// Returns true if the plan has rows for a table in memory. Also returns true for INSERTs into
     /// such tables that have failed, so that they write nothing to the log.
     pub(super) fn is_for_memory(
@@ -27,8 +26,9 @@ impl StatementBatch<'_> {
     }
 
     fn only_relays(&self, unit: &Unit<'_>, view: &View) -> bool {
-        let names = (self.call, self.state.namespace.as_deref());
-        self.service
+        let names = (self.cx.call, self.cx.state.namespace.as_deref());
+        self.cx
+            .service
             .only_relays(&*view.state, unit.statements, names)
     }
 
@@ -36,9 +36,13 @@ impl StatementBatch<'_> {
     pub(super) async fn relay_on_follower(
         &mut self,
         unit: &Unit<'_>,
-    ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
+    ) -> Result<Vec<StatementResult>, (usize, CallFailure)> {
         // `Duet-Consistency: local` must not let a write pass with outdated rights.
-        let view = self.service.consensus.linearizable_view(self.call.deadline);
+        let view = self
+            .cx
+            .service
+            .consensus
+            .linearizable_view(self.cx.call.deadline);
         let view = view.await.map_err(|error| (unit.first, error.into()))?;
         // The tables may have been replaced since this node decided to keep the request.
         if !self.only_relays(unit, &view) {
@@ -66,7 +70,7 @@ impl StatementBatch<'_> {
         };
         // Other statements may show the rows of another user.
         if !audits.is_empty() && !self.only_relays(unit, view) {
-            let audited = self.audit(audits, term).await;
+            let audited = self.cx.audit(audits, term).await;
             audited.map_err(|failure| (unit.last(), failure))?;
         }
         self.relay(unit, view, planned).map(Attempt::Done)
@@ -78,8 +82,8 @@ impl StatementBatch<'_> {
         unit: &Unit<'_>,
         view: &View,
         planned: Result<Planned, Unplanned>,
-    ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
-        let (service, last) = (self.service, unit.last());
+    ) -> Result<Vec<StatementResult>, (usize, CallFailure)> {
+        let (service, last) = (self.cx.service, unit.last());
         let mut planned = planned.map_err(|failed| (failed.at, failed.error.into()))?;
         let commands = std::mem::take(&mut planned.commands);
         let rows = service.relay_check().rows(commands);
@@ -88,7 +92,7 @@ impl StatementBatch<'_> {
             (at.min(last), error.into())
         })?;
         service.planning.relay().insert(view.index, rows);
-        let fragments = self.fragments(planned.results, view.index, &[]);
-        fragments.map_err(|error| (last, error.into()))
+        let results = self.with_receipt(planned.results, view.index, &[]);
+        results.map_err(|error| (last, error.into()))
     }
 }

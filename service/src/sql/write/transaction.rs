@@ -1,21 +1,20 @@
 //! BEGIN … COMMIT within one request.
 
-use sql::statement::Isolation;
-use sql::{Answer, Statement};
+use sql::Statement;
+use sql::statement::{Class, Control, Direct, Isolation};
 use types::{Result, SqlState};
 
-use super::Unit;
+use super::{Committer, Unit};
 use crate::call::CallFailure;
-use crate::sql::batch::StatementBatch;
-use crate::sql::values::render;
-use crate::sql::{Fragment, invalid};
+use crate::sql::context::StatementResult;
+use crate::sql::invalid;
 
-impl StatementBatch<'_> {
+impl Committer<'_, '_> {
     /// Returns the position of the COMMIT or ROLLBACK that ends the transaction at `begin`. Returns
     /// INVALID_SQL if it has no end or contains another BEGIN. In this case, no statement of the
     /// transaction has run.
     pub(in crate::sql) fn end_of_transaction(&self, begin: usize) -> Result<usize> {
-        for (offset, statement) in self.statements[begin + 1..].iter().enumerate() {
+        for (offset, statement) in self.cx.statements[begin + 1..].iter().enumerate() {
             match statement {
                 Statement::Commit | Statement::Rollback => return Ok(begin + 1 + offset),
                 other => check_inside(other)?,
@@ -31,8 +30,8 @@ impl StatementBatch<'_> {
     /// with COMMIT or ROLLBACK.
     pub(in crate::sql) async fn listed_transaction(
         &mut self,
-    ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
-        let statements = self.statements;
+    ) -> Result<Vec<StatementResult>, (usize, CallFailure)> {
+        let statements = self.cx.statements;
         let inner = match &statements[..] {
             [
                 Statement::Begin(_),
@@ -63,70 +62,63 @@ impl StatementBatch<'_> {
         &mut self,
         begin: usize,
         end: usize,
-    ) -> Result<Vec<Fragment>, (usize, CallFailure)> {
-        let commits = matches!(self.statements[end], Statement::Commit);
+    ) -> Result<Vec<StatementResult>, (usize, CallFailure)> {
+        let commits = matches!(self.cx.statements[end], Statement::Commit);
         let unit = Unit {
             first: begin + 1,
-            statements: &self.statements[begin + 1..end],
+            statements: &self.cx.statements[begin + 1..end],
             transaction: true,
             commits,
-            serializable: match &self.statements[begin] {
+            serializable: match &self.cx.statements[begin] {
                 Statement::Begin(modes) => modes.isolation == Some(Isolation::Serializable),
                 _ => false,
             },
         };
-        let done = |text: &str| -> Result<Fragment, (usize, CallFailure)> {
-            let user = &self.caller().map_err(|error| (begin, error.into()))?.user;
-            let json = render::result(&Answer::done(text), text, user, self.room())
-                .map_err(|error| (begin, error.into()))?;
-            Ok(Fragment {
-                json,
-                receipt: None,
-                index: 0,
-            })
-        };
-        let mut fragments = vec![done("BEGIN")?];
+        let done = |tag| self.cx.done(tag, 0).map_err(|failure| (begin, failure));
+        let mut results = vec![done("BEGIN")?];
         let mut closing = done(if commits { "COMMIT" } else { "ROLLBACK" })?;
         if commits {
             let mut inner = self.commit(&unit).await?;
             // The receipt belongs to the result of COMMIT, but it comes with the last inner result.
             if let Some(last) = inner.last_mut() {
-                (closing.receipt, closing.index) = (last.receipt.take(), last.index);
+                (closing.set.receipt, closing.index) = (last.set.receipt.take(), last.index);
             }
-            fragments.append(&mut inner);
+            results.append(&mut inner);
             let chosen = unit.statements.iter().rev().find_map(|s| match s {
                 Statement::Use(namespace) => Some(namespace.clone()),
                 _ => None,
             });
-            self.state.namespace = chosen.or(self.state.namespace.take());
+            self.cx.state.namespace = chosen.or(self.cx.state.namespace.take());
         } else {
-            fragments.append(&mut self.rehearse(&unit).await?);
+            results.append(&mut self.rehearse(&unit).await?);
         }
-        fragments.push(closing);
-        Ok(fragments)
+        results.push(closing);
+        Ok(results)
     }
 }
 
 /// Returns INVALID_SQL for a statement that cannot be part of a transaction of one request.
 fn check_inside(statement: &Statement) -> Result<()> {
-    Err(invalid(match statement {
-        Statement::Begin(_) => "transactions cannot be nested",
-        Statement::Commit | Statement::Rollback => {
+    Err(invalid(match statement.class() {
+        Class::Read
+        | Class::Write
+        | Class::Use(_)
+        | Class::Direct(Direct::Extend)
+        | Class::OfSession => return Ok(()),
+        Class::Control(Control::Begin(_)) => "transactions cannot be nested",
+        Class::Control(Control::Commit | Control::Rollback) => {
             "all statements of the list are committed together; leave out COMMIT and ROLLBACK"
         }
-        _ if matches!(statement, Statement::Consume(_)) || statement.runs_alone() => {
+        Class::Direct(_) => {
             let message = format!(
                 "{} cannot run inside a transaction of one request; send it on its own",
                 statement.kind()
             );
             return Err(SqlState::ActiveTransaction.invalid(message));
         }
-        Statement::AdvisoryLocks(_) => {
-            "advisory locks need a transaction that stays open between requests"
-        }
-        Statement::Savepoint(_) | Statement::ReleaseSavepoint(_) | Statement::RollbackTo(_) => {
+        Class::Advisory(_) => "advisory locks need a transaction that stays open between requests",
+        Class::Control(Control::Savepoint(_) | Control::Release(_) | Control::RollbackTo(_)) => {
             "savepoints need a transaction that stays open between requests"
         }
-        _ => return Ok(()),
     }))
 }

@@ -4,26 +4,6 @@ use super::{DoBlock, Statement};
 use crate::names::PG_TEMP;
 
 impl Statement {
-    /// Returns true if any node can run the statement on a snapshot, without writing to the log.
-    /// CONSUME with a GROUP writes leases, and EXECUTE AS USER writes to the audit log.
-    pub fn is_read(&self) -> bool {
-        match self {
-            Statement::Select(_)
-            | Statement::Explain(..)
-            | Statement::ExplainWrite(..)
-            | Statement::ShowNamespaces
-            | Statement::ShowTables { .. }
-            | Statement::Describe(_)
-            | Statement::Use(_)
-            | Statement::ShowSteps(_)
-            | Statement::ShowCancelled(_)
-            | Statement::ChangeOwner(_)
-            | Statement::NoEffect(_) => true,
-            Statement::Consume(consume) => consume.group.is_none(),
-            _ => false,
-        }
-    }
-
     /// Returns false if the statement certainly changes no definition of an object.
     pub fn may_define(&self) -> bool {
         let is_about_data = matches!(
@@ -47,20 +27,6 @@ impl Statement {
                 | Statement::SetConstraints(_)
         );
         !is_about_data && !self.is_read()
-    }
-
-    /// Returns true for WAIT, SHOW STEPS and SHOW CANCELLED, which are never part of a transaction.
-    pub fn runs_alone(&self) -> bool {
-        matches!(
-            self,
-            Statement::Wait(_) | Statement::ShowSteps(_) | Statement::ShowCancelled(_)
-        )
-    }
-
-    /// Returns true if the statement uses the latest state even in an open transaction, and a
-    /// rollback does not undo it.
-    pub fn bypasses_transaction(&self) -> bool {
-        matches!(self, Statement::Consume(_) | Statement::Extend(_)) || self.runs_alone()
     }
 
     /// Returns true if the statement can be a long poll.

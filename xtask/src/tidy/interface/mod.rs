@@ -70,7 +70,7 @@ fn unlisted_imports(file: &File) -> Vec<Finding> {
     let is_type =
         |name: &&str| name.starts_with(char::is_uppercase) && name.to_uppercase() != *name;
     let is_unlisted = |name: &&str| !EXPOSED.iter().any(|(_, names)| names.contains(name));
-    let names = items::imports(&file.text, SHARED);
+    let names = items::imports(&file.text, "released");
     let names = names.iter().map(String::as_str);
     let names = names.filter(is_type).filter(is_unlisted);
     let advice = "add it to EXPOSED in xtask/src/tidy/interface/mod.rs";
@@ -109,8 +109,13 @@ fn describe(files: &[File]) -> BTreeMap<String, &File> {
         }
     }
     for (module, names) in EXPOSED {
-        let path = format!("{SHARED}/src/{module}.rs");
-        for file in files.iter().filter(|file| file.path == path) {
+        // The crate takes the modules that it does not have from that of the server.
+        let paths =
+            ["src", "server/src"].map(|directory| format!("{SHARED}/{directory}/{module}.rs"));
+        if let Some(file) = paths
+            .iter()
+            .find_map(|path| files.iter().find(|file| file.path == *path))
+        {
             let items = items::of(&file.text).into_iter();
             let items = items.filter(|item| names.contains(&item.name.as_str()));
             let described = items.flat_map(|item| item.lines);

@@ -38,7 +38,11 @@ fn a_released_exhaustive_type_cannot_grow() {
         ("client/src/files.rs", "struct Upload", "pub new: u8,"),
         ("client/src/worker/failure.rs", "enum Failure", "New(u8),"),
         ("types/src/error.rs", "enum ErrorCode", "New,"),
-        ("types/src/file.rs", "struct FileReference", "pub new: u8,"),
+        (
+            "types/server/src/file.rs",
+            "struct FileReference",
+            "pub new: u8,",
+        ),
     ] {
         let old = format!("pub {head} {{");
         let findings = changed(&mut files, path, &old, &format!("{old} {member}"));
@@ -125,7 +129,10 @@ fn a_new_public_type_must_be_able_to_grow() {
     assert_findings(&added("pub struct New { pub a: u8, b: u8 }"), &[]);
     assert_findings(&added("pub(crate) enum New { A }"), &[]);
     assert_findings(&added("pub enum Status { A }"), &["a new public type"]);
-    assert_findings(&added("pub use types::job::{Job as J};"), &["uses `Job`"]);
+    assert_findings(
+        &added("pub use released::job::{Job as J};"),
+        &["uses `Job`"],
+    );
 }
 
 #[test]

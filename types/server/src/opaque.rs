@@ -143,7 +143,7 @@ impl OpaqueType {
     }
 
     /// Returns the type at a position in [`TYPES`].
-    pub(crate) const fn at(index: usize) -> OpaqueType {
+    pub const fn at(index: usize) -> OpaqueType {
         OpaqueType { index: index as u8 }
     }
 

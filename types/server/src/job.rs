@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::Subject;
 use crate::ids::{ColumnId, JobId, TableId, WallTimeUs};
 use crate::schema::{Column, Role};
-use crate::{Error, ErrorCode, SqlState};
+use crate::{Error, ErrorCode, ErrorReason, SqlState};
 
 /// A background job: work on a table that is too large for one log entry. The leader does the work
 /// in steps, and each step is one entry. After a change of leader, the next leader continues from
@@ -153,6 +153,9 @@ pub enum JobState {
         /// The SQLSTATE. Records of c976224d do not have it.
         #[serde(default)]
         sqlstate: String,
+        /// The reason, if the error has one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<String>,
         /// The objects that the error is about.
         #[serde(default)]
         subject: Box<Subject>,
@@ -169,6 +172,7 @@ impl JobState {
             code: error.code.as_str().to_owned(),
             message: error.message.clone(),
             sqlstate: error.state.as_str().to_owned(),
+            reason: error.reason.map(|of| of.as_str().to_owned()),
             subject: Box::new(error.subject()),
             maybe_applied: error.maybe_applied,
         }
@@ -180,6 +184,7 @@ impl JobState {
             code,
             message,
             sqlstate,
+            reason,
             subject,
             maybe_applied,
         } = self
@@ -189,6 +194,7 @@ impl JobState {
         let code = ErrorCode::from_str_opt(code).unwrap_or(ErrorCode::SqlExecutionError);
         let state = SqlState::from_str_opt(sqlstate).unwrap_or(SqlState::of(code));
         let mut error = state.error(code, message);
+        error.reason = reason.as_deref().and_then(ErrorReason::from_str_opt);
         error.maybe_applied = *maybe_applied;
         Some(error.with_subject(Subject::clone(subject)))
     }

@@ -1,0 +1,114 @@
+//! Lets a unit wait for the open transactions that write or lock its rows.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use sql::{IfLocked, RowLock};
+use types::Result;
+use types::ids::Term;
+use types::schema::Role;
+
+use super::contention::Turn;
+use super::{Committer, Planned, Unplanned};
+use crate::sql::locks::row_locks::wanted;
+use crate::sql::locks::{Client, InFlight, OwnedLocks, Written, writer_deadline};
+
+impl Committer<'_, '_> {
+    /// Returns the client as an owner of locks.
+    pub(super) fn client(&self) -> Client {
+        self.cx
+            .client(self.write_locks.as_ref().map(|(locks, _)| locks))
+    }
+
+    /// Waits for the open transactions that write or lock what a unit writes. Returns true if it
+    /// has waited, so that the unit must be planned again. The caller keeps the second value until
+    /// the write has an outcome.
+    pub(super) async fn wait_for_writers(
+        &mut self,
+        mut written: Written,
+        term: Term,
+        turn: &mut Option<Turn<'_>>,
+    ) -> (bool, Option<InFlight>) {
+        let service = self.cx.service;
+        if self.write_locks.is_none() {
+            let client = self.client();
+            written = match service.locks.register(&client, written) {
+                Ok(in_flight) => return (false, Some(in_flight)),
+                Err(written) => written,
+            };
+            // Transactions of earlier terms cannot commit any more.
+            service.open.forget_before(term);
+            // The holder of a lock may be waiting for this turn.
+            *turn = None;
+        }
+        let (client, own, deadline) = self.locks_of_unit();
+        (
+            Box::pin(own.take_for(&client, &written, deadline)).await,
+            None,
+        )
+    }
+
+    /// Makes the unit an owner of locks, unless it is one. Returns its client, its locks, and the
+    /// time after which it waits for no other writer.
+    fn locks_of_unit(&mut self) -> (Client, &OwnedLocks, Instant) {
+        let (mut client, known) = (self.client(), self.write_locks.take());
+        let locks = known.unwrap_or_else(|| (self.cx.new_owner(), writer_deadline(self.cx.call)));
+        let (own, deadline) = &*self.write_locks.insert(locks);
+        client.transaction = Some(Arc::clone(own.owner()));
+        (client, own, *deadline)
+    }
+
+    /// Locks the rows with a prefix until the unit has an outcome, see [`OwnedLocks::take_prefix`].
+    pub(super) async fn lock_prefix(&mut self, prefix: Vec<u8>) -> Result<()> {
+        let call = self.cx.call;
+        let (client, own, _) = self.locks_of_unit();
+        own.take_prefix(&client, prefix.into(), call).await
+    }
+
+    /// Returns true after [`Committer::lock_prefix`].
+    pub(super) fn has_locked(&self, prefix: &[u8]) -> bool {
+        let own = self.write_locks.as_ref();
+        own.is_some_and(|(own, _)| own.has_prefix(prefix))
+    }
+
+    /// Waits if open transactions have locked rows that the planned statements lock too. Returns
+    /// false if it did not have to wait. The planned statements do not lock these rows, because
+    /// they commit at once.
+    ///
+    /// # Errors
+    /// WRITE_CONFLICT if a row is locked and the statement has NOWAIT. DEADLINE_EXCEEDED.
+    pub(super) async fn wait_for_rows(
+        &mut self,
+        planned: &Result<Planned, Unplanned>,
+        turn: &mut Option<Turn<'_>>,
+    ) -> Result<bool> {
+        let service = self.cx.service;
+        let Ok(Planned { locked: rows, .. }) = planned else {
+            return Ok(false);
+        };
+        if rows.is_empty() {
+            return Ok(false);
+        }
+        // Transactions of earlier terms cannot commit any more.
+        let term = service.consensus.raft().leadership().term;
+        service.open.forget_before(term);
+        let client = self.client();
+        let is_locked = |row: &&RowLock| !service.locks.is_free(&client, &wanted(row));
+        let locked = rows.iter().find(is_locked);
+        let Some(row) = locked.filter(|row| row.if_locked != IfLocked::Skip) else {
+            return Ok(false);
+        };
+        // Release the turn, so that other writers of the same contended key do not wait for the row
+        // too.
+        *turn = None;
+        let call = self.cx.call;
+        let (client, own) = if self.cx.role() >= Role::Dba {
+            let (client, own, _) = self.locks_of_unit();
+            (client, Some(own))
+        } else {
+            (client, None)
+        };
+        Box::pin(service.wait_for_row((&client, own), rows, row, call)).await?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,93 @@
+//! Bodies of the routes for backups.
+//!
+//! The response of `GET /v1/api/cluster/backup` is a sequence of lines. Each is a [`BackupLine`] as
+//! JSON. The bytes of a part follow directly after its line. With `?after=INDEX`, the response
+//! contains the log after that entry instead of the state.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::error::TopicErrorBody;
+
+/// A line of the response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "line", rename_all = "lowercase")]
+pub enum BackupLine {
+    /// The first line.
+    Start(BackupStart),
+    /// The line before a part.
+    Part(BackupPart),
+    /// The last line of a complete copy.
+    End,
+    /// The last line if the node cannot complete the copy. If the connection breaks or the node
+    /// stops, there is no last line.
+    Error(TopicErrorBody),
+}
+
+/// Describes the copied state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupStart {
+    /// Id of the cluster.
+    pub cluster_id: String,
+    /// Id of the node that sends the copy.
+    pub node_id: u64,
+    /// Version of the server on that node.
+    pub version: String,
+    /// Version of apply that a node needs for this state.
+    pub apply_version: u32,
+    /// Log index of the last entry that the state includes.
+    pub log_index: u64,
+    /// Time of the copy, in µs since 1970.
+    pub taken_at: i64,
+    /// Estimated number of key-value pairs in all parts.
+    pub pairs: u64,
+    /// Log index of the last entry before the first one in the parts. Set only if the parts contain
+    /// the log instead of the state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<u64>,
+}
+
+/// Describes the part that follows the line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPart {
+    /// Kind of the part.
+    pub content: PartContent,
+    /// Length of the part.
+    pub bytes: u64,
+    /// Number of key-value pairs in the part.
+    pub pairs: u64,
+}
+
+/// The kind of a part. `service/src/backup.rs` sends each kind, and `duet restore` must know how to
+/// write it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PartContent {
+    /// Key-value pairs of the state.
+    State,
+    /// Chunks of files that rows or messages refer to.
+    File,
+    /// Consecutive log entries with their indexes. Earlier parts contain the files that these
+    /// entries add to the state.
+    Log,
+}
+
+/// Request and response of `POST /v1/api/cluster/backup`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FinishedBackup {
+    /// Log index of the last entry in the backup.
+    pub log_index: u64,
+    /// True if the log was archived up to this entry. False if the state was backed up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub log: bool,
+    /// Size of the backup before compression, in bytes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub bytes: u64,
+    /// Time that the backup took, in milliseconds.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub duration_ms: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}

@@ -1,0 +1,401 @@
+//! Bodies of the routes about the cluster and the node itself.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+/// Response of `GET /health`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HealthResponse {
+    /// Always `healthy`.
+    pub status: String,
+    /// Version of the server.
+    pub version: String,
+    /// Always `v1`.
+    pub api_version: String,
+}
+
+/// Response of `GET /ready`, with status 200 if the node can serve requests and 503 if not.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReadyResponse {
+    /// True if the node can serve requests.
+    pub ready: bool,
+    /// Reason why the node is not ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// Response of `GET /v1/api/cluster` and of every membership change, which reports the state after
+/// the change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ClusterStatus)]
+pub struct ClusterReport {
+    /// Id of the cluster, chosen when it was bootstrapped.
+    pub cluster_id: String,
+    /// Node id of the last leader that this node has known; null if there is none. `quorum` says
+    /// whether it still leads.
+    #[schema(required)]
+    pub leader_id: Option<u64>,
+    /// Current term, as far as this node knows.
+    pub term: u64,
+    /// All members, ordered by node id.
+    pub members: Vec<Member>,
+    /// Seconds since an archiver of the log last reported its progress, which it does every five
+    /// minutes. Left out if the log was never archived.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived_seconds_ago: Option<u64>,
+    /// The quorum, as this node sees it. Left out by earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum: Option<Quorum>,
+}
+
+/// A member of the cluster, with its errors.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Member {
+    /// Node id. The id of a removed member is never used again.
+    pub node_id: u64,
+    /// Role of the member in the cluster.
+    pub role: MemberRole,
+    /// URL for clients.
+    pub http: String,
+    /// Address for other nodes, as `host:port`.
+    pub rpc: String,
+    /// Last index of the member's log; null if the member did not respond.
+    #[schema(required)]
+    pub last_log_index: Option<u64>,
+    /// Last log index that the member has applied; null if the member did not respond.
+    #[schema(required)]
+    pub applied_index: Option<u64>,
+    /// Number of log entries that the member is behind the leader; null if unknown.
+    #[schema(required)]
+    pub lag: Option<u64>,
+    /// Version of the member's server; null if the member did not respond.
+    #[schema(required)]
+    pub version: Option<String>,
+    /// Free bytes on the file system of the data directory; null if the member did not respond.
+    #[serde(default)]
+    pub disk_free_bytes: Option<u64>,
+    /// Free bytes below which the disk counts as full; null if the member did not respond.
+    #[serde(default)]
+    pub disk_reserve_bytes: Option<u64>,
+    /// True if the free bytes are below the reserve. Writes that need more space are refused while
+    /// too few voters have it. Null if the member did not respond.
+    #[serde(default)]
+    pub disk_full: Option<bool>,
+    /// True if the member has a vote, even if it does not respond.
+    #[serde(default)]
+    pub voter: bool,
+    /// True if the member is a voter or becomes one when it has caught up. False for a permanent
+    /// learner.
+    #[serde(default)]
+    pub voter_wanted: bool,
+    /// True if the member is draining: it does not become leader and reports not ready.
+    #[serde(default)]
+    pub draining: bool,
+    /// Difference between the member's clock and this node's, in ms; positive if the member's is
+    /// ahead. Accurate to the round-trip time. Null if the member did not respond.
+    #[serde(default)]
+    pub clock_ahead_ms: Option<i64>,
+    /// Seconds until the first of the member's TLS certificates expires; negative if it has
+    /// expired. Null if the member has no TLS or did not respond.
+    #[serde(default)]
+    pub certificate_expires_in_seconds: Option<i64>,
+    /// True if the member's certificate files contain a newer certificate that it cannot use. Null
+    /// if the member did not respond.
+    #[serde(default)]
+    pub certificate_refused: Option<bool>,
+    /// Number of parts of files that the member lacks. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_file_parts: Option<u64>,
+    /// Error of the member's last attempt to make a scheduled backup, if it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_failure: Option<String>,
+    /// Error of the member's last attempt to archive the log, if it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_failure: Option<String>,
+    /// Reason why the member does not respond to this node. If it does: the error of another
+    /// member whose connection to it is rejected. Only for administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connection_error: Option<String>,
+    /// True if the member runs, but it and a node that calls it do not accept each other's
+    /// certificate or secret.
+    #[serde(default)]
+    pub connection_rejected: bool,
+    /// Reason why the member cannot use its new certificate files. Only for administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_error: Option<String>,
+}
+
+impl Member {
+    /// Returns true if the member has responded to the node that was asked.
+    pub fn responds(&self) -> bool {
+        self.role != MemberRole::Unreachable
+    }
+}
+
+/// Says whether the cluster can commit writes, as far as one node can tell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Quorum {
+    /// True if enough voters respond to this node or to the leader.
+    pub reached: bool,
+    /// Node id of a leader that responds and has a quorum. Null if there is none, so that writes
+    /// wait.
+    #[schema(required)]
+    pub leader_id: Option<u64>,
+    /// Number of voters.
+    pub voters: usize,
+    /// Number of voters that respond to this node.
+    pub responding: usize,
+    /// Number of voters that every write needs.
+    pub needed: usize,
+    /// True while the voters change. A write then needs a majority of the old voters and one of
+    /// the new voters, and the numbers are those of the set that tolerates fewer failures.
+    pub changing: bool,
+    /// True if writes wait for a voter that responds, but needs a snapshot before it can store
+    /// them. `leader_id` is then null.
+    pub awaits_snapshot: bool,
+}
+
+impl Quorum {
+    /// Returns how many more voters may fail, or none if too few respond to this node.
+    pub fn spare(&self) -> Option<usize> {
+        self.responding.checked_sub(self.needed)
+    }
+}
+
+/// Role of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum MemberRole {
+    /// The leader, which accepts writes.
+    Leader,
+    /// A voter that follows the leader.
+    Follower,
+    /// A member without a vote.
+    Learner,
+    /// A voter that asks for votes.
+    Candidate,
+    /// A member that does not respond.
+    Unreachable,
+}
+
+impl MemberRole {
+    /// Returns the role as spelled in JSON.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            MemberRole::Leader => "leader",
+            MemberRole::Follower => "follower",
+            MemberRole::Learner => "learner",
+            MemberRole::Candidate => "candidate",
+            MemberRole::Unreachable => "unreachable",
+        }
+    }
+}
+
+/// Response of `GET /v1/api/cluster/doctor`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Diagnosis {
+    /// The problems, the worst first.
+    pub findings: Vec<Finding>,
+    /// The last complete backup; null if there was none.
+    #[schema(required)]
+    pub last_backup: Option<LastBackup>,
+    /// The SHARED tables that every user of an identity provider can read, ordered by name. Left
+    /// out if this node has no provider.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider_tables: Option<Vec<ReadableTable>>,
+}
+
+/// A table that all users can read.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+pub struct ReadableTable {
+    /// The name, as `namespace.table`.
+    pub name: String,
+    /// True if users see only the rows that a policy shows them.
+    pub row_security: bool,
+}
+
+impl ReadableTable {
+    /// Describes the table with this name.
+    pub fn new(name: String, row_security: bool) -> ReadableTable {
+        ReadableTable { name, row_security }
+    }
+}
+
+/// A problem and its solution.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Finding {
+    /// The problem.
+    pub what: String,
+    /// The steps that solve it.
+    pub todo: String,
+}
+
+/// A complete backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LastBackup {
+    /// Time at which it was complete.
+    pub finished_at: String,
+    /// Last log index that it contains.
+    pub log_index: u64,
+    /// Size before compression; 0 if it is unknown.
+    pub bytes: u64,
+}
+
+/// Body of `POST /v1/api/cluster/members`, which makes the node at an address a member. A node that
+/// waits to join is invited, and a member that has moved gets its new address. Any other node is
+/// refused. Repeating the request changes nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AddMemberRequest {
+    /// Node id. Default: the id that the node already has, or an unused one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_id: Option<u64>,
+    /// Address for other nodes, as `host:port`. The node must respond there.
+    pub rpc: String,
+    /// URL for clients. Default: the URL that the node itself reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http: Option<String>,
+    /// False for a permanent learner. Default: true.
+    #[serde(default = "yes")]
+    pub voter: bool,
+}
+
+fn yes() -> bool {
+    true
+}
+
+/// Body of `POST /v1/api/cluster/leader`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TransferLeaderRequest {
+    /// Node id of the next leader.
+    pub node_id: u64,
+}
+
+/// Body of `POST /v1/api/cluster/drain`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DrainRequest {
+    /// Node to drain. Default: the node that receives the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_id: Option<u64>,
+}
+
+/// Response of `POST /v1/api/cluster/snapshot`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SnapshotResponse {
+    /// The node that took the snapshot, which is the one that received the request.
+    pub node_id: u64,
+    /// Last log index that the snapshot contains.
+    pub snapshot_index: u64,
+}
+
+/// Query parameters of `GET /v1/api/cluster/digest`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams, ToSchema)]
+pub struct DigestQuery {
+    /// Topic whose partition digest is returned. Default: the digest of the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
+    /// Partition of the topic. Default: 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<u32>,
+    /// Offset of the digest. Default: the last offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset: Option<u64>,
+    /// Log index of the node's digest: the last applied index, or a recent multiple of 256. The
+    /// node waits until it has applied that index. Default: the last applied index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<u64>,
+    /// If true, the node reads and hashes its whole state instead of returning the digest that it
+    /// maintains. Only one such scan runs at a time.
+    #[serde(default)]
+    pub scan: bool,
+}
+
+/// A hash over everything that a node has applied up to a position. All nodes return the same
+/// digest for the same position, unless their states differ.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DigestResponse {
+    /// The node that computed the digest, from its own state.
+    pub node_id: u64,
+    /// Log index of the digest. For a partition: the last log index that the node had applied.
+    pub index: u64,
+    /// Offset of the digest, for a partition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset: Option<u64>,
+    /// The digest, in hexadecimal.
+    pub digest: String,
+}
+
+/// Response of `GET /v1/api/cluster/check`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StateCheck {
+    /// The node that checked its own state.
+    pub node_id: u64,
+    /// Log index of that state.
+    pub index: u64,
+    /// One text for each record that is damaged or disagrees with another one, at most 20 for each
+    /// kind of record. Empty if the state is sound.
+    pub violations: Vec<String>,
+}
+
+impl StateCheck {
+    /// Returns the response with these fields.
+    pub fn new(node_id: u64, index: u64, violations: Vec<String>) -> StateCheck {
+        StateCheck {
+            node_id,
+            index,
+            violations,
+        }
+    }
+}
+
+/// Response of `GET /v1/api/cluster/health`, in the form that KalamDB's tools read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClusterHealth {
+    /// `healthy`, `degraded` (a member is missing) or `unhealthy` (no leader with a quorum).
+    pub status: String,
+    /// Version of the server.
+    pub version: String,
+    /// Always true.
+    pub is_cluster_mode: bool,
+    /// Id of the cluster, chosen when it was bootstrapped.
+    pub cluster_id: String,
+    /// The node that sent this response.
+    pub node_id: u64,
+    /// True if the node is the leader.
+    pub is_leader: bool,
+    /// Number of Raft groups. Always 1.
+    pub total_groups: u32,
+    /// Number of Raft groups that this node leads.
+    pub groups_leading: u32,
+    /// Current term, as far as this node knows.
+    pub current_term: u64,
+    /// Last log index that this node has applied.
+    pub last_applied: u64,
+    /// Milliseconds since a quorum responded to this node; null if it is not the leader.
+    #[schema(required)]
+    pub millis_since_quorum_ack: Option<u64>,
+    /// All members.
+    pub nodes: Vec<ClusterHealthNode>,
+}
+
+/// One member in `ClusterHealth`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClusterHealthNode {
+    /// Node id.
+    pub node_id: u64,
+    /// Role, as in `Member`.
+    pub role: String,
+    /// `active` or `unreachable`.
+    pub status: String,
+    /// URL for clients.
+    pub api_addr: String,
+    /// True for the node that sent this response.
+    pub is_self: bool,
+    /// True for the leader.
+    pub is_leader: bool,
+    /// Number of log entries behind the leader; null if unknown.
+    #[schema(required)]
+    pub replication_lag: Option<u64>,
+    /// Progress of a member that is catching up, in percent; null otherwise.
+    #[schema(required)]
+    pub catchup_progress_pct: Option<u8>,
+}

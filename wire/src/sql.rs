@@ -1,0 +1,178 @@
+//! The bodies of `POST /v1/api/sql`.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use crate::error::SqlError;
+use crate::results::ResultSet;
+use crate::topics::{Deliveries, PayloadFormat};
+
+/// Body with SQL statements: either `sql` or `statements`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct SqlRequest {
+    /// SQL text, at most 1 MiB. Statements are separated by `;`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sql: Option<String>,
+    /// Values of `$1`, `$2` and so on: null, boolean, number, string, or an array, which can also
+    /// contain objects. Allowed with a single statement in `sql` only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<Value>>)]
+    pub params: Option<Vec<Param>>,
+    /// Types of the parameters, such as `NUMERIC` or `DATE`, or null. A parameter without a type
+    /// gets the type that its place in the statement requires. An integer becomes INT if it fits,
+    /// or else BIGINT.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub param_types: Vec<Option<String>>,
+    /// Statements that each have their own parameters. They are committed together or not at all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statements: Option<Vec<SqlStatement>>,
+    /// Namespace for unqualified names in the statements.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace_id: Option<String>,
+    /// If `statements` ends with an ACK: messages of its group to lease in the same commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<NextMessages>,
+    // Without `next`, the following fields are ignored, whatever their types are.
+    /// With `next`: a unique text of at most 255 bytes, by which a later consume can abandon these
+    /// messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub claim_id: Option<Param>,
+    /// With `next`: the name of the consumer that gets these messages, as in a consume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub consumer_id: Option<Param>,
+}
+
+/// One statement of a transaction.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct SqlStatement {
+    /// SQL text of a single statement.
+    pub sql: String,
+    /// Values of its `$1`, `$2` and so on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<Value>>)]
+    pub params: Option<Vec<Param>>,
+    /// Types of its parameters, or null.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub param_types: Vec<Option<String>>,
+}
+
+/// The messages that a worker wants after those that it acknowledges. It does not wait for them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, expecting = "an object for `next`")]
+pub struct NextMessages {
+    /// Largest number of messages. Default: 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 10_000)]
+    pub limit: Option<u32>,
+    /// Partition to read. Default: any partition with messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition_id: Option<u32>,
+    /// Duration of the lease, in seconds. Default: the group's, or 60.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 3_600)]
+    pub lease_seconds: Option<u64>,
+    /// Form of the payloads in the response. Default: `base64`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payload_format: Option<PayloadFormat>,
+}
+
+/// A parameter, kept as JSON text because a [`Value`] would lose digits of large numbers.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Param(Box<RawValue>);
+
+impl Param {
+    /// Returns the JSON text.
+    pub fn json(&self) -> &str {
+        self.0.get()
+    }
+}
+
+impl From<Value> for Param {
+    fn from(value: Value) -> Param {
+        // Serializing a `Value` always succeeds, and the result is valid JSON.
+        Param(
+            RawValue::from_string(value.to_string()).unwrap_or_else(|_| RawValue::NULL.to_owned()),
+        )
+    }
+}
+
+impl PartialEq for Param {
+    fn eq(&self, other: &Param) -> bool {
+        self.json() == other.json()
+    }
+}
+
+/// Format of a result that is sent while the query runs. The request asks for it with the header
+/// `Accept`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowFormat {
+    /// One JSON object per row and line. If the query fails after the first row, the last line is
+    /// the body of an error response. Clients can tell it from a row, because no cell is an object.
+    Ndjson,
+    /// Arrow's IPC streaming format.
+    Arrow,
+}
+
+impl RowFormat {
+    /// All formats.
+    pub const ALL: [RowFormat; 2] = [RowFormat::Ndjson, RowFormat::Arrow];
+
+    /// Returns the media type.
+    pub const fn media_type(self) -> &'static str {
+        match self {
+            RowFormat::Ndjson => "application/x-ndjson",
+            RowFormat::Arrow => "application/vnd.apache.arrow.stream",
+        }
+    }
+}
+
+/// Response of `POST /v1/api/transactions`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OpenedTransaction {
+    /// Id of the transaction. SQL requests name it in the header `Duet-Transaction`.
+    pub transaction_id: String,
+    /// Time at which the transaction is rolled back if it gets no statement, in RFC 3339.
+    #[schema(format = DateTime)]
+    pub expires_at: String,
+}
+
+/// Result of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Status {
+    /// All statements succeeded.
+    Success,
+    /// A statement failed, see [`SqlResponse::error`].
+    Error,
+}
+
+/// Response to SQL statements.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct SqlResponse {
+    /// `success` or `error`.
+    pub status: Status,
+    /// One result per statement, in order. Empty if a statement failed.
+    pub results: Vec<ResultSet>,
+    /// Time spent in the server, in milliseconds.
+    pub took: f64,
+    /// The error, if a statement failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<SqlError>,
+    /// The messages that were leased for `next`. Absent if there are none.
+    #[serde(
+        default,
+        deserialize_with = "unread",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub next: Option<Deliveries>,
+}
+
+/// Skips the messages. A node passes a response that has some on to its client unread.
+fn unread<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Deliveries>, D::Error> {
+    serde::de::IgnoredAny::deserialize(from).map(|_| None)
+}
